@@ -67,7 +67,8 @@ pub(crate) struct Mutants {
     squall: Option<PathBuf>,
 }
 
-/// A set of mutants whose detection rate is reported separately. Only `swarm` may kill them.
+/// A set of mutants whose detection rate is reported separately. They are tested only with the
+/// `swarm` scenario.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
 enum Set {

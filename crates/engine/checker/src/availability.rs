@@ -338,7 +338,7 @@ impl AvailabilityMeter {
         self.advance(now);
         (0..self.waits.len()).for_each(|class| self.end(class, false));
         let longest = |class: usize| Some(longer(self.longest[class]?, self.longest[ANY]));
-        // The first violation takes the bound, so it is only left if there was none.
+        // `recovery_max` is cleared by the first violation, so it is `Some` only if none occurred.
         let untimed = self.longest[ANY].zip(self.recovery_max);
         Availability {
             has_untimed_recovery: untimed.is_some_and(|(outage, max)| outage.duration > max),

@@ -19,7 +19,7 @@ use squall_trace::text::format_time;
 
 use crate::nemesis::network::resolve_links;
 
-/// The probability of losing a message, in parts per million, from which a link counts as unusable.
+/// The loss rate, in parts per million, at or above which a link is considered unusable.
 const UNUSABLE_LOSS: u32 = 250_000;
 
 /// The assumed size of a message or log entry in addition to its value, in bytes.

@@ -14,7 +14,7 @@ const RAFTEXAMPLE: &str = "raftexample";
 /// A low estimate of the size of an entry in the write-ahead log.
 const MIN_ENTRY_BYTES: u64 = 32;
 
-/// The size from which a limit in bytes is disabled.
+/// Byte limits at or above this value are treated as unlimited.
 pub(crate) const UNLIMITED: u64 = MAX_INT_OPTION;
 
 system_options! {

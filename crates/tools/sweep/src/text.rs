@@ -11,7 +11,8 @@ use crate::tables::{self, CoverageRow};
 /// The maximum number of reproduction commands to print.
 const MAX_COMMANDS: usize = 10;
 
-/// The number of runs below which coverage is always still growing, so that it isn't reported.
+/// The minimum number of runs for reporting coverage growth. With fewer, coverage is always still
+/// growing.
 const MIN_RUNS_FOR_GROWTH: u64 = 100;
 
 /// Maximum number of unreached coverage points to name.

@@ -27,7 +27,8 @@ const MAX_TRIGGERS: u64 = 3;
 /// disk write, a round trip and an election timeout.
 const MAX_DELAYS: [Nanos; 6] = [0, 0, 0, 2 * MILLISECOND, 20 * MILLISECOND, 200 * MILLISECOND];
 
-/// The probability that an aimed fault ends at a later transition, and the same for a `hold`.
+/// The probability that an aimed fault ends at a later transition. `hold` faults use `HOLD_UNTIL`
+/// instead.
 const UNTIL: Ppm = 300_000;
 const HOLD_UNTIL: Ppm = 800_000;
 

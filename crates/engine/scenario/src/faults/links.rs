@@ -471,7 +471,7 @@ pub struct LinkOptions {
     pub kinds: Vec<MessageSelector>,
     /// The conditions that override `[net]` on these links.
     pub quality: LinkConditions,
-    /// Whether a run can pass although the entry matches none of its messages.
+    /// Whether a run can pass even if this entry matches no message.
     pub optional: bool,
 }
 

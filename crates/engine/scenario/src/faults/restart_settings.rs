@@ -66,7 +66,7 @@ impl RestartSettingChoices {
         )
     }
 
-    /// Adds the candidates of each setting that has none yet.
+    /// Adds the candidate values in `settings`, skipping settings that already have candidates.
     pub(crate) fn add_missing(&mut self, settings: &[(String, Vec<OptionValue>)]) {
         for (key, values) in settings {
             if self.0.iter().all(|(known, _)| known != key) {

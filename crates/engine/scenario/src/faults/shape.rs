@@ -467,8 +467,8 @@ pub enum FaultTarget {
     /// A random running node that is not a voter: a learner, or a node that is joining or has been
     /// removed. If there is none, a random follower.
     NonVoter,
-    /// The node at which the event occurred that triggered the fault. For a membership change or
-    /// transfer request, this is the node that the request names.
+    /// The node at which the triggering event occurred. For a membership change or transfer
+    /// request, this is the node that the request names.
     Subject,
     /// The other node in the event that triggered the fault, such as the recipient of a message or
     /// the candidate of a vote. If the event has none, this is the leader, or a random follower if

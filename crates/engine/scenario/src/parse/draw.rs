@@ -145,8 +145,9 @@ impl Scenario {
     /// each option in `support` that the scenario neither sets nor draws.
     ///
     /// Each entry lists the option's [sampled values](squall_system::OptionSpec::sampled_values),
-    /// with the default as likely as any two others. Random `restart` faults get the same choices
-    /// for every setting that is drawn on its own and may differ between nodes.
+    /// with the default given double weight if there are more than two values. Random `restart`
+    /// faults get the same choices for every setting that has its own `[[draw]]` entry and may
+    /// differ between nodes.
     pub fn add_declared_options(&mut self, support: &SettingsSupport) {
         if !std::mem::take(&mut self.sample_options) {
             return;

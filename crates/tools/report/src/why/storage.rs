@@ -1,8 +1,8 @@
 //! Finds out why a node recovered less than it should have, or failed to recover.
 //!
 //! A crash almost always interrupts some write, so unsynced data proves nothing by itself. A change
-//! is blamed only if the node *went on* as if it were durable, the crash could destroy it, and it
-//! concerns the file that the node complains about, if the complaint names one.
+//! is blamed only if the node continued as if it were durable and the crash could have destroyed
+//! it. If the node's error message names a file, the change must also relate to that file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -187,7 +187,7 @@ pub(super) fn hazards(trace: &TraceIndex<'_>, node: NodeId, recovery: &Event) ->
         facts.push(Fact::new(step, claim).citing([write, loss, stop]));
     }
     for (&path, &change) in unsynced.names.iter().filter(|_| is_power_failure(stop)) {
-        // A file that comes back can make its neighbors look wrong.
+        // If a removed file reappears, the error may name another file in the same directory.
         let is_removal = !unsynced.files.contains_key(path);
         let is_near = is_removal && named.iter().any(|file| directory(file) == directory(path));
         let step =
@@ -201,8 +201,8 @@ pub(super) fn hazards(trace: &TraceIndex<'_>, node: NodeId, recovery: &Event) ->
     facts
 }
 
-/// Finds that a node reported its state as persisted after a disk operation on `path` had failed,
-/// without having rewritten that file.
+/// Returns a fact if a disk operation on `path` failed, and the node then reported its state as
+/// persisted without rewriting that file.
 fn ignored_error(trace: &TraceIndex<'_>, path: &str, failed: &Event, stop: u64) -> Option<Fact> {
     let node = node_of(failed)?;
     let persisted = trace.history(node, Topic::Persisted, failed.seq..stop).next()?;

@@ -3,7 +3,7 @@
 //! A message is delivered to a mailbox, so the node may handle it much later, and the node's Raft
 //! events may lag behind its real state. Knowledge is therefore an upper bound: it includes every
 //! fact that the node *could* know. If a summary omits a field, the recipient is assumed to have
-//! received the value that justifies the most.
+//! received the most permissive value.
 
 use std::collections::VecDeque;
 
@@ -66,7 +66,8 @@ impl std::fmt::Display for Position {
 pub(super) struct Message {
     pub(super) number: u64,
     pub(super) sent: Moment,
-    /// The send event of the recipient's latest message that this one can be a response to.
+    /// The send event of the latest message that the sender had received from the recipient. This
+    /// message cannot be a response to anything sent after that.
     pub(super) echo: Moment,
     pub(super) kind: MessageKind,
     /// Whether the contents are unknown, in which case the message could justify any step.
@@ -141,7 +142,8 @@ pub(super) struct Knowledge {
     pub(super) leader_term: u64,
     /// The highest index that a message declared to be committed.
     pub(super) declared_commit: u64,
-    /// The highest such index up to which the node's log is known to match its leader's.
+    /// The highest index that the node may commit: one that a message declared committed, and up to
+    /// which the node's log is known to match its leader's.
     pub(super) committable: u64,
     /// The end of the entries from earlier leaders that may still be waiting in the mailbox.
     unsettled: u64,
@@ -175,7 +177,8 @@ pub(super) struct Knowledge {
     pub(super) vote_changed: u64,
     /// The node's latest successful sync.
     pub(super) synced: u64,
-    /// The node's latest timer event, until it has caused a heartbeat.
+    /// The sequence number of the node's latest timer event. Cleared when that event causes a
+    /// heartbeat, so that each round is counted once.
     pub(super) timer: Option<u64>,
     pub(super) quiet: Quiet,
     pub(super) leadership: Leadership,
@@ -220,7 +223,8 @@ pub(super) struct Leadership {
     pub(super) rounds: u64,
     /// The latest round in which check-quorum may have started afresh.
     pub(super) quorum_round: u64,
-    /// The target of the current transfer, the end of the log when it began, and that event.
+    /// The current transfer's target, the last log index when the transfer began, and the sequence
+    /// number of the event that began it.
     pub(super) transfer: Option<(NodeId, u64, u64)>,
     /// The targets of all transfers in this term that have not ended.
     pub(super) successors: NodeSet,
@@ -265,7 +269,7 @@ pub(super) struct Peer {
     pub(super) is_opaque: bool,
     /// The send event of the peer's latest delivered message.
     pub(super) latest: Moment,
-    /// The send event of the node's latest message that the peer can have responded to.
+    /// The send event of the node's latest message that the peer could have responded to.
     pub(super) confirmed: Moment,
     pub(super) contact: Option<Contact>,
     /// The oldest unanswered vote request, pre-vote request, and append or heartbeat.
@@ -277,13 +281,14 @@ pub(super) struct Peer {
     /// The latest terms in which the peer granted a pre-vote and a vote.
     pub(super) pre_vote_granted: Option<u64>,
     pub(super) vote_granted: u64,
-    /// The end of the log prefix that the peer's appends can have verified, with the peer's term.
+    /// The last index up to which the peer's appends could have verified this node's log, paired
+    /// with the term of those appends.
     pub(super) verified: Position,
     /// The last entry that the peer acknowledged, with the term of the acknowledgment.
     pub(super) matched: Position,
     /// The delivery and send events of the peer's ReadIndex requests that await a quorum.
     pub(super) read_requests: VecDeque<(u64, u64)>,
-    /// The send event of the peer's latest ReadIndex request that a quorum can have confirmed.
+    /// The send event of the peer's latest ReadIndex request that a quorum could have confirmed.
     pub(super) read_confirmed: u64,
     /// The heartbeat round in which the node last heard from the peer, and the delivery event.
     pub(super) heard: (u64, u64),
@@ -298,7 +303,8 @@ pub(super) struct Peer {
 pub(super) struct VoteRequest {
     pub(super) term: u64,
     pub(super) seq: u64,
-    /// The candidate's last entry, unless a refusal could be meant for an older request.
+    /// The candidate's last entry. `None` if it is unknown, or if a stale request has also arrived,
+    /// because a refusal might then be the response to that request.
     pub(super) last: Option<Position>,
     /// A reason to refuse that applied to every copy of the request.
     pub(super) objection: Option<Objection>,
@@ -322,8 +328,8 @@ impl Settings {
 }
 
 impl Knowledge {
-    /// Discards everything that a restart erases. The term as leader is kept, because some systems
-    /// persist their election.
+    /// Discards everything that a restart erases. The last term in which the node was leader is
+    /// kept, because some systems remain leader across a restart.
     pub(super) fn restart(&mut self) {
         let leadership = Leadership { term: self.leadership.term, ..Leadership::default() };
         *self = Knowledge { leadership, ..Knowledge::default() };
@@ -515,7 +521,7 @@ impl Knowledge {
             latest.last = None;
             return;
         }
-        // Once a request has been acceptable, the voter may repeat its response.
+        // If any copy of the request was acceptable, the voter may grant the others too.
         if term > latest.term {
             *latest = VoteRequest { term, seq: now.seq, last: request.position(), objection };
         } else if objection.is_none() {

@@ -10,8 +10,8 @@
 //! * [`rules`] lists the preconditions of every message and state change.
 //! * This module declares the rules, and routes events and in-flight messages to the other two.
 //!
-//! An event takes time proportional to the number of nodes at most, and the state has a fixed size
-//! for each pair of nodes.
+//! Checking an event takes O(n) time for n nodes, and the state kept for each pair of nodes is
+//! bounded.
 
 mod knowledge;
 mod rules;
@@ -169,12 +169,13 @@ pub struct SystemProfile {
     settings: Settings,
 }
 
-/// The node settings that the rules rely on. The default values promise nothing.
+/// The node settings that the rules rely on. The default values make no assumptions about the node.
 #[derive(Clone, Copy, Debug, Default)]
 struct Settings {
     pre_vote: bool,
     check_quorum: bool,
-    /// Whether the system is known to have no leases, which let it ignore vote requests at any time.
+    /// Whether the system is known not to use leases. A system with leases may ignore vote requests
+    /// at any time.
     has_no_leases: bool,
     /// The minimum election timeout, if it is known and the node's clock is accurate.
     election_timeout: Option<Nanos>,
@@ -243,8 +244,8 @@ impl Default for SystemProfile {
     }
 }
 
-/// The number of recent messages that are remembered for each link. An older message that is
-/// delivered after all counts as opaque.
+/// The number of recent messages that are remembered for each link. If an older message is
+/// delivered, it is treated as opaque (its contents are unknown).
 const LINK_CAPACITY: u64 = 1024;
 
 /// Validates the steps of all nodes.

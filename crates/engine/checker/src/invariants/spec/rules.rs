@@ -200,8 +200,9 @@ impl Step<'_> {
         );
     }
 
-    /// Returns whether the step's cause is an input. If so, the node has handled all messages that
-    /// were delivered before it. The events that follow an election name that as their cause instead.
+    /// Returns whether the step was caused by an input, in which case the node has handled all
+    /// messages delivered before that input. Events that follow an election record the election as
+    /// their cause, rather than an input.
     fn follows_input(&self) -> bool {
         self.turn != Event::NO_CAUSE && self.turn != self.knowledge.leadership.elected
     }
@@ -356,8 +357,9 @@ impl Step<'_> {
         Some(Ineligible::Outdated { index, seq })
     }
 
-    /// Reports an ineligible candidate. This waits for its first request, because the node may
-    /// report a new configuration after its new role.
+    /// Reports a violation if the node was not eligible to campaign. The check is deferred until
+    /// its first vote or pre-vote request, because a node may report its new role before its new
+    /// configuration.
     fn be_eligible(&mut self) {
         let since = self.state.since;
         match self.knowledge.ineligible.take().zip(self.state.configuration) {
@@ -503,8 +505,8 @@ impl Step<'_> {
         (durable_term < term || durable_term == term && vote != candidate).then_some(seq)
     }
 
-    /// Withdraws the objections to stale logs. The node's own log has shrunk, possibly before the
-    /// node compared it with a candidate's.
+    /// Clears the recorded reasons to refuse a vote. Called when the node's log is truncated or
+    /// replaced, which may have happened before the node compared it with a candidate's.
     fn forget_log_comparisons(&mut self) {
         for peer in &mut self.knowledge.peers {
             (peer.pre_vote_request.objection, peer.vote_request.objection) = (None, None);
@@ -522,7 +524,7 @@ impl Step<'_> {
         }
     }
 
-    /// A leader has received votes from a quorum.
+    /// Records the start of a leadership, and checks that the node received votes from a quorum.
     fn lead(&mut self, term: u64) {
         let (state, node, votes) = (self.state, self.node, self.votes);
         let Leadership { term: led, rounds, .. } = self.knowledge.leadership;
@@ -537,7 +539,8 @@ impl Step<'_> {
         for peer in &mut self.knowledge.peers {
             (peer.idle_rounds, peer.awaited) = (0, 0);
         }
-        // If a peer's messages are opaque, its own report of the vote has to do.
+        // If a peer's messages are opaque, fall back on the vote that it reported in its Raft
+        // events.
         let knows_votes = self.violations.available().contains_all(inputs::VOTE);
         let may_have_voted = |id| !knows_votes || votes[id].0 > term || votes[id] == (term, node);
         let has_voted =
@@ -767,7 +770,8 @@ impl Step<'_> {
     // Commitment (Raft §5.3, §5.4.2) and membership changes (thesis §4)
 
     /// A leader commits an index once a quorum has acknowledged it in the leader's term. Any other
-    /// node commits only entries that a leader has declared committed and verified.
+    /// node commits only entries that a leader has declared committed and that are known to match
+    /// that leader's log.
     fn commit(&mut self, index: u64) {
         let (state, knowledge) = (self.state, &mut *self.knowledge);
         if let Some(change) = state.log.first_change_after(0).filter(|change| change.0 <= index) {
@@ -846,9 +850,9 @@ impl Step<'_> {
         }
     }
 
-    /// If a change takes effect before it commits, and without joint consensus, the leader has
-    /// first committed an entry in its term. Otherwise its quorums may be disjoint from those of an
-    /// uncommitted change by an earlier leader.
+    /// Records a new configuration. If a single-server change takes effect before it commits, the
+    /// leader must already have committed an entry in its term. Otherwise its quorums may be
+    /// disjoint from those of an uncommitted change by an earlier leader.
     fn reconfigure(&mut self, new: Configuration) {
         let (state, knowledge) = (self.state, &mut *self.knowledge);
         (knowledge.deposition, knowledge.ineligible) = (None, None);
@@ -916,8 +920,9 @@ impl Step<'_> {
     }
 
     /// A leader answers a follower's ReadIndex request once a quorum has confirmed its leadership.
-    /// Summaries don't say which request a response is for, so the response stands for the latest
-    /// one that the leader may answer, and the follower's read is checked against that.
+    /// Summaries don't say which request a response is for, so the response is assumed to be for
+    /// the latest request that the leader is allowed to answer, and the follower's read is checked
+    /// against that.
     fn issue_read_index(&mut self, to: NodeId, response: &mut Message) {
         let state = self.state;
         let leads = (state.role, state.term) == (Role::Leader, response.term);
@@ -995,7 +1000,8 @@ impl Step<'_> {
     }
 
     /// A lease lasts for at most an election timeout from the time at which the leader sent a
-    /// message that a quorum responded to. A transfer lets the target win at any later time.
+    /// message that a quorum responded to. Sending `TimeoutNow` ends the lease, because the target
+    /// may be elected at any time afterward.
     fn hold_lease(&mut self, request: ReceivedRequest) {
         if let Some(seq) = self.knowledge.leadership.handed_over.filter(|seq| *seq < request.seq) {
             violation!(
