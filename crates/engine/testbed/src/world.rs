@@ -671,7 +671,8 @@ impl<'a, M> World<'a, M> {
             && !scenario.limits.require_progress
             && let Some(obstacle) = obstacle_to_progress(scenario, timeout, &self.rng.original)
         {
-            let reason = format!("the cluster stalled, but so could a correct one: {obstacle}");
+            let reason =
+                format!("the cluster stalled, but a correct system could also stall: {obstacle}");
             self.cut_off(Some(reason));
             return;
         }

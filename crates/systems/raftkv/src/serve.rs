@@ -52,10 +52,10 @@ pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
 fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let mut settings = ServerSettings::new(args, service)?;
     let log = crate::log::logger(settings.id, args.quiet, args.log_format);
-    let affordable = reserve_descriptors(settings.connections_max)?;
-    if affordable < settings.connections_max {
-        slog::warn!(log, "the limit on open files allows only {affordable} client connections");
-        settings.connections_max = affordable;
+    let allowed = reserve_descriptors(settings.connections_max)?;
+    if allowed < settings.connections_max {
+        slog::warn!(log, "the limit on open files allows only {allowed} client connections");
+        settings.connections_max = allowed;
     }
     let tls = PeerTls::read(args)?;
     let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;

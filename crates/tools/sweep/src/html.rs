@@ -284,19 +284,19 @@ fn coverage_growth(summary: &SweepSummary) -> String {
     let scenarios = summary.scenarios.iter().filter(|scenario| scenario.coverage_growth.len() > 1);
     let charts = scenarios.map(|scenario| {
         let steps = &scenario.coverage_growth;
-        let total = steps.last().map_or(0, |step| step.situations);
+        let total = steps.last().map_or(0, |step| step.combinations);
         let mut before = 0;
         let rows = steps.iter().map(|step| {
-            let old = std::mem::replace(&mut before, step.situations);
-            let (seeds, new) = (format_count(step.seeds, "seed", "seeds"), step.situations - old);
-            let title = format!("{}: {} after {seeds}", scenario.name, step.situations);
-            let bar = bar([("p99", step.situations)], total);
+            let old = std::mem::replace(&mut before, step.combinations);
+            let (seeds, new) = (format_count(step.seeds, "seed", "seeds"), step.combinations - old);
+            let title = format!("{}: {} after {seeds}", scenario.name, step.combinations);
+            let bar = bar([("p99", step.combinations)], total);
             row(&format!("{}, {seeds}", scenario.name), &title, &bar, &format!("+{new}"))
         });
         chart(" wide", rows)
     });
     let note = "The number of distinct combinations of coverage points and active faults. Once it \
-        stops growing, more seeds mostly repeat situations that were already tested.";
+        stops growing, more seeds mostly repeat combinations that were already tested.";
     section("Coverage growth", note, &charts.collect::<String>())
 }
 

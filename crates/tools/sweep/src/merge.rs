@@ -177,7 +177,7 @@ fn summarize_scenario(
     }
 }
 
-/// Counts the situations that were reached by all seeds, by the lower half of them, and so on.
+/// Counts the combinations that were reached by all seeds, by the lower half of them, and so on.
 fn coverage_growth(seeds: &Seeds, footer: &crate::record::ChunkFooter) -> Vec<CoverageStep> {
     let points = footer.coverage.values().filter(|totals| totals.seeds > 0);
     let with_faults = footer.first_seeds.values().flat_map(BTreeMap::values).copied();
@@ -192,8 +192,8 @@ fn coverage_growth(seeds: &Seeds, footer: &crate::record::ChunkFooter) -> Vec<Co
         return Vec::new();
     };
     let step = |seeds| {
-        let situations = positions.iter().filter(|position| **position <= seeds).count() as u64;
-        CoverageStep { seeds, situations }
+        let combinations = positions.iter().filter(|position| **position <= seeds).count() as u64;
+        CoverageStep { seeds, combinations }
     };
     (0..=end.max(1).ilog2()).rev().map(|halvings| step(end >> halvings)).collect()
 }

@@ -284,7 +284,7 @@ pub struct ScenarioSummary {
     /// such a fault was active.
     pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
     /// The coverage after all seeds, after half of them, a quarter and so on, in ascending order.
-    /// Once it stops growing, more seeds mostly repeat situations that were already tested.
+    /// Once it stops growing, more seeds mostly repeat combinations that were already tested.
     #[serde(default)]
     pub coverage_growth: Vec<CoverageStep>,
     /// For each random choice, such as enabling a kind of fault, the number of seeds that made it
@@ -368,9 +368,9 @@ impl ScenarioSummary {
 pub struct CoverageStep {
     /// The number of seeds.
     pub seeds: u64,
-    /// The number of distinct situations. Each coverage point counts once by itself, and once for
+    /// The number of distinct combinations. Each coverage point counts once by itself, and once for
     /// each kind of fault that was active when it was reached.
-    pub situations: u64,
+    pub combinations: u64,
 }
 
 /// Seed and failure counts for one random choice, such as enabling a kind of fault.

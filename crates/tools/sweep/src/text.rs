@@ -223,8 +223,8 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
             "growth: {} reached {} combinations of coverage points and faults, {} of them only in \
              the last {} seeds",
             scenario.name,
-            format_thousands(all.situations),
-            format_thousands(all.situations - half.situations),
+            format_thousands(all.combinations),
+            format_thousands(all.combinations - half.combinations),
             format_thousands(all.seeds - half.seeds),
         );
         text.push_str(&format!("    {}\n", wrap_text(&line, 4, 12)));

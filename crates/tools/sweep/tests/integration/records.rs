@@ -137,7 +137,7 @@ fn coverage_growth_counts_situations_by_first_seed() {
         let texts = (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines());
         let summary = summarize(&plan, &texts.collect::<Vec<_>>());
         let steps = summary.scenarios[0].coverage_growth.iter();
-        let steps: Vec<_> = steps.map(|step| (step.seeds, step.situations)).collect();
+        let steps: Vec<_> = steps.map(|step| (step.seeds, step.combinations)).collect();
         assert_eq!(steps, [(1, 0), (2, 0), (4, 2), (8, 2)]);
     }
 }

@@ -159,7 +159,7 @@ pub(super) struct Knowledge {
     /// The nodes whose ReadIndex requests have been delivered.
     pub(super) readers: NodeSet,
     /// A message that obliges the node to become a follower.
-    pub(super) deposition: Option<Deposition>,
+    pub(super) pending_step_down: Option<PendingStepDown>,
     /// The latest message that is known to have reset the node's election timer.
     pub(super) timer_reset: Option<Contact>,
     /// A reason why the node shouldn't have started its current campaign.
@@ -180,13 +180,13 @@ pub(super) struct Knowledge {
     /// The sequence number of the node's latest timer event. Cleared when that event causes a
     /// heartbeat, so that each round is counted once.
     pub(super) timer: Option<u64>,
-    pub(super) quiet: Quiet,
+    pub(super) turns_without_disk_io: TurnsWithoutDiskIo,
     pub(super) leadership: Leadership,
 }
 
 /// The turns in which a node that isn't the leader has sent messages since its last disk operation.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Quiet {
+pub(super) struct TurnsWithoutDiskIo {
     pub(super) first: u64,
     pub(super) last: u64,
     pub(super) count: u32,
@@ -234,7 +234,7 @@ pub(super) struct Leadership {
 
 /// A delivered message that proves that the node's term or candidacy is over.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Deposition {
+pub(super) struct PendingStepDown {
     pub(super) from: NodeId,
     pub(super) term: u64,
     pub(super) seq: u64,
@@ -550,7 +550,7 @@ impl Knowledge {
         let members = state.configuration.unwrap_or_default().members();
         if deposes && members.contains(id.from) && members.contains(id.to) {
             let (from, term) = (id.from, message.term);
-            self.deposition.get_or_insert(Deposition {
+            self.pending_step_down.get_or_insert(PendingStepDown {
                 from,
                 term,
                 seq: now.seq,

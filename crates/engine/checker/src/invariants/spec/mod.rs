@@ -24,7 +24,7 @@ use squall_system::{
 use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, RESTART_KIND};
 use squall_trace::{Event, EventKind, FaultDetail, MessageId};
 
-use self::knowledge::{Knowledge, Message, Moment, Quiet};
+use self::knowledge::{Knowledge, Message, Moment, TurnsWithoutDiskIo};
 use self::rules::Step;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
@@ -319,7 +319,7 @@ impl Specification {
             EventKind::Timer { node, .. } => self.knowledge[*node].timer = Some(event.seq),
             EventKind::Disk { node, act, error, .. } => {
                 let knowledge = &mut self.knowledge[*node];
-                knowledge.quiet = Quiet::default();
+                knowledge.turns_without_disk_io = TurnsWithoutDiskIo::default();
                 if matches!(act, EffectKind::Sync | EffectKind::SyncDir) && error.is_none() {
                     knowledge.synced = event.seq;
                 }

@@ -20,7 +20,7 @@ use squall_trace::Event;
 
 use super::knowledge::{
     Ineligible, Knowledge, Leadership, Message, Moment, Objection, OpenRequest, Peer, Position,
-    Quiet, VoteRequest, exchange_of,
+    TurnsWithoutDiskIo, VoteRequest, exchange_of,
 };
 use super::{Kind, Settings, SystemProfile};
 use crate::configuration::{Configuration, node_list};
@@ -77,7 +77,7 @@ impl Step<'_> {
         let (term, is_accepted) = (message.term, message.reject == Some(false));
         match message.kind {
             // ANCHOR: messages
-            PreVote => self.be_eligible(),
+            PreVote => self.check_eligibility(),
             Vote => self.request_vote(message),
             PreVoteResponse if is_accepted => self.grant_pre_vote(to, term),
             VoteResponse if is_accepted => self.grant_vote(to, term),
@@ -136,7 +136,9 @@ impl Step<'_> {
     // Terms and persistent state (Raft §5.1, figure 2)
 
     fn change_role(&mut self, role: Role, term: u64) {
-        self.knowledge.deposition.take_if(|deposition| deposition.term <= term);
+        self.knowledge
+            .pending_step_down
+            .take_if(|pending_step_down| pending_step_down.term <= term);
         if term > self.state.term {
             self.knowledge.vote_changed = self.now.seq;
         }
@@ -179,24 +181,24 @@ impl Step<'_> {
     /// hears from the leader of its own term. The step is overdue once a later turn has begun.
     fn yield_to_later_term(&mut self) {
         let is_input = self.follows_input();
-        let Some(deposition) = &mut self.knowledge.deposition else { return };
+        let Some(pending_step_down) = &mut self.knowledge.pending_step_down else { return };
         if !is_input
-            || self.turn < deposition.seq
-            || *deposition.handled_by.get_or_insert(self.turn) == self.turn
+            || self.turn < pending_step_down.seq
+            || *pending_step_down.handled_by.get_or_insert(self.turn) == self.turn
         {
             return;
         }
-        let (deposition, state) = (*deposition, self.state);
-        self.knowledge.deposition = None;
+        let (pending_step_down, state) = (*pending_step_down, self.state);
+        self.knowledge.pending_step_down = None;
         violation!(
             self,
             TermIgnored,
-            [state.since.role, deposition.seq],
+            [state.since.role, pending_step_down.seq],
             "remained a {} in term {} after it received a message from n{} in term {}",
             state.role.name(),
             state.term,
-            deposition.from,
-            deposition.term
+            pending_step_down.from,
+            pending_step_down.term
         );
     }
 
@@ -218,13 +220,15 @@ impl Step<'_> {
             Vote | PreVote => {}
             _ => return,
         }
-        let is_new_turn = self.follows_input() && self.turn > self.knowledge.quiet.last;
+        let is_new_turn =
+            self.follows_input() && self.turn > self.knowledge.turns_without_disk_io.last;
         if !is_new_turn || self.state.role == Role::Leader {
             return;
         }
-        let Quiet { first, count, .. } = self.knowledge.quiet;
+        let TurnsWithoutDiskIo { first, count, .. } = self.knowledge.turns_without_disk_io;
         let first = if count == 0 { self.turn } else { first };
-        self.knowledge.quiet = Quiet { first, last: self.turn, count: (count + 1) % QUIET_TURNS };
+        self.knowledge.turns_without_disk_io =
+            TurnsWithoutDiskIo { first, last: self.turn, count: (count + 1) % QUIET_TURNS };
         if count + 1 < QUIET_TURNS {
             return;
         }
@@ -360,7 +364,7 @@ impl Step<'_> {
     /// Reports a violation if the node was not eligible to campaign. The check is deferred until
     /// its first vote or pre-vote request, because a node may report its new role before its new
     /// configuration.
-    fn be_eligible(&mut self) {
+    fn check_eligibility(&mut self) {
         let since = self.state.since;
         match self.knowledge.ineligible.take().zip(self.state.configuration) {
             Some((Ineligible::NotVoter, configuration)) => violation!(
@@ -384,7 +388,7 @@ impl Step<'_> {
 
     /// A candidate votes for itself, and advertises its last entry.
     fn request_vote(&mut self, request: &mut Message) {
-        self.be_eligible();
+        self.check_eligibility();
         let (term, state) = (request.term, self.state);
         request.is_transfer = self.knowledge.has_opaque
             || self.knowledge.timeout_now_term.is_some_and(|told| told.saturating_add(1) >= term);
@@ -855,7 +859,7 @@ impl Step<'_> {
     /// disjoint from those of an uncommitted change by an earlier leader.
     fn reconfigure(&mut self, new: Configuration) {
         let (state, knowledge) = (self.state, &mut *self.knowledge);
-        (knowledge.deposition, knowledge.ineligible) = (None, None);
+        (knowledge.pending_step_down, knowledge.ineligible) = (None, None);
         knowledge.reconfigured_at = self.now.at;
         knowledge.leadership.quorum_round = knowledge.leadership.rounds;
         for (id, peer) in (0..).zip(&mut knowledge.peers) {
@@ -927,7 +931,7 @@ impl Step<'_> {
         let state = self.state;
         let leads = (state.role, state.term) == (Role::Leader, response.term);
         if let Some(index) = response.index.filter(|_| leads) {
-            self.cover_inherited_entries(index, self.knowledge.leadership.elected);
+            self.check_inherited_entries(index, self.knowledge.leadership.elected);
         }
         let is_checked = leads && !self.profile.allows(RaftVariation::ExtendedLeases);
         let mut peer = std::mem::take(self.knowledge.peer(to));
@@ -959,7 +963,7 @@ impl Step<'_> {
                         ReadUnconfirmed,
                         [state.since.configuration, request.seq],
                         "served a ReadIndex read although, since the request arrived, its \
-                         leadership can have been confirmed by only {shortfall}"
+                         leadership could have been confirmed by only {shortfall}"
                     );
                 }
             }
@@ -977,16 +981,16 @@ impl Step<'_> {
                      after the request arrived"
                 );
             }
-            ReadPath::Lease if leads => self.hold_lease(request),
+            ReadPath::Lease if leads => self.check_lease(request),
             _ => return,
         }
         if leads && request.seq > self.knowledge.leadership.elected {
-            self.cover_inherited_entries(index, request.seq);
+            self.check_inherited_entries(index, request.seq);
         }
     }
 
     /// A new leader doesn't know which of its entries are committed, so a read covers all of them.
-    fn cover_inherited_entries(&mut self, index: u64, request: u64) {
+    fn check_inherited_entries(&mut self, index: u64, request: u64) {
         let Leadership { inherited, elected, term, .. } = self.knowledge.leadership;
         if index < inherited && !self.has_quorum(|_, _| false) {
             violation!(
@@ -1002,7 +1006,7 @@ impl Step<'_> {
     /// A lease lasts for at most an election timeout from the time at which the leader sent a
     /// message that a quorum responded to. Sending `TimeoutNow` ends the lease, because the target
     /// may be elected at any time afterward.
-    fn hold_lease(&mut self, request: ReceivedRequest) {
+    fn check_lease(&mut self, request: ReceivedRequest) {
         if let Some(seq) = self.knowledge.leadership.handed_over.filter(|seq| *seq < request.seq) {
             violation!(
                 self,
