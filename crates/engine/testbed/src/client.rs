@@ -69,10 +69,12 @@ pub(crate) struct Client {
     write_failed: Option<(OpId, CowStr)>,
     /// The keys that the client still has to read in the current phase.
     pending_reads: VecDeque<Op>,
-    /// The ID of an end-of-run read that failed after the client had used its one retry.
+    /// The ID of an end-of-run read that still failed when the client stopped retrying.
     read_failed: Option<OpId>,
-    /// Whether the client has already retried a failed end-of-run read. Only one retry is allowed.
+    /// Whether the client has already retried a failed end-of-run read since its last success.
     has_retried_read: bool,
+    /// The time until which a failed end-of-run read is retried more than once.
+    retry_reads_until: Nanos,
 }
 
 /// An operation in flight.
@@ -129,6 +131,7 @@ impl Client {
             pending_reads: VecDeque::new(),
             read_failed: None,
             has_retried_read: false,
+            retry_reads_until: 0,
         }
     }
 
@@ -496,12 +499,15 @@ impl Client {
             // The number of keys is unbounded, so the deadline only limits a lack of progress.
             world.extend_deadline(world.deadlines.settle());
         }
-        self.observe_end(world.phases.phase(), (id, op), &outcome);
+        if matches!(outcome, Outcome::Ok { .. }) {
+            self.restart_read_retries(world);
+        }
+        self.observe_end(world.phases.phase(), world.now(), (id, op), &outcome);
         world.record(cause, EventKind::Return { id, outcome: Box::new(outcome), node: from });
         self.schedule_next_op(world);
     }
 
-    /// Returns the ID of an end-of-run read that failed after the client had used its one retry, if
+    /// Returns the ID of an end-of-run read that still failed when the client stopped retrying, if
     /// any.
     pub(crate) fn failed_read(&self) -> Option<OpId> {
         self.read_failed
@@ -526,15 +532,15 @@ impl Client {
     }
 
     /// Updates the progress of the end-of-run reads and write after an operation ends.
-    fn observe_end(&mut self, phase: Phase, (id, op): (OpId, Op), outcome: &Outcome) {
+    fn observe_end(&mut self, phase: Phase, now: Nanos, (id, op): (OpId, Op), outcome: &Outcome) {
         match (phase, outcome) {
             // A key that the system rejects as too large cannot hold data that might be lost.
             (Phase::FinalReads | Phase::DurabilityCheck, Outcome::Failed(reason))
                 if *reason == Refusal::TooLarge.name() => {}
-            // Allow one retry. The network's baseline loss rate still applies and can drop every
-            // reply to an operation.
+            // The network's baseline loss rate can drop every reply to an operation, and a
+            // membership change from the fault phase can still force an election.
             (Phase::FinalReads, Outcome::Failed(_) | Outcome::Unknown(_))
-                if !self.has_retried_read =>
+                if !self.has_retried_read || now < self.retry_reads_until =>
             {
                 self.has_retried_read = true;
                 self.pending_reads.push_back(op);
@@ -562,7 +568,15 @@ impl Client {
         let clients = world.scenario().cluster.clients as usize;
         self.pending_reads =
             reads.iter().skip(self.id as usize - 1).step_by(clients).cloned().collect();
+        self.restart_read_retries(world);
         self.begin_phase(world);
+    }
+
+    /// Allows the next end-of-run read to be retried at least once, and for as long as the cluster
+    /// may take to elect a leader.
+    fn restart_read_retries<M>(&mut self, world: &World<'_, M>) {
+        self.has_retried_read = false;
+        self.retry_reads_until = world.now().saturating_add(world.deadlines.outage());
     }
 
     /// Starts the client's end-of-run write, unless the workload is read-only.

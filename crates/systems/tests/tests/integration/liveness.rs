@@ -220,6 +220,23 @@ fn detects_stalled_admin_requests() {
 }
 
 #[test]
+fn final_reads_are_retried_for_the_whole_liveness_bound() {
+    let impatient = scenario(
+        "limits = { duration = '500ms', available-within = '2s' }\n\
+         workload = { op-timeout = '100ms', attempt-timeout = '100ms' }",
+    );
+    let (mut began, mut ended) = (0, 0);
+    let verdict = run(NO_READS, &impatient, 1, &mut |event| {
+        ended = event.at;
+        if matches!(event.kind, EventKind::Phase { name: squall_trace::Phase::FinalReads }) {
+            began = event.at;
+        }
+    });
+    assert_eq!(found(verdict).0, "liveness/no-read");
+    assert!((2_000..2_200).contains(&((ended - began) / 1_000_000)), "{began} to {ended}");
+}
+
+#[test]
 fn detects_failed_final_write() {
     // Disable the liveness check during the fault phase.
     let text = "[limits]\nduration = \"2s\"\navailable-within = \"0s\"";
