@@ -353,7 +353,7 @@ impl Knowledge {
         let (from, round) = (id.from, self.leadership.rounds);
         let is_granted = message.reject != Some(true);
         self.has_received = true;
-        if !message.is_opaque && self.must_answer(id.to, message, state, settings) {
+        if !message.is_opaque && self.must_answer(id, message, state, settings) {
             let open = &mut self.peer(from).open_requests[exchange_of(kind)];
             open.get_or_insert(OpenRequest { kind, term, seq: now.seq });
         }
@@ -406,23 +406,25 @@ impl Knowledge {
         }
     }
 
-    /// Returns whether `node` has to respond to a request, whatever else is in its mailbox.
+    /// Returns whether the recipient has to respond to a request, whatever else is in its mailbox.
     ///
     /// Without pre-vote and check-quorum, a node may ignore a stale leader, because its own election
-    /// will depose that leader. A node may ignore a stale vote request and, with check-quorum, any
-    /// request for a later term while it may have a leader.
+    /// will depose that leader. A node may ignore a vote request that is stale or comes from a
+    /// non-voter and, with check-quorum, any request for a later term while it may have a leader.
     #[inline]
     fn must_answer(
         &self,
-        node: NodeId,
+        id: MessageId,
         request: &Message,
         state: &Replica,
         settings: &Settings,
     ) -> bool {
+        let configuration = state.configuration.unwrap_or_default();
         let may_vote = || {
             let is_leaderless = matches!(state.role, Role::Follower | Role::Learner)
                 && self.leader_term < state.term.max(1);
             settings.has_no_leases
+                && configuration.all_voters().contains(id.from)
                 && (!settings.check_quorum || is_leaderless || request.term <= state.term)
         };
         let is_due = match request.kind {
@@ -431,9 +433,7 @@ impl Knowledge {
             PreVote => may_vote(),
             _ => false,
         };
-        is_due
-            && !self.has_opaque
-            && state.configuration.is_some_and(|current| current.members().contains(node))
+        is_due && !self.has_opaque && configuration.members().contains(id.to)
     }
 
     /// Records an append, snapshot or heartbeat that is not known to be out of date.

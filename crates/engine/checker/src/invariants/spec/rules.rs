@@ -869,6 +869,8 @@ impl Step<'_> {
             }
             if !new.members().contains(self.node) {
                 peer.open_requests = [None; 3];
+            } else if !new.all_voters().contains(id) {
+                peer.open_requests[..exchange_of(Append)].fill(None);
             }
         }
         let Some(old) = state.configuration else { return };

@@ -429,6 +429,9 @@ fn requests_are_answered_once_the_disk_is_idle() {
     let mut answered = asked();
     busy(answered.vote(4, 1, 2).sync(4).send(4, 2, accept(VoteResponse, 1)));
     answered.conforms();
+    let mut removed = asked();
+    busy(removed.configure(4, 1, &[1, 3], &[]).deliver(2, 4, request(Vote, 1, (0, 0))));
+    removed.conforms();
 }
 
 #[test]
