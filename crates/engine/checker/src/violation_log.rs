@@ -101,7 +101,7 @@ impl ViolationLog {
     fn annotate_new(&mut self, event: &Event) {
         for violation in &mut self.found[self.annotated..] {
             violation.at = event.at;
-            violation.indexes.extend(event.kind.subject().index);
+            violation.indexes.extend(event.kind.subject().index.filter(|index| *index > 0));
         }
         self.annotated = self.found.len();
     }

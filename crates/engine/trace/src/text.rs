@@ -26,13 +26,24 @@ pub fn format_bytes(bytes: &[u8]) -> String {
     let bytes = &*squall_history::violation::strip_value_padding(bytes);
     let printable = |text: &&str| !text.is_empty() && !text.chars().any(char::is_control);
     if let Some(text) = std::str::from_utf8(bytes).ok().filter(printable) {
-        return text.into();
+        return shorten_padding(text);
     }
     let mut text = String::from("0x");
     for byte in bytes {
         write!(text, "{byte:02x}").expect("writing to a String cannot fail");
     }
     text
+}
+
+/// Shortens each run of underscores to eight. A value keeps its padding if it also has other parts,
+/// such as an appended value without padding.
+fn shorten_padding(text: &str) -> String {
+    let mut run = 0;
+    let is_kept = |character: &char| {
+        run = if *character == '_' { run + 1 } else { 0 };
+        run <= 8
+    };
+    text.chars().filter(is_kept).collect()
 }
 
 /// Formats an event as a single line with its time, [`actor_name`] and [description](describe_event).
@@ -418,4 +429,15 @@ pub fn format_exact_time(nanos: Nanos) -> String {
 #[must_use]
 pub fn format_time(nanos: Nanos) -> String {
     format!("{}.{:03}s", nanos / SECOND, nanos % SECOND / 1_000_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn padding_of_a_mixed_value_is_shortened() {
+        let value = format!("4.1{}x_y", "_".repeat(600));
+        assert_eq!(format_bytes(value.as_bytes()), "4.1________x_y");
+    }
 }

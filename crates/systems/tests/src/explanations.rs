@@ -566,7 +566,7 @@ impl<'a> Check<'a> {
         let reports = || self.events.iter().filter_map(state);
         // Checks that `index` is the first conflict, and that `others` reported another state.
         let first_conflict = |index, others: NodeSet| {
-            let (at, own, _) = state(self.step)?;
+            let (_, own, _) = state(self.step).filter(|(at, ..)| *at == index)?;
             let mut groups: BTreeMap<(u64, u64), NodeSet> = BTreeMap::new();
             for (index, digest, node) in reports().filter(|report| report.0 <= index) {
                 groups.entry((index, digest)).or_default().insert(node);
@@ -576,7 +576,7 @@ impl<'a> Check<'a> {
             let differ = groups.iter().any(|(key, nodes)| {
                 key.0 == index && key.1 != own && nodes.difference(groups[&(index, own)]) == others
             });
-            (at == index && is_first && differ).then(|| groups[&(index, own)])
+            (is_first && differ).then(|| groups[&(index, own)])
         };
         Some(match self.fact.claim {
             Claim::StateDiverged { index, minority, majority } => {

@@ -28,3 +28,7 @@ mod system_interface {}
 #[cfg(doctest)]
 #[doc = include_str!("../../../book/src/guide/assertions.md")]
 mod assertions {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../book/src/design/specification.md")]
+mod specification {}

@@ -72,6 +72,16 @@ pub enum Error {
         /// The names of the available models.
         known: Vec<&'static str>,
     },
+    /// The system's contract disables a rule that the specification doesn't have.
+    #[error(
+        "unknown rule `{name}` in the contract's `disabled_rules`; expected `spec/*` or a rule \
+         that `squall explain spec` lists, such as `spec/vote-not-durable`"
+    )]
+    #[non_exhaustive]
+    UnknownRule {
+        /// The entry of `disabled_rules`.
+        name: String,
+    },
 }
 
 // Tests usually `unwrap` this error, and multi-line diagnostics are unreadable when escaped.

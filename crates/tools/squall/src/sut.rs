@@ -209,8 +209,9 @@ impl Sut {
     }
 
     /// Checks that this system provides the model that a scenario uses, and the bug it injects, if
-    /// any.
+    /// any, and that its contract only disables rules that exist.
     pub(crate) fn validate(&self, scenario: &Scenario) -> Result<(), Error> {
+        validate_disabled_rules(self.contract(scenario).disabled_rules)?;
         if let Some(id) = &scenario.injected_bug {
             self.injected_bug(id)?;
         }
@@ -288,5 +289,30 @@ impl Debug for Sut {
 impl From<Sut> for Vec<Sut> {
     fn from(sut: Sut) -> Self {
         vec![sut]
+    }
+}
+
+fn validate_disabled_rules(rules: &[&str]) -> Result<(), Error> {
+    let exists = |rule: &str| {
+        rule.starts_with("spec/")
+            && (rule == "spec/*" || squall_testbed::all_signatures().any(|(name, _)| name == rule))
+    };
+    match rules.iter().find(|rule| !exists(rule)) {
+        Some(&name) => Err(Error::UnknownRule { name: name.to_owned() }),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_rules_of_the_specification_can_be_disabled() {
+        assert!(validate_disabled_rules(&["spec/*", "spec/vote-not-durable"]).is_ok());
+        for rule in ["spec/vote-not-durabel", "vote-not-durable", "liveness/no-read"] {
+            let result = validate_disabled_rules(&[rule]);
+            assert!(matches!(result, Err(Error::UnknownRule { name }) if name == rule), "{rule}");
+        }
     }
 }

@@ -350,9 +350,9 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is available");
         let server = format!("http://{}", listener.local_addr().expect("bound"));
         let op = Op::Put { key: "x".into(), value: "1".into() };
-        let ask = |within| {
+        let ask = |server: &str, within| {
             ApiClient::new(&ServerInterface::Raftkv, None).execute(
-                &server,
+                server,
                 &op,
                 ReadMode::ReadIndex,
                 None,
@@ -360,9 +360,10 @@ mod tests {
             )
         };
         // The kernel accepts the connection, but no response ever arrives.
-        assert_eq!(ask(Duration::from_millis(50)), ApiOutcome::Unknown("timeout"));
-        drop(listener);
+        assert_eq!(ask(&server, Duration::from_millis(50)), ApiOutcome::Unknown("timeout"));
+        // Closing the listener would not do, because a process that another test is spawning may
+        // still hold a copy of it.
         let refused = ApiOutcome::Refused { why: "unreachable", leader: None };
-        assert_eq!(ask(Duration::from_secs(5)), refused);
+        assert_eq!(ask("http://127.0.0.1:1", Duration::from_secs(5)), refused);
     }
 }

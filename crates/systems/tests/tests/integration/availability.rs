@@ -235,7 +235,8 @@ fn healing_does_not_rescue_a_cluster_that_needs_a_destroyed_node() {
             _ => true,
         });
     });
-    let with = |fault| run_with(needs_n1, &format!("limits.duration = '2s'\n[[fault]]\n{fault}"));
+    let settings = "limits.duration = '2s'\nnode.check-spec = false";
+    let with = |fault| run_with(needs_n1, &format!("{settings}\n[[fault]]\n{fault}"));
     assert_eq!(with("crash = { at = '1s', for = '9s', node = 'n1' }").verdict, Verdict::Pass);
     assert_eq!(signature(&with("destroy = { at = '1s', node = 'n1' }")), "liveness/no-leader");
 }

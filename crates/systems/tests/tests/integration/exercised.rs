@@ -66,7 +66,8 @@ fn node_without_raft_events_is_checked_by_history() {
 
 #[test]
 fn vacuous_run_is_inconclusive() {
-    let text = "[workload]\nmix = { get = 1 }\n[limits]\nduration = \"2s\"";
+    let text =
+        "node.check-spec = false\n[workload]\nmix = { get = 1 }\n[limits]\nduration = \"2s\"";
     let Verdict::Unknown(reason) = report(text, Some(NO_NOTES)).verdict else {
         panic!("a run that only reads an empty store should be inconclusive");
     };

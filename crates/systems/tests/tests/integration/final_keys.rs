@@ -103,7 +103,9 @@ fn renaming_keys_preserves_verdict_and_signatures() {
 
 #[test]
 fn read_back_covers_scripted_keys_and_final_writes_avoid_them() {
-    let plan = squall_testbed::build_plan(&scenario(FAILOVER, ["end1", "x"]), 1);
+    // The injection removes events that the node's contract declares and the specification needs.
+    let text = format!("node.check-spec = false\n{FAILOVER}");
+    let plan = squall_testbed::build_plan(&scenario(&text, ["end1", "x"]), 1);
     let (_, writes) = operations_in(Phase::FinalWrites, NO_RECOVERY_EVENTS, &plan);
     assert_eq!(keys(&writes), ["end1_", "end2"]);
     let (verdict, reads) = operations_in(Phase::DurabilityCheck, NO_RECOVERY_EVENTS, &plan);

@@ -87,7 +87,9 @@ const NOTHING: Option<InjectionPoint> = None;
 
 fn scenario(text: &str) -> Scenario {
     let text = format!("about = \"a test\"\n{text}");
-    squall_scenario::parse_scenario("test.toml", &text, &[])
+    // The specification would report the dropped messages before the stall that they cause.
+    let no_spec = ("node.check-spec".to_owned(), "false".to_owned());
+    squall_scenario::parse_scenario("test.toml", &text, &[no_spec])
         .unwrap_or_else(|p| panic!("{}", p.render(false)))
 }
 

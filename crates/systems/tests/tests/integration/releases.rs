@@ -106,8 +106,8 @@ fn compatible_rolling_upgrade_passes() {
 #[test]
 fn incompatible_rolling_upgrade_fails() {
     let (report, _) = upgraded::<Other>();
-    let found = report.verdict.signature();
-    assert!(found.as_ref().is_some_and(|found| found.starts_with("liveness/")), "{found:?}");
+    let Verdict::Fail(found) = report.verdict else { panic!("{:?}", report.verdict) };
+    assert!(found.iter().any(|violation| violation.check == "liveness"), "{found:?}");
 }
 
 #[test]

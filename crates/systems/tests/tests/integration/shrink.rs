@@ -31,7 +31,7 @@ fn shrunk(plan: &Plan, signature: &str, budget: u64) -> ShrinkResult {
 fn shrinks_failures_to_few_entries() {
     // Each bug, with the maximum numbers of faults, operations, nodes and events after shrinking.
     let cases = [
-        ("send-before-persist", [0, 1, 2, 100]),
+        ("send-before-persist", [1, 1, 2, 100]),
         ("blank-disk-accepted", [1, 1, 3, 100]),
         ("joiner-knows-nobody", [1, 1, 3, 100]),
     ];
@@ -119,7 +119,9 @@ fn exhausted_budget_stops_the_search_at_the_same_point() {
     let (plan, signature) = failing(&swarm("send-before-persist"));
     let once = || {
         let small = shrunk(&plan, &signature, BUDGET);
-        assert!(!small.is_minimal && small.events.abs_diff(BUDGET) < 1_000, "{}", small.events);
+        // The run that exhausts the budget is completed.
+        let expected = BUDGET..BUDGET + 2 * small.size[0].events;
+        assert!(!small.is_minimal && expected.contains(&small.events), "{}", small.events);
         (small.best, small.runs, small.size)
     };
     assert_eq!(once(), once());

@@ -454,7 +454,9 @@ impl Knowledge {
         }
         let peer = element(&mut self.peers, from);
         let verified = peer.verified.index_in(term);
-        // An append verifies nothing if its consistency check is certain to fail.
+        // An append verifies nothing if its consistency check is certain to fail. A node that has
+        // sent nothing yet may still be recovering, and may not have reported its log.
+        let is_log_known = is_ordered && self.has_sent;
         let is_mismatch = |previous: Position| {
             let known = verified.max(self.unsettled).max(state.commit).max(state.log.base_index());
             previous.index > known
@@ -462,7 +464,7 @@ impl Knowledge {
                 && state.log.term_at(previous.index) != Some(previous.term)
         };
         if kind == Snapshot
-            || kind == Append && !(is_ordered && message.position().is_some_and(is_mismatch))
+            || kind == Append && !(is_log_known && message.position().is_some_and(is_mismatch))
         {
             let end = Position { term, index: message.end().unwrap_or(u64::MAX) };
             (peer.verified, self.offered) = (peer.verified.max(end), self.offered.max(end));

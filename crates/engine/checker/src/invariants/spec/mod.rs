@@ -259,6 +259,9 @@ pub(crate) struct Specification {
     votes: PerNode<(u64, NodeId)>,
     /// The settings of each node, without those that a fault has made unreliable.
     settings: PerNode<Settings>,
+    /// Whether the system has reported the type of any message. Until then, every message is opaque,
+    /// whatever the contract says.
+    has_message_types: bool,
 }
 
 impl Specification {
@@ -291,8 +294,10 @@ impl Specification {
             }
             EventKind::Send { message: id, summary, .. } => {
                 let mut message = Message::new(id.number, Moment::of(event), summary);
+                self.has_message_types |= summary.kind != MessageKind::Other;
                 message.is_opaque |= summary.kind == MessageKind::Other
-                    && self.profile.allows(RaftVariation::UnclassifiedMessages);
+                    && (!self.has_message_types
+                        || self.profile.allows(RaftVariation::UnclassifiedMessages));
                 self.step(event, id.from, replicas, violations).send(id.to, &mut message);
                 let link = element(&mut self.links[id.from], id.to);
                 match link.get_mut((id.number % LINK_CAPACITY) as usize) {

@@ -83,7 +83,14 @@ impl Cluster {
 
     /// Starts a node with an empty log.
     pub(super) fn restart(&mut self, node: NodeId, term: u64, vote: NodeId) -> &mut Self {
-        self.input(node, EventKind::Start { node, incarnation: 0, reports: RaftEventKinds::ALL });
+        self.start(node).recover(node, term, vote)
+    }
+
+    pub(super) fn start(&mut self, node: NodeId) -> &mut Self {
+        self.input(node, EventKind::Start { node, incarnation: 0, reports: RaftEventKinds::ALL })
+    }
+
+    pub(super) fn recover(&mut self, node: NodeId, term: u64, vote: NodeId) -> &mut Self {
         let recovered = RaftEvent::Recovered {
             term: Some(term),
             vote,

@@ -283,6 +283,14 @@ fn ack_covers_a_verified_durable_prefix() {
 }
 
 #[test]
+fn append_that_arrives_during_recovery_verifies_the_log() {
+    let mut cluster = reelected();
+    cluster.start(2).deliver(1, 2, append(2, (3, 1), 0, 1)).recover(2, 2, 1);
+    cluster.append(2, 1, 1).append(2, 2, 1).append(2, 3, 1).role(2, Follower, 2).sync(2);
+    cluster.send(2, 1, ack(2, 3)).conforms();
+}
+
+#[test]
 fn acknowledged_entries_stay_until_the_next_leader() {
     let (truncate, response) = (RaftEvent::Truncate { from: 3 }, message(HeartbeatResponse, 1));
     let mut cluster = led();
