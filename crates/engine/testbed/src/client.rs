@@ -538,7 +538,7 @@ impl Client {
             (Phase::FinalReads | Phase::DurabilityCheck, Outcome::Failed(reason))
                 if *reason == Refusal::TooLarge.name() => {}
             // The network's baseline loss rate can drop every reply to an operation, and a
-            // membership change from the fault phase can still force an election.
+            // membership change from the fault phase can still force an election or a snapshot.
             (Phase::FinalReads, Outcome::Failed(_) | Outcome::Unknown(_))
                 if !self.has_retried_read || now < self.retry_reads_until =>
             {
@@ -573,10 +573,10 @@ impl Client {
     }
 
     /// Allows the next end-of-run read to be retried at least once, and for as long as the cluster
-    /// may take to elect a leader.
+    /// may take to recover.
     fn restart_read_retries<M>(&mut self, world: &World<'_, M>) {
         self.has_retried_read = false;
-        self.retry_reads_until = world.now().saturating_add(world.deadlines.outage());
+        self.retry_reads_until = world.now().saturating_add(world.deadlines.settle());
     }
 
     /// Starts the client's end-of-run write, unless the workload is read-only.

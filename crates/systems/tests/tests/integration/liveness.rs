@@ -222,9 +222,9 @@ fn detects_stalled_admin_requests() {
 }
 
 #[test]
-fn final_reads_are_retried_for_the_whole_liveness_bound() {
+fn final_reads_are_retried_for_the_settle_time() {
     let impatient = scenario(
-        "limits = { duration = '500ms', available-within = '2s' }\n\
+        "limits = { duration = '500ms', settle = '2s' }\n\
          workload = { op-timeout = '100ms', attempt-timeout = '100ms' }",
     );
     let (mut began, mut ended) = (0, 0);

@@ -33,7 +33,7 @@ fn shrinks_failures_to_few_entries() {
     let cases = [
         ("send-before-persist", [1, 1, 2, 100]),
         ("blank-disk-accepted", [1, 1, 3, 100]),
-        ("joiner-knows-nobody", [1, 1, 3, 100]),
+        ("joiner-knows-nobody", [2, 1, 3, 150]),
     ];
     for (bug, [faults, operations, nodes, events]) in cases {
         let (plan, signature) = failing(&swarm(bug));

@@ -944,9 +944,10 @@ impl Step<'_> {
             };
             !is_checked || state.since.configuration > delivered || self.has_quorum(confirms)
         });
-        if !peer.is_opaque {
-            response.echo.seq = peer.read_confirmed;
-        }
+        // Any opaque message from the follower may have been a request, but a third node may have
+        // forwarded a later one.
+        let direct = if peer.is_opaque { response.echo.seq } else { 0 };
+        response.echo.seq = direct.max(peer.read_confirmed);
         *self.knowledge.peer(to) = peer;
     }
 

@@ -467,9 +467,13 @@ fn leader_counts_itself_only_once_its_entry_is_durable() {
 
 #[test]
 fn read_request_may_be_forwarded_by_a_third_node() {
-    let mut cluster = led();
-    let read = MessageSummary::new(ReadIndex);
-    cluster.request_read(2).deliver(2, 3, read).deliver(3, 1, read).ping(3);
-    cluster.deliver(1, 2, message(ReadIndexResponse, 1).with_index(1));
-    cluster.serve_read(2, ReadPath::FollowerReadIndex, 1).conforms();
+    // An earlier opaque message from the reader must not hide the forwarded request.
+    for earlier in [HeartbeatResponse, Other] {
+        let mut cluster = led_with(&allowing(&[RaftVariation::UnclassifiedMessages]));
+        let read = MessageSummary::new(ReadIndex);
+        cluster.deliver(2, 1, message(earlier, 1));
+        cluster.request_read(2).deliver(2, 3, read).deliver(3, 1, read).ping(3);
+        cluster.deliver(1, 2, message(ReadIndexResponse, 1).with_index(1));
+        cluster.serve_read(2, ReadPath::FollowerReadIndex, 1).conforms();
+    }
 }
