@@ -226,9 +226,9 @@ pub mod system {
         MemoryLimit, MemoryUsage, MessageKind, MessageName, MessageSummary, Model, ModelCall,
         ModelSupport, Nanos, NodeId, NodeSet, NodeSettings, NodeStatus, Op, OpKind, OptionSpec,
         OptionValues, Output, PortableSettings, RaftEvent, RaftEventKind, RaftEventKinds,
-        RaftStatus, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId, Response,
-        RestartContract, Role, SessionSeq, SettingsSupport, StartMode, Support, System,
-        SystemOptions, Timer, Value, system_options,
+        RaftStatus, RaftVariation, Random, ReadMode, ReadPath, Refusal, Reply, Request, RequestId,
+        Response, RestartContract, Role, Sampling, SessionSeq, SettingsSupport, StartMode, Support,
+        System, SystemOptions, Timer, Value, system_options,
     };
 }
 
