@@ -1,9 +1,13 @@
-//! The facts that a node can have learned from the messages that were delivered to it.
+//! Tracks what each node could have learned from the messages delivered to it.
 //!
-//! A message is delivered to a mailbox, so the node may handle it much later, and the node's Raft
-//! events may lag behind its real state. Knowledge is therefore an upper bound: it includes every
-//! fact that the node *could* know. If a summary omits a field, the recipient is assumed to have
-//! received the most permissive value.
+//! The trace records when a message reaches a node's mailbox, but not when the node handles it, and
+//! the node's Raft events may lag behind its real state. [`Knowledge`] is therefore an upper bound:
+//! it includes every fact that the node *could* know. If a message summary omits a field, the field
+//! is assumed to have the most permissive value. A step that even this upper bound doesn't justify
+//! is certainly a bug.
+//!
+//! Events are identified by their sequence numbers in the trace. For example, a field that holds a
+//! "send event" holds the sequence number of the event in which a message was sent.
 
 use std::collections::VecDeque;
 
@@ -18,8 +22,8 @@ use super::{Settings, element};
 use crate::configuration::Configuration;
 use crate::replica::Replica;
 
-/// The number of unconfirmed ReadIndex requests that are remembered for each follower. Older ones
-/// count as confirmed.
+/// The maximum number of unconfirmed ReadIndex requests that are tracked for each follower. Older
+/// requests are assumed to have been confirmed.
 const READ_REQUESTS_MAX: usize = 64;
 
 /// The sequence number and virtual time of an event.
@@ -35,7 +39,10 @@ impl Moment {
     }
 }
 
-/// A term and a log index. The order is that of Raft §5.4.1: by term, and then by index.
+/// A log index paired with a term, ordered by term and then by index (Raft §5.4.1).
+///
+/// The term is usually that of the entry at the index. Where noted, it is instead the term in which
+/// the index was sent or acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     pub(super) term: u64,
@@ -43,13 +50,13 @@ pub(super) struct Position {
 }
 
 impl Position {
-    /// Returns the position of the node's last entry, unless its term is unknown.
+    /// Returns the position of the node's last log entry, or `None` if its term is unknown.
     pub(super) fn last_of(replica: &Replica) -> Option<Position> {
         let index = replica.log.last_index();
         Some(Position { term: replica.log.term_at(index)?, index })
     }
 
-    /// Returns the index if the position is from `term` or later, and otherwise 0.
+    /// Returns the index if this position's term is at least `term`, and 0 otherwise.
     pub(super) fn index_in(self, term: u64) -> u64 {
         if self.term >= term { self.index } else { 0 }
     }
@@ -61,26 +68,30 @@ impl std::fmt::Display for Position {
     }
 }
 
-/// A message in flight.
+/// The summary of a message in flight, together with facts about its sender at the time of sending.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Message {
+    /// The message's sequence number on its link.
     pub(super) number: u64,
     pub(super) sent: Moment,
-    /// The send event of the latest message that the sender had received from the recipient. This
-    /// message cannot be a response to anything sent after that.
-    pub(super) echo: Moment,
+    /// The send event of the latest message that this one could be a response to, which is the
+    /// latest message that the sender had received from the recipient.
+    ///
+    /// For a ReadIndex response, `seq` is narrowed to the latest request that the leader was
+    /// allowed to answer.
+    pub(super) responds_to: Moment,
     pub(super) kind: MessageKind,
-    /// Whether the contents are unknown, in which case the message could justify any step.
+    /// Whether the contents are unknown. An opaque message is assumed to justify any step.
     pub(super) is_opaque: bool,
-    /// Whether the sender may be campaigning because its leader told it to.
+    /// For a vote request, whether the candidate may have been told to campaign by `TimeoutNow`.
     pub(super) is_transfer: bool,
-    /// Whether the sender has reached `term`, as opposed to repeating a proposed term.
+    /// Whether the sender has reached `term`. If not, `term` was only proposed in a pre-vote.
     pub(super) is_own_term: bool,
     /// For a ReadIndex request, the other nodes on whose behalf the sender may be forwarding it.
     pub(super) origins: NodeSet,
     pub(super) reject: Option<bool>,
     pub(super) entries: Option<u32>,
-    /// The term, or 0 for a kind of message that needs none.
+    /// The term in the message, or 0 if the summary has none.
     pub(super) term: u64,
     pub(super) index: Option<u64>,
     pub(super) log_term: Option<u64>,
@@ -95,7 +106,7 @@ impl Message {
         Message {
             number,
             sent,
-            echo: sent,
+            responds_to: sent,
             kind,
             is_opaque: needs_term && term.is_none(),
             is_transfer: false,
@@ -110,11 +121,13 @@ impl Message {
         }
     }
 
+    /// Creates a message whose contents are unknown.
     pub(super) fn opaque(sent: Moment) -> Message {
         Message { is_opaque: true, ..Message::new(0, sent, &MessageSummary::new(Other)) }
     }
 
-    /// Returns the log entry that the message refers to.
+    /// Returns the log position in the message: the candidate's last entry in a vote request, the
+    /// entry that precedes the new ones in an append, or the last entry included in a snapshot.
     pub(super) fn position(&self) -> Option<Position> {
         Some(Position { term: self.log_term?, index: self.index? })
     }
@@ -126,9 +139,11 @@ impl Message {
     }
 }
 
-/// The messages that a node has received, and the commitments it has made, since it last started.
+/// A summary of the messages that a node has sent and received since it last started, and of the
+/// obligations that follow from them.
 #[derive(Debug, Default)]
 pub(super) struct Knowledge {
+    /// The state of the exchange with each peer, indexed by node ID.
     pub(super) peers: Vec<Peer>,
     /// Whether any message has been delivered.
     pub(super) has_received: bool,
@@ -136,55 +151,62 @@ pub(super) struct Knowledge {
     pub(super) has_sent: bool,
     /// Whether an opaque message has been delivered.
     pub(super) has_opaque: bool,
-    /// The highest term in any message, except for the proposed terms of pre-votes.
+    /// The highest term in any delivered message, excluding terms that a pre-vote only proposed.
     pub(super) term: u64,
-    /// The highest term in a message from a leader.
+    /// The highest term in any append, heartbeat or snapshot delivered from a leader.
     pub(super) leader_term: u64,
-    /// The highest index that a message declared to be committed.
+    /// The highest index that a leader's message has declared committed.
     pub(super) declared_commit: u64,
-    /// The highest index that the node may commit: one that a message declared committed, and up to
-    /// which the node's log is known to match its leader's.
+    /// The highest index that the node may commit as a follower. A message has declared this index
+    /// committed, and the node's log is known to match the leader's up to it.
     pub(super) committable: u64,
-    /// The end of the entries from earlier leaders that may still be waiting in the mailbox.
-    unsettled: u64,
-    /// The end of the entries that the latest leader has sent, with that leader's term.
-    offered: Position,
-    /// The last entry that the node acknowledged, with the term of the acknowledgment, and the
-    /// sequence number of the message.
+    /// The highest index received from earlier leaders, or 0 if the node has acknowledged all of
+    /// their entries. Unacknowledged entries may still be in the mailbox, so the log that the node
+    /// has reported may be out of date up to this index.
+    earlier_leaders_end: u64,
+    /// The highest index received from the latest leader, paired with that leader's term.
+    received_end: Position,
+    /// The highest index that the node has acknowledged, paired with the term of the
+    /// acknowledgment, and the acknowledgment's send event.
     pub(super) acknowledged: (Position, u64),
-    /// The latest term in which a leader told the node to campaign.
+    /// The highest term in which the node received `TimeoutNow`.
     pub(super) timeout_now_term: Option<u64>,
-    /// The send event of the node's latest ReadIndex request that a leader has validly answered.
+    /// The send event of the node's latest ReadIndex request for which it may have received a valid
+    /// response.
     pub(super) read_confirmed: u64,
-    /// The nodes whose ReadIndex requests have been delivered.
-    pub(super) readers: NodeSet,
-    /// A message that obliges the node to become a follower.
+    /// The nodes whose ReadIndex requests this node has received, and may forward to the leader.
+    pub(super) read_requesters: NodeSet,
+    /// A delivered message that requires the node to become a follower, until the node does so.
     pub(super) pending_step_down: Option<PendingStepDown>,
     /// The latest message that is known to have reset the node's election timer.
     pub(super) timer_reset: Option<Contact>,
-    /// A reason why the node shouldn't have started its current campaign.
+    /// The reason, if any, why the node was not allowed to start its current campaign.
     pub(super) ineligible: Option<Ineligible>,
-    /// The index and append event of the latest membership change that the node has committed.
+    /// The index and append event of a membership change that the node has committed.
     pub(super) committed_change: Option<(u64, u64)>,
-    /// The configuration that the node has just replaced, and the turn in which it did. The node
-    /// may have counted a quorum before it switched.
-    pub(super) replaced: Option<(Configuration, u64)>,
+    /// The node's previous configuration, and the turn in which it was replaced. During that turn,
+    /// the node may have counted a quorum in either configuration.
+    pub(super) old_configuration: Option<(Configuration, u64)>,
     /// The time at which the node last changed its configuration.
     pub(super) reconfigured_at: Nanos,
-    /// The durable term and vote, and the event that reported them. `None` if they are unknown.
+    /// The durable term, the durable vote, and the event that reported them, or `None` if the node
+    /// didn't report a term when it recovered.
     pub(super) durable_vote: Option<(u64, NodeId, u64)>,
     /// The latest event that changed the node's term or vote in memory.
     pub(super) vote_changed: u64,
-    /// The node's latest successful sync.
+    /// The event of the node's latest successful sync of a file or directory.
     pub(super) synced: u64,
-    /// The sequence number of the node's latest timer event. Cleared when that event causes a
-    /// heartbeat, so that each round is counted once.
+    /// The node's latest timer event. It is cleared by the first heartbeat that it causes, so that
+    /// each round of heartbeats is counted once.
     pub(super) timer: Option<u64>,
     pub(super) turns_without_disk_io: TurnsWithoutDiskIo,
     pub(super) leadership: Leadership,
 }
 
-/// The turns in which a node that isn't the leader has sent messages since its last disk operation.
+/// A run of turns in which a node other than the leader sent messages but performed no disk I/O.
+///
+/// A response may be held back until a write completes. After several such turns, no write can be
+/// pending, so a missing response is a bug.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TurnsWithoutDiskIo {
     pub(super) first: u64,
@@ -192,17 +214,19 @@ pub(super) struct TurnsWithoutDiskIo {
     pub(super) count: u32,
 }
 
-/// A delivered request that the node has to answer.
+/// A delivered request to which the node must respond, but hasn't yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OpenRequest {
     pub(super) kind: MessageKind,
     pub(super) term: u64,
+    /// The delivery event.
     pub(super) seq: u64,
 }
 
-/// Returns the slot in [`Peer::open_requests`] that a request or response of this kind belongs to.
+/// Returns the index into [`Peer::open_requests`] for a request or response of the given kind. Vote
+/// and pre-vote requests come before appends and heartbeats.
 #[inline]
-pub(super) fn exchange_of(kind: MessageKind) -> usize {
+pub(super) fn request_slot(kind: MessageKind) -> usize {
     match kind {
         Vote | VoteResponse => 0,
         PreVote | PreVoteResponse => 1,
@@ -210,39 +234,45 @@ pub(super) fn exchange_of(kind: MessageKind) -> usize {
     }
 }
 
-/// The state of a node's latest term as leader.
+/// The state of a node during its current or most recent term as leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Leadership {
     pub(super) term: u64,
     /// The event in which the node became leader.
     pub(super) elected: u64,
-    /// The end of the log at that time.
+    /// The last log index at the time of the election. Entries up to this index were inherited from
+    /// earlier leaders.
     pub(super) inherited: u64,
-    /// The number of timer events that have caused heartbeats. This is a lower bound on the number
-    /// of ticks, however the node's clock behaves.
+    /// The number of heartbeat rounds, that is, timer events that caused heartbeats. This is a
+    /// lower bound on the number of ticks, even if the node's clock is faulty.
     pub(super) rounds: u64,
-    /// The latest round in which check-quorum may have started afresh.
+    /// The latest round in which the leader may have restarted its check-quorum interval. An
+    /// election, a leadership transfer and a configuration change can all restart it.
     pub(super) quorum_round: u64,
-    /// The current transfer's target, the last log index when the transfer began, and the sequence
-    /// number of the event that began it.
+    /// The leadership transfer in progress: its target, the last log index when it began, and the
+    /// event that began it.
     pub(super) transfer: Option<(NodeId, u64, u64)>,
     /// The targets of all transfers in this term that have not ended.
-    pub(super) successors: NodeSet,
-    /// The event in which the node first told another one to campaign.
-    pub(super) handed_over: Option<u64>,
+    pub(super) transfer_targets: NodeSet,
+    /// The event in which the leader first sent `TimeoutNow`.
+    pub(super) timeout_now_sent: Option<u64>,
 }
 
-/// A delivered message that proves that the node's term or candidacy is over.
+/// A delivered message that requires its recipient to become a follower, because it shows a later
+/// term or, to a candidate, that another node has won the election.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingStepDown {
     pub(super) from: NodeId,
     pub(super) term: u64,
+    /// The delivery event.
     pub(super) seq: u64,
-    /// A turn by the end of which the node has handled the message.
+    /// The first turn in which the node sent a message after the delivery. The node must have
+    /// stepped down by the end of that turn.
     pub(super) handled_by: Option<u64>,
 }
 
-/// The delivery of a message from a leader or a candidate.
+/// The delivery of a message that may reset the recipient's election timer: an append or heartbeat
+/// from a leader, or a vote request from a candidate.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Contact {
     pub(super) from: NodeId,
@@ -251,85 +281,95 @@ pub(super) struct Contact {
     pub(super) delivered: Moment,
 }
 
-/// A reason why a node may not campaign.
+/// A reason why a node is not allowed to campaign.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Ineligible {
+    /// The node is not a voter in its configuration, and that configuration is committed.
     NotVoter,
-    /// The node has committed the membership change at `index`, but not adopted it.
-    Outdated {
-        index: u64,
-        seq: u64,
-    },
+    /// The node has committed the membership change at `index`, which it appended in the event
+    /// `seq`, but has not adopted it.
+    Outdated { index: u64, seq: u64 },
 }
 
-/// The messages that a node has exchanged with one peer.
+/// A summary of the messages that a node has exchanged with one peer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peer {
     /// Whether an opaque message has been delivered from the peer.
     pub(super) is_opaque: bool,
-    /// The send event of the peer's latest delivered message.
-    pub(super) latest: Moment,
-    /// The send event of the node's latest message that the peer could have responded to.
-    pub(super) confirmed: Moment,
+    /// The send event of the latest message delivered from the peer.
+    pub(super) last_sent: Moment,
+    /// The send event of this node's latest message to which the peer may have responded. A
+    /// response confirms that the peer had not moved to a later term when that message was sent.
+    pub(super) responded_to: Moment,
+    /// The latest append, heartbeat or vote request delivered from the peer.
     pub(super) contact: Option<Contact>,
-    /// The oldest unanswered vote request, pre-vote request, and append or heartbeat.
+    /// The peer's oldest unanswered request of each kind, indexed by [`request_slot`].
     pub(super) open_requests: [Option<OpenRequest>; 3],
     /// The terms for which the peer has requested pre-votes, as a bit set of the terms modulo 64.
     pub(super) pre_vote_terms: u64,
     pub(super) pre_vote_request: VoteRequest,
     pub(super) vote_request: VoteRequest,
-    /// The latest terms in which the peer granted a pre-vote and a vote.
+    /// The latest term for which the peer granted a pre-vote.
     pub(super) pre_vote_granted: Option<u64>,
+    /// The latest term in which the peer granted its vote, or 0 if it never has.
     pub(super) vote_granted: u64,
-    /// The last index up to which the peer's appends could have verified this node's log, paired
-    /// with the term of those appends.
+    /// The highest index up to which the peer's appends and snapshots may have shown that the two
+    /// logs match, paired with the term in which the peer sent them.
     pub(super) verified: Position,
-    /// The last entry that the peer acknowledged, with the term of the acknowledgment.
+    /// The highest index that the peer has acknowledged (Raft's `matchIndex`), paired with the term
+    /// of the acknowledgment.
     pub(super) matched: Position,
-    /// The delivery and send events of the peer's ReadIndex requests that await a quorum.
+    /// The delivery event and the send event of each ReadIndex request from the peer that is
+    /// waiting for a quorum, oldest first.
     pub(super) read_requests: VecDeque<(u64, u64)>,
     /// The send event of the peer's latest ReadIndex request that a quorum could have confirmed.
     pub(super) read_confirmed: u64,
-    /// The heartbeat round in which the node last heard from the peer, and the delivery event.
-    pub(super) heard: (u64, u64),
-    /// The number of rounds in which the peer has responded since it was last sent entries.
+    /// The heartbeat round and the delivery event of the latest message from the peer.
+    pub(super) last_heard: (u64, u64),
+    /// The number of heartbeat rounds in which the peer has responded since it was last sent
+    /// entries or a snapshot.
     pub(super) idle_rounds: u64,
-    /// An index that the peer has to acknowledge before the leader can resume sending entries.
-    pub(super) awaited: u64,
+    /// The index that the peer must acknowledge before the leader is required to send it more
+    /// entries, such as the index of a snapshot in flight.
+    pub(super) awaited_index: u64,
 }
 
-/// The latest vote request that a node received from a peer.
+/// The latest vote or pre-vote request that a node has received from a peer.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct VoteRequest {
     pub(super) term: u64,
+    /// The delivery event of the first request for `term`.
     pub(super) seq: u64,
-    /// The candidate's last entry. `None` if it is unknown, or if a stale request has also arrived,
-    /// because a refusal might then be the response to that request.
+    /// The candidate's last entry, or `None` if it is unknown. Also `None` once a stale request has
+    /// arrived from the same peer, because a refusal could be the response to that one.
     pub(super) last: Option<Position>,
-    /// A reason to refuse that applied to every copy of the request.
+    /// A reason why the node must refuse, if there was one for every copy of the request.
     pub(super) objection: Option<Objection>,
 }
 
-/// A reason to refuse a vote.
+/// A reason why a node must refuse a vote or pre-vote.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Objection {
-    /// The candidate's last entry is behind the voter's, which was appended by the event `seq`.
+    /// The candidate's log is less up to date than the voter's. The voter appended its last entry
+    /// in the event `seq`.
     StaleLog { theirs: Position, ours: Position, seq: u64 },
     /// The voter heard from a leader only `age` nanoseconds before the request arrived.
     LiveLeader { contact: Contact, age: Nanos },
 }
 
 impl Settings {
-    /// Returns a lower bound on the time that an election timer takes to expire. It allows for a
-    /// tick that is already due, and for one that waits in the mailbox.
+    /// Returns a lower bound on the time between resetting an election timer and its expiry.
+    ///
+    /// The bound is two ticks less than the election timeout, because one tick may be about to fire
+    /// and another may be waiting in the mailbox.
     pub(super) fn shortest_timeout(&self) -> Nanos {
         self.election_timeout.unwrap_or(0).saturating_sub(2 * self.tick)
     }
 }
 
 impl Knowledge {
-    /// Discards everything that a restart erases. The last term in which the node was leader is
-    /// kept, because some systems remain leader across a restart.
+    /// Clears the knowledge of a node that has restarted. Keeps the last term in which it was
+    /// leader, because some systems remain leader across a restart.
     pub(super) fn restart(&mut self) {
         let leadership = Leadership { term: self.leadership.term, ..Leadership::default() };
         *self = Knowledge { leadership, ..Knowledge::default() };
@@ -340,8 +380,9 @@ impl Knowledge {
         element(&mut self.peers, id)
     }
 
-    /// Adds the facts in a delivered message. `is_ordered` is true if the node handles messages in
-    /// the order of their delivery.
+    /// Records everything that the node can learn from a delivered message.
+    ///
+    /// `is_ordered` specifies whether the node handles messages in the order of delivery.
     pub(super) fn receive(
         &mut self,
         (now, id): (Moment, MessageId),
@@ -353,25 +394,26 @@ impl Knowledge {
         let (from, round) = (id.from, self.leadership.rounds);
         let is_granted = message.reject != Some(true);
         self.has_received = true;
-        if !message.is_opaque && self.must_answer(id, message, state, settings) {
-            let open = &mut self.peer(from).open_requests[exchange_of(kind)];
+        if !message.is_opaque && self.must_respond(id, message, state, settings) {
+            let open = &mut self.peer(from).open_requests[request_slot(kind)];
             open.get_or_insert(OpenRequest { kind, term, seq: now.seq });
         }
         let peer = element(&mut self.peers, from);
-        peer.latest = peer.latest.max(message.sent);
-        let is_new_round = std::mem::replace(&mut peer.heard, (round, now.seq)).0 < round;
+        peer.last_sent = peer.last_sent.max(message.sent);
+        let is_new_round = std::mem::replace(&mut peer.last_heard, (round, now.seq)).0 < round;
         if message.is_opaque {
             (peer.is_opaque, self.has_opaque) = (true, true);
-            peer.confirmed = peer.confirmed.max(message.echo);
-            self.read_confirmed = self.read_confirmed.max(message.echo.seq);
+            peer.responded_to = peer.responded_to.max(message.responds_to);
+            self.read_confirmed = self.read_confirmed.max(message.responds_to.seq);
             return;
         }
         let is_current = term == state.term || term > state.term && state.role != Role::Leader;
         if is_current && matches!(kind, AppendResponse | HeartbeatResponse | VoteResponse) {
-            peer.confirmed = peer.confirmed.max(message.echo);
+            peer.responded_to = peer.responded_to.max(message.responds_to);
         }
         if !matches!(kind, Append | Snapshot | Heartbeat) {
-            // raft-rs, for example, spreads the commit index through vote messages.
+            // Other messages may carry a commit index too. In raft-rs, for example, vote messages
+            // do.
             self.committable = self.committable.max(message.commit.unwrap_or(0));
         }
         match kind {
@@ -394,7 +436,7 @@ impl Knowledge {
             HeartbeatResponse if is_current && is_new_round => peer.idle_rounds += 1,
             ReadIndex => self.receive_read_request(now, from, message),
             ReadIndexResponse => {
-                self.read_confirmed = self.read_confirmed.max(message.echo.seq);
+                self.read_confirmed = self.read_confirmed.max(message.responds_to.seq);
                 self.committable = self.committable.max(message.index.unwrap_or(u64::MAX));
             }
             TimeoutNow => self.timeout_now_term = self.timeout_now_term.max(Some(term)),
@@ -402,17 +444,21 @@ impl Knowledge {
         }
         self.term = self.term.max(term);
         if term > state.term || state.role == Role::Candidate {
-            self.note_deposition((now, id), message, state);
+            self.require_step_down((now, id), message, state);
         }
     }
 
-    /// Returns whether the recipient has to respond to a request, whatever else is in its mailbox.
+    /// Returns whether the recipient must respond to `request`, no matter which other messages it
+    /// handles first.
     ///
-    /// Without pre-vote and check-quorum, a node may ignore a stale leader, because its own election
-    /// will depose that leader. A node may ignore a vote request that is stale or comes from a
-    /// non-voter and, with check-quorum, any request for a later term while it may have a leader.
+    /// Appends and heartbeats require a response only with pre-vote or check-quorum. Without them,
+    /// a node may ignore a stale leader, because the node's next election will depose that leader.
+    ///
+    /// A node may ignore a vote request that is stale or comes from a non-voter. With check-quorum,
+    /// it may also ignore a vote or pre-vote request for a later term while it may have a leader. A
+    /// system that uses leases may ignore any of them.
     #[inline]
-    fn must_answer(
+    fn must_respond(
         &self,
         id: MessageId,
         request: &Message,
@@ -427,16 +473,16 @@ impl Knowledge {
                 && configuration.all_voters().contains(id.from)
                 && (!settings.check_quorum || is_leaderless || request.term <= state.term)
         };
-        let is_due = match request.kind {
+        let is_required = match request.kind {
             Append | Heartbeat => settings.pre_vote || settings.check_quorum,
             Vote => request.term >= self.term.max(state.term) && may_vote(),
             PreVote => may_vote(),
             _ => false,
         };
-        is_due && !self.has_opaque && configuration.members().contains(id.to)
+        is_required && !self.has_opaque && configuration.members().contains(id.to)
     }
 
-    /// Records an append, snapshot or heartbeat that is not known to be out of date.
+    /// Records an append, snapshot or heartbeat whose term is at least the node's reported term.
     fn receive_from_leader(
         &mut self,
         now: Moment,
@@ -447,18 +493,26 @@ impl Knowledge {
     ) {
         let Message { kind, term, .. } = *message;
         self.leader_term = self.leader_term.max(term);
-        if term > self.offered.term {
-            let is_settled = self.acknowledged.0 >= self.offered;
-            self.unsettled = if is_settled { 0 } else { self.unsettled.max(self.offered.index) };
-            self.offered = Position { term, index: 0 };
+        if term > self.received_end.term {
+            let is_acknowledged = self.acknowledged.0 >= self.received_end;
+            self.earlier_leaders_end = if is_acknowledged {
+                0
+            } else {
+                self.earlier_leaders_end.max(self.received_end.index)
+            };
+            self.received_end = Position { term, index: 0 };
         }
         let peer = element(&mut self.peers, from);
         let verified = peer.verified.index_in(term);
-        // An append verifies nothing if its consistency check is certain to fail. A node that has
-        // sent nothing yet may still be recovering, and may not have reported its log.
+        // An append shows that the logs match unless its consistency check is certain to fail. That
+        // is only certain if the node's log is known, and a node that hasn't sent a message yet may
+        // still be recovering its log.
         let is_log_known = is_ordered && self.has_sent;
         let is_mismatch = |previous: Position| {
-            let known = verified.max(self.unsettled).max(state.commit).max(state.log.base_index());
+            let known = verified
+                .max(self.earlier_leaders_end)
+                .max(state.commit)
+                .max(state.log.base_index());
             previous.index > known
                 && previous.term != self.leadership.term
                 && state.log.term_at(previous.index) != Some(previous.term)
@@ -467,7 +521,8 @@ impl Knowledge {
             || kind == Append && !(is_log_known && message.position().is_some_and(is_mismatch))
         {
             let end = Position { term, index: message.end().unwrap_or(u64::MAX) };
-            (peer.verified, self.offered) = (peer.verified.max(end), self.offered.max(end));
+            (peer.verified, self.received_end) =
+                (peer.verified.max(end), self.received_end.max(end));
         }
         if kind != Snapshot {
             peer.contact = Some(Contact { from, term, is_leader: true, delivered: now });
@@ -479,10 +534,12 @@ impl Knowledge {
         self.committable = self.committable.max(self.declared_commit.min(verified));
     }
 
+    /// Queues a ReadIndex request for its sender, and for every node on whose behalf the sender may
+    /// have forwarded it.
     fn receive_read_request(&mut self, now: Moment, from: NodeId, request: &Message) {
         let mut origins = request.origins;
         origins.insert(from);
-        self.readers = self.readers.union(origins);
+        self.read_requesters = self.read_requesters.union(origins);
         for origin in origins.iter() {
             let peer = self.peer(origin);
             peer.read_requests.push_back((now.seq, request.sent.seq));
@@ -490,6 +547,7 @@ impl Knowledge {
         }
     }
 
+    /// Records a vote or pre-vote request, together with any reason why the node must refuse it.
     fn receive_vote_request(
         &mut self,
         now: Moment,
@@ -523,7 +581,8 @@ impl Knowledge {
             latest.last = None;
             return;
         }
-        // If any copy of the request was acceptable, the voter may grant the others too.
+        // A response can't be matched to a particular copy of a repeated request, so the node may
+        // grant the vote if any copy was acceptable.
         if term > latest.term {
             *latest = VoteRequest { term, seq: now.seq, last: request.position(), objection };
         } else if objection.is_none() {
@@ -534,15 +593,18 @@ impl Knowledge {
         }
     }
 
-    /// Records that the node has to become a follower, if `message` calls for it. A node may ignore
-    /// vote requests, messages from non-members, and all messages once it has been removed.
-    fn note_deposition(
+    /// Records that the node must become a follower, if `message` shows a later term or comes from
+    /// the leader of the term in which the node is a candidate.
+    ///
+    /// Vote requests and messages from non-members never require a step-down, and neither does any
+    /// message to a node that has been removed from the cluster.
+    fn require_step_down(
         &mut self,
         (now, id): (Moment, MessageId),
         message: &Message,
         state: &Replica,
     ) {
-        let deposes = match message.kind {
+        let must_step_down = match message.kind {
             Append | Heartbeat => message.term >= state.term,
             AppendResponse | HeartbeatResponse | VoteResponse | PreVoteResponse => {
                 message.term > state.term
@@ -550,7 +612,7 @@ impl Knowledge {
             _ => false,
         };
         let members = state.configuration.unwrap_or_default().members();
-        if deposes && members.contains(id.from) && members.contains(id.to) {
+        if must_step_down && members.contains(id.from) && members.contains(id.to) {
             let (from, term) = (id.from, message.term);
             self.pending_step_down.get_or_insert(PendingStepDown {
                 from,
@@ -563,8 +625,9 @@ impl Knowledge {
 }
 
 impl Peer {
-    /// Confirms the oldest ReadIndex requests for as long as `is_confirmed` holds. It is passed a
-    /// request's delivery event and the number of remaining requests.
+    /// Marks ReadIndex requests as confirmed, oldest first, until `is_confirmed` returns `false`.
+    ///
+    /// `is_confirmed` receives a request's delivery event and the number of requests still queued.
     pub(super) fn confirm_read_requests(&mut self, is_confirmed: impl Fn(u64, usize) -> bool) {
         while let Some(&(delivered, sent)) = self.read_requests.front()
             && is_confirmed(delivered, self.read_requests.len())

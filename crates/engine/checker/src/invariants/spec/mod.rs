@@ -1,14 +1,15 @@
-//! An executable specification of Raft, against which every message and state change is validated.
+//! An executable specification of Raft that validates every message and state change.
 //!
-//! The other invariants detect damage, such as two leaders in one term or a lost entry. A protocol
-//! bug causes damage only if a fault also lands in a narrow window, so most runs that execute the
-//! bug still pass them. This check detects the faulty step itself. It rests on one principle:
-//! **every step must be justified by the node's durable state and by the messages that the node has
-//! received.**
+//! The other invariants detect the consequences of a bug, such as two leaders in one term or a lost
+//! entry. A protocol bug has such consequences only if a fault also occurs within a narrow window,
+//! so most runs that execute the bug still pass those checks. This check detects the faulty step
+//! itself. It rests on one principle: **every step must be justified by the node's durable state
+//! and by the messages that the node has received.**
 //!
 //! * [`knowledge`] summarizes the messages that each node has received since it last started.
-//! * [`rules`] lists the preconditions of every message and state change.
-//! * This module declares the rules, and routes events and in-flight messages to the other two.
+//! * [`rules`] checks the preconditions of every message and state change.
+//! * This module declares the rules, tracks messages in flight, and dispatches events to the other
+//!   two modules.
 //!
 //! Checking an event takes O(n) time for n nodes, and the state kept for each pair of nodes is
 //! bounded.
@@ -146,7 +147,7 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
     }
 }
 
-/// The rules that don't apply to a system that never restarts.
+/// The rules about durability, which don't apply to a system that keeps no state across restarts.
 const DURABILITY_RULES: [Kind; 6] = [
     Kind::CommitNotDurable,
     Kind::TermNotDurable,
@@ -215,6 +216,7 @@ impl SystemProfile {
         profile
     }
 
+    /// Creates a profile that allows `variations` and makes no assumptions about the node settings.
     fn with(variations: &[RaftVariation]) -> SystemProfile {
         let mut profile =
             SystemProfile { variations: 0, disabled: 0, settings: Settings::default() };
@@ -244,11 +246,11 @@ impl Default for SystemProfile {
     }
 }
 
-/// The number of recent messages that are remembered for each link. If an older message is
-/// delivered, it is treated as opaque (its contents are unknown).
+/// The number of recent messages that are retained for each link. If an older message is delivered,
+/// it is treated as opaque, meaning that its contents are unknown.
 const LINK_CAPACITY: u64 = 1024;
 
-/// Validates the steps of all nodes.
+/// The `spec` check, which validates every step of every node.
 #[derive(Debug, Default)]
 pub(crate) struct Specification {
     profile: SystemProfile,
@@ -257,10 +259,10 @@ pub(crate) struct Specification {
     links: PerNode<Vec<Vec<Message>>>,
     /// The latest vote of each node, as a term and a candidate.
     votes: PerNode<(u64, NodeId)>,
-    /// The settings of each node, without those that a fault has made unreliable.
+    /// The settings of each node. A setting is reset to its default if a fault invalidates it.
     settings: PerNode<Settings>,
-    /// Whether the system has reported the type of any message. Until then, every message is opaque,
-    /// whatever the contract says.
+    /// Whether any message summary has had a kind other than `Other`. Until one does, every message
+    /// is treated as opaque, regardless of the contract.
     has_message_types: bool,
 }
 
@@ -271,7 +273,8 @@ impl Specification {
         Specification { profile, settings, ..Specification::default() }
     }
 
-    /// Turns off all rules, because an operator has overridden the protocol.
+    /// Turns off all rules for the rest of the run. Called when an operator overrides the protocol
+    /// by forcing a new membership.
     pub(crate) fn stop(&mut self) {
         self.profile.disabled = u64::MAX;
     }
@@ -329,13 +332,14 @@ impl Specification {
                     knowledge.synced = event.seq;
                 }
             }
-            EventKind::FaultStart { name, detail, .. } => self.distrust_settings(name, detail),
+            EventKind::FaultStart { name, detail, .. } => self.invalidate_settings(name, detail),
             _ => {}
         }
     }
 
-    /// Forgets the settings that a fault invalidates on its targets.
-    fn distrust_settings(&mut self, fault: &str, detail: &FaultDetail) {
+    /// Stops relying on the settings that a clock fault or a restart with new settings invalidates
+    /// on its target nodes.
+    fn invalidate_settings(&mut self, fault: &str, detail: &FaultDetail) {
         for node in detail.nodes.iter() {
             match fault {
                 DRIFT_KIND | JUMP_KIND => self.settings[node].election_timeout = None,
@@ -370,6 +374,7 @@ impl Specification {
     }
 }
 
+/// Returns the record of a sent message, or `None` if a later message has overwritten it.
 fn in_flight(links: &mut PerNode<Vec<Vec<Message>>>, id: MessageId) -> Option<&mut Message> {
     let link = links[id.from].get_mut(id.to as usize)?;
     link.get_mut((id.number % LINK_CAPACITY) as usize).filter(|message| message.number == id.number)

@@ -1,11 +1,13 @@
-//! The rules of Raft, as preconditions on each message and each state change.
+//! The rules of Raft, expressed as preconditions on each message and each state change.
 //!
-//! A node may handle several inputs before it reports the resulting state, and may hold a message
-//! back until a write completes. The state in which it made a decision is therefore not always
-//! visible, and the rules use only facts that can't have changed in the meantime. For example, a
-//! node acknowledges index 7 in term 3, but the response waits for an fsync. If the node is still in
-//! term 3 when the response is sent, entry 7 must be durable. If it has moved on to term 4, a new
-//! leader may have overwritten the entry, so the rule doesn't apply.
+//! A node handles its inputs in batches, called *turns*. It may handle several inputs before it
+//! reports the resulting state, and it may hold a message back until a write completes. The state
+//! in which it made a decision is therefore not always visible, so the rules rely only on facts
+//! that can't have changed since then.
+//!
+//! For example, suppose that a node acknowledges index 7 in term 3, but the response waits for an
+//! fsync. If the node is still in term 3 when the response is sent, entry 7 must be durable. If it
+//! has moved on to term 4, a new leader may have overwritten the entry, so the rule doesn't apply.
 
 use std::fmt;
 
@@ -20,7 +22,7 @@ use squall_trace::Event;
 
 use super::knowledge::{
     Ineligible, Knowledge, Leadership, Message, Moment, Objection, OpenRequest, Peer, Position,
-    TurnsWithoutDiskIo, VoteRequest, exchange_of,
+    TurnsWithoutDiskIo, VoteRequest, request_slot,
 };
 use super::{Kind, Settings, SystemProfile};
 use crate::configuration::{Configuration, node_list};
@@ -30,24 +32,30 @@ use crate::replica::Replica;
 use crate::requests::{ReceivedRequest, Requests};
 use crate::violation_log::ViolationLog;
 
-/// The number of heartbeat rounds for which a leader may neglect a follower that lacks entries.
+/// The maximum number of heartbeat rounds for which a leader may send no entries to a responsive
+/// follower that lacks them.
 const IDLE_ROUNDS_MAX: u64 = 8;
 
-/// The number of turns without disk activity after which no response can be waiting for a write.
+/// The number of turns without disk I/O after which a node is assumed to have no response waiting
+/// for a write.
 const QUIET_TURNS: u32 = 4;
 
 /// Reports that the node of `$step` broke a rule. `$evidence` lists the node's earlier events that
 /// prove it, and the rest formats a sentence whose subject is the node.
+// Reports that the node taking `$step` violated `$rule`.
+//
+// `$evidence` lists the sequence numbers of the earlier events that prove the violation. The
+// remaining arguments format the message, which is prefixed with the node's name.
 macro_rules! violation {
     ($step:ident, $rule:ident, $evidence:expr, $($predicate:tt)+) => {
         $step.report(Kind::$rule, &$evidence, format_args!($($predicate)+))
     };
 }
 
-/// One step of one node, with everything that could justify it.
+/// A single step of a node (a sent message or a state change), with the context needed to check it.
 pub(super) struct Step<'a> {
     pub(super) now: Moment,
-    /// The cause of the step, which is the last input of the batch that the node is handling.
+    /// The turn in which the step occurs, identified by the sequence number of its last input.
     pub(super) turn: u64,
     pub(super) node: NodeId,
     /// The node's state before the step.
@@ -61,19 +69,19 @@ pub(super) struct Step<'a> {
 }
 
 impl Step<'_> {
-    /// Checks the preconditions for sending `message` to node `to`, and adds what the recipient can
-    /// infer from it.
+    /// Checks the preconditions for sending `message` to node `to`, and annotates the message with
+    /// facts about its sender that later checks need.
     pub(super) fn send(&mut self, to: NodeId, message: &mut Message) {
-        message.echo = self.knowledge.peer(to).latest;
+        message.responds_to = self.knowledge.peer(to).last_sent;
         message.is_own_term = message.term <= self.state.term;
         self.knowledge.has_sent = true;
         if message.is_opaque {
             return;
         }
-        self.yield_to_later_term();
-        self.answer_requests(to, message.kind);
-        self.keep_acknowledged_entries();
-        self.advertise_commit(to, message);
+        self.check_step_down();
+        self.check_open_requests(to, message.kind);
+        self.check_acknowledged_entries();
+        self.check_declared_commit(to, message);
         let (term, is_accepted) = (message.term, message.reject == Some(false));
         match message.kind {
             // ANCHOR: messages
@@ -84,14 +92,14 @@ impl Step<'_> {
             VoteResponse if message.reject == Some(true) => self.refuse_vote(to, term),
             Append | Snapshot if self.act_as_leader(to, message) => self.replicate(to, message),
             Heartbeat if self.act_as_leader(to, message) => self.send_heartbeat(to, message),
-            TimeoutNow if self.act_as_leader(to, message) => self.hand_over(to, term),
+            TimeoutNow if self.act_as_leader(to, message) => self.send_timeout_now(to, term),
             AppendResponse if is_accepted => self.acknowledge(to, term, message.index),
             HeartbeatResponse if message.reject != Some(true) => {
                 self.reset_election_timer(to, term)
             }
             ReadIndexResponse => self.issue_read_index(to, message),
             // ANCHOR_END: messages
-            MessageKind::ReadIndex => message.origins = self.knowledge.readers,
+            MessageKind::ReadIndex => message.origins = self.knowledge.read_requesters,
             _ => {}
         }
     }
@@ -117,12 +125,12 @@ impl Step<'_> {
             RaftEvent::Transfer { to } => {
                 let leadership = &mut self.knowledge.leadership;
                 leadership.transfer = Some((to, self.state.log.last_index(), self.now.seq));
-                leadership.successors.insert(to);
+                leadership.transfer_targets.insert(to);
                 leadership.quorum_round = leadership.rounds;
             }
             RaftEvent::TransferEnded { to, .. } => {
                 self.knowledge.leadership.transfer = None;
-                self.knowledge.leadership.successors.remove(to);
+                self.knowledge.leadership.transfer_targets.remove(to);
             }
             RaftEvent::Read { request, path, index } => {
                 if let Some(request) = requests.find(self.node, OpId::from_request_id(request)) {
@@ -149,7 +157,7 @@ impl Step<'_> {
         if matches!(role, Role::Candidate | Role::Leader) {
             // A vote request that is still in the mailbox may now be stale or disruptive.
             for peer in &mut self.knowledge.peers {
-                peer.open_requests[..exchange_of(Append)].fill(None);
+                peer.open_requests[..request_slot(Append)].fill(None);
             }
         }
         match role {
@@ -160,10 +168,11 @@ impl Step<'_> {
         self.knowledge.timer_reset = None;
     }
 
-    /// A follower learns terms only from messages. In particular, a pre-vote changes no term.
+    /// Checks that a follower's term is one that it already knew or learned from a message. A term
+    /// that was only proposed in a pre-vote doesn't count.
     fn follow(&mut self, term: u64) {
         let Knowledge { term: received, has_opaque, has_received, .. } = *self.knowledge;
-        // A cluster may be bootstrapped from a snapshot, whose term the nodes then start in.
+        // The nodes of a cluster that is bootstrapped from a snapshot start in the snapshot's term.
         let logged = Position::last_of(self.state).unwrap_or_default().term;
         let known = received.max(self.state.term).max(logged);
         if term > known && has_received && !has_opaque {
@@ -177,10 +186,13 @@ impl Step<'_> {
         }
     }
 
-    /// A node becomes a follower when it learns of a later term, and a candidate also does when it
-    /// hears from the leader of its own term. The step is overdue once a later turn has begun.
-    fn yield_to_later_term(&mut self) {
-        let is_input = self.follows_input();
+    /// Checks that the node has become a follower after learning of a later term or, as a
+    /// candidate, after hearing from the leader of its own term.
+    ///
+    /// The node may still send messages during the turn in which it handles that message, so only a
+    /// message in a later turn is a violation.
+    fn check_step_down(&mut self) {
+        let is_input = self.is_caused_by_input();
         let Some(pending_step_down) = &mut self.knowledge.pending_step_down else { return };
         if !is_input
             || self.turn < pending_step_down.seq
@@ -202,26 +214,29 @@ impl Step<'_> {
         );
     }
 
-    /// Returns whether the step was caused by an input, in which case the node has handled all
-    /// messages delivered before that input. Events that follow an election record the election as
-    /// their cause, rather than an input.
-    fn follows_input(&self) -> bool {
+    /// Returns whether this step was caused by an input, in which case the node has handled every
+    /// message delivered before that input.
+    ///
+    /// The trace attributes the events that follow an election to the election, not to an input.
+    fn is_caused_by_input(&self) -> bool {
         self.turn != Event::NO_CAUSE && self.turn != self.knowledge.leadership.elected
     }
 
-    /// A node answers requests even if it is a learner, or if their sender is out of date. A
-    /// response may wait for a write, so it is overdue only once the node has sent other messages in
-    /// several turns without touching its disk.
-    fn answer_requests(&mut self, to: NodeId, kind: MessageKind) {
+    /// Checks that the node responds to requests, even if it is a learner or the sender's term is
+    /// stale.
+    ///
+    /// A response may be waiting for a write, so it is overdue only after the node has sent other
+    /// messages in [`QUIET_TURNS`] turns without any disk I/O.
+    fn check_open_requests(&mut self, to: NodeId, kind: MessageKind) {
         match kind {
             AppendResponse | HeartbeatResponse | VoteResponse | PreVoteResponse => {
-                self.knowledge.peer(to).open_requests[exchange_of(kind)] = None;
+                self.knowledge.peer(to).open_requests[request_slot(kind)] = None;
             }
             Vote | PreVote => {}
             _ => return,
         }
         let is_new_turn =
-            self.follows_input() && self.turn > self.knowledge.turns_without_disk_io.last;
+            self.is_caused_by_input() && self.turn > self.knowledge.turns_without_disk_io.last;
         if !is_new_turn || self.state.role == Role::Leader {
             return;
         }
@@ -247,8 +262,8 @@ impl Step<'_> {
         }
     }
 
-    /// A term is durable before the node leads it or accepts an append in it.
-    fn term_is_durable(&mut self, to: NodeId, term: u64) {
+    /// Checks that `term` is durable before the node acts as its leader or accepts an append in it.
+    fn check_term_durable(&mut self, to: NodeId, term: u64) {
         if let Some((durable, _, seq)) = self.knowledge.durable_vote
             && durable < term
         {
@@ -261,7 +276,8 @@ impl Step<'_> {
         }
     }
 
-    /// State becomes durable only through a sync that follows the change.
+    /// Checks that a sync has completed since the node changed the log, term or vote that it now
+    /// reports as durable.
     fn persist(&mut self, term: u64, vote: NodeId, last_index: u64) {
         let (state, Knowledge { synced, vote_changed, .. }) = (self.state, &*self.knowledge);
         let (synced, vote_changed) = (*synced, *vote_changed);
@@ -292,8 +308,9 @@ impl Step<'_> {
 
     // Elections (Raft §5.2, §5.4.1; thesis §4.2.3, §9.6)
 
-    /// A follower campaigns when its election timer expires or its leader tells it to. With
-    /// pre-vote, it increments its term only after a quorum has agreed.
+    /// Checks that a follower campaigns only when its election timer expires or its leader sends
+    /// `TimeoutNow`. With pre-vote, also checks that it increments its term only after a quorum has
+    /// granted pre-votes.
     fn campaign(&mut self, role: Role, term: u64) {
         let state = self.state;
         let was_follower = matches!(state.role, Role::Follower | Role::Learner);
@@ -332,7 +349,7 @@ impl Step<'_> {
             && needs_pre_vote
             && timeout_now_term < Some(previous)
             && let Some(shortfall) =
-                self.shortfall(|_, peer| peer.pre_vote_granted >= Some(previous))
+                self.missing_quorum(|_, peer| peer.pre_vote_granted >= Some(previous))
         {
             violation!(
                 self,
@@ -343,8 +360,11 @@ impl Step<'_> {
         }
     }
 
-    /// Only a voter campaigns, and only in the latest configuration that it knows to be committed.
-    /// A node whose removal is still uncommitted may be needed as leader (thesis §4.2.2).
+    /// Returns the reason, if any, why the node is not allowed to campaign.
+    ///
+    /// A candidate must be a voter, and must have adopted every membership change that it has
+    /// committed. A node may campaign until its removal commits, because it may be the only node
+    /// that can win (thesis §4.2.2).
     fn ineligibility(&self) -> Option<Ineligible> {
         let (state, configuration) = (self.state, self.state.configuration?);
         if configuration.index <= state.commit && !configuration.all_voters().contains(self.node) {
@@ -386,7 +406,8 @@ impl Step<'_> {
         }
     }
 
-    /// A candidate votes for itself, and advertises its last entry.
+    /// Checks that a vote request gives the candidate's actual last entry, and that the candidate's
+    /// vote for itself is durable.
     fn request_vote(&mut self, request: &mut Message) {
         self.check_eligibility();
         let (term, state) = (request.term, self.state);
@@ -403,7 +424,7 @@ impl Step<'_> {
                 "requested votes with {claimed} as its last, but its log ends with {last}"
             );
         }
-        if let Some(seq) = self.volatile_vote(term, self.node) {
+        if let Some(seq) = self.state_lacking_vote(term, self.node) {
             violation!(
                 self,
                 CandidacyNotDurable,
@@ -413,9 +434,11 @@ impl Step<'_> {
         }
     }
 
+    /// Checks the preconditions for granting a pre-vote.
     fn grant_pre_vote(&mut self, to: NodeId, term: u64) {
         let Peer { pre_vote_request: mut request, pre_vote_terms, .. } = *self.knowledge.peer(to);
-        // The response repeats the proposed term, or a pre-candidate could discard it as stale.
+        // The response must repeat the proposed term. Otherwise, the pre-candidate could discard it
+        // as stale.
         if pre_vote_terms >> (term % 64) & 1 == 0
             && !self.profile.allows(RaftVariation::EarlyElections)
         {
@@ -424,7 +447,8 @@ impl Step<'_> {
         self.grant(to, term, "pre-vote", request);
     }
 
-    /// A vote is durable before any other node learns of it.
+    /// Checks the preconditions for granting a vote. In particular, the vote must be durable before
+    /// any other node learns of it.
     fn grant_vote(&mut self, to: NodeId, term: u64) {
         let mut request = self.knowledge.peer(to).vote_request;
         // The node may be repeating a vote that it cast before it restarted.
@@ -432,7 +456,7 @@ impl Step<'_> {
             request.objection = None;
         }
         self.grant(to, term, "vote", request);
-        if let Some(seq) = self.volatile_vote(term, to) {
+        if let Some(seq) = self.state_lacking_vote(term, to) {
             violation!(
                 self,
                 VoteNotDurable,
@@ -445,8 +469,11 @@ impl Step<'_> {
         }
     }
 
-    /// A vote or pre-vote goes to a candidate that asked for it and has an up-to-date log. With
-    /// check-quorum, a node that has a live leader votes only in a leadership transfer.
+    /// Checks the preconditions that votes and pre-votes share.
+    ///
+    /// The candidate must have requested the vote, and its log must be at least as up to date as
+    /// the voter's. With check-quorum, a node that has recently heard from its leader may vote only
+    /// during a leadership transfer.
     fn grant(&mut self, to: NodeId, term: u64, ballot: &str, request: VoteRequest) {
         if self.knowledge.peer(to).is_opaque {
             return;
@@ -481,16 +508,17 @@ impl Step<'_> {
         }
     }
 
-    /// A node that has neither voted for another candidate nor heard from a leader in this term
-    /// votes for a candidate whose log is up to date.
+    /// Checks that a follower has a reason to refuse its vote: it has voted for another candidate,
+    /// it has heard from the leader of this term, or the candidate's log is less up to date than
+    /// its own.
     fn refuse_vote(&mut self, to: NodeId, term: u64) {
         let (state, request) = (self.state, self.knowledge.peer(to).vote_request);
-        let is_free = (state.role, state.term, request.term) == (Role::Follower, term, term)
+        let could_vote = (state.role, state.term, request.term) == (Role::Follower, term, term)
             && [0, to].contains(&state.vote)
             && self.knowledge.leader_term < term
             && !self.knowledge.has_opaque;
         if let Some((theirs, ours)) = request.last.zip(Position::last_of(state))
-            && is_free
+            && could_vote
             && theirs >= ours
         {
             violation!(
@@ -503,22 +531,23 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the event that reported the node's durable state, if that state lacks the given vote.
-    fn volatile_vote(&self, term: u64, candidate: NodeId) -> Option<u64> {
+    /// Returns the event that last reported the node's durable state, if that state doesn't yet
+    /// include a vote for `candidate` in `term`.
+    fn state_lacking_vote(&self, term: u64, candidate: NodeId) -> Option<u64> {
         let (durable_term, vote, seq) = self.knowledge.durable_vote?;
         (durable_term < term || durable_term == term && vote != candidate).then_some(seq)
     }
 
-    /// Clears the recorded reasons to refuse a vote. Called when the node's log is truncated or
-    /// replaced, which may have happened before the node compared it with a candidate's.
+    /// Clears the recorded reasons to refuse a vote when the node's log is truncated or replaced.
+    /// The node may have made that change before it compared its log with a candidate's.
     fn forget_log_comparisons(&mut self) {
         for peer in &mut self.knowledge.peers {
             (peer.pre_vote_request.objection, peer.vote_request.objection) = (None, None);
         }
     }
 
-    /// Records that the node has reset its election timer, if the input that it is responding to is
-    /// a message from its leader or from the candidate that it voted for.
+    /// Records that a follower has reset its election timer, if the current turn was triggered by a
+    /// message from its leader or from the candidate that it voted for.
     fn reset_election_timer(&mut self, to: NodeId, term: u64) {
         if let Some(contact) = self.knowledge.peer(to).contact
             && (contact.delivered.seq, contact.term, self.state.term) == (self.turn, term, term)
@@ -528,7 +557,8 @@ impl Step<'_> {
         }
     }
 
-    /// Records the start of a leadership, and checks that the node received votes from a quorum.
+    /// Checks that a new leader has received votes from a quorum, and records the start of its
+    /// term.
     fn lead(&mut self, term: u64) {
         let (state, node, votes) = (self.state, self.node, self.votes);
         let Leadership { term: led, rounds, .. } = self.knowledge.leadership;
@@ -541,7 +571,7 @@ impl Step<'_> {
             ..Leadership::default()
         };
         for peer in &mut self.knowledge.peers {
-            (peer.idle_rounds, peer.awaited) = (0, 0);
+            (peer.idle_rounds, peer.awaited_index) = (0, 0);
         }
         // If a peer's messages are opaque, fall back on the vote that it reported in its Raft
         // events.
@@ -549,7 +579,7 @@ impl Step<'_> {
         let may_have_voted = |id| !knows_votes || votes[id].0 > term || votes[id] == (term, node);
         let has_voted =
             |id, peer: &Peer| peer.vote_granted >= term || peer.is_opaque && may_have_voted(id);
-        if let Some(shortfall) = self.shortfall(has_voted).filter(|_| led != term) {
+        if let Some(shortfall) = self.missing_quorum(has_voted).filter(|_| led != term) {
             violation!(
                 self,
                 ElectedWithoutQuorum,
@@ -557,13 +587,16 @@ impl Step<'_> {
                 "became leader in term {term} with votes from only {shortfall}"
             );
         }
-        self.knowledge.replaced = None;
+        self.knowledge.old_configuration = None;
     }
 
     // Replication (Raft §5.3, §7; thesis §6.2)
 
-    /// Only the leader of a term sends appends, heartbeats and snapshots in that term. Returns
-    /// whether the node is still that leader, in which case its log has only grown.
+    /// Checks that only the leader of a term sends appends, heartbeats, snapshots and `TimeoutNow`
+    /// in that term.
+    ///
+    /// Returns whether the node is still the leader of the message's term. If so, its log has only
+    /// grown since it created the message, so the two can be compared.
     fn act_as_leader(&mut self, to: NodeId, message: &Message) -> bool {
         let (term, state) = (message.term, self.state);
         if term >= state.term && self.knowledge.leadership.term != term {
@@ -575,17 +608,17 @@ impl Step<'_> {
                 describe(message.kind)
             );
         }
-        self.term_is_durable(to, term);
+        self.check_term_durable(to, term);
         (state.role, state.term) == (Role::Leader, term)
     }
 
-    /// An append or a snapshot describes the leader's own log.
+    /// Checks that an append or a snapshot matches the leader's own log.
     fn replicate(&mut self, to: NodeId, message: &Message) {
         let (log, what) = (&self.state.log, describe(message.kind));
         let peer = self.knowledge.peer(to);
         peer.idle_rounds = 0;
         if message.kind == Snapshot {
-            peer.awaited = peer.awaited.max(message.index.unwrap_or(u64::MAX));
+            peer.awaited_index = peer.awaited_index.max(message.index.unwrap_or(u64::MAX));
         }
         if let Some(end) = message.end().filter(|end| *end > log.last_index()) {
             violation!(
@@ -607,15 +640,19 @@ impl Step<'_> {
         }
     }
 
-    /// A heartbeat has no consistency check, so it commits only entries that the follower has
-    /// acknowledged. It is no substitute for sending the entries that the follower lacks.
+    /// Checks a heartbeat's commit index, and that the leader doesn't send only heartbeats to a
+    /// follower that lacks entries.
+    ///
+    /// A heartbeat has no consistency check, so its commit index must not exceed the index that the
+    /// follower has acknowledged.
     fn send_heartbeat(&mut self, to: NodeId, message: &Message) {
         let state = self.state;
         if self.knowledge.timer.take_if(|timer| *timer == self.turn).is_some() {
             self.knowledge.leadership.rounds += 1;
             self.check_quorum();
         }
-        let Peer { matched, is_opaque, idle_rounds, awaited, heard, .. } = *self.knowledge.peer(to);
+        let Peer { matched, is_opaque, idle_rounds, awaited_index, last_heard, .. } =
+            *self.knowledge.peer(to);
         let matched = matched.index_in(state.term);
         if is_opaque {
             return;
@@ -630,9 +667,10 @@ impl Step<'_> {
                 state.term
             );
         }
-        // A follower that needs a snapshot may have to wait for it indefinitely.
+        // A follower that needs a snapshot is exempt, because the snapshot may take arbitrarily
+        // long.
         let lacks_entries =
-            (state.log.base_index().max(awaited)..state.log.last_index()).contains(&matched);
+            (state.log.base_index().max(awaited_index)..state.log.last_index()).contains(&matched);
         if !lacks_entries {
             self.knowledge.peer(to).idle_rounds = 0;
         } else if idle_rounds > IDLE_ROUNDS_MAX
@@ -641,7 +679,7 @@ impl Step<'_> {
             violation!(
                 self,
                 ReplicationStalled,
-                [state.log.seq_at(matched + 1), heard.1],
+                [state.log.seq_at(matched + 1), last_heard.1],
                 "sent n{to} no entries during {idle_rounds} rounds of heartbeats that n{to} \
                  answered, although n{to} had acknowledged only index {matched} of {}",
                 state.log.last_index()
@@ -649,7 +687,8 @@ impl Step<'_> {
         }
     }
 
-    /// With check-quorum, a leader steps down within two election timeouts of losing its quorum.
+    /// Checks that a leader with check-quorum steps down within two election timeouts of last
+    /// hearing from a quorum.
     fn check_quorum(&mut self) {
         let Settings { check_quorum: true, election_ticks: Some(ticks), .. } = *self.settings
         else {
@@ -658,7 +697,8 @@ impl Step<'_> {
         let Leadership { rounds, quorum_round, .. } = self.knowledge.leadership;
         let limit = 2 * ticks + 2;
         if rounds > quorum_round + limit
-            && let Some(shortfall) = self.shortfall(|_, peer| peer.heard.0 + limit >= rounds)
+            && let Some(shortfall) =
+                self.missing_quorum(|_, peer| peer.last_heard.0 + limit >= rounds)
         {
             violation!(
                 self,
@@ -670,11 +710,12 @@ impl Step<'_> {
         }
     }
 
-    /// A follower acknowledges only a durable prefix that is known to match its leader's log.
+    /// Checks that a follower acknowledges only a prefix of its log that is durable and known to
+    /// match the leader's log.
     fn acknowledge(&mut self, to: NodeId, term: u64, index: Option<u64>) {
         // Some libraries acknowledge index 0 to tell a stale leader about a later term.
         if index != Some(0) {
-            self.term_is_durable(to, term);
+            self.check_term_durable(to, term);
             self.reset_election_timer(to, term);
         }
         let Some(index @ 1..) = index else { return };
@@ -687,7 +728,8 @@ impl Step<'_> {
         let leads = (leader.role, leader.term) == (Role::Leader, term);
         let (ours, theirs) = (log.term_at(index), leader.log.term_at(index).filter(|_| leads));
         let Peer { verified, is_opaque, .. } = *self.knowledge.peer(to);
-        // Committed entries match, and so does a prefix that ends with an entry from this term.
+        // Committed entries always match the leader's. By the Log Matching Property, so does a
+        // prefix that ends with an entry from the leader's term.
         let verified = verified.index_in(term).max(state.commit).max(self.knowledge.committable);
         if index > log.last_index() {
             violation!(
@@ -727,9 +769,11 @@ impl Step<'_> {
         }
     }
 
-    /// Entries are removed only if they conflict with a leader's, so those that match the current
-    /// leader's log stay until a later leader appears.
-    fn keep_acknowledged_entries(&mut self) {
+    /// Checks that a follower keeps the entries that it has acknowledged until a later term begins.
+    ///
+    /// A follower removes only entries that conflict with its leader's log, and acknowledged
+    /// entries match that log.
+    fn check_acknowledged_entries(&mut self) {
         let ((acknowledged, seq), last) =
             (self.knowledge.acknowledged, self.state.log.last_index());
         if last < acknowledged.index
@@ -747,7 +791,8 @@ impl Step<'_> {
         }
     }
 
-    /// A follower installs a snapshot only if its log doesn't already extend beyond it.
+    /// Checks that a follower doesn't install a snapshot that is older than its commit index, or
+    /// that covers only a proper prefix of its log.
     fn install_snapshot(&mut self, index: u64, term: Option<u64>) {
         self.forget_log_comparisons();
         let (state, log) = (self.state, &self.state.log);
@@ -773,6 +818,8 @@ impl Step<'_> {
 
     // Commitment (Raft §5.3, §5.4.2) and membership changes (thesis §4)
 
+    /// Checks that the node is allowed to advance its commit index to `index`.
+    ///
     /// A leader commits an index once a quorum has acknowledged it in the leader's term. Any other
     /// node commits only entries that a leader has declared committed and that are known to match
     /// that leader's log.
@@ -784,16 +831,17 @@ impl Step<'_> {
         let Knowledge { declared_commit, committable, leader_term, .. } = *knowledge;
         let is_justified = index <= committable
             || index <= declared_commit && state.log.term_at(index) == Some(leader_term)
-            // Until it has exchanged messages, the node may be replaying a commit from its disk.
+            // A node that hasn't exchanged messages yet may be restoring its commit index from
+            // disk.
             || !(knowledge.has_received && knowledge.has_sent) && state.role != Role::Leader
             || knowledge.has_opaque;
         let term = knowledge.leadership.term;
         let has_matched = |_, peer: &Peer| peer.matched.index_in(term) >= index;
-        let shortfall = if is_justified { None } else { self.shortfall(has_matched) };
+        let shortfall = if is_justified { None } else { self.missing_quorum(has_matched) };
         if !is_justified && shortfall.is_none() && index > state.durable {
-            self.commit_without_self(index, has_matched);
+            self.check_follower_quorum(index, has_matched);
         }
-        self.knowledge.replaced.take_if(|(_, turn)| *turn != self.turn);
+        self.knowledge.old_configuration.take_if(|(_, turn)| *turn != self.turn);
         let Some(shortfall) = shortfall else { return };
         let entry = state.log.seq_at(index);
         if state.role == Role::Leader {
@@ -822,9 +870,11 @@ impl Step<'_> {
         }
     }
 
-    /// A leader may write in parallel with replication, but counts toward the quorum only once its
-    /// own write is durable (thesis §10.2.1).
-    fn commit_without_self(&mut self, index: u64, has_matched: impl Fn(NodeId, &Peer) -> bool) {
+    /// Checks that the followers alone form a quorum for an entry that isn't durable on the leader.
+    ///
+    /// A leader may write its log in parallel with replication, but counts toward the quorum only
+    /// once its own write is durable (thesis §10.2.1).
+    fn check_follower_quorum(&mut self, index: u64, has_matched: impl Fn(NodeId, &Peer) -> bool) {
         let mut others = self.supporters(has_matched);
         others.remove(self.node);
         if !self.is_quorum(others) {
@@ -839,8 +889,9 @@ impl Step<'_> {
         }
     }
 
-    /// A node declares only its own commit index, and sends only snapshots of committed entries.
-    fn advertise_commit(&mut self, to: NodeId, message: &Message) {
+    /// Checks that neither the commit index in a message nor the index of a snapshot exceeds the
+    /// sender's commit index.
+    fn check_declared_commit(&mut self, to: NodeId, message: &Message) {
         let declared = if message.kind == Snapshot { message.index } else { message.commit };
         if let Some(index) = declared.filter(|index| *index > self.state.commit) {
             violation!(
@@ -854,9 +905,11 @@ impl Step<'_> {
         }
     }
 
-    /// Records a new configuration. If a single-server change takes effect before it commits, the
-    /// leader must already have committed an entry in its term. Otherwise its quorums may be
-    /// disjoint from those of an uncommitted change by an earlier leader.
+    /// Records a new configuration, and checks that a leader doesn't adopt it too early.
+    ///
+    /// Before a leader adopts a single-server change that is not yet committed, it must have
+    /// committed an entry in its own term. Otherwise, its quorums may be disjoint from those of an
+    /// uncommitted change made by an earlier leader.
     fn reconfigure(&mut self, new: Configuration) {
         let (state, knowledge) = (self.state, &mut *self.knowledge);
         (knowledge.pending_step_down, knowledge.ineligible) = (None, None);
@@ -865,17 +918,17 @@ impl Step<'_> {
         for (id, peer) in (0..).zip(&mut knowledge.peers) {
             // If a removed node is added again, it may come back with an empty log.
             if !new.members().contains(id) {
-                peer.awaited = state.log.last_index() + 1;
+                peer.awaited_index = state.log.last_index() + 1;
             }
             if !new.members().contains(self.node) {
                 peer.open_requests = [None; 3];
             } else if !new.all_voters().contains(id) {
-                peer.open_requests[..exchange_of(Append)].fill(None);
+                peer.open_requests[..request_slot(Append)].fill(None);
             }
         }
         let Some(old) = state.configuration else { return };
-        if knowledge.replaced.is_none_or(|(_, turn)| turn != self.turn) {
-            knowledge.replaced = Some((old, self.turn));
+        if knowledge.old_configuration.is_none_or(|(_, turn)| turn != self.turn) {
+            knowledge.old_configuration = Some((old, self.turn));
         }
         let is_single = old.outgoing.union(new.outgoing).is_empty() && old.voters != new.voters;
         if is_single
@@ -898,10 +951,11 @@ impl Step<'_> {
 
     // Leadership transfer (thesis §3.10) and reads (thesis §6.4)
 
-    /// A leader brings the target's log up to date before telling it to campaign.
-    fn hand_over(&mut self, to: NodeId, term: u64) {
-        self.knowledge.leadership.handed_over.get_or_insert(self.now.seq);
-        if !self.knowledge.leadership.successors.contains(to) {
+    /// Checks that a leader sends `TimeoutNow` only to the target of a transfer, and only after the
+    /// target has acknowledged the entries that the leader had when the transfer began.
+    fn send_timeout_now(&mut self, to: NodeId, term: u64) {
+        self.knowledge.leadership.timeout_now_sent.get_or_insert(self.now.seq);
+        if !self.knowledge.leadership.transfer_targets.contains(to) {
             violation!(
                 self,
                 TransferUnrequested,
@@ -925,10 +979,12 @@ impl Step<'_> {
         }
     }
 
-    /// A leader answers a follower's ReadIndex request once a quorum has confirmed its leadership.
-    /// Summaries don't say which request a response is for, so the response is assumed to be for
-    /// the latest request that the leader is allowed to answer, and the follower's read is checked
-    /// against that.
+    /// Checks a leader's response to a ReadIndex request, and records which request it may answer.
+    ///
+    /// The leader may respond only after a quorum has confirmed its leadership. A message summary
+    /// doesn't identify the request, so the response is assumed to answer the latest one that has
+    /// been confirmed. [`Self::serve_read`] reports a violation if the follower then serves a read
+    /// that arrived after it sent that request.
     fn issue_read_index(&mut self, to: NodeId, response: &mut Message) {
         let state = self.state;
         let leads = (state.role, state.term) == (Role::Leader, response.term);
@@ -937,29 +993,30 @@ impl Step<'_> {
         }
         let is_checked = leads && !self.profile.allows(RaftVariation::ExtendedLeases);
         let mut peer = std::mem::take(self.knowledge.peer(to));
-        let confirmed = peer.confirmed.seq;
+        let responded_to = peer.responded_to.seq;
         peer.confirm_read_requests(|delivered, _| {
             let confirms = |id, other: &Peer| {
-                delivered < if id == to { confirmed } else { other.confirmed.seq }
+                delivered < if id == to { responded_to } else { other.responded_to.seq }
             };
             !is_checked || state.since.configuration > delivered || self.has_quorum(confirms)
         });
-        // Any opaque message from the follower may have been a request, but a third node may have
-        // forwarded a later one.
-        let direct = if peer.is_opaque { response.echo.seq } else { 0 };
-        response.echo.seq = direct.max(peer.read_confirmed);
+        // Any opaque message from the follower may have been a request. A later request may also
+        // have arrived through a third node, so use whichever is more recent.
+        let direct = if peer.is_opaque { response.responds_to.seq } else { 0 };
+        response.responds_to.seq = direct.max(peer.read_confirmed);
         *self.knowledge.peer(to) = peer;
     }
 
-    /// A read is served only after a quorum has responded to messages that the leader sent after
-    /// the read arrived, or while the leader holds a lease.
+    /// Checks that a read is served only while the leader holds a lease, or after a quorum has
+    /// responded to messages that the leader sent after the read arrived.
     fn serve_read(&mut self, request: ReceivedRequest, path: ReadPath, index: u64) {
         let state = self.state;
         let is_forwarded = self.knowledge.read_confirmed > request.seq;
         let leads = state.role == Role::Leader && state.since.configuration < request.seq;
         match path {
             ReadPath::ReadIndex if leads && (!is_forwarded || self.knowledge.has_opaque) => {
-                if let Some(shortfall) = self.shortfall(|_, peer| peer.confirmed.seq > request.seq)
+                if let Some(shortfall) =
+                    self.missing_quorum(|_, peer| peer.responded_to.seq > request.seq)
                 {
                     violation!(
                         self,
@@ -992,7 +1049,8 @@ impl Step<'_> {
         }
     }
 
-    /// A new leader doesn't know which of its entries are committed, so a read covers all of them.
+    /// Checks that a read at `index` covers every entry that the leader inherited, because a new
+    /// leader doesn't know which of them are committed. A sole voter is exempt.
     fn check_inherited_entries(&mut self, index: u64, request: u64) {
         let Leadership { inherited, elected, term, .. } = self.knowledge.leadership;
         if index < inherited && !self.has_quorum(|_, _| false) {
@@ -1006,11 +1064,15 @@ impl Step<'_> {
         }
     }
 
-    /// A lease lasts for at most an election timeout from the time at which the leader sent a
-    /// message that a quorum responded to. Sending `TimeoutNow` ends the lease, because the target
-    /// may be elected at any time afterward.
+    /// Checks that the leader's lease was still valid when a read arrived.
+    ///
+    /// A lease expires at most one election timeout after the leader sent the last message to which
+    /// a quorum responded. Sending `TimeoutNow` also ends the lease, because the target may be
+    /// elected at any time afterward.
     fn check_lease(&mut self, request: ReceivedRequest) {
-        if let Some(seq) = self.knowledge.leadership.handed_over.filter(|seq| *seq < request.seq) {
+        if let Some(seq) =
+            self.knowledge.leadership.timeout_now_sent.filter(|seq| *seq < request.seq)
+        {
             violation!(
                 self,
                 LeaseExpired,
@@ -1021,7 +1083,7 @@ impl Step<'_> {
         let Some(timeout) = self.settings.election_timeout else { return };
         let earliest = request.at.saturating_sub(timeout);
         if self.knowledge.reconfigured_at < earliest
-            && let Some(shortfall) = self.shortfall(|_, peer| peer.confirmed.at >= earliest)
+            && let Some(shortfall) = self.missing_quorum(|_, peer| peer.responded_to.at >= earliest)
         {
             violation!(
                 self,
@@ -1051,6 +1113,8 @@ impl Step<'_> {
         self.is_quorum(self.supporters(supports))
     }
 
+    /// Returns whether `supporters` is a quorum in the node's configuration, or in one that it has
+    /// only just replaced. Returns `true` if the configuration is unknown.
     fn is_quorum(&self, supporters: NodeSet) -> bool {
         let is_recent = |(_, turn): &(_, u64)| {
             *turn == self.turn || self.profile.allows(RaftVariation::DeferredSteps)
@@ -1058,13 +1122,15 @@ impl Step<'_> {
         self.state.configuration.is_none_or(|current| current.has_quorum(supporters))
             || self
                 .knowledge
-                .replaced
+                .old_configuration
                 .filter(is_recent)
                 .is_some_and(|(old, _)| old.has_quorum(supporters))
     }
 
-    /// Describes the supporters and the configuration, unless they may have formed a quorum.
-    fn shortfall(&self, supports: impl Fn(NodeId, &Peer) -> bool) -> Option<String> {
+    /// Returns `None` if this node and the peers that satisfy `supports` may have formed a quorum.
+    /// Otherwise, returns a description of those nodes and the configuration for a violation
+    /// message.
+    fn missing_quorum(&self, supports: impl Fn(NodeId, &Peer) -> bool) -> Option<String> {
         let configuration = self.state.configuration.filter(|_| !self.has_quorum(&supports))?;
         Some(format!("{} ({configuration})", node_list(self.supporters(supports))))
     }
