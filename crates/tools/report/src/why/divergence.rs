@@ -8,7 +8,7 @@ use squall_trace::Event;
 
 use super::fact::{Claim, Fact};
 use super::index::{Topic, TraceIndex, log_end, node_of, node_set, raft};
-use super::rules::{carrier, dependencies, trigger};
+use super::rules::{delivering_append, dependencies, triggering_message};
 
 /// Returns the applied index and state digest that `event` reports, if any.
 fn reported_state(event: &Event) -> Option<(u64, u64)> {
@@ -28,10 +28,10 @@ fn nodes(events: &[&Event]) -> NodeSet {
     node_set(events.iter().copied().filter_map(node_of))
 }
 
-/// Returns facts about the first log index for which nodes reported different states. Returns
-/// `None` if no such state had been reported by the event `step`.
+/// Returns facts about the first log index for which nodes reported different state digests, or
+/// `None` if no node had reported a diverging state by the event `step`.
 ///
-/// Later reports are counted too, because they may show which state the majority has.
+/// Reports after `step` are counted too, because they may show which state the majority has.
 pub(super) fn explain_state_divergence(trace: &TraceIndex<'_>, step: u64) -> Option<Vec<Fact>> {
     let mut reports: BTreeMap<u64, BTreeMap<u64, Vec<&Event>>> = BTreeMap::new();
     for event in trace.events {
@@ -40,15 +40,17 @@ pub(super) fn explain_state_divergence(trace: &TraceIndex<'_>, step: u64) -> Opt
         }
     }
     let (&index, groups) = reports.iter().find(|(_, groups)| groups.len() > 1)?;
-    // In a tie, suspect a snapshot before an applied entry, and a later report before an earlier.
+    // The state with the fewest nodes is the suspect. In a tie, suspect a snapshot rather than an
+    // applied entry, and then the state that was reported later.
     let is_applied = |event| matches!(raft(event), Some(RaftEvent::Apply { .. }));
     let mut groups: Vec<(&u64, &Vec<&Event>)> = groups.iter().collect();
     groups.sort_by_key(|(_, events)| (nodes(events).len(), is_applied(events[0]), !events[0].seq));
-    let ((digest, odd), (_, usual)) = (*groups.first()?, *groups.last()?);
-    let (first, minority) = (odd[0], nodes(odd));
+    let ((digest, suspect), (_, reference)) = (*groups.first()?, *groups.last()?);
+    let (first, minority) = (suspect[0], nodes(suspect));
     let node = node_of(first).filter(|_| first.seq <= step)?;
-    let majority = nodes(usual).difference(minority);
-    let own = usual.iter().copied().rfind(|own| node_of(own) == Some(node) && own.seq < first.seq);
+    let majority = nodes(reference).difference(minority);
+    let own =
+        reference.iter().copied().rfind(|own| node_of(own) == Some(node) && own.seq < first.seq);
     let claim = match own {
         Some(_) => Claim::StateChanged { index },
         None if majority.is_empty() => return None,
@@ -61,28 +63,32 @@ pub(super) fn explain_state_divergence(trace: &TraceIndex<'_>, step: u64) -> Opt
     let mut steps = dependencies(trace, first);
     steps.retain(|_| !matches!(raft(first), Some(RaftEvent::Recovered { .. })));
     let messages = steps.iter().filter_map(|step| match raft(step)? {
-        RaftEvent::Append { index, .. } => Some(carrier(trace, node, index, step)?.0.sent),
-        _ => trigger(trace, step),
+        RaftEvent::Append { index, .. } => {
+            Some(delivering_append(trace, node, index, step)?.0.sent)
+        }
+        _ => triggering_message(trace, step),
     });
-    let diverged = Fact::new(first, claim).citing([own.unwrap_or(usual[0])]).citing(messages);
+    let diverged = Fact::new(first, claim).citing([own.unwrap_or(reference[0])]).citing(messages);
     let mut facts = vec![diverged.citing(steps.iter().copied())];
     let others = reports.iter().filter(|(other, _)| **other != index);
-    let twins = others.filter_map(|(other, groups)| Some((*other, groups.get(digest)?[0])));
-    let twins = twins.filter(|(_, twin)| twin.seq < first.seq);
-    let twin = twins.min_by_key(|(other, _)| other.abs_diff(index));
+    let same_states = others.filter_map(|(other, groups)| Some((*other, groups.get(digest)?[0])));
+    let same_states = same_states.filter(|(_, same_state)| same_state.seq < first.seq);
+    let same_state = same_states.min_by_key(|(other, _)| other.abs_diff(index));
     let mut states = trace.current(node, Topic::Applied, first.seq);
     let previous = states.rfind(|event| !is_applied(event) || reported_state(event).is_some());
-    // The snapshot is not at fault if another node restored it well, or if the state didn't change.
-    let source = origin(trace, first).filter(|source| {
+    // The snapshot is not to blame if another node restored it correctly, or if restoring it left
+    // the node's state unchanged.
+    let source = snapshot_origin(trace, first).filter(|source| {
         reported_state(source).is_none()
             && previous.and_then(reported_state).is_none_or(|(_, old)| old != *digest)
-            && usual.iter().all(|good| origin(trace, good) != Some(source))
+            && reference.iter().all(|good| snapshot_origin(trace, good) != Some(source))
     });
-    if let Some((source, (other, twin))) = source.zip(twin) {
+    if let Some((source, (other, same_state))) = source.zip(same_state) {
         let claim = Claim::SnapshotOfOtherIndex { index, other, by: node };
-        facts.insert(0, Fact::new(source, claim).citing([twin, first]));
-    } else if let Some((other, twin)) = twin {
-        facts.push(Fact::new(first, Claim::StateOfOtherIndex { index, other }).citing([twin]));
+        facts.insert(0, Fact::new(source, claim).citing([same_state, first]));
+    } else if let Some((other, same_state)) = same_state {
+        facts
+            .push(Fact::new(first, Claim::StateOfOtherIndex { index, other }).citing([same_state]));
     } else if let Some(source) = source {
         let claim = Claim::SnapshotUnverified { index, by: node };
         facts.push(Fact::new(source, claim).citing([first]));
@@ -91,7 +97,8 @@ pub(super) fn explain_state_divergence(trace: &TraceIndex<'_>, step: u64) -> Opt
     if let Some((base, snapshot @ 1..)) = base.and_then(|base| Some((base, restored_index(base)?)))
     {
         let claim = Claim::DivergedAfterSnapshot { snapshot, index };
-        facts.insert(0, Fact::new(base, claim).citing([first]).citing(origin(trace, base)));
+        facts
+            .insert(0, Fact::new(base, claim).citing([first]).citing(snapshot_origin(trace, base)));
     }
     Some(facts)
 }
@@ -105,9 +112,11 @@ fn restored_index(event: &Event) -> Option<u64> {
     }
 }
 
-/// Returns the event that produced the snapshot that a node restores in `event`. This is the event
-/// in which a node took it or, if there is none, the event in which it was first sent.
-fn origin<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
+/// Returns the event that produced the snapshot that a node restores in `event`.
+///
+/// Follows the snapshot from each recipient back to its sender until it finds the node that took
+/// it. If the trace doesn't show that, returns the earliest event in which the snapshot was sent.
+fn snapshot_origin<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
     let (index, mut holder, mut found) = (restored_index(event)?, node_of(event)?, None);
     for earlier in trace.until(event.seq.saturating_add(1)).iter().rev() {
         match raft(earlier).filter(|_| node_of(earlier) == Some(holder)) {
@@ -143,11 +152,12 @@ pub(super) fn explain_configuration_divergence(
     let users = |used| {
         node_set(trace.events.iter().filter(|event| raft(event) == raft(used)).filter_map(node_of))
     };
-    let [odd, usual] =
+    let [suspect, reference] =
         if users(last).len() <= users(other).len() { [last, other] } else { [other, last] };
-    let others = Some(users(usual).difference(users(odd))).filter(|others| !others.is_empty())?;
-    let claim = Claim::ConfigurationDiverged { index, same: users(odd), others };
-    Some(Fact::new(odd, claim).citing([usual]).citing(trigger(trace, odd)))
+    let others =
+        Some(users(reference).difference(users(suspect))).filter(|others| !others.is_empty())?;
+    let claim = Claim::ConfigurationDiverged { index, same: users(suspect), others };
+    Some(Fact::new(suspect, claim).citing([reference]).citing(triggering_message(trace, suspect)))
 }
 
 /// Returns the events that appended the entries in a node's log, by index.
@@ -192,8 +202,9 @@ pub(super) fn explain_log_divergence(trace: &TraceIndex<'_>, cited: &[&Event]) -
         node_set(held.filter(|held| raft(held) == raft(entry)).filter_map(node_of))
     };
     pair.sort_by_key(|entry| holders(entry).len());
-    let [odd, usual] = pair;
-    let claim = Claim::LogDiverged { index, same: holders(odd), others: holders(usual) };
-    let message = carrier(trace, node_of(odd)?, index, odd).map(|(message, _)| message.sent);
-    Some(Fact::new(odd, claim).citing([usual]).citing(message))
+    let [suspect, reference] = pair;
+    let claim = Claim::LogDiverged { index, same: holders(suspect), others: holders(reference) };
+    let message = delivering_append(trace, node_of(suspect)?, index, suspect)
+        .map(|(message, _)| message.sent);
+    Some(Fact::new(suspect, claim).citing([reference]).citing(message))
 }

@@ -105,8 +105,8 @@ impl Explanation {
         blocks.join("\n\n")
     }
 
-    /// Returns the explanation as a JSON object. Each fact has its `kind`, `node`, `seq` and `text`,
-    /// and the rows of its `evidence`.
+    /// Returns the explanation as a JSON object. Each fact has the fields `kind`, `node`, `seq`,
+    /// `text` and `evidence`, which lists the cited events.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let event = |seq: &u64| {

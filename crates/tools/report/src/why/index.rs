@@ -154,7 +154,8 @@ impl<'a> TraceIndex<'a> {
             }
         }
         let raft_events = squall_trace::reported_raft_events(events);
-        // A snapshot that is installed silently would invalidate the reported log and commit index.
+        // If the system installs snapshots without reporting them, its reported log and commit
+        // index are unreliable.
         if message_kinds.contains(MessageKind::Snapshot.name())
             && !raft_events.contains(RaftEventKind::SnapshotInstalled)
         {
@@ -281,6 +282,7 @@ impl<'a> TraceIndex<'a> {
         self.term(node, before)
     }
 
+    /// Returns a node's commit index.
     pub(super) fn commit(&self, node: NodeId, before: u64) -> ReportedValue<'a, u64> {
         let event = self.current(node, Topic::Commit, before).next_back()?;
         match raft(event)? {
@@ -289,6 +291,7 @@ impl<'a> TraceIndex<'a> {
         }
     }
 
+    /// Returns the index of the last entry that a node applied.
     pub(super) fn applied(&self, node: NodeId, before: u64) -> ReportedValue<'a, u64> {
         let event = self.current(node, Topic::Applied, before).next_back()?;
         match raft(event)? {
@@ -344,6 +347,7 @@ impl<'a> TraceIndex<'a> {
         })
     }
 
+    /// Returns the state that a node had last reported before the event `before`.
     pub(super) fn view(&self, node: NodeId, before: u64) -> NodeView {
         let process = self.history(node, Topic::Process, 0..before).next_back();
         NodeView {
@@ -357,7 +361,8 @@ impl<'a> TraceIndex<'a> {
         }
     }
 
-    /// Returns a node's state after the event `step`, or `None` if it has never started.
+    /// Returns a fact that describes a node's state after the event `step`, or `None` if the node
+    /// has never started.
     pub(super) fn state(&self, node: NodeId, step: u64) -> Option<Fact> {
         use Topic::{Applied, Commit, Configuration, Log, Process, Role};
         let before = step.saturating_add(1);

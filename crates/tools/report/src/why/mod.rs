@@ -1,19 +1,19 @@
-//! Explains why a run failed, using only facts that its events prove.
+//! Explains why a run failed, using only facts that the trace proves.
 //!
-//! [`explain_failure`] returns an [`Explanation`] of a violation, or of an event, fault, node, message, log
-//! entry or operation. An explanation consists of [`Fact`]s. Each has a typed [`Claim`], from which
-//! its text is rendered, and cites the events that prove it.
+//! [`explain_failure`] returns an [`Explanation`] of a violation, or of an event, fault, node,
+//! message, log entry or operation. An explanation consists of [`Fact`]s. Each fact has a typed
+//! [`Claim`], from which its text is rendered, and cites the events that prove it.
 //!
 //! The analysis depends on the kinds of event that a violation cites, not on the check that
-//! reported it, so a new check needs no support here. Starting from the cited events, it follows
-//! each one back to the events that justify it: a commit to its acknowledgments, a leader to its
-//! votes, an entry to the message that carried it. This is a *backward slice* (Weiser, *Program
-//! Slicing*, 1981). Every step in the slice is compared with Raft's rules for a single node, and a
-//! step that breaks one becomes a *finding*. For example, a commit without a durable quorum leads
-//! to an acknowledgment, which may turn out to precede the follower's fsync.
+//! reported it, so a new check needs no support here. It follows each cited event back to the
+//! events that justify it: from a commit to the acknowledgments, from an election to the votes, and
+//! from a log entry to the message that carried it. The result is a *backward slice* (Weiser,
+//! *Program Slicing*, 1981). Every step in the slice is checked against Raft's rules for a single
+//! node, and a step that breaks a rule becomes a *finding*. For example, a commit without a durable
+//! quorum leads back to an acknowledgment, which the follower may have sent before its fsync.
 //!
-//! A claim that something didn't happen is made only if the system reports that kind of event.
-//! Producing an explanation always terminates, even if the trace is corrupt.
+//! An explanation claims that something didn't happen only if the system under test reports that
+//! kind of event. The analysis always terminates, even if the trace is corrupt.
 
 mod divergence;
 mod explanation;
@@ -67,11 +67,11 @@ pub fn explain_failure(events: &[Event], target: &ExplainTarget) -> Result<Expla
     match target {
         ExplainTarget::Violation(signature) => {
             let (event, violation) = find_violation(events, signature.as_deref())?;
-            builder.violation(event, violation);
+            builder.explain_violation(event, violation);
         }
-        _ => {
-            builder.item(target).ok_or_else(|| format!("`{target}` does not occur in the trace"))?
-        }
+        _ => builder
+            .explain_item(target)
+            .ok_or_else(|| format!("`{target}` does not occur in the trace"))?,
     }
     Ok(builder.finish())
 }
@@ -97,13 +97,15 @@ fn find_violation<'a>(
     })
 }
 
+/// Assembles an [`Explanation`] section by section.
 struct Builder<'t, 'a> {
     trace: &'t TraceIndex<'a>,
     explanation: Explanation,
 }
 
 impl<'a> Builder<'_, 'a> {
-    fn violation(&mut self, event: &'a Event, violation: &Violation) {
+    /// Explains `violation`, which was reported in `event`.
+    fn explain_violation(&mut self, event: &'a Event, violation: &Violation) {
         let (trace, liveness) = (self.trace, squall_checker::liveness::Liveness::CHECK);
         let check =
             squall_checker::checks().chain([liveness]).find(|check| check.name == violation.check);
@@ -113,11 +115,12 @@ impl<'a> Builder<'_, 'a> {
         let cited: Vec<&Event> =
             violation.core.iter().filter_map(|seq| trace.event(*seq)).collect();
         let ops = &violation.ops[violation.ops.len().saturating_sub(MAX_EVENTS)..];
-        // An unknown check that fires only some time after its last event has been waiting too.
+        // Treat a violation of an unknown check as a stall if time passed after its last cited
+        // event, because the check was then waiting for something to happen.
         let is_overdue = check.is_none() && cited.last().is_none_or(|last| last.at < violation.at);
         if is_overdue || [liveness.name, "availability", "recovery"].contains(&&*violation.check) {
             let reached = trace.until(event.seq).iter().find(|later| later.at > violation.at);
-            self.stall(
+            self.explain_stall(
                 &cited,
                 ops,
                 node_set(violation.nodes.iter().copied()),
@@ -126,12 +129,12 @@ impl<'a> Builder<'_, 'a> {
         } else {
             self.list(ExplanationSection::CITED, cited.iter().copied());
             let served = cited.last().and_then(|last| last.kind.subject().op);
-            self.steps(&cited, if ops.is_empty() { served.as_slice() } else { ops });
+            self.explain_steps(&cited, if ops.is_empty() { served.as_slice() } else { ops });
         }
     }
 
     /// Explains an item other than a violation. Returns `None` if it doesn't occur in the trace.
-    fn item(&mut self, target: &ExplainTarget) -> Option<()> {
+    fn explain_item(&mut self, target: &ExplainTarget) -> Option<()> {
         let trace = self.trace;
         let matching = |is_wanted: &dyn Fn(&Event) -> bool| -> Vec<&'a Event> {
             trace.events.iter().filter(|event| is_wanted(event)).collect()
@@ -143,12 +146,12 @@ impl<'a> Builder<'_, 'a> {
             ExplainTarget::Event(seq) => {
                 let event = trace.event(seq)?;
                 if let Some(violation) = event.kind.violation() {
-                    self.violation(event, violation);
+                    self.explain_violation(event, violation);
                     return Some(());
                 }
                 self.explanation.about = text::format_event_line(event);
                 self.list("Effects", matching(&|effect| effect.cause == seq));
-                self.steps(&[event], &[]);
+                self.explain_steps(&[event], &[]);
                 return Some(());
             }
             ExplainTarget::Fault(fault) => {
@@ -179,17 +182,17 @@ impl<'a> Builder<'_, 'a> {
         if let ExplainTarget::Message(_) = target {
             self.list("Effects", matching(&|event| event.cause == last.seq));
         }
-        self.steps(&[last], &ops);
+        self.explain_steps(&[last], &ops);
         Some(())
     }
 
     /// Explains what led to the events in `cited` and the operations in `ops`.
-    fn steps(&mut self, cited: &[&'a Event], ops: &[OpId]) {
+    fn explain_steps(&mut self, cited: &[&'a Event], ops: &[OpId]) {
         let trace = self.trace;
         let has_actor =
             |event: &&&Event| node_of(event).is_some() || event.kind.subject().op.is_some();
         let Some(&last) = cited.iter().rfind(has_actor).or(cited.last()) else { return };
-        let chain = chain(trace, last);
+        let chain = causal_chain(trace, last);
         let responders = cited.iter().filter_map(|event| match event.kind {
             EventKind::Return { node, .. } => Some(node),
             _ => node_of(event),
@@ -205,7 +208,7 @@ impl<'a> Builder<'_, 'a> {
             divergence::explain_log_divergence(trace, cited).into_iter().collect();
         facts.extend(divergence::explain_configuration_divergence(trace, cited));
         facts.extend(divergence::explain_state_divergence(trace, last.seq).into_iter().flatten());
-        // Of the writes that the final power failure lost, the first stands for all.
+        // If the final power failure lost several writes, examine only the first.
         let ops = if matches!(last.kind, EventKind::DiskContents { .. }) {
             &ops[..ops.len().min(1)]
         } else {
@@ -213,7 +216,8 @@ impl<'a> Builder<'_, 'a> {
         };
         facts.extend(operations::examine(trace, ops));
         facts.extend(operations::answered_while_joint(trace, last));
-        // A restart is relevant if it lost data, or lies between the cited events of its node.
+        // A recovery is relevant if it breaks a rule, for example by losing data, or if it lies
+        // between two cited events of the same node.
         let is_spanned = |recovery: &Event| {
             let own = || cited.iter().filter(|event| node_of(event) == node_of(recovery));
             own().any(|event| event.seq < recovery.seq)
@@ -226,7 +230,7 @@ impl<'a> Builder<'_, 'a> {
         let roots =
             cited.iter().chain(chain.iter().rev().take(3)).chain(&recoveries).copied().chain(steps);
         let mut broken: Vec<Fact> =
-            slice(trace, roots).filter_map(|event| rules::check(trace, event)).collect();
+            backward_slice(trace, roots).filter_map(|event| rules::check(trace, event)).collect();
         deduplicate(&mut broken);
         broken.sort_by_key(|fact| fact.step);
         facts.splice(0..0, broken);
@@ -240,19 +244,19 @@ impl<'a> Builder<'_, 'a> {
             .flat_map(|event| rules::dependencies(trace, event));
         let is_new = |event: &&Event| !cited.contains(event) && !chain.contains(event);
         self.list("Related earlier events", sorted(related.filter(is_new)));
-        self.preceding(last);
-        self.disks(&mut facts, cited, &recoveries, last);
+        self.list_preceding(last);
+        self.explain_recovery(&mut facts, cited, &recoveries, last);
         if self.explanation.is_violation {
             let retried = ops.iter().filter_map(|op| operations::proposed_repeatedly(trace, *op));
             let before = facts.is_empty().then_some(last.seq);
-            self.irregularities(retried.take(2).collect(), before);
+            self.list_irregularities(retried.take(2).collect(), before);
             facts.extend(first_sign(trace, cited, last).filter(|_| before.is_some()));
         }
         self.conclude(facts, nodes, last);
     }
 
-    /// Lists what happened at the node of the event `last` before that event.
-    fn preceding(&mut self, last: &'a Event) {
+    /// Adds sections that list the last inputs and state changes at a node before its event `last`.
+    fn list_preceding(&mut self, last: &'a Event) {
         let (trace, Some(node)) = (self.trace, node_of(last)) else { return };
         let own =
             || trace.until(last.seq).iter().rev().filter(|event| node_of(event) == Some(node));
@@ -267,7 +271,7 @@ impl<'a> Builder<'_, 'a> {
             Some(RaftEvent::Role { .. } | RaftEvent::Conf { .. } | RaftEvent::Transfer { .. }) => {
                 Some(event)
             }
-            _ if storage::is_milestone(event) => Some(event),
+            _ if storage::is_storage_milestone(event) => Some(event),
             _ if matches!(event.kind, EventKind::Receive { .. }) => {
                 let message = SentMessage::of(trace.cause(event)?)?;
                 (message.fields.term? > term? && message.fields.reject == Some(true))
@@ -278,9 +282,9 @@ impl<'a> Builder<'_, 'a> {
         self.list(ExplanationSection::CHANGES, sorted(changes.take(MAX_FINDINGS)));
     }
 
-    /// Adds the findings and the last disk operations of each node that failed to recover
-    /// correctly.
-    fn disks(
+    /// Looks for a node that failed to recover or recovered incompletely. Adds the storage bugs
+    /// that may explain this to `facts`, and adds a section with the node's last disk operations.
+    fn explain_recovery(
         &mut self,
         facts: &mut Vec<Fact>,
         cited: &[&'a Event],
@@ -299,7 +303,7 @@ impl<'a> Builder<'_, 'a> {
         });
         let mut suspects: Vec<&Event> = failed.collect();
         let failure = suspects.first().map(|failure| Fact::new(failure, Claim::FailedToRecover {}));
-        let is_short = |event: &&Event| {
+        let is_log_incomplete = |event: &&Event| {
             let EventKind::DiskContents { node, found } = &event.kind else { return false };
             let end =
                 found.first_index.saturating_add(found.entries.len() as u64).saturating_sub(1);
@@ -307,17 +311,19 @@ impl<'a> Builder<'_, 'a> {
             found.refused.is_none()
                 && last.is_some_and(|(last, _)| last.index > end.max(found.snapshot_index))
         };
-        suspects.extend(recoveries.iter().copied().chain(cited.iter().copied().filter(is_short)));
+        suspects.extend(
+            recoveries.iter().copied().chain(cited.iter().copied().filter(is_log_incomplete)),
+        );
         let restarts =
             facts.iter().filter(|fact| matches!(fact.claim, Claim::RestartedAfterWrite { .. }));
         suspects.extend(restarts.filter_map(|fact| trace.start(fact.node?, fact.step)));
         if let Some((node, recovery)) =
             suspects.first().and_then(|event| Some((node_of(event)?, *event)))
         {
-            // The mistake precedes the failed recovery that reveals it.
+            // List the storage bug before the failed recovery that it caused.
             let at = facts.iter().position(|fact| fact.step >= recovery.seq).unwrap_or(facts.len());
-            facts.splice(at..at, storage::hazards(trace, node, recovery));
-            self.list(ExplanationSection::DISK, storage::history(trace, node, recovery.seq));
+            facts.splice(at..at, storage::explain_data_loss(trace, node, recovery));
+            self.list(ExplanationSection::DISK, storage::storage_events(trace, node, recovery.seq));
         }
         facts.extend(failure);
         let phase = trace
@@ -334,7 +340,13 @@ impl<'a> Builder<'_, 'a> {
     }
 
     /// Explains why the nodes made no progress between the first `cited` event and `end`.
-    fn stall(&mut self, cited: &[&'a Event], ops: &[OpId], affected: NodeSet, end: &'a Event) {
+    fn explain_stall(
+        &mut self,
+        cited: &[&'a Event],
+        ops: &[OpId],
+        affected: NodeSet,
+        end: &'a Event,
+    ) {
         let trace = self.trace;
         let stall = Stall::new(trace, cited.first().map_or(0, |event| event.at), end);
         let mut facts = stall.findings(affected);
@@ -356,14 +368,15 @@ impl<'a> Builder<'_, 'a> {
         });
         self.list("Last changes of role or commit index", sorted(successes.take(MAX_FINDINGS)));
         let began = cited.first().map_or(end.seq, |event| event.seq);
-        self.irregularities(Vec::new(), facts.is_empty().then_some(began));
+        self.list_irregularities(Vec::new(), facts.is_empty().then_some(began));
         let nodes = affected.union(node_set(facts.iter().filter_map(|fact| fact.node)));
         self.conclude(facts, if nodes.is_empty() { trace.nodes } else { nodes }, end);
     }
 
-    /// Adds a section of possibly unrelated irregularities. It lists `facts`, and any steps shortly
-    /// before the event `before` that break a Raft rule.
-    fn irregularities(&mut self, facts: Vec<Fact>, before: Option<u64>) {
+    /// Adds a section of irregularities that may be unrelated to the violation. It lists the steps
+    /// that break a Raft rule shortly before the event `before`, if one is given, followed by
+    /// `facts`.
+    fn list_irregularities(&mut self, facts: Vec<Fact>, before: Option<u64>) {
         let recent = self.trace.until(before.unwrap_or(0)).iter().rev().take(RECENT_EVENTS);
         let mut broken: Vec<Fact> =
             recent.filter_map(|event| rules::check(self.trace, event)).collect();
@@ -410,7 +423,7 @@ impl<'a> Builder<'_, 'a> {
         );
     }
 
-    /// Adds a section with the last few of `events`.
+    /// Adds a section that lists the last [`MAX_EVENTS`] of `events`.
     fn list(&mut self, title: &'static str, events: impl IntoIterator<Item = &'a Event>) {
         let mut facts: Vec<Fact> = events.into_iter().map(Fact::event).collect();
         facts.drain(..facts.len().saturating_sub(MAX_EVENTS));
@@ -423,6 +436,7 @@ impl<'a> Builder<'_, 'a> {
         }
     }
 
+    /// Returns the explanation, with a copy of every event that it cites.
     fn finish(self) -> Explanation {
         let cited = self.explanation.facts().flat_map(|fact| &fact.evidence);
         let events =
@@ -432,13 +446,16 @@ impl<'a> Builder<'_, 'a> {
     }
 }
 
-/// Returns a fact that points to the step `last` and its input, if the violation is about a single
-/// node, as opposed to a conflict between nodes.
+/// Returns a fallback finding for a violation with no known cause. It points to the step `last` and
+/// the input that triggered it.
+///
+/// Returns `None` if the violation is a conflict between several nodes, because either could be to
+/// blame.
 fn first_sign<'a>(trace: &TraceIndex<'a>, cited: &[&'a Event], last: &'a Event) -> Option<Fact> {
     let node = node_of(last)?;
     let is_local =
         |event: &&Event| node_of(event) == Some(node) || SentMessage::of(event).is_some();
-    let input = rules::reason(trace, last);
+    let input = rules::direct_cause(trace, last);
     let sent =
         input.and_then(|input| trace.cause(input)).filter(|sent| SentMessage::of(sent).is_some());
     let role = trace.role(node, last.seq).map(|(_, event)| event);
@@ -450,10 +467,10 @@ fn first_sign<'a>(trace: &TraceIndex<'a>, cited: &[&'a Event], last: &'a Event) 
 
 /// Returns the causal chain that ends in `last`, oldest first. Also includes the network events,
 /// such as duplications, that affected messages in the chain.
-fn chain<'a>(trace: &TraceIndex<'a>, last: &'a Event) -> Vec<&'a Event> {
-    let causes =
-        std::iter::successors(Some(last), |event| rules::reason(trace, event)).take(MAX_EVENTS);
-    // Of a client's retries, only the one that got through matters.
+fn causal_chain<'a>(trace: &TraceIndex<'a>, last: &'a Event) -> Vec<&'a Event> {
+    let causes = std::iter::successors(Some(last), |event| rules::direct_cause(trace, event))
+        .take(MAX_EVENTS);
+    // Collapse a client's consecutive attempts into the last one, which reached the node.
     let is_attempt = |event: &Event| matches!(event.kind, EventKind::Attempt { .. });
     let mut causes: Vec<&Event> = causes.collect();
     causes.dedup_by(|earlier, later| is_attempt(earlier) && is_attempt(later));
@@ -466,8 +483,9 @@ fn chain<'a>(trace: &TraceIndex<'a>, last: &'a Event) -> Vec<&'a Event> {
     }))
 }
 
-/// Returns `roots` and the events that they depend on, nearest first.
-fn slice<'a>(
+/// Returns the backward slice of `roots`: those events and their transitive dependencies, in
+/// breadth-first order.
+fn backward_slice<'a>(
     trace: &TraceIndex<'a>,
     roots: impl Iterator<Item = &'a Event>,
 ) -> impl Iterator<Item = &'a Event> {
@@ -503,7 +521,7 @@ fn entry_events<'a>(trace: &TraceIndex<'a>, node: NodeId, index: u64) -> Vec<&'a
     }))
 }
 
-/// Returns `events` in order, without duplicates.
+/// Returns `events` sorted by sequence number, without duplicates.
 fn sorted<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<&'a Event> {
     events.map(|event| (event.seq, event)).collect::<BTreeMap<_, _>>().into_values().collect()
 }

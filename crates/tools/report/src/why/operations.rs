@@ -1,4 +1,4 @@
-//! Examines how nodes served client operations.
+//! Finds bugs in how nodes served client operations, such as early responses and stale reads.
 
 use squall_history::{OpId, Outcome};
 use squall_system::{MessageKind, NodeId, Op, Output, RaftEvent, ReadPath};
@@ -25,6 +25,7 @@ struct Completed<'a> {
     index: Option<u64>,
 }
 
+/// Builds a [`Completed`] from the events of one operation, or returns `None` if it didn't succeed.
 fn completed<'a>(events: &[&'a Event]) -> Option<Completed<'a>> {
     let invoked = *events.first()?;
     let EventKind::Invoke { id, op } = &invoked.kind else { return None };
@@ -73,6 +74,8 @@ pub(super) fn examine(trace: &TraceIndex<'_>, ops: &[OpId]) -> Vec<Fact> {
     facts
 }
 
+/// Returns a fact if a node acknowledged a write in the same step in which it received it, which
+/// leaves no time for replication.
 fn answered_immediately(trace: &TraceIndex<'_>, write: &Completed<'_>) -> Option<Fact> {
     let attempt = trace.cause(write.returned)?;
     let EventKind::Attempt { id, attempt: number, .. } = attempt.kind else { return None };
@@ -94,8 +97,10 @@ fn proposals<'a>(events: &[&'a Event]) -> Vec<&'a Event> {
     events.iter().copied().filter(is_proposal).collect()
 }
 
-/// A proposal may still be committed until its index is committed with another entry, so only then
-/// may it be reported as failed.
+/// Returns a fact if an operation was proposed and the client was then told that it had failed.
+///
+/// A proposal can still commit until a different entry is committed at its index, so reporting a
+/// failure any earlier is a bug.
 fn failed_after_proposal(events: &[&Event]) -> Option<Fact> {
     let failed = *events.iter().find(|event| {
         matches!(&event.kind, EventKind::Return { outcome, .. } if matches!(**outcome, Outcome::Failed(_)))
@@ -140,6 +145,8 @@ fn outlived_lease(trace: &TraceIndex<'_>, op: OpId, read: &Event) -> Option<Fact
     Some(fact.citing([contact, successor, read]).citing(restart))
 }
 
+/// Returns a fact if a node acknowledged a write before it had committed the entry, or before any
+/// node had persisted it.
 fn answered_early(trace: &TraceIndex<'_>, write: &Completed<'_>) -> Option<Fact> {
     let (op, index, seq) = (write.id, write.index?, write.returned.seq);
     // The client receives the response later than the node sends it, so this misses some cases.
@@ -154,7 +161,8 @@ fn answered_early(trace: &TraceIndex<'_>, write: &Completed<'_>) -> Option<Fact>
     is_early.then(|| write.fact(Claim::AnsweredBeforePersist { op, index }).citing([previous]))
 }
 
-/// Finds that a node reported a membership change as complete during joint consensus.
+/// Returns a fact if a membership change completed while the node that handled it was still in the
+/// joint configuration.
 pub(super) fn answered_while_joint(trace: &TraceIndex<'_>, done: &Event) -> Option<Fact> {
     let EventKind::AdminDone { id: op } = done.kind else { return None };
     let request = events(trace, op)
@@ -230,11 +238,12 @@ fn unsafe_read(trace: &TraceIndex<'_>, op: OpId, events: &[&Event], read: &Event
         let role = trace.role(node, read.seq).map(|(_, event)| event);
         fact(Claim::ReadUnconfirmed { op, heard, configuration })
             .citing(role)
-            .citing(rules::trigger(trace, read))
+            .citing(rules::triggering_message(trace, read))
     })
 }
 
-/// Finds out why the commit index of a leader that served a read at `index` was behind.
+/// Returns a fact that explains why a leader served a read at the stale index `index`: either it
+/// lost its commit index in a restart, or it had not yet committed an entry in its own term.
 fn outdated_commit(
     trace: &TraceIndex<'_>,
     op: OpId,
@@ -258,8 +267,8 @@ fn outdated_commit(
         .then(|| fact(Claim::ReadBeforeOwnCommit { op, term }).citing([committed, elected]))
 }
 
-/// Relates the last operation that observes a key to the last write that had completed before it,
-/// unless it returned the value of that write.
+/// Finds the last operation that observed a key without returning the value of the latest write
+/// that completed before it. Returns a fact that relates that operation to the write.
 fn read_after_write(trace: &TraceIndex<'_>, done: &[Completed<'_>]) -> Option<Fact> {
     let observers = done
         .iter()
@@ -310,7 +319,7 @@ pub(super) fn interrupted(trace: &TraceIndex<'_>, node: NodeId, op: OpId) -> Opt
     Some(fact.citing(changes.into_iter().flatten()).citing([*arrived]).citing(appended))
 }
 
-/// Finds that a leader received an operation several times and never completed it.
+/// Returns a fact if the leader received `op` several times and never completed it.
 pub(super) fn not_serving(
     trace: &TraceIndex<'_>,
     leader: NodeId,

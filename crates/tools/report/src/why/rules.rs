@@ -1,8 +1,8 @@
-//! Checks individual steps against the rules that Raft gives each node (*Raft figure 2*).
+//! Checks individual steps against Raft's rules for a single node (*Raft figure 2*).
 //!
-//! The invariant checks detect that the cluster as a whole has gone wrong. The rules here assign
-//! the blame: each one compares a single step with the state of the node that took it.
-//! [`dependencies`] finds the steps that are worth checking.
+//! An invariant violation shows that the cluster as a whole is in a bad state. The rules here
+//! identify the node that is to blame, by comparing a single step with the state of the node that
+//! took it. [`dependencies`] selects the steps to check, and [`check`] applies the rules.
 
 use squall_system::{MessageKind, NodeId, NodeSet, RaftEvent, RaftEventKind, ReadPath, Role};
 use squall_trace::{Event, EventKind};
@@ -40,10 +40,10 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
                 });
                 acks.chain([Some(elected), entry(index)]).collect()
             }
-            None => vec![entry(index), trigger(trace, event)],
+            None => vec![entry(index), triggering_message(trace, event)],
         },
         Some(RaftEvent::Append { index, .. }) => {
-            vec![carrier(trace, node, index, event).map(|(message, _)| message.sent)]
+            vec![delivering_append(trace, node, index, event).map(|(message, _)| message.sent)]
         }
         Some(RaftEvent::Apply { index, .. }) => {
             let mut commits = trace.current(node, Topic::Commit, seq);
@@ -70,11 +70,15 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
         _ => match (&event.kind, SentMessage::of(event)) {
             (EventKind::Halt { .. } | EventKind::Panic { .. }, _) => {
                 let removed = removals(trace, node, 0..seq).next_back();
-                vec![trigger(trace, event), last_sent(&[MessageKind::AppendResponse]), removed]
+                vec![
+                    triggering_message(trace, event),
+                    last_sent(&[MessageKind::AppendResponse]),
+                    removed,
+                ]
             }
             (_, Some(message)) if message.accepts(MessageKind::AppendResponse) => {
                 let index = message.fields.index;
-                vec![index.and_then(entry), trigger(trace, event)]
+                vec![index.and_then(entry), triggering_message(trace, event)]
             }
             (_, Some(message)) => {
                 let commit = trace.commit(node, seq).filter(|_| message.fields.commit > Some(0));
@@ -99,16 +103,17 @@ fn removals<'a>(
 }
 
 /// Returns the send event of the message that a node was handling when `event` occurred.
-pub(super) fn trigger<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
+pub(super) fn triggering_message<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
     let input = trace.cause(event).filter(|input| matches!(input.kind, EventKind::Receive { .. }));
     trace.cause(input?)
 }
 
-/// Returns the event that `event` responds to.
+/// Returns the event that directly caused `event`, such as the request that a response answers.
 ///
-/// A node handles all of its waiting inputs in one turn, and the trace records the last of them as
-/// the cause of every effect. This function picks the input that belongs to `event` instead.
-pub(super) fn reason<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
+/// A node handles all of its waiting inputs in one batch, and the trace records the last input as
+/// the cause of every effect. This function picks the input that matches `event` if it can, and
+/// otherwise returns the recorded cause.
+pub(super) fn direct_cause<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Event> {
     use MessageKind as Kind;
     let (cause, subject) = (trace.cause(event), event.kind.subject());
     let mut earlier = trace.until(event.seq).iter().rev();
@@ -141,7 +146,7 @@ pub(super) fn reason<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<&'a Ev
 ///
 /// This is the last such message that the node received before the event `append`. Returns `None`
 /// if the node created the entry itself or recovered it from disk.
-pub(super) fn carrier<'a>(
+pub(super) fn delivering_append<'a>(
     trace: &TraceIndex<'a>,
     node: NodeId,
     index: u64,
@@ -261,6 +266,7 @@ pub(super) fn check<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Option<Fact
     }
 }
 
+/// Returns a fact if the sender of `vote` had already voted for another node in the same term.
 fn voted_twice(trace: &TraceIndex<'_>, vote: SentMessage<'_>) -> Option<Fact> {
     let term = vote.fields.term?;
     let earlier = trace.sent(vote.from, 0..vote.sent.seq).rfind(|earlier| {
@@ -268,7 +274,7 @@ fn voted_twice(trace: &TraceIndex<'_>, vote: SentMessage<'_>) -> Option<Fact> {
         (is_for_other || earlier.fields.kind == MessageKind::Vote)
             && earlier.fields.term == Some(term)
     })?;
-    // A node that requests votes has voted for itself, if it reports so.
+    // A vote request counts as a vote for the sender only if the sender also reported that vote.
     let first = if earlier.fields.kind == MessageKind::Vote { vote.from } else { earlier.to };
     let mut votes = trace.history(vote.from, Topic::Vote, 0..vote.sent.seq);
     if first == vote.from {
@@ -282,6 +288,8 @@ fn voted_twice(trace: &TraceIndex<'_>, vote: SentMessage<'_>) -> Option<Fact> {
     Some(Fact::new(vote.sent, claim).citing(process.take(2).chain([earlier.sent])))
 }
 
+/// Returns a fact if `vote` was granted to a candidate whose log is less up to date than the
+/// voter's (*Raft §5.4.1*).
 fn voted_for_outdated_log(trace: &TraceIndex<'_>, vote: SentMessage<'_>) -> Option<Fact> {
     let (request, delivery) =
         trace.received(vote.from, 0..vote.sent.seq).find(|(request, _)| {
@@ -297,6 +305,8 @@ fn voted_for_outdated_log(trace: &TraceIndex<'_>, vote: SentMessage<'_>) -> Opti
         .then(|| Fact::new(vote.sent, claim).citing([appended, request.sent]))
 }
 
+/// Returns a fact if a node sent a message that reveals its vote for `candidate` before it had
+/// persisted that vote.
 fn vote_not_persisted(
     trace: &TraceIndex<'_>,
     sent: SentMessage<'_>,
@@ -313,6 +323,7 @@ fn vote_not_persisted(
     (!is_persisted).then(|| Fact::new(sent.sent, Claim::VoteNotPersisted { term }).citing([voted]))
 }
 
+/// Returns a fact if the node that becomes leader in `event` had not received votes from a quorum.
 fn elected_without_quorum(trace: &TraceIndex<'_>, term: u64, event: &Event) -> Option<Fact> {
     let node = node_of(event)?;
     let mut roles = trace.history(node, Topic::Role, 0..event.seq);
@@ -325,11 +336,12 @@ fn elected_without_quorum(trace: &TraceIndex<'_>, term: u64, event: &Event) -> O
     let fact = |claim| {
         Fact::new(event, claim)
             .citing(granted.iter().map(|vote| vote.sent))
-            .citing(trigger(trace, event))
+            .citing(triggering_message(trace, event))
     };
     let Some((configuration, configured)) = trace.configuration(node, event.seq) else {
-        // A sole voter needs no votes, but it doesn't wait for a message either.
-        trigger(trace, event).filter(|_| granted.is_empty())?;
+        // Without a known configuration, the node could be the sole voter, which needs no votes. A
+        // sole voter's election would not be triggered by a message, however.
+        triggering_message(trace, event).filter(|_| granted.is_empty())?;
         return Some(fact(Claim::ElectedWithoutVotes { term }));
     };
     let claim = Claim::ElectedWithoutQuorum { term, votes, configuration };
@@ -350,7 +362,7 @@ fn vote_cleared(trace: &TraceIndex<'_>, node: NodeId, recovery: &Event) -> Optio
     let ((_, voted), (_, cleared)) = (saves.next()?, saves.find(|(vote, _)| *vote == 0)?);
     let role = trace.role(node, cleared.seq).map(|(_, event)| event);
     let fact = Fact::new(cleared, Claim::VoteCleared { term });
-    Some(fact.citing([voted]).citing(role).citing(trigger(trace, cleared)))
+    Some(fact.citing([voted]).citing(role).citing(triggering_message(trace, cleared)))
 }
 
 /// Returns a fact if a restart caused a node to revert to an older cluster configuration.
@@ -373,6 +385,8 @@ pub(super) fn older_configuration(
     })
 }
 
+/// Returns a fact if a node sent an append for a term that it had left, or with entries beyond the
+/// end of its log.
 fn bad_append(trace: &TraceIndex<'_>, append: SentMessage<'_>) -> Option<Fact> {
     let (to, sent, end) = (append.to, append.sent, *append.entries()?.end());
     let (message_term, (term, changed)) = (append.fields.term?, trace.term(append.from, sent.seq)?);
@@ -389,7 +403,7 @@ fn bad_append(trace: &TraceIndex<'_>, append: SentMessage<'_>) -> Option<Fact> {
     (end > last.index && !is_reported_late).then(|| Fact::new(sent, claim).citing([appended]))
 }
 
-/// Compares the index and term in a leader's append or snapshot with its own log.
+/// Returns a fact if the index and term in a leader's append or snapshot don't match its own log.
 fn sent_wrong_term(trace: &TraceIndex<'_>, message: SentMessage<'_>) -> Option<Fact> {
     let SentMessage { from, to, fields, sent } = message;
     trace.leads(from, sent.seq).filter(|(term, _)| fields.term == Some(*term))?;
@@ -399,14 +413,16 @@ fn sent_wrong_term(trace: &TraceIndex<'_>, message: SentMessage<'_>) -> Option<F
         .then(|| Fact::new(sent, Claim::SentWrongTerm { to, claimed, own }).citing([appended]))
 }
 
+/// Returns a fact if a node appended the entry at `index` from a message that it should have
+/// rejected, because the message's term was stale or its consistency check failed.
 fn accepted_bad_append(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
     let node = node_of(event)?;
-    let (append, delivery) = carrier(trace, node, index, event)?;
-    // With several candidates, it is not known which one the node took the entry from.
-    let rival = carrier(trace, node, index, delivery).filter(|(_, earlier)| {
+    let (append, delivery) = delivering_append(trace, node, index, event)?;
+    // If several messages carried the entry, the trace doesn't show which one the node used.
+    let earlier_append = delivering_append(trace, node, index, delivery).filter(|(_, earlier)| {
         trace.history(node, Topic::Sent, earlier.seq..delivery.seq).next().is_none()
     });
-    if delivery.seq != event.cause || rival.is_some() {
+    if delivery.seq != event.cause || earlier_append.is_some() {
         return None;
     }
     let (from, message_term) = (append.from, append.fields.term?);
@@ -422,6 +438,7 @@ fn accepted_bad_append(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Opt
     (own != expected).then(|| Fact::new(event, claim).citing([appended, append.sent]))
 }
 
+/// Returns a fact if `delivery` delivers a message that was corrupted in transit.
 fn accepted_corrupted(trace: &TraceIndex<'_>, delivery: &Event) -> Option<Fact> {
     let EventKind::Receive { message, .. } = delivery.kind else { return None };
     let sent = trace.cause(delivery)?;
@@ -433,13 +450,15 @@ fn accepted_corrupted(trace: &TraceIndex<'_>, delivery: &Event) -> Option<Fact> 
     (!is_duplicated).then(|| Fact::new(delivery, claim).citing([sent, corrupted]))
 }
 
+/// Returns a fact if a node acknowledged an entry that it doesn't have, that differs from the
+/// leader's, or that it had not persisted.
 fn bad_ack(trace: &TraceIndex<'_>, ack: SentMessage<'_>) -> Option<Fact> {
     let (node, to, sent, index) = (ack.from, ack.to, ack.sent, ack.fields.index?);
     // A response from before the node's term changed may describe a log that no longer exists.
     let own_term = trace.term(node, sent.seq).map(|(term, _)| term);
     let term =
         ack.fields.term.or(own_term).filter(|term| own_term.is_none_or(|own| own == *term))?;
-    let request = trigger(trace, sent);
+    let request = triggering_message(trace, sent);
     let (last, ended) = trace.last_entry(node, sent.seq)?;
     if index > last.index {
         let claim = Claim::AckBeyondLog { to, index, last: last.index };
@@ -453,18 +472,20 @@ fn bad_ack(trace: &TraceIndex<'_>, ack: SentMessage<'_>) -> Option<Fact> {
         let claim = Claim::AckMismatch { to, own, theirs };
         return Some(Fact::new(sent, claim).citing([appended, proposed]).citing(request));
     }
-    carrier(trace, node, index, appended).filter(|_| trace.reports(Topic::Persisted))?;
+    delivering_append(trace, node, index, appended).filter(|_| trace.reports(Topic::Persisted))?;
     let previous = trace.current(node, Topic::Persisted, sent.seq).next_back();
     let claim = Claim::AckNotPersisted { to, index };
     let is_early = trace.persisted(node, index, appended.seq..sent.seq).is_none();
     is_early.then(|| Fact::new(sent, claim).citing([appended]).citing(previous))
 }
 
-/// Within one term, a follower's log only grows past the index that it has acknowledged, because the
-/// leader never removes entries (*Raft §5.3*).
+/// Returns a fact if a follower removed entries that it had acknowledged in the current term.
+///
+/// Acknowledged entries match the leader's log, and a leader never removes entries, so they can't
+/// conflict with any later append in that term (*Raft §5.3*).
 fn discarded_acknowledged(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -> Option<Fact> {
     let (term, _) = trace.term(node, event.seq)?;
-    let request = trigger(trace, event).and_then(SentMessage::of);
+    let request = triggering_message(trace, event).and_then(SentMessage::of);
     let request = request.filter(|request| request.fields.term == Some(term))?;
     let since = trace.start(node, event.seq)?.seq;
     let acks = trace
@@ -486,13 +507,15 @@ fn end_of_step<'a>(trace: &TraceIndex<'a>, node: NodeId, change: &'a Event) -> &
     log.take_while(|next| next.cause == change.cause && is_append(next)).last().unwrap_or(change)
 }
 
+/// Returns a fact if a node installed a snapshot that is older than its applied index.
 fn installed_old_snapshot(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
     let node = node_of(event)?;
     let (applied, reported) = trace.applied(node, event.seq)?;
     let fact = Fact::new(event, Claim::InstalledOldSnapshot { index, applied });
-    (index < applied).then(|| fact.citing([reported]).citing(trigger(trace, event)))
+    (index < applied).then(|| fact.citing([reported]).citing(triggering_message(trace, event)))
 }
 
+/// Returns a fact if a node compacted its log up to `index` without a snapshot that covers it.
 fn compacted_beyond_snapshot(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
     let node = node_of(event)?;
     let kinds = [RaftEventKind::SnapshotTaken, RaftEventKind::SnapshotInstalled];
@@ -506,23 +529,26 @@ fn compacted_beyond_snapshot(trace: &TraceIndex<'_>, index: u64, event: &Event) 
     let (snapshot, newest) = snapshots.max_by_key(|(index, _)| *index)?;
     let claim = Claim::CompactedBeyondSnapshot { index, snapshot };
     (snapshot < index && kinds.iter().all(|kind| trace.raft_events.contains(*kind)))
-        .then(|| Fact::new(event, claim).citing([newest]).citing(trigger(trace, event)))
+        .then(|| Fact::new(event, claim).citing([newest]).citing(triggering_message(trace, event)))
 }
 
-/// A leader may count replicas only for an entry of its own term (*Raft §5.4.2*).
+/// Returns a fact if a leader advanced its commit index to an entry from an earlier term. It may
+/// count replicas only for entries from its own term (*Raft §5.4.2*).
 fn committed_earlier_term(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
     let node = node_of(event)?;
-    // In the step of its election, a node may still report what it learned as a follower.
+    // During the step in which it is elected, a node may still report a commit index that it
+    // learned as a follower.
     let (term, elected) =
         trace.leads(node, event.seq).filter(|(_, elected)| elected.cause != event.cause)?;
     let (entry, appended) = trace.entry(node, index, event.seq)?;
     let (commit, _) = trace.commit(node, event.seq)?;
     let fact = Fact::new(event, Claim::CommittedEarlierTerm { entry, term });
     (entry.term < term && commit < index)
-        .then(|| fact.citing([appended, elected]).citing(trigger(trace, event)))
+        .then(|| fact.citing([appended, elected]).citing(triggering_message(trace, event)))
 }
 
-/// A commit index applies only to the part of a log that is known to match the sender's.
+/// Returns a fact if a node committed an entry that differs from the one at the same index in the
+/// log of the node that announced the commit.
 fn committed_mismatch(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
     let node = node_of(event)?;
     let (own, appended) = trace.entry(node, index, event.seq)?;
@@ -533,6 +559,7 @@ fn committed_mismatch(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Opti
     (own != theirs).then(|| Fact::new(event, claim).citing([appended, proposed, message.sent]))
 }
 
+/// Returns a fact if a leader committed `index` although no quorum could have stored that entry.
 fn committed_without_quorum(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Option<Fact> {
     let node = node_of(event)?;
     let (term, _) = trace.leads(node, event.seq)?;
@@ -542,7 +569,7 @@ fn committed_without_quorum(trace: &TraceIndex<'_>, index: u64, event: &Event) -
     // Some libraries match a response to its request, and don't use the index in the response.
     let (_, appended) = trace.entry(node, index, event.seq)?;
     let answered = trace.received(node, appended.seq..event.seq).filter(|(response, _)| {
-        let request = trigger(trace, response.sent).and_then(SentMessage::of);
+        let request = triggering_message(trace, response.sent).and_then(SentMessage::of);
         let stored = trace.persisted(response.from, index, appended.seq..response.sent.seq);
         let end = request.and_then(|sent| sent.entries()).map(|sent| *sent.end());
         response.may_accept(MessageKind::AppendResponse, term)
@@ -551,10 +578,12 @@ fn committed_without_quorum(trace: &TraceIndex<'_>, index: u64, event: &Event) -
     let possible = copies.union(node_set(answered.map(|(response, _)| response.from)));
     (is_known && !configuration.has_quorum(possible)).then(|| {
         let claim = Claim::CommittedWithoutQuorum { index, copies, configuration };
-        Fact::new(event, claim).citing(acks).citing(trigger(trace, event))
+        Fact::new(event, claim).citing(acks).citing(triggering_message(trace, event))
     })
 }
 
+/// Returns a fact if the term, vote or log that a node recovers in `event` is behind what it had
+/// reported as persisted.
 fn lost_state(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -> Option<Fact> {
     let saved = trace.history(node, Topic::Persisted, 0..event.seq).next_back()?;
     let RaftEvent::Persisted { term, vote, last_index, .. } = raft(saved)? else { return None };

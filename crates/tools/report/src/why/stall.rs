@@ -1,9 +1,9 @@
-//! Finds the point at which a stalled cluster is stuck.
+//! Explains why a cluster stopped making progress.
 //!
-//! An entry passes through a pipeline: a leader is elected, replicates the entry and commits it,
-//! and every node learns of the commit and applies the entry. This module looks for the stage whose
-//! input is ready but whose output doesn't appear. It examines only the second half of the stall,
-//! by which time the effects of the last fault have died down.
+//! Each entry passes through a pipeline: a leader is elected, the leader replicates and commits the
+//! entry, and every node learns of the commit and applies the entry. This module looks for the
+//! stage whose input is ready but which produces no output. It examines only the second half of the
+//! stall, called the *window*, by which time the transient effects of the last fault are over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -69,9 +69,11 @@ fn is_activity(event: &Event) -> bool {
 /// The steady state of a stalled cluster.
 pub(super) struct Stall<'t, 'a> {
     trace: &'t TraceIndex<'a>,
-    /// The sequence numbers of the events in the examined period.
+    /// The sequence numbers of the events in the second half of the stall.
     window: Range<u64>,
+    /// The time at which the window starts.
     since: DisplayTime,
+    /// The groups of similar events that repeat within the window.
     groups: Vec<Vec<&'a Event>>,
     /// The nodes that are running, except for those that are cut off from all others.
     reachable: NodeSet,
@@ -98,14 +100,15 @@ impl<'t, 'a> Stall<'t, 'a> {
                 .filter_map(|event| event.kind.subject().message);
             node_set(messages.flat_map(|message| [message.from, message.to]))
         };
-        let cut = endpoints("msg.send").difference(endpoints("msg.recv"));
-        let is_reachable = |node: &NodeId| trace.view(*node, end.seq).is_up && !cut.contains(*node);
+        let isolated = endpoints("msg.send").difference(endpoints("msg.recv"));
+        let is_reachable =
+            |node: &NodeId| trace.view(*node, end.seq).is_up && !isolated.contains(*node);
         let reachable = node_set(trace.nodes.iter().filter(is_reachable));
         Stall { trace, window, since, groups, reachable }
     }
 
-    /// Returns facts about the events that repeat during the stall. Those of the `affected` nodes
-    /// come last, because a long list is truncated from the front.
+    /// Returns facts about the events that repeat during the stall. Events that involve the
+    /// `affected` nodes come last, because a long list is truncated from the front.
     pub(super) fn repeats(&self, affected: NodeSet) -> Vec<Fact> {
         let mut groups: Vec<&Vec<&Event>> = self.groups.iter().collect();
         groups.sort_by_key(|events| {
@@ -142,7 +145,7 @@ impl<'t, 'a> Stall<'t, 'a> {
                 );
             }
         } else {
-            // The last leader may have left the cluster in a state from which it can't elect another.
+            // The last leader may have left the cluster unable to elect a successor.
             let elected = trace.until(end).iter().rfind(|event| {
                 matches!(raft(event), Some(RaftEvent::Role { role: Role::Leader, .. }))
             });
@@ -165,13 +168,14 @@ impl<'t, 'a> Stall<'t, 'a> {
             }
         }
         facts.extend(self.reachable.iter().filter_map(|node| self.not_applying(node)));
-        // A node that is down matters only if the others are not stuck for a reason of their own.
+        // Blame a stopped member only if nothing else explains why the running nodes are stuck.
         let suspects = if facts.is_empty() { members.union(affected) } else { affected };
         facts.extend(suspects.iter().filter_map(|node| self.stayed_down(node)));
         facts
     }
 
-    /// Finds that a node stopped by itself, although it was not removed and had lost no data.
+    /// Returns a fact if a node panicked or halted and never restarted. A halt is expected if the
+    /// node was removed from the cluster or a disk fault destroyed its data.
     fn stayed_down(&self, node: NodeId) -> Option<Fact> {
         let stop = self.trace.history(node, Topic::Process, 0..self.window.end).next_back()?;
         let is_unexpected = match stop.kind {
@@ -180,7 +184,7 @@ impl<'t, 'a> Stall<'t, 'a> {
             _ => matches!(stop.kind, EventKind::Panic { .. }),
         };
         let fact = Fact::new(stop, Claim::StayedDown {});
-        is_unexpected.then(|| fact.citing(rules::trigger(self.trace, stop)))
+        is_unexpected.then(|| fact.citing(rules::triggering_message(self.trace, stop)))
     }
 
     /// Returns the highest term that has a reachable leader, and that leader.
@@ -189,8 +193,8 @@ impl<'t, 'a> Stall<'t, 'a> {
         self.reachable.iter().filter_map(term).max()
     }
 
-    /// Finds a type of message from the leader that a node used to reply to, and no longer does.
-    /// This relies only on message names, so it works for any protocol.
+    /// Returns a fact if a node has stopped replying to a type of message from the leader that it
+    /// used to reply to. This relies only on message names, so it works for any protocol.
     fn stopped_replying(&self, node: NodeId, leader: NodeId) -> Option<Fact> {
         let (trace, end) = (self.trace, self.window.end);
         let start = trace.start(node, end)?.seq;
@@ -200,11 +204,11 @@ impl<'t, 'a> Stall<'t, 'a> {
             .collect();
         let sent: Vec<_> =
             trace.sent(node, start..end).filter(|reply| reply.to == leader).collect();
-        let recent = received.iter().filter(|(_, delivery)| !self.is_old(delivery));
+        let recent = received.iter().filter(|(_, delivery)| !self.is_before_window(delivery));
         let names: BTreeSet<&str> = recent.map(|(message, _)| message.fields.label()).collect();
         names.into_iter().find_map(|name| {
             let (request, reply) = sent.iter().rev().find_map(|reply| {
-                let request = SentMessage::of(rules::trigger(trace, reply.sent)?)?;
+                let request = SentMessage::of(rules::triggering_message(trace, reply.sent)?)?;
                 (request.from == leader && request.fields.label() == name)
                     .then_some((request, reply))
             })?;
@@ -225,28 +229,31 @@ impl<'t, 'a> Stall<'t, 'a> {
         })
     }
 
-    /// Finds that a lagging node lost the leader's last message of some type.
+    /// Returns a fact if the leader's last message of some type to a lagging node was dropped, and
+    /// the leader never sent another.
     fn not_resent(&self, leader: NodeId, to: NodeId) -> Option<Fact> {
         let (trace, end) = (self.trace, self.window.end);
-        let (applied, stopped) = trace.applied(to, end).filter(|(_, event)| self.is_old(event))?;
+        let (applied, stopped) =
+            trace.applied(to, end).filter(|(_, event)| self.is_before_window(event))?;
         trace.applied(leader, self.window.start).filter(|(own, _)| *own > applied)?;
         let mut names = BTreeSet::new();
         let sent = trace.sent(leader, stopped.seq..end).rev().filter(|message| message.to == to);
         let mut last = sent.filter(|message| names.insert(message.fields.label().to_owned()));
         last.find_map(|message| {
             let dropped = trace.transit(message.sent).last().filter(|outcome| {
-                matches!(outcome.kind, EventKind::Drop { .. }) && self.is_old(outcome)
+                matches!(outcome.kind, EventKind::Drop { .. }) && self.is_before_window(outcome)
             })?;
             let claim = Claim::NotResent { to, name: message.fields.label().to_owned(), applied };
             Some(Fact::new(message.sent, claim).citing([stopped, dropped]))
         })
     }
 
-    /// Returns `true` if `event` happened before the examined period.
-    fn is_old(&self, event: &Event) -> bool {
+    /// Returns `true` if `event` happened before the window.
+    fn is_before_window(&self, event: &Event) -> bool {
         event.seq < self.window.start
     }
 
+    /// Returns a fact if a node kept receiving messages from the node `from` but sent it none.
     fn ignored(&self, node: NodeId, from: NodeId) -> Option<Fact> {
         let received = self.trace.received(node, self.window.clone());
         let received: Vec<_> = received.filter(|(message, _)| message.from == from).collect();
@@ -258,6 +265,7 @@ impl<'t, 'a> Stall<'t, 'a> {
         is_silent.then(|| Fact::new(delivery, claim).citing([last.sent]).citing(role))
     }
 
+    /// Returns a fact if a node stayed in its term despite several messages from a later term.
     fn ignored_term(&self, node: NodeId) -> Option<Fact> {
         use MessageKind::{Append, AppendResponse, Heartbeat, HeartbeatResponse, Snapshot};
         let (term, entered) = self.trace.term(node, self.window.end)?;
@@ -273,6 +281,8 @@ impl<'t, 'a> Stall<'t, 'a> {
         Some(Fact::new(delivery, claim).citing([entered, first.sent]))
     }
 
+    /// Returns a fact if a group of repeating events consists of snapshots, rejected appends, or
+    /// messages that were dropped because of their size.
     fn message_loop(&self, events: &[&Event]) -> Option<Fact> {
         let (last, count, since) = (*events.last()?, events.len(), self.since);
         let to = last.kind.subject().message.filter(|link| self.reachable.contains(link.to))?.to;
@@ -282,7 +292,7 @@ impl<'t, 'a> Stall<'t, 'a> {
         }
         let fields = SentMessage::of(last)?.fields;
         let applied = self.trace.applied(node_of(last)?, self.window.end);
-        let is_stuck = applied.is_none_or(|(_, event)| self.is_old(event));
+        let is_stuck = applied.is_none_or(|(_, event)| self.is_before_window(event));
         let claim = match fields.kind {
             MessageKind::Snapshot => Claim::SnapshotLoop { to, count, since },
             MessageKind::AppendResponse if fields.reject == Some(true) && is_stuck => {
@@ -291,15 +301,19 @@ impl<'t, 'a> Stall<'t, 'a> {
             _ => return None,
         };
         let (request, outcome) =
-            (rules::trigger(self.trace, last), self.trace.transit(last).last());
+            (rules::triggering_message(self.trace, last), self.trace.transit(last).last());
         Some(Fact::new(last, claim).citing(request).citing(outcome))
     }
 
+    /// Returns a fact if a group of repeating events consists of vote requests from a candidate
+    /// with an outdated log, or of refusals that the candidate's log doesn't explain.
     fn failed_election(&self, events: &[&Event]) -> Option<Fact> {
         use MessageKind::{PreVote, PreVoteResponse, Vote, VoteResponse};
         let (last, count) = (SentMessage::of(events.last()?)?, events.len());
         let log = |node| {
-            self.trace.last_entry(node, self.window.end).filter(|(_, event)| self.is_old(event))
+            self.trace
+                .last_entry(node, self.window.end)
+                .filter(|(_, event)| self.is_before_window(event))
         };
         let logs = log(last.from).zip(log(last.to)).map(|((own, _), (theirs, _))| (own, theirs));
         let (peer, candidate) = (last.to, last.to);
@@ -322,19 +336,26 @@ impl<'t, 'a> Stall<'t, 'a> {
             _ => return None,
         };
         let ends = [last.from, last.to].into_iter().filter_map(log).map(|(_, event)| event);
-        Some(Fact::new(last.sent, claim).citing(ends).citing(rules::trigger(self.trace, last.sent)))
+        Some(
+            Fact::new(last.sent, claim)
+                .citing(ends)
+                .citing(rules::triggering_message(self.trace, last.sent)),
+        )
     }
 
-    /// Finds a voter that does nothing while no node sends any message.
+    /// Returns a fact if `node` is a voter and no node at all sent a message during the window.
     fn silent(&self, node: NodeId) -> Option<Fact> {
         let trace = self.trace;
         let (used, configured) = trace.configuration(node, self.window.end)?;
         let is_quiet = |node| trace.sent(node, self.window.clone()).next().is_none();
-        (used.voters.contains(node) && self.is_old(configured) && trace.nodes.iter().all(is_quiet))
-            .then(|| Fact::new(configured, Claim::Silent { since: self.since }))
+        (used.voters.contains(node)
+            && self.is_before_window(configured)
+            && trace.nodes.iter().all(is_quiet))
+        .then(|| Fact::new(configured, Claim::Silent { since: self.since }))
     }
 
-    /// Finds that a node that keeps campaigning had a quorum, and didn't take the next step.
+    /// Returns a fact if a node that campaigns repeatedly received a quorum of votes but didn't
+    /// become leader, or a quorum of pre-votes but didn't request votes.
     fn ignored_quorum(&self, events: &[&Event]) -> Option<Fact> {
         use MessageKind::{PreVote, PreVoteResponse, Vote, VoteResponse};
         let (trace, end) = (self.trace, self.window.end);
@@ -392,12 +413,14 @@ impl<'t, 'a> Stall<'t, 'a> {
         Some(Fact::new(role.unwrap_or(ended), claim).citing([ended]).citing(configured))
     }
 
+    /// Returns facts if the leader has not committed an entry that a quorum stores, completed a
+    /// leadership transfer, or left a joint configuration.
     fn stuck_leader(&self, leader: NodeId, term: u64) -> Vec<Fact> {
         let (trace, end) = (self.trace, self.window.end);
         let configuration = trace.configuration(leader, end);
         let not_committing = || {
             let (commit, committed) =
-                trace.commit(leader, end).filter(|(_, event)| self.is_old(event))?;
+                trace.commit(leader, end).filter(|(_, event)| self.is_before_window(event))?;
             let (index, (configuration, configured)) =
                 (trace.last_entry(leader, self.window.start)?.0.index, configuration?);
             let (copies, acks) = rules::copies(trace, leader, (term, index), end)?;
@@ -410,20 +433,24 @@ impl<'t, 'a> Stall<'t, 'a> {
             (is_known && commit < index && configuration.has_quorum(copies))
                 .then(|| Fact::new(committed, claim).citing(acks).citing([configured]))
         };
-        let joint =
-            configuration.filter(|(used, event)| !used.outgoing.is_empty() && self.is_old(event));
+        let joint = configuration
+            .filter(|(used, event)| !used.outgoing.is_empty() && self.is_before_window(event));
         let joint = joint.map(|(used, event)| {
             let applied = trace.applied(leader, end).map(|(_, event)| event);
             Fact::new(event, Claim::StayedJoint { index: used.index }).citing(applied)
         });
-        let transfer = rules::transfer(trace, leader, end).filter(|(_, event)| self.is_old(event));
+        let transfer =
+            rules::transfer(trace, leader, end).filter(|(_, event)| self.is_before_window(event));
         let transfer = transfer.map(|(to, event)| Fact::new(event, Claim::StayedLeader { to }));
         [not_committing(), transfer, joint].into_iter().flatten().collect()
     }
 
+    /// Returns a fact if the leader sent neither entries nor a snapshot to a lagging node during
+    /// the window.
     fn not_replicating(&self, leader: NodeId, to: NodeId) -> Option<Fact> {
         let (trace, end) = (self.trace, self.window.end);
-        let (theirs, ended) = trace.last_entry(to, end).filter(|(_, event)| self.is_old(event))?;
+        let (theirs, ended) =
+            trace.last_entry(to, end).filter(|(_, event)| self.is_before_window(event))?;
         trace.last_entry(leader, self.window.start).filter(|(own, _)| *own > theirs)?;
         let (own, appended) = trace.last_entry(leader, end)?;
         let previous = trace.sent(leader, 0..end).rfind(|message| {
@@ -437,14 +464,17 @@ impl<'t, 'a> Stall<'t, 'a> {
         let step = previous.map_or(appended, |message| message.sent);
         let reply =
             trace.sent(to, 0..end).rfind(|reply| reply.to == leader).map(|reply| reply.sent);
-        previous.is_none_or(|message| self.is_old(message.sent)).then(|| {
+        previous.is_none_or(|message| self.is_before_window(message.sent)).then(|| {
             Fact::new(step, claim).citing([ended]).citing(trace.transit(step).last()).citing(reply)
         })
     }
 
+    /// Returns a fact if a node has an entry that the leader committed before the window, but has
+    /// not committed it. The fact says whether the leader's commit index ever reached the node.
     fn commit_not_learned(&self, leader: NodeId, node: NodeId) -> Option<Fact> {
         let (trace, end) = (self.trace, self.window.end);
-        let (commit, reported) = trace.commit(node, end).filter(|(_, event)| self.is_old(event))?;
+        let (commit, reported) =
+            trace.commit(node, end).filter(|(_, event)| self.is_before_window(event))?;
         let (index, committed) =
             trace.commit(leader, self.window.start).filter(|(index, _)| *index > commit)?;
         let (next, appended) = trace.entry(node, commit.saturating_add(1), end)?;
@@ -466,9 +496,13 @@ impl<'t, 'a> Stall<'t, 'a> {
         Some(Fact::new(committed, claim).citing([newest.sent]).citing(lost))
     }
 
+    /// Returns a fact if a node applied nothing during the window, although it had committed
+    /// entries that it had not applied.
     fn not_applying(&self, node: NodeId) -> Option<Fact> {
-        let (applied, event) =
-            self.trace.applied(node, self.window.end).filter(|(_, event)| self.is_old(event))?;
+        let (applied, event) = self
+            .trace
+            .applied(node, self.window.end)
+            .filter(|(_, event)| self.is_before_window(event))?;
         let (commit, committed) = self.trace.commit(node, self.window.start)?;
         (applied < commit)
             .then(|| Fact::new(committed, Claim::NotApplying { commit, applied }).citing([event]))

@@ -1,8 +1,9 @@
-//! Finds out why a node recovered less than it should have, or failed to recover.
+//! Explains why a node lost durable state in a restart, or failed to recover at all.
 //!
-//! A crash almost always interrupts some write, so unsynced data proves nothing by itself. A change
-//! is blamed only if the node continued as if it were durable and the crash could have destroyed
-//! it. If the node's error message names a file, the change must also relate to that file.
+//! A crash almost always interrupts some write, so unsynced data is not evidence of a bug by
+//! itself. This module blames a change to a file only if the crash could have destroyed it and the
+//! node had already acted as if it were durable. If the node's error message names a file, the
+//! change must also involve that file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,8 @@ use squall_trace::{CrashKind, Event, EventKind};
 use super::fact::{Claim, Fact};
 use super::index::{ReportedValue, Topic, TraceIndex, node_of, raft};
 
-/// Returns the last fault that destroyed a node's synced data, together with the fault's name.
+/// Returns the name and event of the last disk fault before `before` that may have destroyed data
+/// that the node had synced.
 pub(super) fn last_data_loss_fault<'a>(
     trace: &TraceIndex<'a>,
     node: NodeId,
@@ -37,53 +39,57 @@ fn is_power_failure(event: &Event) -> bool {
 }
 
 /// Returns the kind and path of a successful disk operation.
-fn operation(event: &Event) -> Option<(EffectKind, &str)> {
+fn disk_operation(event: &Event) -> Option<(EffectKind, &str)> {
     let EventKind::Disk { act, path, error: None, .. } = &event.kind else { return None };
     Some((*act, path))
 }
 
-fn directory(path: &str) -> &str {
+fn parent_directory(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
+/// Returns `path` without its extension.
 fn stem(path: &str) -> &str {
     path.rsplit_once('.').map_or(path, |(stem, _)| stem)
 }
 
-/// The changes to a node's files that no sync has covered, each with the event that made it.
+/// The changes to a node's files that a power failure could undo, each with the event that made it.
 #[derive(Default)]
-struct Unsynced<'a> {
-    /// The files that exist, and whether each has ever been synced.
+struct UnsyncedChanges<'a> {
+    /// The files that exist. The value is `false` for a new file that has never been synced or
+    /// renamed.
     files: BTreeMap<&'a str, bool>,
-    /// The oldest unsynced write to each file, and the rename that has moved that file since.
+    /// The oldest unsynced write to each file and, if the file has been renamed since, the rename.
     writes: BTreeMap<&'a str, (&'a Event, Option<&'a Event>)>,
-    /// The creations, renames and removals.
-    names: BTreeMap<&'a str, &'a Event>,
+    /// The creations, renames and removals that no sync of the directory has covered, by path.
+    directory_changes: BTreeMap<&'a str, &'a Event>,
 }
 
-impl<'a> Unsynced<'a> {
+impl<'a> UnsyncedChanges<'a> {
+    /// Updates the set of unsynced changes with the node's next event.
     fn observe(&mut self, event: &'a Event) {
         if is_power_failure(event) {
-            (self.writes, self.names) = Default::default();
+            (self.writes, self.directory_changes) = Default::default();
         }
-        let Some((act, path)) = operation(event) else { return };
+        let Some((act, path)) = disk_operation(event) else { return };
         match act {
             EffectKind::Append | EffectKind::Write => {
                 self.writes.entry(path).or_insert((event, None));
                 if !self.files.contains_key(path) {
                     self.files.insert(path, false);
-                    self.names.insert(path, event);
+                    self.directory_changes.insert(path, event);
                 }
             }
             EffectKind::Rename => {
-                // The trace omits the old name. By convention, it differs only in its extension.
+                // The trace records only the new name, so assume that the old name differs from it
+                // only in its extension, as in `state.tmp` and `state`.
                 let is_source =
                     |file: &&str| *file != path && [path, stem(path)].contains(&stem(file));
                 let source = self.files.keys().copied().find(is_source).unwrap_or(path);
-                self.names.remove(source);
+                self.directory_changes.remove(source);
                 self.files.remove(source);
                 self.files.insert(path, true);
-                self.names.insert(path, event);
+                self.directory_changes.insert(path, event);
                 self.writes.remove(path);
                 if let Some((write, _)) = self.writes.remove(source) {
                     self.writes.insert(path, (write, Some(event)));
@@ -93,14 +99,14 @@ impl<'a> Unsynced<'a> {
                 self.writes.remove(path);
                 self.files.insert(path, true);
             }
-            EffectKind::SyncDir => {
-                self.names.retain(|file, _| directory(file) != path.trim_end_matches('/'))
-            }
+            EffectKind::SyncDir => self
+                .directory_changes
+                .retain(|file, _| parent_directory(file) != path.trim_end_matches('/')),
             EffectKind::Remove if self.files.remove(path).is_some() => {
                 self.writes.remove(path);
-                // A file that never had a durable name can't come back.
-                if self.names.remove(path).is_none() {
-                    self.names.insert(path, event);
+                // A file whose directory entry was never durable can't reappear after a crash.
+                if self.directory_changes.remove(path).is_none() {
+                    self.directory_changes.insert(path, event);
                 }
             }
             _ => {}
@@ -108,74 +114,89 @@ impl<'a> Unsynced<'a> {
     }
 }
 
-/// Returns the first step after `change` in which a node acts as if that change to `path` were
-/// durable. Changes to other files count only if `is_ordered` is set.
-fn reliance<'a>(
+/// Returns the first event between `change` and `stop` in which the node acts as if its change to
+/// `path` were durable, for example by reporting its state as persisted.
+///
+/// If `needs_ordering` is set, the change must reach the disk before later ones do, so a snapshot,
+/// a compaction, a recovery or a change to another file also counts.
+fn first_dependent_step<'a>(
     trace: &TraceIndex<'a>,
     (path, change): (&str, &Event),
     stop: &Event,
-    is_ordered: bool,
+    needs_ordering: bool,
 ) -> Option<&'a Event> {
     let mut later = trace.until(stop.seq).iter().skip(trace.until(change.seq).len() + 1);
-    later.find(|event| match (&event.kind, raft(event), operation(event)) {
+    later.find(|event| match (&event.kind, raft(event), disk_operation(event)) {
         (EventKind::Return { node, outcome, .. }, ..) => {
             let is_success = matches!(**outcome, Outcome::Ok { .. });
             is_success && Some(*node) == node_of(change) && !trace.reports(Topic::Persisted)
         }
         _ if node_of(event) != node_of(change) => false,
         (_, Some(RaftEvent::Persisted { .. }), _) => true,
-        (_, Some(RaftEvent::Recovered { .. }), _) => is_ordered || event.cause > change.seq,
-        (_, Some(RaftEvent::SnapshotTaken { .. } | RaftEvent::Compact { .. }), _) => is_ordered,
+        (_, Some(RaftEvent::Recovered { .. }), _) => needs_ordering || event.cause > change.seq,
+        (_, Some(RaftEvent::SnapshotTaken { .. } | RaftEvent::Compact { .. }), _) => needs_ordering,
         (.., Some((EffectKind::Append | EffectKind::Write | EffectKind::Remove, other))) => {
-            is_ordered && other != path
+            needs_ordering && other != path
         }
         _ => false,
     })
 }
 
-/// Returns facts that explain why a node's disk may be missing data at the event `recovery`.
-pub(super) fn hazards(trace: &TraceIndex<'_>, node: NodeId, recovery: &Event) -> Vec<Fact> {
+/// Returns facts that explain why data may be missing from a node's disk at the event `recovery`.
+///
+/// If an injected disk fault accounts for the loss, it is the only fact. Otherwise, the facts
+/// describe ignored I/O errors, unsynced writes, unsynced directory changes, and state that the
+/// node reported as persisted without writing it.
+pub(super) fn explain_data_loss(
+    trace: &TraceIndex<'_>,
+    node: NodeId,
+    recovery: &Event,
+) -> Vec<Fact> {
     let mut process = trace.history(node, Topic::Process, 0..recovery.seq);
     let stop = Some(recovery).filter(|event| is_power_failure(event));
     let Some(stop) = stop.or_else(|| process.rfind(|event| event.kind.terminates_node())) else {
         return Vec::new();
     };
-    let history = trace.until(stop.seq).iter().filter(|event| node_of(event) == Some(node));
-    let mut unsynced = Unsynced::default();
-    history.clone().for_each(|event| unsynced.observe(event));
-    let complaint = match &recovery.kind {
+    let node_events = trace.until(stop.seq).iter().filter(|event| node_of(event) == Some(node));
+    let mut unsynced = UnsyncedChanges::default();
+    node_events.clone().for_each(|event| unsynced.observe(event));
+    let error_message = match &recovery.kind {
         EventKind::Raft { .. } => String::new(),
         kind => squall_trace::text::describe_event(kind),
     };
-    let words: BTreeSet<&str> = complaint.split([' ', ':', ',', ';', '`', '"', '\'']).collect();
+    let words: BTreeSet<&str> = error_message.split([' ', ':', ',', ';', '`', '"', '\'']).collect();
     let is_named =
         |(act, path)| (act != EffectKind::SyncDir && words.contains(path)).then_some(path);
-    let named: BTreeSet<&str> =
-        history.clone().filter_map(operation).filter_map(is_named).collect();
-    let is_suspect = |path: &str| named.is_empty() || path.is_empty() || named.contains(path);
+    let named_files: BTreeSet<&str> =
+        node_events.clone().filter_map(disk_operation).filter_map(is_named).collect();
+    let is_relevant =
+        |path: &str| named_files.is_empty() || path.is_empty() || named_files.contains(path);
 
     let started = trace.start(node, stop.seq).map_or(0, |start| start.seq);
     if let Some((fault, event)) = last_data_loss_fault(trace, node, recovery.seq)
         && let EventKind::DiskFault { what, path, .. } = &event.kind
-        && (is_suspect(path) && event.seq > started || *what == DiskFault::LyingSync)
+        && (is_relevant(path) && event.seq > started || *what == DiskFault::LyingSync)
     {
         return vec![Fact::new(recovery, Claim::DiskDamaged { fault }).citing([event])];
     }
-    let failures = history.filter_map(|event| match &event.kind {
-        EventKind::Disk { path, error: Some(_), .. } if is_suspect(path) => Some((&**path, event)),
+    let failures = node_events.filter_map(|event| match &event.kind {
+        EventKind::Disk { path, error: Some(_), .. } if is_relevant(path) => Some((&**path, event)),
         _ => None,
     });
     let failures: Vec<(&str, &Event)> = failures.collect();
-    let ignored = |(path, failed): &(&str, &Event)| ignored_error(trace, path, failed, stop.seq);
+    let ignored =
+        |(path, failed): &(&str, &Event)| persisted_after_error(trace, path, failed, stop.seq);
     let mut facts = Vec::from_iter(failures.iter().rev().find_map(ignored));
     let lost_data = !matches!(stop.kind, EventKind::Crash { lost_bytes: 0, .. });
-    for (&path, &(write, rename)) in unsynced.writes.iter().filter(|(path, _)| is_suspect(path)) {
+    for (&path, &(write, rename)) in unsynced.writes.iter().filter(|(path, _)| is_relevant(path)) {
         // A failed sync discards unsynced data, just like a power failure.
         let failure = failures.iter().find(|(file, event)| *file == path && event.seq > write.seq);
-        let power = (is_power_failure(stop) && lost_data).then_some(stop);
-        let Some(loss) = power.or(failure.map(|(_, event)| *event)) else { continue };
+        let power_failure = (is_power_failure(stop) && lost_data).then_some(stop);
+        let Some(loss) = power_failure.or(failure.map(|(_, event)| *event)) else { continue };
         let is_new = unsynced.files.get(path) == Some(&false);
-        let Some(step) = rename.or_else(|| reliance(trace, (path, write), stop, is_new)) else {
+        let Some(step) =
+            rename.or_else(|| first_dependent_step(trace, (path, write), stop, is_new))
+        else {
             continue;
         };
         let path = path.to_owned();
@@ -186,37 +207,43 @@ pub(super) fn hazards(trace: &TraceIndex<'_>, node: NodeId, recovery: &Event) ->
         };
         facts.push(Fact::new(step, claim).citing([write, loss, stop]));
     }
-    for (&path, &change) in unsynced.names.iter().filter(|_| is_power_failure(stop)) {
+    for (&path, &change) in unsynced.directory_changes.iter().filter(|_| is_power_failure(stop)) {
         // If a removed file reappears, the error may name another file in the same directory.
         let is_removal = !unsynced.files.contains_key(path);
-        let is_near = is_removal && named.iter().any(|file| directory(file) == directory(path));
-        let step =
-            reliance(trace, (path, change), stop, true).filter(|_| is_near || is_suspect(path));
+        let is_sibling = is_removal
+            && named_files.iter().any(|file| parent_directory(file) == parent_directory(path));
+        let step = first_dependent_step(trace, (path, change), stop, true)
+            .filter(|_| is_sibling || is_relevant(path));
         let path = path.to_owned();
         let claim =
             if is_removal { Claim::UnsyncedRemoval { path } } else { Claim::UnsyncedName { path } };
         facts.extend(step.map(|step| Fact::new(step, claim).citing([change, stop])));
     }
-    facts.extend(unwritten(trace, stop, recovery).filter(|_| named.is_empty()));
+    facts.extend(persisted_without_write(trace, stop, recovery).filter(|_| named_files.is_empty()));
     facts
 }
 
 /// Returns a fact if a disk operation on `path` failed, and the node then reported its state as
 /// persisted without rewriting that file.
-fn ignored_error(trace: &TraceIndex<'_>, path: &str, failed: &Event, stop: u64) -> Option<Fact> {
+fn persisted_after_error(
+    trace: &TraceIndex<'_>,
+    path: &str,
+    failed: &Event,
+    stop: u64,
+) -> Option<Fact> {
     let node = node_of(failed)?;
     let persisted = trace.history(node, Topic::Persisted, failed.seq..stop).next()?;
     let between = |topic| trace.history(node, topic, failed.seq..persisted.seq);
-    let is_repaired = between(Topic::Disk).filter_map(operation).any(|(act, file)| {
+    let is_repaired = between(Topic::Disk).filter_map(disk_operation).any(|(act, file)| {
         file == path && [EffectKind::Write, EffectKind::Truncate, EffectKind::Rename].contains(&act)
     });
     let fact = Fact::new(persisted, Claim::PersistedAfterError { path: path.to_owned() });
     (!is_repaired).then(|| fact.citing([failed]).citing(between(Topic::Process).take(2)))
 }
 
-/// Finds a new term or vote that a node reported as persisted without writing anything, and that
-/// it didn't restore in the event `recovery`.
-fn unwritten(trace: &TraceIndex<'_>, stop: &Event, recovery: &Event) -> Option<Fact> {
+/// Returns a fact if a node reported a new term or vote as persisted without any disk I/O, and then
+/// didn't restore it in the event `recovery`.
+fn persisted_without_write(trace: &TraceIndex<'_>, stop: &Event, recovery: &Event) -> Option<Fact> {
     let state = |event: &Event| match raft(event)? {
         RaftEvent::Persisted { term, vote, .. }
         | RaftEvent::Recovered { term: Some(term), vote, .. } => Some((term, vote)),
@@ -226,7 +253,7 @@ fn unwritten(trace: &TraceIndex<'_>, stop: &Event, recovery: &Event) -> Option<F
     let reports: Vec<&Event> = trace.current(node, Topic::Persisted, stop.seq).collect();
     reports.windows(2).rev().find_map(|pair| {
         let mut disk = trace.history(node, Topic::Disk, pair[0].seq..pair[1].seq);
-        // One sync may be followed by several reports.
+        // One sync may be followed by several reports, so ignore reports made at the same time.
         let is_new =
             state(pair[1]) > state(pair[0]).max(state(recovery)) && pair[0].at < pair[1].at;
         (is_new && disk.next().is_none())
@@ -234,21 +261,21 @@ fn unwritten(trace: &TraceIndex<'_>, stop: &Event, recovery: &Event) -> Option<F
     })
 }
 
-/// Returns the events that changed a node's storage before `end`. Routine appends and syncs are
-/// omitted, except for the last few.
-pub(super) fn history<'a>(trace: &TraceIndex<'a>, node: NodeId, end: u64) -> Vec<&'a Event> {
-    let mut routine = 0..2;
-    let is_shown = |event: &&Event| match (&event.kind, operation(event)) {
+/// Returns the events before `end` that changed a node's storage or stopped the node, oldest first.
+/// Includes only the last two appends or syncs, because they are routine.
+pub(super) fn storage_events<'a>(trace: &TraceIndex<'a>, node: NodeId, end: u64) -> Vec<&'a Event> {
+    let mut routine_budget = 0..2;
+    let is_shown = |event: &&Event| match (&event.kind, disk_operation(event)) {
         _ if node_of(event) != Some(node) => false,
-        (_, Some((EffectKind::Append | EffectKind::Sync, _))) => routine.next().is_some(),
+        (_, Some((EffectKind::Append | EffectKind::Sync, _))) => routine_budget.next().is_some(),
         (EventKind::Disk { .. } | EventKind::DiskFault { .. }, _) => true,
-        (kind, _) => kind.terminates_node() || is_milestone(event),
+        (kind, _) => kind.terminates_node() || is_storage_milestone(event),
     };
     super::sorted(trace.until(end).iter().rev().filter(is_shown))
 }
 
-/// Returns `true` if `event` is a recovery, a snapshot or a removal of log entries.
-pub(super) fn is_milestone(event: &Event) -> bool {
+/// Returns `true` if `event` is a recovery, a snapshot, a compaction or a truncation.
+pub(super) fn is_storage_milestone(event: &Event) -> bool {
     use RaftEventKind::{Compact, Recovered, SnapshotInstalled, SnapshotTaken, Truncate};
     let kinds = [Compact, Recovered, SnapshotInstalled, SnapshotTaken, Truncate];
     raft(event).is_some_and(|raft_event| kinds.contains(&raft_event.kind()))

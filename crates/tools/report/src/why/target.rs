@@ -10,8 +10,8 @@ use squall_trace::{FaultId, MessageId};
 /// The violation, event or other item in a trace that the user wants explained.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExplainTarget {
-    /// The violation with this signature, such as `vote-persistence/forgotten`, or the first violation if
-    /// `None`.
+    /// The violation with this signature, such as `vote-persistence/forgotten`, or the first
+    /// violation if `None`.
     Violation(Option<String>),
     /// The event with this sequence number.
     Event(u64),
