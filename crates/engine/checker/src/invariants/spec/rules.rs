@@ -40,12 +40,10 @@ const IDLE_ROUNDS_MAX: u64 = 8;
 /// for a write.
 const QUIET_TURNS: u32 = 4;
 
-/// Reports that the node of `$step` broke a rule. `$evidence` lists the node's earlier events that
-/// prove it, and the rest formats a sentence whose subject is the node.
-// Reports that the node taking `$step` violated `$rule`.
-//
-// `$evidence` lists the sequence numbers of the earlier events that prove the violation. The
-// remaining arguments format the message, which is prefixed with the node's name.
+/// Reports that the node taking `$step` violated `$rule`.
+///
+/// `$evidence` lists the sequence numbers of the earlier events that prove the violation. The
+/// remaining arguments format the message, which is prefixed with the node's name.
 macro_rules! violation {
     ($step:ident, $rule:ident, $evidence:expr, $($predicate:tt)+) => {
         $step.report(Kind::$rule, &$evidence, format_args!($($predicate)+))
