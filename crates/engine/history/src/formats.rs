@@ -1,7 +1,7 @@
 //! Reads and writes history files in Squall, Jepsen and Porcupine formats.
 //!
-//! [`parse_history`] parses a file, and uses [`detect_format`] to identify its format unless the caller specifies
-//! one.
+//! [`parse_history`] parses a file. Unless the caller specifies the format, it uses
+//! [`detect_format`] to identify it.
 //!
 //! | Format | Content |
 //! |---|---|
@@ -17,8 +17,8 @@
 //! model can't represent, such as a fraction for a counter, is an error.
 //!
 //! If a file has no timestamps, each event's position serves as its time; see
-//! [`UNTIMED_FLAG`](crate::UNTIMED_FLAG). In Jepsen's formats, a process may have only one operation open at
-//! a time.
+//! [`UNTIMED_FLAG`](crate::UNTIMED_FLAG). In Jepsen's formats, a process may have only one
+//! operation in flight at a time.
 
 mod edn;
 mod events;
@@ -209,8 +209,9 @@ pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
     ))
 }
 
-/// Returns whether EDN lines with string keys come from Porcupine's key-value tests, in which keys
-/// start out as `""`. Jepsen prints the same layout, but has other operations and values.
+/// Returns whether a file of EDN lines with string keys comes from Porcupine's key-value tests, in
+/// which every key is initially `""`. Jepsen uses the same layout, so the test is that every
+/// successful operation is a get, put or append of a string.
 fn is_porcupine_kv(bytes: &[u8]) -> bool {
     let is_kv = |line: &str| {
         [":f :get,", ":f :put,", ":f :append,"].iter().any(|f| line.contains(f))
@@ -273,7 +274,8 @@ impl ImportedHistory {
         Ok(self)
     }
 
-    /// Returns a message for each property of the file that can make its verdict misleading.
+    /// Returns warnings about properties of the file that can make the verdict misleading, such as
+    /// timestamps that contradict the order of events.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let operations = &self.history.operations;
@@ -310,7 +312,8 @@ impl ImportedHistory {
         warnings
     }
 
-    /// Checks that the history is consistent with `hints`, and returns it unchanged.
+    /// Checks that the history is consistent with `hints`. If `hints` specifies an object model,
+    /// also binds every operation to that model.
     ///
     /// # Errors
     ///

@@ -1,8 +1,8 @@
 //! Helpers for writing JSON objects with a fixed key order, and for reading their fields back.
 //!
 //! Traces and histories share these helpers. Code that serializes an event writes to a
-//! [`FieldSink`], so the same code can produce JSON text with an [`JsonObjectWriter`] or feed the trace
-//! hash. [`JsonFields`] reads the values back, with errors that name the field.
+//! [`FieldSink`], so the same code can produce JSON text with a [`JsonObjectWriter`] or feed the
+//! trace hash. [`JsonFields`] reads the values back, with errors that name the field.
 
 use std::fmt::{self, Write as _};
 
@@ -88,7 +88,7 @@ pub trait FieldSink: Sized {
     /// Writes a set of nodes as an array, such as `["n1","n3"]`.
     #[inline]
     fn nodes(&mut self, key: &str, nodes: NodeSet) {
-        self.value(key, Names(nodes), [nodes.bits()]);
+        self.value(key, NodeList(nodes), [nodes.bits()]);
     }
 
     /// Writes a number as a string of 16 hex digits.
@@ -112,9 +112,9 @@ pub trait FieldSink: Sized {
 }
 
 /// Displays a set of nodes as a JSON array.
-struct Names(NodeSet);
+struct NodeList(NodeSet);
 
-impl fmt::Display for Names {
+impl fmt::Display for NodeList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("[")?;
         for (position, id) in self.0.iter().enumerate() {
@@ -156,7 +156,13 @@ impl<'a> JsonObjectWriter<'a> {
         self.out
     }
 
-    fn within(&mut self, key: &str, [open, close]: [char; 2], fields: impl FnOnce(&mut Self)) {
+    /// Writes a nested object or array, whose contents are written by `fields`.
+    fn write_nested(
+        &mut self,
+        key: &str,
+        [open, close]: [char; 2],
+        fields: impl FnOnce(&mut Self),
+    ) {
         self.write_key(key).push(open);
         self.empty = true;
         fields(self);
@@ -189,7 +195,7 @@ impl FieldSink for JsonObjectWriter<'_> {
     fn absent(&mut self) {}
 
     fn object(&mut self, key: &str, fields: impl FnOnce(&mut Self)) {
-        self.within(key, ['{', '}'], fields);
+        self.write_nested(key, ['{', '}'], fields);
     }
 
     fn list<T>(
@@ -198,7 +204,7 @@ impl FieldSink for JsonObjectWriter<'_> {
         items: impl ExactSizeIterator<Item = T>,
         mut item: impl FnMut(&mut Self, T),
     ) {
-        self.within(key, ['[', ']'], |list| items.for_each(|each| item(list, each)));
+        self.write_nested(key, ['[', ']'], |list| items.for_each(|each| item(list, each)));
     }
 }
 

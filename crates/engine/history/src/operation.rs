@@ -81,12 +81,20 @@ pub struct Operation {
 
 impl Operation {
     /// Applies the operation to a key that holds `value`, and returns the key's new value. If
-    /// `known` is `true`, also checks the result against the recorded response, and returns `None`
-    /// if they conflict.
-    pub(crate) fn apply(&self, value: Option<&Value>, known: bool) -> Option<Option<Value>> {
+    /// `check_response` is `true`, returns `None` if the result conflicts with the recorded
+    /// response.
+    pub(crate) fn apply(
+        &self,
+        value: Option<&Value>,
+        check_response: bool,
+    ) -> Option<Option<Value>> {
         let (after, result) = self.op.apply(value);
         match &self.outcome {
-            Outcome::Ok { output, .. } if known && !self.op.results_match(&result, output) => None,
+            Outcome::Ok { output, .. }
+                if check_response && !self.op.results_match(&result, output) =>
+            {
+                None
+            }
             _ => Some(after),
         }
     }

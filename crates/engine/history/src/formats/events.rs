@@ -22,7 +22,7 @@ pub(super) enum EventKind {
     NilRead,
 }
 
-/// The reason in the unknown outcome of a read that returned `nil`.
+/// The reason given in [`Outcome::Unknown`] for a read that returned `nil`.
 pub(super) const NIL_READ: &str = "nil";
 
 /// Builds a history from events, matching completions to invocations by process.
@@ -39,7 +39,7 @@ pub(super) struct Events {
 impl Events {
     /// Adds an event that `process` logged on the given line of the file. `at` is the event's
     /// timestamp, if it has one.
-    pub(super) fn take(
+    pub(super) fn add(
         &mut self,
         line: u64,
         process: u64,

@@ -70,7 +70,7 @@ pub(super) fn history(
             has_locks: false,
         };
         let mut events = Events::default();
-        source(&mut |line, form| translator.take(line, form, &mut events))?;
+        source(&mut |line, form| translator.translate(line, form, &mut events))?;
         let model = translator.model();
         let initial = match (hints.initial.as_deref(), &mut translator.calls) {
             (Some(text), Some(calls)) => calls.initial(text).map_err(|e| invalid_initial(&e))?,
@@ -221,7 +221,7 @@ struct Translator<'e> {
 }
 
 impl Translator<'_> {
-    fn take(
+    fn translate(
         &mut self,
         line: u64,
         form: &Datum<'_>,
@@ -237,7 +237,7 @@ impl Translator<'_> {
             return Ok(());
         };
         let kind = self.event(form, events.open(process)).map_err(error_at)?;
-        events.take(line, process, at.map_err(error_at)?, kind)
+        events.add(line, process, at.map_err(error_at)?, kind)
     }
 
     fn event(&mut self, form: &Datum<'_>, open: Option<&Op>) -> Result<EventKind, String> {
@@ -249,7 +249,7 @@ impl Translator<'_> {
                 let open = open.as_model_call().map_or(open.name(), |call| call.kind.name);
                 Err(format!("found a completion of `:{f}`, but the open operation is `{open}`"))
             }
-            ("ok", Some(open)) => self.answer(f, form, open),
+            ("ok", Some(open)) => self.complete(f, form, open),
             ("fail", _) => Ok(EventKind::Fail),
             ("info" | "ok", _) => Ok(EventKind::Info),
             _ => Err(format!("`:type` should be :invoke, :ok, :fail or :info, found :{kind}")),
@@ -346,7 +346,9 @@ impl Translator<'_> {
         Ok(op)
     }
 
-    fn answer(&mut self, f: &str, form: &Datum<'_>, open: &Op) -> Result<EventKind, String> {
+    /// Converts the `:ok` completion of the operation `open` to an event, after checking that its
+    /// key and value match the invocation.
+    fn complete(&mut self, f: &str, form: &Datum<'_>, open: &Op) -> Result<EventKind, String> {
         if open.is_read() && form.get("value").is_none() {
             return Err(format!("the completion of `:{f}` has no `:value`"));
         }
@@ -374,6 +376,8 @@ impl Translator<'_> {
         Ok(EventKind::Ok(if is_swap { Output::Swapped(true) } else { Output::Done }))
     }
 
+    /// Returns the model that the caller specified, or else the simplest one that supports every
+    /// operation in the file.
     fn model(&self) -> HistoryModel {
         if let Some(model) = self.model {
             return model;

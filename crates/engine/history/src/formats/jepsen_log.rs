@@ -32,7 +32,7 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
         }
         let error_at = |message: String| HistoryFileError::new(number, message);
         if let Some((process, found)) = event(line, &mut events).map_err(error_at)? {
-            events.take(number, process, None, found)?;
+            events.add(number, process, None, found)?;
         }
     }
     let initial = hints.initial.as_deref().filter(|text| *text != "nil").map(integer).transpose();

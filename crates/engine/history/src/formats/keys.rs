@@ -31,7 +31,8 @@ pub(super) enum Keys {
     Pair,
 }
 
-/// What a single event indicates about whether the history's values are `[key value]` pairs.
+/// The evidence that a single event gives about whether the history's values are `[key value]`
+/// pairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeyEvidence {
     One,
@@ -49,7 +50,8 @@ pub(super) struct KeySurvey {
     one: Option<(u64, String)>,
     /// The line and text of the first value with a key.
     pair: Option<(u64, String)>,
-    /// Whether the values that could be either suggest keys, if there are any.
+    /// Whether the ambiguous values suggest that operations have keys, or `None` if there are no
+    /// ambiguous values.
     suggests_pairs: Option<bool>,
 }
 

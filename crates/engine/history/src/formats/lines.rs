@@ -51,7 +51,7 @@ fn read_with(
             continue;
         }
         state.encode(&mut fields, encoder).map_err(error_at)?;
-        state.take(JsonFields(&fields)).map_err(error_at)?;
+        state.add_event(JsonFields(&fields)).map_err(error_at)?;
     }
     if state.builder.retained_operation_count() == 0 {
         return Err(HistoryFileError::new(0, "the history contains no operations"));
@@ -109,7 +109,8 @@ impl LineParser {
         }
     }
 
-    fn take(&mut self, line: JsonFields<'_>) -> Result<(), String> {
+    /// Adds the event on one JSON line to the history.
+    fn add_event(&mut self, line: JsonFields<'_>) -> Result<(), String> {
         let kind = line.string("k")?;
         let Some(name) = kind.strip_prefix("op.") else {
             return Err(format!(

@@ -1,5 +1,5 @@
-//! Models a lock as a register that compare-and-swap operations switch between [`UNLOCKED_VALUE`] and
-//! [`LOCKED_VALUE`].
+//! Models a lock as a register that compare-and-swap operations switch between [`UNLOCKED_VALUE`]
+//! and [`LOCKED_VALUE`].
 
 use squall_system::{Key, Op, Value};
 

@@ -19,9 +19,11 @@ const STRING_COPIES: u64 = 5;
 /// The number of bytes by which an element of a queue or set grows for each space that it contains.
 const ESCAPE_BYTES: u64 = 5;
 
-/// Estimates the peak memory for parsing and storing a history, including the file itself, in bytes.
+/// Estimates the peak memory for parsing and storing a history, in bytes, including the file
+/// itself.
 ///
-/// The estimate errs on the high side. The operations in a [`HistoryFormat::Trace`] are not counted.
+/// The estimate errs on the high side, except that the operations in a [`HistoryFormat::Trace`] are
+/// not counted.
 #[must_use]
 pub fn estimate_memory(bytes: &[u8], format: HistoryFormat) -> u64 {
     let copies = 2 * bytes.len() as u64;

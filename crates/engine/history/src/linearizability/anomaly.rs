@@ -1,8 +1,8 @@
 //! Classifies a violation, and finds the operations that contradict the failing response.
 //!
 //! The input is a minimized subhistory that is already known to be non-linearizable, so nothing
-//! here affects the verdict. The goal is a [`ViolationExplanation`] that a reader can verify by hand. For a
-//! response that observed a value `v`, the following explanations are tried in order:
+//! here affects the verdict. The goal is a [`ViolationExplanation`] that a reader can verify by
+//! hand. For a response that observed a value `v`, the following explanations are tried in order:
 //!
 //! 1. No operation can have produced `v` in time: it was never written, written too late, or
 //!    written only by a failed operation.
@@ -14,7 +14,7 @@
 //!    after the other was observed.
 //!
 //! Locks, and compare-and-swaps that returned false, have their own rules. If no rule applies, the
-//! claim is [`ViolationExplanation::NoOrder`].
+//! result is [`ViolationExplanation::NoOrder`].
 
 use squall_system::{Output, ValueChange};
 
@@ -102,6 +102,8 @@ fn spurious_mismatch(
     Some(ViolationExplanation::SpuriousMismatch(Some(by)))
 }
 
+/// Diagnoses a key-value operation that observed the value `seen`, by trying the explanations in
+/// the module documentation in order.
 fn store_claim(
     last: &Operation,
     seen: Content<'_>,
@@ -179,7 +181,7 @@ fn replaced(
         let is_swap = matches!(o.outcome, Outcome::Ok { output: Output::Swapped(true), .. });
         is_swap || matches!(o.outcome, Outcome::Ok { output: Output::Done, .. })
     };
-    // This subhistory may omit the start of the history. If so, search all writes on the key.
+    // If the subhistory omits the start of the history, search all writes on the key.
     let known = if part.start == 0 { &part.operations } else { all };
     let newer = latest(known, &writes);
     if let Some(newer) = newer {
@@ -195,8 +197,11 @@ fn replaced(
     }
 }
 
-/// Like [`replaced`], but considers only the writers in the subhistory `part`. The subhistory is
-/// non-linearizable by itself, even if other operations in the full history write the value again.
+/// Diagnoses an operation that observed an overwritten value, considering only the writers in the
+/// subhistory `part`.
+///
+/// This is the fallback for [`replaced`]. The subhistory is non-linearizable by itself, even if
+/// operations outside it write the value again.
 fn replaced_in_part(
     last: &Operation,
     seen: Content<'_>,
@@ -209,10 +214,10 @@ fn replaced_in_part(
     if bound.observer.is_some() && !is_once {
         return None;
     }
-    let took =
+    let consumed =
         |o: &Operation| is_once && swapped_from(o) == Some(seen) && written_value(o) != Some(seen);
     let contradicts = |o: &&&Operation| {
-        precedes(o, last) && (took(o) || o.invoked_seq > bound.until && rules_out(o, seen))
+        precedes(o, last) && (consumed(o) || o.invoked_seq > bound.until && rules_out(o, seen))
     };
     let by = *part.operations.iter().filter(contradicts).max_by_key(|o| o.returned_seq)?;
     let is_update = !by.op.is_read() && rules_out(by, seen) && written_value(by).is_some();
@@ -466,7 +471,7 @@ fn lock_claim(
         return Some(ViolationExplanation::LockHeld(holder));
     }
     // Fall back to the most recent holder whose own client hasn't tried to release the lock.
-    let keeps = |holder: &&Operation| {
+    let still_holds = |holder: &&Operation| {
         let same_client = |o: &&&Operation| o.id.client == holder.id.client && !failed(o);
         let later = |o: &&&Operation| {
             o.invoked_seq > holder.invoked_seq && o.invoked_seq < last.returned_seq
@@ -475,6 +480,6 @@ fn lock_claim(
     };
     let mut holders: Vec<&Operation> = known.iter().filter(is_same).copied().collect();
     holders.sort_by_key(|o| o.returned_seq);
-    let holder = holders.into_iter().rev().take(MAX_HOLDERS).find(keeps);
+    let holder = holders.into_iter().rev().take(MAX_HOLDERS).find(still_holds);
     holder.cloned().map(ViolationExplanation::LockHeld)
 }

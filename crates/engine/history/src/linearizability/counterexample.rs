@@ -79,7 +79,7 @@ pub struct Counterexample {
 /// Builds the counterexample from a minimized subhistory. `all` holds every operation on the key.
 pub(super) fn from_subhistory(part: &Subhistory<'_>, all: &[&Operation]) -> Counterexample {
     let is_response = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
-    let answers = all.iter().filter(is_response);
+    let responses = all.iter().filter(is_response);
     let last = part.last();
     let claim = anomaly::claim(part, all);
     let vocabulary = OperationTerminology::for_key(part.initial, all);
@@ -89,11 +89,11 @@ pub(super) fn from_subhistory(part: &Subhistory<'_>, all: &[&Operation]) -> Coun
         claim,
         vocabulary,
         key: last.op.key().to_vec(),
-        explained_response_count: answers
+        explained_response_count: responses
             .clone()
             .filter(|o| o.returned_seq < last.returned_seq)
             .count(),
-        response_count: answers.count(),
+        response_count: responses.count(),
         failing_op: last.id,
         order: order(part),
     }
@@ -125,8 +125,7 @@ fn order(part: &Subhistory<'_>) -> Vec<LinearizationStep> {
     orders.unwrap_or_default()
 }
 
-/// A simple memoized backtracking search for a linearization. Unlike the optimized frontier and
-/// depth-first searches, it records the order that it finds.
+/// A memoized backtracking search that finds an example order for a small counterexample.
 struct OrderSearch<'a> {
     operations: Vec<&'a Operation>,
     start: u64,
@@ -144,6 +143,8 @@ impl OrderSearch<'_> {
         if must { operation.returned_seq } else { u64::MAX }
     }
 
+    /// Tries to complete the order, given the bit set `done` of operations already in it and the
+    /// key's current value `held`. Returns whether it succeeded.
     fn extend(&mut self, done: u64, held: &Option<Value>) -> bool {
         let left: Vec<usize> =
             (0..self.operations.len()).filter(|pos| done & 1 << pos == 0).collect();
@@ -177,12 +178,13 @@ pub(super) fn from_object_order(
     longest: &Decision,
 ) -> Counterexample {
     let is_response = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
-    let answers = operations.iter().filter(is_response);
+    let responses = operations.iter().filter(is_response);
     let next = operations.iter().find(|o| o.returned_seq == longest.blocked_at);
     let next = *next.expect("the search was blocked by a completed operation");
     let mut held = initial.map(Value::copy_from_slice);
     let mut shown = Vec::new();
-    // A specific claim speaks for itself, and replaying a long order can take longer than the check.
+    // A specific explanation needs no example order, and replaying a long order can take longer
+    // than the check itself.
     for pos in longest.order.iter().filter(|_| longest.claim.is_none()) {
         let operation = operations[*pos];
         held = operation
@@ -211,11 +213,11 @@ pub(super) fn from_object_order(
         claim,
         vocabulary,
         key: next.op.key().to_vec(),
-        explained_response_count: answers
+        explained_response_count: responses
             .clone()
             .filter(|o| o.returned_seq < next.returned_seq)
             .count(),
-        response_count: answers.count(),
+        response_count: responses.count(),
         failing_op: next.id,
         order: shown
             .iter()

@@ -108,8 +108,10 @@ pub(super) struct DepthFirstSearch<'a> {
     /// The XOR of the hashes of the operations in `taken`, which doesn't depend on their order.
     fingerprint: u128,
     frames: Vec<Frame>,
+    /// The candidates of all frames, concatenated.
     choices: Vec<Candidate>,
     visited: Visited,
+    /// A scratch buffer for the usage counts that are passed to `visited`.
     counts: Vec<u16>,
     /// The budget spent since the current call to [`DepthFirstSearch::run`] began.
     cost: u64,
@@ -156,9 +158,9 @@ impl<'a> DepthFirstSearch<'a> {
         let mut reported = 0;
         if !self.has_started {
             self.has_started = true;
-            let before = self.before(None);
-            if let Some(answer) = self.enter(before) {
-                return Some(answer);
+            let before = self.checkpoint(None);
+            if let Some(result) = self.enter(before) {
+                return Some(result);
             }
         }
         let all = self.model.endpoints.len() as u64;
@@ -172,8 +174,8 @@ impl<'a> DepthFirstSearch<'a> {
             let choice = self.choices[frame.next];
             frame.next += 1;
             let before = self.choose(choice);
-            if let Some(answer) = self.enter(before) {
-                return Some(answer);
+            if let Some(result) = self.enter(before) {
+                return Some(result);
             }
             if self.cost - reported > REPORT_EVERY {
                 reported = self.cost;
@@ -212,7 +214,9 @@ impl<'a> DepthFirstSearch<'a> {
         order
     }
 
-    fn before(&self, group: Option<u32>) -> Undo {
+    /// Saves the current search state, before a choice from the given group of optional operations
+    /// or, if `group` is `None`, of a completed operation.
+    fn checkpoint(&self, group: Option<u32>) -> Undo {
         let DepthFirstSearch { state, must_observe, now, fingerprint, .. } = *self;
         Undo { taken: self.taken.len(), state, must_observe, now, fingerprint, group }
     }
@@ -221,7 +225,7 @@ impl<'a> DepthFirstSearch<'a> {
     fn choose(&mut self, choice: Candidate) -> Undo {
         match choice {
             Candidate::Required(step) => {
-                let before = self.before(None);
+                let before = self.checkpoint(None);
                 let action = self.model.steps[step as usize].action;
                 self.take(step);
                 self.state = self.apply(action).expect("every choice is applicable");
@@ -229,7 +233,7 @@ impl<'a> DepthFirstSearch<'a> {
                 before
             }
             Candidate::Optional(group) => {
-                let before = self.before(Some(group));
+                let before = self.checkpoint(Some(group));
                 let action = self.optional.groups[group as usize].action;
                 self.optional.take(group);
                 self.state = self.apply(action).expect("every choice is applicable");
@@ -258,6 +262,7 @@ impl<'a> DepthFirstSearch<'a> {
         } = before;
     }
 
+    /// Marks a completed operation as linearized.
     fn take(&mut self, step: u32) {
         let Step { call, deadline, .. } = self.model.steps[step as usize];
         self.pending.take(call, deadline);

@@ -1,7 +1,7 @@
 //! The kinds of linearizability violation, and the messages that describe them.
 //!
-//! A message is generated from a [`ViolationExplanation`] alone, so tests can verify the claim against the history
-//! instead of parsing text.
+//! A message is generated from a [`ViolationExplanation`] alone, so tests can verify the
+//! explanation against the history instead of parsing text.
 
 use std::ops::RangeInclusive;
 

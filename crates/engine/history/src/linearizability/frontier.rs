@@ -3,9 +3,11 @@
 //!
 //! This is just-in-time linearization (Lowe, "Testing for Linearizability", 2017), run
 //! breadth-first. The search visits the endpoints in time order and maintains a set of [search
-//! states](Configuration), called the *frontier*. An invocation only gives the operation a slot. At
-//! a return, every search state that hasn't linearized the returning operation is expanded with
-//! sequences of open operations that end with it. Search states that can't be expanded are dropped.
+//! states](SearchState), called the *frontier*. An operation that has been invoked but hasn't
+//! returned is *open*. An invocation only assigns the operation a *slot*, which is its position in
+//! the bit sets of each search state. At a return, every search state that hasn't linearized the
+//! returning operation is expanded with sequences of open operations that end with it. Search
+//! states that can't be expanded are dropped.
 //!
 //! The invariant is that, if the whole history has a linearization, some search state in the
 //! frontier can be extended to one, and that every search state corresponds to a valid
@@ -63,11 +65,11 @@
 //!
 //! If the slots still run out, the result is [`SearchResult::OutOfSlots`], never a wrong verdict.
 
-mod configuration;
+mod search_state;
 
 use super::limits::{Bounds, Progress, SearchResult};
 use super::model::{Action, KeyModel, State, Step, UNOBSERVED};
-use configuration::{Frontier, MAX_SLOTS, SearchState, Slots};
+use search_state::{Frontier, MAX_SLOTS, SearchState, Slots};
 
 /// The amount of work between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 14;
@@ -90,20 +92,23 @@ pub(super) struct FrontierSearch<'a> {
     open: Vec<OpenOperation>,
     /// The operation in each slot. Entries for slots that aren't in `taken` are stale.
     slots: Vec<OpenOperation>,
+    /// The slots that are in use.
     taken: Slots,
+    /// The slots of reads and failed comparisons, which don't change the state.
     pure: Slots,
     /// The slots of writes and appends, whose effects a later write can erase.
-    hidden: Slots,
+    erasable: Slots,
     /// Operations with unknown outcomes that have been invoked but have no slot yet.
     deferred: Vec<Deferred>,
     /// The number of writes that have an unknown outcome and whose values are never observed. They
     /// are interchangeable, so they are counted instead of occupying slots. See
-    /// [`Configuration::pool_used`].
+    /// [`SearchState::pool_used`].
     pool: u32,
     /// Whether an operation with an unknown outcome has received a slot since the last call to
     /// `simplify`.
     has_new_optional: bool,
     upcoming: Upcoming,
+    /// The position of the invocation or return that is being processed.
     now: u32,
     /// Whether every failed comparison ([`Action::Mismatch`]) has returned. From then on, the
     /// [`UNOBSERVED`] state can't help explain any response.
@@ -129,7 +134,7 @@ impl<'a> FrontierSearch<'a> {
             slots: Vec::new(),
             taken: 0,
             pure: 0,
-            hidden: 0,
+            erasable: 0,
             deferred: Vec::new(),
             pool: 0,
             has_new_optional: false,
@@ -176,14 +181,14 @@ impl<'a> FrontierSearch<'a> {
             self.now = self.next as u32;
             let explained = if endpoint.returns {
                 let done = self.next as u64;
-                self.returned(endpoint.step, bounds, &mut || progress(done, endpoints as u64))
+                self.process_return(endpoint.step, bounds, &mut || progress(done, endpoints as u64))
             } else {
                 self.invoke(endpoint.step).then_some(()).ok_or(SearchResult::OutOfSlots)
             };
             match explained {
                 Ok(()) => {}
                 Err(SearchResult::OutOfBudget) => return None,
-                Err(answer) => return Some(answer),
+                Err(result) => return Some(result),
             }
             if self.frontier.list().is_empty() {
                 return Some(if self.is_incomplete {
@@ -222,14 +227,14 @@ impl<'a> FrontierSearch<'a> {
     ///
     /// A read or failed comparison is marked as done. Any other operation is marked as "either"
     /// (done or not done), because the search may have to linearize it later instead.
-    fn settle(&self, configuration: &mut SearchState, open: OpenOperation) {
-        if (configuration.done | configuration.either) & open.bit() != 0 {
+    fn settle(&self, search_state: &mut SearchState, open: OpenOperation) {
+        if (search_state.done | search_state.either) & open.bit() != 0 {
             return;
         }
-        if self.apply(open.action, configuration.state) == Some(configuration.state) {
+        if self.apply(open.action, search_state.state) == Some(search_state.state) {
             match open.action {
-                Action::Read(_) | Action::Mismatch(_) => configuration.done |= open.bit(),
-                _ => configuration.either |= open.bit(),
+                Action::Read(_) | Action::Mismatch(_) => search_state.done |= open.bit(),
+                _ => search_state.either |= open.bit(),
             }
         }
     }
@@ -253,7 +258,7 @@ impl<'a> FrontierSearch<'a> {
         self.taken |= open.bit();
         match action {
             Action::Read(_) | Action::Mismatch(_) => self.pure |= open.bit(),
-            Action::Write(_) | Action::Append(_) => self.hidden |= open.bit(),
+            Action::Write(_) | Action::Append(_) => self.erasable |= open.bit(),
             Action::Swap(..) => {}
         }
         self.has_new_optional |= open.is_optional();
@@ -263,11 +268,11 @@ impl<'a> FrontierSearch<'a> {
         }
         self.slots[slot as usize] = open;
         let mut list = std::mem::take(self.frontier.list_mut());
-        for configuration in &mut list {
+        for search_state in &mut list {
             if open.is_optional() {
-                configuration.either |= open.bit();
+                search_state.either |= open.bit();
             } else {
-                self.settle(configuration, open);
+                self.settle(search_state, open);
             }
         }
         *self.frontier.list_mut() = list;
@@ -281,7 +286,7 @@ impl<'a> FrontierSearch<'a> {
     ///
     /// Returns the limit that interrupted the expansion. The operation then remains open, and the
     /// call can be repeated.
-    fn returned(
+    fn process_return(
         &mut self,
         step: u32,
         bounds: Bounds,
@@ -329,19 +334,20 @@ impl<'a> FrontierSearch<'a> {
     fn split_frontier(&self, returning: OpenOperation, next: &mut Frontier) -> Frontier {
         let bit = returning.bit();
         let mut work = Frontier::default();
-        for &configuration in self.frontier.list() {
-            if configuration.done & bit != 0 {
-                self.keep(next, configuration, bit);
-            } else if configuration.either & bit != 0 {
-                let hidden = SearchState { either: configuration.either & !bit, ..configuration };
-                if !self.hides_needed_state(&hidden, returning) {
-                    self.keep(next, hidden, bit);
+        for &search_state in self.frontier.list() {
+            if search_state.done & bit != 0 {
+                self.keep(next, search_state, bit);
+            } else if search_state.either & bit != 0 {
+                let overwritten =
+                    SearchState { either: search_state.either & !bit, ..search_state };
+                if !self.hides_needed_state(&overwritten, returning) {
+                    self.keep(next, overwritten, bit);
                 }
                 if self.may_be_observed(returning.action) {
-                    work.add(configuration, self.pure, self.no_mismatch_left);
+                    work.add(search_state, self.pure, self.no_mismatch_left);
                 }
             } else {
-                work.add(configuration, self.pure, self.no_mismatch_left);
+                work.add(search_state, self.pure, self.no_mismatch_left);
             }
         }
         work
@@ -350,13 +356,15 @@ impl<'a> FrontierSearch<'a> {
     fn free(&mut self, slots: Slots) {
         self.taken &= !slots;
         self.pure &= !slots;
-        self.hidden &= !slots;
+        self.erasable &= !slots;
     }
 
-    fn keep(&self, next: &mut Frontier, mut configuration: SearchState, bit: Slots) {
-        configuration.done &= !bit;
-        configuration.either &= !bit;
-        next.add(configuration, self.pure & !bit, self.no_mismatch_left);
+    /// Adds a search state to `next`, after clearing `bit`, the slot of the operation that has just
+    /// returned.
+    fn keep(&self, next: &mut Frontier, mut search_state: SearchState, bit: Slots) {
+        search_state.done &= !bit;
+        search_state.either &= !bit;
+        next.add(search_state, self.pure & !bit, self.no_mismatch_left);
     }
 }
 
@@ -401,7 +409,7 @@ impl FrontierSearch<'_> {
                 {
                     continue;
                 }
-                let Some(to) = self.after(&from, open, state) else { continue };
+                let Some(to) = self.successor(&from, open, state) else { continue };
                 if to.done & returning.bit() != 0 {
                     self.keep(next, to, returning.bit());
                 } else if reached.add(to, self.pure, self.no_mismatch_left) {
@@ -549,7 +557,12 @@ impl FrontierSearch<'_> {
 
     /// Returns the search state after linearizing `open`. Returns `None` if `open` would overwrite
     /// a value that is still needed and can't be restored.
-    fn after(&self, from: &SearchState, open: OpenOperation, state: State) -> Option<SearchState> {
+    fn successor(
+        &self,
+        from: &SearchState,
+        open: OpenOperation,
+        state: State,
+    ) -> Option<SearchState> {
         let mut to = SearchState { state, ..*from };
         if open.slot == u32::MAX {
             to.pool_used += 1;
@@ -558,7 +571,7 @@ impl FrontierSearch<'_> {
             to.either &= !open.bit();
         }
         if matches!(open.action, Action::Write(_)) {
-            to.either |= self.hidden & !to.done;
+            to.either |= self.erasable & !to.done;
         }
         self.settle_all(&mut to);
         let leaves = state != from.state;
@@ -567,9 +580,9 @@ impl FrontierSearch<'_> {
 
     /// Calls [`Self::settle`] for every in-flight operation that this search state has yet to
     /// linearize (one that is marked neither done nor "either").
-    fn settle_all(&self, configuration: &mut SearchState) {
-        for slot in SlotIter(self.taken & !(configuration.done | configuration.either)) {
-            self.settle(configuration, self.slots[slot as usize]);
+    fn settle_all(&self, search_state: &mut SearchState) {
+        for slot in SlotIter(self.taken & !(search_state.done | search_state.either)) {
+            self.settle(search_state, self.slots[slot as usize]);
         }
     }
 
@@ -596,16 +609,16 @@ impl FrontierSearch<'_> {
 
     /// Returns whether treating the write `returning` as overwritten would lose a state that is
     /// still needed.
-    fn hides_needed_state(&self, configuration: &SearchState, returning: OpenOperation) -> bool {
+    fn hides_needed_state(&self, search_state: &SearchState, returning: OpenOperation) -> bool {
         let Action::Write(to) = returning.action else { return false };
-        let mut without = *configuration;
+        let mut without = *search_state;
         without.done |= returning.bit();
-        configuration.state != to && self.is_needed_but_unreachable(to, &without)
+        search_state.state != to && self.is_needed_but_unreachable(to, &without)
     }
 
     /// Returns whether some operation still has to observe `state`, although no remaining operation
     /// can produce it.
-    fn is_needed_but_unreachable(&self, state: State, configuration: &SearchState) -> bool {
+    fn is_needed_but_unreachable(&self, state: State, search_state: &SearchState) -> bool {
         if state == UNOBSERVED {
             return false;
         }
@@ -613,7 +626,7 @@ impl FrontierSearch<'_> {
         if self.upcoming.can_produce(state, made_by) {
             return false;
         }
-        let remaining = self.open.iter().filter(|open| configuration.done & open.bit() == 0);
+        let remaining = self.open.iter().filter(|open| search_state.done & open.bit() == 0);
         let mut is_needed = self.upcoming.observers[state as usize] > 0;
         for open in remaining {
             match open.action {
@@ -657,12 +670,12 @@ impl FrontierSearch<'_> {
         self.pool += pooled.count_ones();
         let old = std::mem::take(&mut self.frontier);
         let mut new = Frontier::default();
-        for configuration in old.list() {
+        for search_state in old.list() {
             let mut to = SearchState {
-                state: self.canonical(configuration.state),
-                done: configuration.done & !freed,
-                either: configuration.either & !freed,
-                pool_used: configuration.pool_used + (configuration.done & pooled).count_ones(),
+                state: self.canonical(search_state.state),
+                done: search_state.done & !freed,
+                either: search_state.either & !freed,
+                pool_used: search_state.pool_used + (search_state.done & pooled).count_ones(),
             };
             self.settle_all(&mut to);
             new.add(to, self.pure, self.no_mismatch_left);
@@ -684,11 +697,11 @@ impl FrontierSearch<'_> {
             }
         }
         groups.retain(|(_, slots)| slots.count_ones() > 1);
-        for configuration in self.frontier.list_mut() {
+        for search_state in self.frontier.list_mut() {
             for &(_, slots) in &groups {
-                let lowest = lowest(slots, (configuration.done & slots).count_ones());
-                configuration.done = configuration.done & !slots | lowest;
-                configuration.either = configuration.either & !slots | slots & !lowest;
+                let lowest = lowest(slots, (search_state.done & slots).count_ones());
+                search_state.done = search_state.done & !slots | lowest;
+                search_state.either = search_state.either & !slots | slots & !lowest;
             }
         }
     }
@@ -836,7 +849,7 @@ impl FrontierSearch<'_> {
     /// that any search state has.
     fn min_unused_count(&self, action: Action) -> u32 {
         let slots = self.slots_of(action);
-        let left = |configuration: &SearchState| (slots & !configuration.done).count_ones();
+        let left = |search_state: &SearchState| (slots & !search_state.done).count_ones();
         self.frontier.list().iter().map(left).min().unwrap_or(0)
     }
 

@@ -71,7 +71,7 @@ impl SearchLimits {
 
     pub(super) fn budget(self) -> Budget {
         let bytes = self.bytes_max.saturating_sub(self.bytes_reserved);
-        Budget { configurations: self.search_states_max, bytes }
+        Budget { search_states: self.search_states_max, bytes }
     }
 }
 
@@ -100,14 +100,14 @@ pub(super) type Progress<'a> = dyn FnMut(u64, u64) -> bool + 'a;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Budget {
     /// The number of search states that may still be explored.
-    pub(super) configurations: u64,
+    pub(super) search_states: u64,
     /// The memory limit, in bytes.
     pub(super) bytes: u64,
 }
 
 impl Budget {
-    pub(super) fn spend(&mut self, configurations: u64) {
-        self.configurations = self.configurations.saturating_sub(configurations);
+    pub(super) fn spend(&mut self, search_states: u64) {
+        self.search_states = self.search_states.saturating_sub(search_states);
     }
 }
 
@@ -133,8 +133,8 @@ impl<'a, 'p> Meter<'a, 'p> {
 
     /// Charges one step to the budget. Returns an error if the search has to stop.
     pub(super) fn tick(&mut self) -> Result<(), SearchResult> {
-        let left = self.budget.configurations.checked_sub(1).ok_or(SearchResult::OutOfBudget)?;
-        self.budget.configurations = left;
+        let left = self.budget.search_states.checked_sub(1).ok_or(SearchResult::OutOfBudget)?;
+        self.budget.search_states = left;
         let (done, all) = self.position;
         if left.is_multiple_of(Self::REPORT_EVERY) && !(self.progress)(done, all) {
             return Err(SearchResult::Cancelled);
@@ -155,7 +155,7 @@ pub(super) fn allocated<T>(list: &Vec<T>) -> u64 {
     (list.capacity() * size_of::<T>() * if is_nearly_full { 4 } else { 2 }) as u64
 }
 
-/// The limits on how much work and memory a search may use before it pauses.
+/// The limits for one turn of a search that can be paused and resumed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     /// The work allowed before the search pauses, measured in search states.

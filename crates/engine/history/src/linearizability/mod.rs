@@ -11,9 +11,9 @@
 //! is checked separately (Herlihy and Wing, "Linearizability: A Correctness Condition for
 //! Concurrent Objects", 1990, Theorem 1).
 //!
-//! [`check_linearizable`] returns only the verdict. [`linearizable`] adds a [`Violation`] that names the
-//! anomaly, and [`explain`] returns the full [`Counterexample`]. The problem is NP-complete, so all
-//! three take a budget, and report an unknown result if it runs out. The [crate
+//! [`check_linearizable`] returns only the verdict. [`linearizable`] adds a [`Violation`] that
+//! names the anomaly, and [`explain`] returns the full [`Counterexample`]. The problem is
+//! NP-complete, so all three take a budget, and report an unknown result if it runs out. The [crate
 //! documentation](crate) has an example.
 //!
 //! # Implementation
@@ -27,12 +27,12 @@
 //! | | `model` | Reduces a key's operations to integer states and actions |
 //! | Algorithms | `zones` | Decides in O(n log n) if each observed value has one writer |
 //! | | `frontier` | Tracks all viable partial linearizations in one pass |
-//! | | `depth` | Backtracking search with memoization |
+//! | | `depth_first` | Backtracking search with memoization |
 //! | | `log_order` | Tries the order of the Raft log as a linearization |
 //! | | `objects` | Algorithms for queues, sets and counters, and a search for other objects |
 //! | | `solver` | Decides one key with the zone test and both searches |
 //! | Explanation | `describe` | Formats operations for messages |
-//! | | `claim` | The kinds of contradiction, and their messages |
+//! | | `explanation` | The kinds of contradiction, and their messages |
 //! | | `subhistory` | Prefixes and windows of a history |
 //! | | `anomaly` | Finds the operations that contradict a response |
 //! | | `shrink` | Minimizes a non-linearizable history |
@@ -144,7 +144,7 @@ pub fn explain(
 #[must_use]
 pub fn check_linearizable(history: &History, limits: SearchLimits) -> BriefVerdict {
     let (failed_keys, unknown) = check_keys(history, limits, true, &mut |_, _| true);
-    match (failed_keys.first().and_then(|failed_keys| failed_keys.operations.first()), unknown) {
+    match (failed_keys.first().and_then(|key| key.operations.first()), unknown) {
         (Some(operation), _) => BriefVerdict::No(operation.op.key().to_vec()),
         (None, Some(reason)) => BriefVerdict::Unknown(reason),
         (None, None) => BriefVerdict::Yes,
@@ -157,7 +157,7 @@ pub fn check_linearizable(history: &History, limits: SearchLimits) -> BriefVerdi
 /// `search_states_max` search states.
 #[must_use]
 pub fn has_violation(operations: &[&Operation], search_states_max: u64) -> bool {
-    let mut budget = Budget { configurations: search_states_max, bytes: DEFAULT_MEMORY_LIMIT };
+    let mut budget = Budget { search_states: search_states_max, bytes: DEFAULT_MEMORY_LIMIT };
     if objects::is_object(operations) {
         let decision =
             objects::search(None, operations, &mut Meter::new(&mut budget, &mut |_, _| true));

@@ -157,7 +157,9 @@ enum Status {
     Mismatched,
 }
 
-fn answer(operation: &Operation, horizon: u64) -> Option<Status> {
+/// Returns the status of an operation in a history that is cut off at `horizon`, or `None` if the
+/// operation failed.
+fn status_at(operation: &Operation, horizon: u64) -> Option<Status> {
     match &operation.outcome {
         Outcome::Failed(_) => None,
         Outcome::Unknown(_) => Some(Status::Open),
@@ -176,11 +178,11 @@ impl KeyModel {
         let known: Vec<(&Operation, Status)> = operations
             .iter()
             .filter(|operation| operation.invoked_seq <= horizon)
-            .filter_map(|operation| Some((*operation, answer(operation, horizon)?)))
+            .filter_map(|operation| Some((*operation, status_at(operation, horizon)?)))
             .collect();
         let mut values = Values::default();
-        for &(operation, answer) in &known {
-            let seen = seen_by(operation).filter(|_| answer == Status::Done);
+        for &(operation, status) in &known {
+            let seen = seen_by(operation).filter(|_| status == Status::Done);
             for value in [seen, expected_by(&operation.op)].into_iter().flatten() {
                 values.add(value);
             }
@@ -214,13 +216,15 @@ impl KeyModel {
         }
     }
 
+    /// Converts the operations to `steps`, and sorts their invocations and returns into
+    /// `endpoints`.
     fn build_steps(&mut self, known: &[(&Operation, Status)], values: &Values<'_>) {
         let mut order: Vec<(u64, Endpoint)> = Vec::with_capacity(known.len() * 2);
-        for &(operation, answer) in known {
-            let Some(action) = action(operation, answer, values) else { continue };
+        for &(operation, status) in known {
+            let Some(action) = action(operation, status, values) else { continue };
             let step = self.steps.len() as u32;
             order.push((operation.invoked_seq, Endpoint { step, returns: false }));
-            if answer != Status::Open {
+            if status != Status::Open {
                 order.push((operation.returned_seq, Endpoint { step, returns: true }));
             }
             self.invoked_seqs.push(operation.invoked_seq);
@@ -234,6 +238,8 @@ impl KeyModel {
         }
     }
 
+    /// Computes the last position at which each state and suffix is relevant, and indexes the
+    /// append edges by state.
     fn compute_lifetimes(&mut self, states: usize, edges: &[Edge]) {
         self.relevant_until = vec![0; states];
         self.appended = vec![Vec::new(); states];
@@ -269,15 +275,15 @@ impl KeyModel {
                 _ => None,
             })
             .collect();
-        let mut spread = true;
-        while spread {
-            spread = false;
+        let mut has_changed = true;
+        while has_changed {
+            has_changed = false;
             let appends = edges.iter().map(|&(from, _, to)| (from, to));
             for (from, to) in appends.chain(open_swaps.iter().copied()) {
                 let until = self.relevant_until[to as usize];
                 if to != UNOBSERVED && self.relevant_until[from as usize] < until {
                     self.relevant_until[from as usize] = until;
-                    spread = true;
+                    has_changed = true;
                 }
             }
         }
@@ -368,10 +374,11 @@ impl KeyModel {
     }
 }
 
-fn action(operation: &Operation, answer: Status, values: &Values<'_>) -> Option<Action> {
+/// Returns the action of an operation, or `None` if it neither changes nor constrains the state.
+fn action(operation: &Operation, status: Status, values: &Values<'_>) -> Option<Action> {
     let expected = expected_by(&operation.op);
     let to = match operation.op.value_change() {
-        ValueChange::Keep if answer == Status::Done => {
+        ValueChange::Keep if status == Status::Done => {
             return Some(Action::Read(values.state(seen_by(operation)?)));
         }
         ValueChange::Keep => return None,
@@ -379,7 +386,7 @@ fn action(operation: &Operation, answer: Status, values: &Values<'_>) -> Option<
         ValueChange::Set(value) => value.map(|value| &value[..]),
     };
     let Some(from) = expected else { return Some(Action::Write(values.state(to))) };
-    match answer {
+    match status {
         Status::Mismatched => Some(Action::Mismatch(values.state(from))),
         Status::Done if from == to => Some(Action::Read(values.state(from))),
         Status::Open if from == to => None,

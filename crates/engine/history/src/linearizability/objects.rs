@@ -1,16 +1,18 @@
-//! Linearizability of objects with a sequential specification, such as queues, locks and counters.
+//! Checks the linearizability of objects with a sequential specification, such as queues, locks and
+//! counters.
 //!
-//! The built-in [`queue`], [`set`] and [`counter`] have specialized algorithms. For other objects,
-//! and for histories that these algorithms don't cover, a [`squall_system::Model`] is a black box
-//! that maps a state and a call to a new state and a response. They use the classic backtracking
-//! search: pick an operation that was invoked before the earliest remaining return, apply it, and
-//! backtrack if its response differs from the recorded one (Wing and Gong, "Testing and Verifying
-//! Concurrent Objects", 1993). Each combination of linearized operations and state is explored only
-//! once (Lowe, "Testing for Linearizability", 2017).
+//! The built-in [`queue`], [`set`] and [`counter`] have specialized algorithms. Other objects, and
+//! histories that these algorithms don't cover, use a generic search that treats the
+//! [`squall_system::Model`] as a black box that maps a state and a call to a new state and a
+//! response.
 //!
-//! Its worst case is exponential in the number of concurrent operations. Candidates are tried in
-//! log order when their log indexes are known, so a correct simulated history usually needs little
-//! backtracking.
+//! The generic search is the classic backtracking algorithm: pick an operation that was invoked
+//! before the earliest remaining return, apply it, and backtrack if its response differs from the
+//! recorded one (Wing and Gong, "Testing and Verifying Concurrent Objects", 1993). Each combination
+//! of linearized operations and state is explored only once (Lowe, "Testing for Linearizability",
+//! 2017). The worst case is exponential in the number of concurrent operations. Candidates are
+//! tried in log order when their log indexes are known, so a correct simulated history usually
+//! needs little backtracking.
 
 mod counter;
 mod lazy;
@@ -163,6 +165,7 @@ fn is_irrelevant(operation: &Operation) -> bool {
     }
 }
 
+/// The state of the generic search for a linearization of an object's calls.
 struct ObjectSearch<'a> {
     operations: &'a [&'a Operation],
     /// Indexes of the operations that haven't been linearized.

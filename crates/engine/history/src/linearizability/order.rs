@@ -63,13 +63,15 @@ pub fn linearizations(
     found
 }
 
+/// Returns a linearization of a register's longest linearizable prefix, as indexes into
+/// `operations`. Returns `None` if the search runs out of budget or is cancelled.
 fn register_order(
     initial: Option<&[u8]>,
     operations: &[&Operation],
     budget: &mut Budget,
     progress: &mut Progress<'_>,
 ) -> Option<Vec<usize>> {
-    if budget.configurations == 0 || !progress(0, operations.len() as u64) {
+    if budget.search_states == 0 || !progress(0, operations.len() as u64) {
         return None;
     }
     let mut part = Subhistory::whole(initial, operations, budget.bytes);
@@ -79,7 +81,7 @@ fn register_order(
     }
     let model = KeyModel::new(initial, operations, part.horizon);
     let mut search = DepthFirstSearch::new(&model);
-    let result = search.run(Bounds { cost: budget.configurations, bytes: budget.bytes }, progress);
+    let result = search.run(Bounds { cost: budget.search_states, bytes: budget.bytes }, progress);
     budget.spend(search.cost());
     let index = |step: u32| {
         operations.partition_point(|other| other.invoked_seq < model.invoked_seqs[step as usize])

@@ -14,8 +14,9 @@
 //! Shrinking has four stages:
 //!
 //! 1. Binary search finds the shortest prefix that is not linearizable.
-//! 2. A guess tries the last response, one other operation, and the writes that the two depend on.
-//!    If no guess works, the conflict that the zone test found is used.
+//! 2. Small candidates are tried, each consisting of the last response, one other operation, and
+//!    the writes that the two depend on. If none is a counterexample, the conflict that the zone
+//!    test found is used instead.
 //! 3. Delta debugging removes chunks of operations, halving the chunk size down to one (Zeller and
 //!    Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002).
 //! 4. If the result is still large, a window at the end of the prefix is minimized as an
@@ -330,8 +331,8 @@ impl<'a> Observations<'a> {
     }
 }
 
-/// A write, represented as `(invocation sequence number + 1, value)`. A first element of zero means
-/// that there is no write.
+/// A write, represented as `(invocation sequence number + 1, value)`. If the first element is zero,
+/// there is no write.
 type LatestWrite<'a> = (u64, Option<&'a [u8]>);
 
 /// An index of completed unconditional writes, sorted by return.

@@ -2,8 +2,8 @@
 //! depth-first searches.
 //!
 //! The zone test runs first. If it can't decide, the two searches take turns, because each is fast
-//! on histories on which the other is hopeless. The frontier search copes well with many concurrent
-//! clients, and the depth-first search with many unknown outcomes on a few values.
+//! on histories on which the other takes exponential time. The frontier search copes well with many
+//! concurrent clients, and the depth-first search with many unknown outcomes on a few values.
 //!
 //! The frontier search goes first, and keeps running alone as long as it makes steady progress.
 //! When the second half of its turn covers less than half as many events as the first half, the
@@ -38,7 +38,7 @@ fn search(
     let mut depth: Option<DepthFirstSearch<'_>> = None;
     let mut depth_enabled = method.has_depth();
     let mut turn = FIRST_TURN + FIRST_TURN_PER_ENDPOINT * model.endpoints.len() as u64;
-    while budget.configurations > 0 {
+    while budget.search_states > 0 {
         let mut is_steady = false;
         if let Some(search) = &mut frontier {
             let bytes =
@@ -53,7 +53,7 @@ fn search(
             let frontier_bytes = frontier.as_ref().map_or(0, FrontierSearch::bytes);
             let search = depth.get_or_insert_with(|| DepthFirstSearch::new(model));
             let bytes = budget.bytes.saturating_sub(frontier_bytes);
-            let bounds = Bounds { cost: turn.min(budget.configurations), bytes };
+            let bounds = Bounds { cost: turn.min(budget.search_states), bytes };
             let result = search.run(bounds, progress);
             budget.spend(search.cost());
             match result {
@@ -85,7 +85,7 @@ fn take_turn(
     let mut processed = [0; 2];
     for processed in &mut processed {
         let before = search.processed_count();
-        let bounds = Bounds { cost: (turn.cost / 2).min(budget.configurations), ..turn };
+        let bounds = Bounds { cost: (turn.cost / 2).min(budget.search_states), ..turn };
         let result = search.run(bounds, progress);
         budget.spend(search.cost());
         if let Some(result) = result {

@@ -86,7 +86,7 @@ impl<'a> Subhistory<'a> {
     /// Returns whether the subhistory is provably not linearizable. If it omits the start of the
     /// history, it must fail for every possible initial value.
     pub(super) fn has_violation(&self) -> bool {
-        let budget = Budget { configurations: CHECK_BUDGET, bytes: self.bytes_max };
+        let budget = Budget { search_states: CHECK_BUDGET, bytes: self.bytes_max };
         if self.start == 0 {
             return has_violation(self.initial, &self.operations, self.horizon, budget);
         }
@@ -139,10 +139,10 @@ pub(super) fn operations(part: &Subhistory<'_>) -> Vec<Operation> {
     let (before, inside): (Vec<&Operation>, Vec<&Operation>) =
         part.operations.iter().partition(|operation| operation.invoked_seq <= part.start);
     let writes = before.into_iter().filter(|operation| {
-        let differed = Output::Swapped(false);
-        let is_differed =
-            matches!(&operation.outcome, Outcome::Ok { output, .. } if *output == differed);
-        !operation.op.is_read() && !is_differed
+        let mismatch = Output::Swapped(false);
+        let is_mismatch =
+            matches!(&operation.outcome, Outcome::Ok { output, .. } if *output == mismatch);
+        !operation.op.is_read() && !is_mismatch
     });
     let mut operations: Vec<Operation> = writes.cloned().collect();
     for operation in &mut operations {

@@ -89,23 +89,24 @@ struct ValueGroup {
     from: u32,
     /// The index of the chain of swaps that the group belongs to, or [`NONE`] if there is none.
     block: u32,
+    /// Whether any operation observed the group's value.
     seen: bool,
     /// Whether the value has further writers, which are listed in [`ValueGroups::extra_writes`].
     shared: bool,
 }
 
-/// A compare-and-swap that returned false. `cluster` identifies the value that it expected.
+/// A compare-and-swap that returned false. `group` identifies the value that it expected.
 #[derive(Clone, Copy, Debug)]
 struct FailedCas {
-    cluster: u32,
+    group: u32,
     call: u64,
     returned: u64,
 }
 
-/// A duplicate write of a value.
+/// A second or later write of the same value.
 #[derive(Clone, Copy, Debug)]
 struct ExtraWrite {
-    cluster: u32,
+    group: u32,
     call: u64,
     returned: u64,
 }
@@ -117,6 +118,7 @@ pub(super) struct ValueGroups {
     list: Vec<ValueGroup>,
     extra_writes: Vec<ExtraWrite>,
     mismatches: Vec<FailedCas>,
+    /// For each key, whether it has operations to which the zone test doesn't apply.
     undecided: Vec<bool>,
 }
 
@@ -126,16 +128,16 @@ impl ValueGroups {
     }
 
     /// Allocates the per-key state for `key`, if necessary.
-    fn key(&mut self, key: u32) {
+    fn ensure_key(&mut self, key: u32) {
         if self.undecided.len() <= key as usize {
             self.undecided.resize(key as usize + 1, false);
         }
     }
 
-    /// Allocates groups up to index `cluster`, if necessary.
+    /// Allocates groups up to index `group`, if necessary.
     #[inline]
-    fn cluster(&mut self, cluster: u32, key: u32) {
-        while self.list.len() <= cluster as usize {
+    fn ensure_group(&mut self, group: u32, key: u32) {
+        while self.list.len() <= group as usize {
             let empty = ValueGroup {
                 call: NEVER,
                 returned: NEVER,
@@ -152,34 +154,34 @@ impl ValueGroups {
     }
 
     /// Records a read of the group's value.
-    fn read(&mut self, cluster: u32, call: u64, returned: u64) {
-        let cluster = &mut self.list[cluster as usize];
-        cluster.seen = true;
-        cluster.first_return = cluster.first_return.min(returned);
-        cluster.last_call = cluster.last_call.max(call);
+    fn read(&mut self, group: u32, call: u64, returned: u64) {
+        let group = &mut self.list[group as usize];
+        group.seen = true;
+        group.first_return = group.first_return.min(returned);
+        group.last_call = group.last_call.max(call);
     }
 
     /// Records a write of the group's value. For a swap, `from` is the group that it replaced.
-    fn write(&mut self, cluster: u32, from: u32, call: u64, returned: u64) {
+    fn write(&mut self, group: u32, from: u32, call: u64, returned: u64) {
         if from != NONE && returned != NEVER {
             self.list[from as usize].seen = true;
         }
-        let pos = cluster;
-        let cluster = &mut self.list[cluster as usize];
-        if cluster.call == NEVER {
-            (cluster.call, cluster.returned, cluster.from) = (call, returned, from);
+        let pos = group;
+        let group = &mut self.list[group as usize];
+        if group.call == NEVER {
+            (group.call, group.returned, group.from) = (call, returned, from);
             return;
         }
-        cluster.shared = true;
-        if from != NONE || cluster.from != NONE {
-            self.undecided[cluster.key as usize] = true;
+        group.shared = true;
+        if from != NONE || group.from != NONE {
+            self.undecided[group.key as usize] = true;
         }
-        self.extra_writes.push(ExtraWrite { cluster: pos, call, returned });
+        self.extra_writes.push(ExtraWrite { group: pos, call, returned });
     }
 
     /// Records a compare-and-swap that didn't find the group's value.
-    fn mismatch(&mut self, cluster: u32, call: u64, returned: u64) {
-        self.mismatches.push(FailedCas { cluster, call, returned });
+    fn mismatch(&mut self, group: u32, call: u64, returned: u64) {
+        self.mismatches.push(FailedCas { group, call, returned });
     }
 
     /// Runs the zone test and returns one decision per key. As a side effect, assigns each value
@@ -189,11 +191,11 @@ impl ValueGroups {
         self.drop_unseen();
         let (blocks, mut zones) = self.build_blocks(&mut decisions);
         for other in &self.extra_writes {
-            if self.list[other.cluster as usize].seen {
-                let key = self.list[other.cluster as usize].key;
+            if self.list[other.group as usize].seen {
+                let key = self.list[other.group as usize].key;
                 self.undecided[key as usize] = true;
             } else if other.returned != NEVER {
-                zones.add(other.returned, other.call, other.cluster, self);
+                zones.add(other.returned, other.call, other.group, self);
             }
         }
         zones.sort();
@@ -210,8 +212,8 @@ impl ValueGroups {
     /// Drops writes with unknown outcomes whose values were never observed. If a swap's value was
     /// observed, the swap took effect, so the value that it replaced also counts as observed.
     fn drop_unseen(&mut self) {
-        for cluster in 0..self.list.len() {
-            let mut at = cluster;
+        for group in 0..self.list.len() {
+            let mut at = group;
             while self.list[at].seen && self.list[at].from != NONE {
                 let from = self.list[at].from as usize;
                 if std::mem::replace(&mut self.list[from].seen, true) {
@@ -220,9 +222,9 @@ impl ValueGroups {
                 at = from;
             }
         }
-        for cluster in &mut self.list {
-            if !cluster.seen && cluster.call != NEVER && cluster.returned == NEVER {
-                (cluster.call, cluster.from) = (NEVER, NONE);
+        for group in &mut self.list {
+            if !group.seen && group.call != NEVER && group.returned == NEVER {
+                (group.call, group.from) = (NEVER, NONE);
             }
         }
     }
@@ -235,19 +237,19 @@ impl ValueGroups {
         let mut zones = Zones::default();
         let mut chained = 0;
         for pos in 0..self.list.len() {
-            let cluster = &mut self.list[pos];
-            if cluster.call == NEVER {
-                if cluster.seen {
-                    reject(decisions, cluster.key, pos as u32, pos as u32);
+            let group = &mut self.list[pos];
+            if group.call == NEVER {
+                if group.seen {
+                    reject(decisions, group.key, pos as u32, pos as u32);
                 }
                 continue;
             }
-            if cluster.first_return < cluster.call {
-                reject(decisions, cluster.key, pos as u32, pos as u32);
+            if group.first_return < group.call {
+                reject(decisions, group.key, pos as u32, pos as u32);
             }
-            cluster.first_return = cluster.first_return.min(cluster.returned);
-            cluster.last_call = cluster.last_call.max(cluster.call);
-            let from = cluster.from;
+            group.first_return = group.first_return.min(group.returned);
+            group.last_call = group.last_call.max(group.call);
+            let from = group.from;
             if from != NONE {
                 next.resize(self.list.len(), NONE);
                 let other = std::mem::replace(&mut next[from as usize], pos as u32);
@@ -259,12 +261,12 @@ impl ValueGroups {
         }
         let mut blocks = Vec::new();
         for pos in 0..self.list.len() {
-            let cluster = &self.list[pos];
-            if cluster.call == NEVER || cluster.from != NONE {
+            let group = &self.list[pos];
+            if group.call == NEVER || group.from != NONE {
                 continue;
             }
             if next.is_empty() || next[pos] == NONE {
-                zones.add(cluster.first_return, cluster.last_call, pos as u32, self);
+                zones.add(group.first_return, group.last_call, pos as u32, self);
             } else {
                 chained -= self.chain_block(pos, &next, &mut blocks, decisions);
                 let block = blocks.last().expect("chain_block added a block");
@@ -295,13 +297,13 @@ impl ValueGroups {
         let mut latest = (0, head);
         let mut at = head;
         loop {
-            let cluster = &mut self.list[at];
-            if at != head && cluster.first_return < latest.0 {
-                reject(decisions, cluster.key, latest.1 as u32, at as u32);
+            let group = &mut self.list[at];
+            if at != head && group.first_return < latest.0 {
+                reject(decisions, group.key, latest.1 as u32, at as u32);
             }
-            latest = latest.max((cluster.last_call, at));
-            cluster.last_call = latest.0;
-            cluster.block = number;
+            latest = latest.max((group.last_call, at));
+            group.last_call = latest.0;
+            group.block = number;
             if next[at] == NONE {
                 break;
             }
@@ -313,16 +315,16 @@ impl ValueGroups {
             first_return = first_return.min(self.list[at].first_return);
             self.list[at].first_return = first_return;
         }
-        blocks.push(Block { first_return, last_call: latest.0, cluster: head as u32 });
+        blocks.push(Block { first_return, last_call: latest.0, group: head as u32 });
         chain.len() - 1
     }
 
     /// Marks a key as non-linearizable if one of its swaps is not part of any chain. Such swaps
     /// either form a cycle or depend on a value that was never written.
     fn reject_unchained(&self, decisions: &mut [KeyDecision]) {
-        for (pos, cluster) in self.list.iter().enumerate() {
-            if cluster.call != NEVER && cluster.from != NONE && cluster.block == NONE {
-                reject(decisions, cluster.key, cluster.from, pos as u32);
+        for (pos, group) in self.list.iter().enumerate() {
+            if group.call != NEVER && group.from != NONE && group.block == NONE {
+                reject(decisions, group.key, group.from, pos as u32);
             }
         }
     }
@@ -336,28 +338,29 @@ impl ValueGroups {
         decisions: &mut [KeyDecision],
     ) {
         for mismatch in &self.mismatches {
-            let cluster = self.list[mismatch.cluster as usize];
-            // With several writers, `cluster.call` describes just one, which may have been dropped.
-            if cluster.shared {
-                self.undecided[cluster.key as usize] = true;
+            let group = self.list[mismatch.group as usize];
+            // With several writers, `group.call` describes only one of them, which may have been
+            // dropped.
+            if group.shared {
+                self.undecided[group.key as usize] = true;
                 continue;
             }
-            if cluster.call == NEVER || mismatch.call < cluster.call {
+            if group.call == NEVER || mismatch.call < group.call {
                 continue;
             }
-            let (from, to) = (cluster.first_return, cluster.last_call);
+            let (from, to) = (group.first_return, group.last_call);
             if from < mismatch.call && mismatch.returned < to {
-                reject(decisions, cluster.key, mismatch.cluster, mismatch.cluster);
+                reject(decisions, group.key, mismatch.group, mismatch.group);
                 continue;
             }
-            let (first_return, head) = match blocks.get(cluster.block as usize) {
-                Some(block) => (block.first_return, block.cluster),
-                None => (cluster.first_return, mismatch.cluster),
+            let (first_return, head) = match blocks.get(group.block as usize) {
+                Some(block) => (block.first_return, block.group),
+                None => (group.first_return, mismatch.group),
             };
-            let key = cluster.key;
+            let key = group.key;
             let mut pos =
                 forward.partition_point(|zone| (zone.key, zone.right) < (key, first_return));
-            if forward.get(pos).is_some_and(|zone| zone.cluster == head) {
+            if forward.get(pos).is_some_and(|zone| zone.group == head) {
                 pos += 1;
             }
             let follows = forward.get(pos).filter(|zone| zone.key == key);
@@ -368,20 +371,20 @@ impl ValueGroups {
     }
 
     /// Records the group's value as the initial one, by giving it a write at time 0.
-    fn set_initial(&mut self, cluster: u32) {
-        let pos = cluster;
-        let cluster = &mut self.list[pos as usize];
-        let first = (cluster.call, cluster.returned, cluster.from);
-        (cluster.call, cluster.returned, cluster.from) = (0, 0, NONE);
+    fn set_initial(&mut self, group: u32) {
+        let pos = group;
+        let group = &mut self.list[pos as usize];
+        let first = (group.call, group.returned, group.from);
+        (group.call, group.returned, group.from) = (0, 0, NONE);
         if first.0 == NEVER {
             return;
         }
         // The value already had a writer, which now becomes an extra write.
-        cluster.shared = true;
+        group.shared = true;
         if first.2 != NONE {
-            self.undecided[cluster.key as usize] = true;
+            self.undecided[group.key as usize] = true;
         }
-        self.extra_writes.push(ExtraWrite { cluster: pos, call: first.0, returned: first.1 });
+        self.extra_writes.push(ExtraWrite { group: pos, call: first.0, returned: first.1 });
     }
 }
 
@@ -392,25 +395,23 @@ pub(super) fn of_model(model: &KeyModel) -> KeyDecision {
         u32::MAX => NEVER,
         pos => u64::from(pos) + 1,
     };
-    let mut clusters = ValueGroups::default();
-    clusters.key(0);
-    clusters.cluster(model.relevant_until.len().max(1) as u32 - 1, 0);
+    let mut groups = ValueGroups::default();
+    groups.ensure_key(0);
+    groups.ensure_group(model.relevant_until.len().max(1) as u32 - 1, 0);
     if model.initial != UNOBSERVED {
-        clusters.write(model.initial, NONE, 0, 0);
+        groups.write(model.initial, NONE, 0, 0);
     }
     for step in &model.steps {
         let (call, returned) = (moment(step.call), moment(step.deadline));
         match step.action {
-            Action::Read(state) => clusters.read(state, call, returned),
-            Action::Mismatch(state) => clusters.mismatch(state, call, returned),
-            Action::Write(state) => clusters.write(state, NONE, call, returned),
-            Action::Swap(from, to) if from != UNOBSERVED => {
-                clusters.write(to, from, call, returned)
-            }
+            Action::Read(state) => groups.read(state, call, returned),
+            Action::Mismatch(state) => groups.mismatch(state, call, returned),
+            Action::Write(state) => groups.write(state, NONE, call, returned),
+            Action::Swap(from, to) if from != UNOBSERVED => groups.write(to, from, call, returned),
             Action::Swap(..) | Action::Append(_) => return KeyDecision::Undecided,
         }
     }
-    clusters.decide().pop().expect("a model has exactly one key")
+    groups.decide().pop().expect("a model has exactly one key")
 }
 
 /// A chain of value groups in which each group's write is a swap that replaced the previous group's
@@ -422,7 +423,7 @@ struct Block {
     /// The latest invocation in the block.
     last_call: u64,
     /// The first group of the chain.
-    cluster: u32,
+    group: u32,
 }
 
 /// The interval between the earliest return and the latest invocation of a block, a single group or
@@ -431,7 +432,7 @@ struct Block {
 struct Zone {
     left: u64,
     right: u64,
-    cluster: u32,
+    group: u32,
     key: u32,
 }
 
@@ -442,6 +443,8 @@ struct Zones {
     backward: Vec<Zone>,
 }
 
+/// Marks `key` as non-linearizable because of a conflict between two groups, unless it already has
+/// a conflict.
 fn reject(decisions: &mut [KeyDecision], key: u32, one: u32, other: u32) {
     let decision = &mut decisions[key as usize];
     if *decision == KeyDecision::Yes {
@@ -450,12 +453,12 @@ fn reject(decisions: &mut [KeyDecision], key: u32, one: u32, other: u32) {
 }
 
 impl Zones {
-    fn add(&mut self, first_return: u64, last_call: u64, cluster: u32, clusters: &ValueGroups) {
-        let key = clusters.list[cluster as usize].key;
+    fn add(&mut self, first_return: u64, last_call: u64, group: u32, groups: &ValueGroups) {
+        let key = groups.list[group as usize].key;
         if first_return < last_call {
-            self.forward.push(Zone { left: first_return, right: last_call, cluster, key });
+            self.forward.push(Zone { left: first_return, right: last_call, group, key });
         } else {
-            self.backward.push(Zone { left: last_call, right: first_return, cluster, key });
+            self.backward.push(Zone { left: last_call, right: first_return, group, key });
         }
     }
 
@@ -466,11 +469,13 @@ impl Zones {
         }
     }
 
+    /// Marks a key as non-linearizable if two of its forward zones overlap, or if a backward zone
+    /// lies inside a forward zone. The zones must be sorted.
     fn check_overlaps(&self, decisions: &mut [KeyDecision]) {
         for pair in self.forward.windows(2) {
             let [one, other] = pair else { continue };
             if one.key == other.key && other.left < one.right {
-                reject(decisions, one.key, one.cluster, other.cluster);
+                reject(decisions, one.key, one.group, other.group);
             }
         }
         let mut pos = 0;
@@ -483,7 +488,7 @@ impl Zones {
                 continue;
             };
             if outer.key == inner.key && inner.right < outer.right {
-                reject(decisions, inner.key, outer.cluster, inner.cluster);
+                reject(decisions, inner.key, outer.group, inner.group);
             }
         }
     }
@@ -505,7 +510,7 @@ pub(super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
             _ => builder.keys.add(KEYS, Some(name)),
         };
         last = Some((name, key));
-        builder.take(key, operation);
+        builder.add(key, operation);
     }
     Some(builder.decide(history.initial.as_deref()))
 }
@@ -535,15 +540,15 @@ pub(super) fn conflict<'a>(
 ) -> Option<Vec<&'a Operation>> {
     let mut builder = GroupBuilder::of_key(operations, horizon);
     builder.set_initial(initial);
-    let GroupBuilder { values, mut clusters, .. } = builder;
-    let mut decisions = clusters.decide();
+    let GroupBuilder { values, mut groups, .. } = builder;
+    let mut decisions = groups.decide();
     let KeyDecision::No(one, other) = decisions.pop()? else { return None };
-    let block = |cluster: u32| clusters.list[cluster as usize].block;
+    let block = |group: u32| groups.list[group as usize].block;
     let chosen = |value: Option<&[u8]>| {
-        values.find(KEYS + 1, value).is_some_and(|cluster| {
-            let is_chained = block(cluster) != NONE
-                && (block(cluster) == block(one) || block(cluster) == block(other));
-            cluster == one || cluster == other || is_chained
+        values.find(KEYS + 1, value).is_some_and(|group| {
+            let is_chained = block(group) != NONE
+                && (block(group) == block(one) || block(group) == block(other));
+            group == one || group == other || is_chained
         })
     };
     let belongs = |operation: &&&Operation| {
@@ -561,7 +566,7 @@ pub(super) fn conflict<'a>(
 struct GroupBuilder<'a> {
     keys: Interner<'a>,
     values: Interner<'a>,
-    clusters: ValueGroups,
+    groups: ValueGroups,
     /// The group of the most recent put or delete on each key. Most reads return that value, which
     /// saves a hash lookup.
     latest: Vec<u32>,
@@ -573,7 +578,7 @@ impl<'a> GroupBuilder<'a> {
         GroupBuilder {
             keys: Interner::default(),
             values: Interner::with_capacity(operations),
-            clusters: ValueGroups::with_capacity(operations),
+            groups: ValueGroups::with_capacity(operations),
             latest: Vec::new(),
             horizon,
         }
@@ -583,12 +588,13 @@ impl<'a> GroupBuilder<'a> {
     fn of_key(operations: &[&'a Operation], horizon: u64) -> Self {
         let mut builder = GroupBuilder::new(operations.len(), horizon);
         let key = builder.keys.add(KEYS, Some(b""));
-        operations.iter().for_each(|operation| builder.take(key, operation));
+        operations.iter().for_each(|operation| builder.add(key, operation));
         builder
     }
 
-    fn take(&mut self, key: u32, operation: &'a Operation) {
-        self.clusters.key(key);
+    /// Adds an operation on `key` to the group of the value that it reads or writes.
+    fn add(&mut self, key: u32, operation: &'a Operation) {
+        self.groups.ensure_key(key);
         if self.latest.len() <= key as usize {
             self.latest.resize(key as usize + 1, NONE);
         }
@@ -610,57 +616,58 @@ impl<'a> GroupBuilder<'a> {
                 if let Some(Output::Value(value)) = output {
                     let value = value.as_deref();
                     let latest = self.latest[key as usize];
-                    let cluster = match latest {
-                        NONE => self.cluster(key, value),
+                    let group = match latest {
+                        NONE => self.group(key, value),
                         // With a single key, the lookup hits the CPU cache anyway.
-                        _ if self.latest.len() == 1 => self.cluster(key, value),
+                        _ if self.latest.len() == 1 => self.group(key, value),
                         latest if self.values.get(latest) == value => latest,
-                        _ => self.cluster(key, value),
+                        _ => self.group(key, value),
                     };
-                    self.clusters.read(cluster, call, returned);
+                    self.groups.read(group, call, returned);
                 }
             }
             (ValueChange::Set(value), None) => {
-                let cluster = self.cluster(key, value.map(|value| &value[..]));
-                self.latest[key as usize] = cluster;
-                self.clusters.write(cluster, NONE, call, returned);
+                let group = self.group(key, value.map(|value| &value[..]));
+                self.latest[key as usize] = group;
+                self.groups.write(group, NONE, call, returned);
             }
             (ValueChange::Set(value), Some(expected)) => {
                 let value = value.map(|value| &value[..]);
-                let from = self.cluster(key, expected);
+                let from = self.group(key, expected);
                 let is_same = expected == value;
                 match output {
-                    Some(Output::Swapped(false)) => self.clusters.mismatch(from, call, returned),
-                    Some(_) if is_same => self.clusters.read(from, call, returned),
+                    Some(Output::Swapped(false)) => self.groups.mismatch(from, call, returned),
+                    Some(_) if is_same => self.groups.read(from, call, returned),
                     None if is_same => {}
                     _ => {
-                        let cluster = self.cluster(key, value);
-                        self.clusters.write(cluster, from, call, returned);
+                        let group = self.group(key, value);
+                        self.groups.write(group, from, call, returned);
                     }
                 }
             }
-            (ValueChange::Append(_), _) => self.clusters.undecided[key as usize] = true,
+            (ValueChange::Append(_), _) => self.groups.undecided[key as usize] = true,
         }
     }
 
+    /// Returns the index of the group for `value` on `key`, creating the group if necessary.
     #[inline]
-    fn cluster(&mut self, key: u32, value: Option<&'a [u8]>) -> u32 {
-        let cluster = self.values.add(key + 1, value);
-        self.clusters.cluster(cluster, key);
-        cluster
+    fn group(&mut self, key: u32, value: Option<&'a [u8]>) -> u32 {
+        let group = self.values.add(key + 1, value);
+        self.groups.ensure_group(group, key);
+        group
     }
 
     /// Records `initial` as the initial value of every key.
     fn set_initial(&mut self, initial: Option<&[u8]>) {
         for key in 0..self.keys.len() as u32 {
-            if let Some(cluster) = self.values.find(key + 1, initial) {
-                self.clusters.set_initial(cluster);
+            if let Some(group) = self.values.find(key + 1, initial) {
+                self.groups.set_initial(group);
             }
         }
     }
 
     fn decide(mut self, initial: Option<&[u8]>) -> Vec<KeyDecision> {
         self.set_initial(initial);
-        self.clusters.decide()
+        self.groups.decide()
     }
 }

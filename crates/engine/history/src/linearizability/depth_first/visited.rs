@@ -45,7 +45,8 @@ impl Visited {
     /// allocate.
     pub(in crate::linearizability) fn bytes(&self) -> u64 {
         let table = self.table.len() * size_of::<(u128, u32)>();
-        // As in `allocated`, the earlier tables count too.
+        // The allocator may still hold the smaller tables from before each resize, so count them
+        // too.
         let tables = table as u64 * if self.is_full() { 4 } else { 2 };
         tables + allocated(&self.previous) + allocated(&self.counts)
     }

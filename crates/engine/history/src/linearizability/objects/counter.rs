@@ -1,4 +1,4 @@
-//! The rules of a counter for the [lazy search](super::lazy).
+//! Checks the linearizability of a counter, using the [lazy search](super::lazy).
 //!
 //! Additions commute, so the search only has to decide which of them come before each read. That is
 //! an instance of subset sum, which makes the problem NP-hard in general. It is easy if there are
@@ -7,18 +7,21 @@
 //!
 //! # Unknown outcomes
 //!
-//! An addition with an unknown outcome is like a coin that can be spent at any later time. Over a
-//! long history, there are many ways to pay for the same reads. Three ideas keep this in check:
+//! An addition with an unknown outcome may take effect at any time after its invocation, or never.
+//! Choosing which of them explain a read resembles the change-making problem, so this module calls
+//! such an addition a *coin*, and says that the search *spends* it by applying it. In a long
+//! history, many combinations of coins explain the same reads. Three rules limit the search:
 //!
-//! * Small coins are more versatile. The search never spends two coins if a single unspent one has
-//!   the same total, such as 2 and 3 instead of 5.
-//! * If no amount is negative, a first pass changes every coin into units, so that only the total
-//!   spent matters. This pass is fast, and accepts every history that is linearizable. If it fails
-//!   at some response, the exact search can stop as soon as it gets that far, instead of trying
-//!   every other way to spend the coins.
-//! * If no amount is negative, every read also limits the spending before it. A read of 52, invoked
-//!   after additions of 50 have returned, leaves room for coins worth 2. Spending more makes that
-//!   read impossible, which the search thus knows long before it gets there.
+//! * The search never spends two coins if a single unspent coin has the same total, such as 2 and 3
+//!   instead of 5. Keeping the smaller coins leaves more options for later reads.
+//! * If no amount is negative, a first pass solves a relaxed problem in which a coin of value `n`
+//!   is replaced by `n` coins of value 1, so that only the total spent matters. This pass is fast,
+//!   and accepts every linearizable history. If it fails at some response, the exact search can
+//!   stop as soon as it reaches that response, instead of trying every other combination.
+//! * If no amount is negative, each read gives an upper bound on the total spent before it. For
+//!   example, if a read returns 52 and additions totaling 50 had returned before it was invoked,
+//!   the coins spent before it can total at most 2. The search thus detects overspending long
+//!   before it reaches the read.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +59,8 @@ struct SpendingLimit {
     next_lower: usize,
 }
 
-/// Returns the limits of all observations, in invocation order. No amount may be negative.
+/// Returns the [`SpendingLimit`] of every call that observes the counter, in invocation order. No
+/// amount may be negative.
 fn spending_limits(initial: i128, calls: &[Call<'_>], actions: &[Action]) -> Vec<SpendingLimit> {
     let mut returns: Vec<_> =
         calls.iter().zip(actions).map(|(c, a)| (c.returned, a.adds)).collect();
@@ -202,6 +206,8 @@ struct CounterMove {
 }
 
 impl<'a> Counter<'a> {
+    /// Creates the initial search state. If `in_units` is set, each addition with an unknown
+    /// outcome is split into additions of 1, which gives the relaxed problem.
     fn new(initial: i128, calls: &'a [Call<'a>], actions: &'a [Action], in_units: bool) -> Self {
         let mut by_amount: BTreeMap<i128, Vec<(usize, i128)>> = BTreeMap::new();
         for (pos, action) in actions.iter().enumerate() {
@@ -248,7 +254,8 @@ impl<'a> Counter<'a> {
                 supplies.entry(coins.amount).or_default().coins = (index, unspent);
             }
         }
-        // An urgent addition is the first choice for its amount, and has a move of its own.
+        // If the urgent call is an addition, it would be the first one used for its amount. A
+        // separate move covers that case, so omit the amount here.
         supplies.retain(|_, supply| supply.completed.first() != Some(&open[0]));
         supplies.into_iter().rev().map(|(amount, supply)| Supply { amount, ..supply }).collect()
     }
@@ -263,8 +270,9 @@ impl<'a> Counter<'a> {
         dead_end.map_or(u64::MAX, |call| self.calls[*call].returned)
     }
 
-    /// Returns the return of the first observation invoked after `now` whose limit is exceeded once
-    /// `coins` are spent as well.
+    /// Finds the first observation invoked after `now` that becomes impossible if `coins` are spent
+    /// in addition to those already spent. Returns the sequence number of its return, or `u64::MAX`
+    /// if there is none.
     fn overspent_at(&self, coins: &[(usize, i128)], now: u64) -> u64 {
         let spent = self.spent.iter().copied().enumerate().chain(coins.iter().copied());
         let total: i128 = spent.map(|(index, count)| self.coins[index].amount * count).sum();
@@ -372,7 +380,8 @@ impl Rules for Counter<'_> {
         for (next, dead_end_at) in &mut moves {
             *dead_end_at = self.overspent_at(&next.coins, now).min(*dead_end_at);
         }
-        // Running out of one amount causes deep backtracking, so save the scarce and small coins.
+        // Running out of coins of one amount causes deep backtracking, so prefer moves that keep
+        // scarce and small coins.
         let cost = |&(index, count): &(usize, i128)| {
             count * 6_000 / self.unspent(index, now) / self.coins[index].amount.abs().min(3)
         };
@@ -380,7 +389,7 @@ impl Rules for Counter<'_> {
         Ok(moves)
     }
 
-    fn play(&mut self, chosen: &CounterMove, _open: &[usize], order: &mut Vec<usize>) {
+    fn apply_move(&mut self, chosen: &CounterMove, _open: &[usize], order: &mut Vec<usize>) {
         for &(index, count) in &chosen.coins {
             let Coins { amount, calls } = &self.coins[index];
             let paid_for = |spent: i128| calls.partition_point(|(_, total)| *total <= spent);

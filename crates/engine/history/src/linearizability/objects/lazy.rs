@@ -1,18 +1,18 @@
-//! A backtracking search that delays updates for as long as possible, shared by sets and counters.
+//! A backtracking search that delays updates for as long as possible. Sets and counters use it.
 //!
 //! The generic search tries every order of the concurrent calls. For an object whose updates mostly
-//! commute, nearly all of these orders are equivalent. This search only looks at the *urgent* call,
-//! which is the one with the earliest return that hasn't been linearized yet, and asks the object's
-//! [`Rules`] what can usefully happen before it. An update is thus applied only when it returns or
-//! when a read needs it (Lowe, "Testing for Linearizability", 2017, calls this just-in-time
-//! linearization). In particular, an update with an unknown outcome costs nothing until a read
-//! depends on it.
+//! commute, nearly all of these orders are equivalent. This search considers only the *urgent*
+//! call, which is the call with the earliest return that hasn't been linearized yet. The object's
+//! [`Rules`] list the *moves* that are worth making before that call. An update is thus applied
+//! only when it returns or when a read needs it (Lowe, "Testing for Linearizability", 2017, calls
+//! this just-in-time linearization). In particular, an update with an unknown outcome costs nothing
+//! until a read depends on it.
 //!
 //! Three rules prune the search:
 //!
 //! * A read is linearized as soon as the state matches it, because waiting has no benefit.
 //! * A search state that has been visited before is skipped.
-//! * A move may make an open read permanently impossible. It is tried last, and only if it could
+//! * A move that makes an open read permanently impossible is tried last, and only if it could
 //!   still get further through the history than any earlier attempt. The search therefore finds the
 //!   longest linearizable prefix even if it fails.
 
@@ -44,7 +44,7 @@ pub(super) trait Rules {
     ) -> Result<Vec<(Self::Move, u64)>, SearchResult>;
 
     /// Applies a move, and appends the calls that it linearizes to `order`.
-    fn play(&mut self, chosen: &Self::Move, open: &[usize], order: &mut Vec<usize>);
+    fn apply_move(&mut self, chosen: &Self::Move, open: &[usize], order: &mut Vec<usize>);
 
     /// Hashes everything that determines the future moves, apart from `open` itself.
     fn fingerprint(&self, open: &[usize]) -> u128;
@@ -76,7 +76,8 @@ struct Cursor {
 struct Frame<R: Rules> {
     cursor: Cursor,
     checkpoint: R::Checkpoint,
-    played: usize,
+    /// The length of the linearization when this frame was pushed.
+    order_len: usize,
     /// The untried moves, the most promising last.
     moves: Vec<(R::Move, u64)>,
     /// The estimated heap memory of this frame and all frames below it, in bytes.
@@ -151,12 +152,12 @@ impl<R: Rules> Search<'_, R> {
                 self.frames.push(Frame {
                     cursor,
                     checkpoint,
-                    played: self.order.len(),
+                    order_len: self.order.len(),
                     moves,
                     bytes,
                 });
             }
-            if !self.play_next() {
+            if !self.try_next_move() {
                 return Ok(SearchResult::No);
             }
         }
@@ -164,18 +165,18 @@ impl<R: Rules> Search<'_, R> {
 
     /// Applies the next untried move, backtracking if necessary. Returns `false` if no moves are
     /// left.
-    fn play_next(&mut self) -> bool {
+    fn try_next_move(&mut self) -> bool {
         while let Some(frame) = self.frames.last_mut() {
             let Some((chosen, _)) = frame.moves.pop().filter(|next| next.1 > self.best.1) else {
                 self.frames.pop();
                 continue;
             };
             self.rules.restore(&frame.checkpoint);
-            self.order.truncate(frame.played);
-            self.shared = self.shared.min(frame.played);
+            self.order.truncate(frame.order_len);
+            self.shared = self.shared.min(frame.order_len);
             self.cursor.clone_from(&frame.cursor);
-            self.rules.play(&chosen, &self.cursor.open, &mut self.order);
-            self.cursor.open.retain(|call| !self.order[frame.played..].contains(call));
+            self.rules.apply_move(&chosen, &self.cursor.open, &mut self.order);
+            self.cursor.open.retain(|call| !self.order[frame.order_len..].contains(call));
             if frame.moves.is_empty() {
                 self.frames.pop();
             }
@@ -189,18 +190,18 @@ impl<R: Rules> Search<'_, R> {
     /// `u64::MAX` if no completed call is left.
     fn advance(&mut self) -> u64 {
         let Cursor { open, next } = &mut self.cursor;
-        let mut is_left = |call: usize| {
+        let mut remains_open = |call: usize| {
             let is_satisfied = self.rules.is_satisfied(call);
             self.order.extend(is_satisfied.then_some(call));
             !is_satisfied
         };
-        open.retain(|call| is_left(*call));
+        open.retain(|call| remains_open(*call));
         loop {
             let now = open.first().map_or(u64::MAX, |urgent| self.calls[*urgent].returned);
             let Some(call) = self.calls.get(*next).filter(|call| call.invoked <= now) else {
                 return now;
             };
-            if call.returned != u64::MAX && is_left(*next) {
+            if call.returned != u64::MAX && remains_open(*next) {
                 let pos =
                     open.partition_point(|other| self.calls[*other].returned <= call.returned);
                 open.insert(pos, *next);

@@ -1,4 +1,5 @@
-//! Decides a FIFO queue in O(n log n) time, provided that no element is enqueued twice.
+//! Checks the linearizability of a FIFO queue in O(n log n) time, provided that no element is
+//! enqueued twice.
 //!
 //! With unique elements, every dequeue identifies its enqueue. Each element then has two intervals,
 //! and it only remains to put the elements in order. Element `a` must precede `b` if the enqueue of
@@ -19,12 +20,13 @@
 //! # Unknown outcomes
 //!
 //! An enqueue with an unknown outcome took effect if its element was dequeued. Otherwise it is
-//! dropped, because an extra element can only get in the way.
+//! dropped, because an extra element only adds constraints.
 //!
 //! A dequeue with an unknown outcome may have removed any element that no other dequeue returned.
 //! The earlier the enqueue of such an element returned, the more operations it blocks, and the
-//! earlier a dequeue was invoked, the sooner it can clear the way. Pairing both in that order is
-//! therefore at least as good as any other assignment.
+//! earlier a dequeue was invoked, the sooner it can remove an element. Pairing the elements in
+//! order of return with the dequeues in order of invocation is therefore at least as good as any
+//! other assignment.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -140,7 +142,7 @@ impl Queue<'_> {
         Some(interleave(&sort(&elements)?))
     }
 
-    /// Determines why the result of `failing`, the first impossible dequeue, is impossible.
+    /// Determines why no linearization allows the result of the dequeue `failing`.
     fn explain(
         &self,
         failing: &Call<'_>,

@@ -1,10 +1,11 @@
-//! The rules of a set for the [lazy search](super::lazy).
+//! Checks the linearizability of a set, using the [lazy search](super::lazy).
 //!
 //! Updates of different elements commute, so the only choice is the order of reads that are in
 //! flight at the same time. A read determines the updates before it: one for each element on which
-//! it differs from the current state. If no open read disagrees with the urgent call about its
-//! element, there is no choice at all. On the usual workloads, which add each element once, the
-//! search hardly ever backtracks, and its running time is proportional to the size of the history.
+//! it differs from the current state. If the next call to return involves a single element, and no
+//! open read disagrees with it about that element, there is no choice at all. On the usual
+//! workloads, which add each element once, the search hardly ever backtracks, and its running time
+//! is proportional to the size of the history.
 //!
 //! # Hidden updates
 //!
@@ -213,6 +214,7 @@ struct Set<'a> {
     hash: u128,
     /// For each element, the earliest pending return at the time when the element was last updated.
     last_update: Vec<Option<u64>>,
+    /// For each call, whether it is an update that the search has applied.
     is_used: Vec<bool>,
     /// The undo log. Each record holds an applied update's position, whether its element was
     /// present before, and the element's previous `last_update`.
@@ -222,8 +224,8 @@ struct Set<'a> {
 enum SetMove {
     /// Applies these updates.
     Apply(Vec<usize>),
-    /// Linearizes the pending update that returns first just before the latest update of the same
-    /// element, which hides its effect.
+    /// Linearizes the urgent call, which is an update, just before the latest update of the same
+    /// element. That later update hides its effect.
     Hide,
 }
 
@@ -263,6 +265,7 @@ impl Set<'_> {
         }
     }
 
+    /// Returns the element that an update changes, and whether the element is present afterward.
     fn effect(&self, update: usize) -> (usize, bool) {
         match self.history.actions[update] {
             Action::Update(element, present) => (element, present),
@@ -288,6 +291,8 @@ impl Set<'_> {
         dead_end.map_or(u64::MAX, |(_, returned)| returned)
     }
 
+    /// Returns whether `call` is an update that was in flight when its element was last updated, so
+    /// that it may have been overwritten unobserved.
     fn can_hide(&self, call: usize) -> bool {
         let invoked = self.history.calls[call].invoked;
         self.is_update(call)
@@ -389,7 +394,7 @@ impl Rules for Set<'_> {
         Ok(moves)
     }
 
-    fn play(&mut self, chosen: &SetMove, open: &[usize], order: &mut Vec<usize>) {
+    fn apply_move(&mut self, chosen: &SetMove, open: &[usize], order: &mut Vec<usize>) {
         let updates = if let SetMove::Apply(updates) = chosen { updates } else { &open[..1] };
         for &update in updates {
             let (element, present) = self.effect(update);

@@ -63,8 +63,7 @@ impl SearchState {
     }
 }
 
-/// A set of search states without redundant members: none of them
-/// [dominates](Configuration::dominates) another.
+/// A set of search states in which no member [dominates](SearchState::dominates) another.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frontier {
     list: Vec<SearchState>,
@@ -110,13 +109,13 @@ mod tests {
 
     #[test]
     fn either_dominates_done_and_not_done() {
-        let configuration = |done, either| SearchState { state: 3, done, either, pool_used: 0 };
-        let either = configuration(0, 0b1);
-        assert!(either.dominates(&configuration(0b1, 0), 0, false));
-        assert!(either.dominates(&configuration(0, 0), 0, false));
-        assert!(!configuration(0b1, 0).dominates(&configuration(0, 0), 0, false));
-        assert!(configuration(0b1, 0).dominates(&configuration(0, 0), 0b1, false));
-        assert!(!configuration(0, 0).dominates(&configuration(0b1, 0), 0b1, false));
-        assert!(!configuration(0, 0).dominates(&either, 0, false));
+        let search_state = |done, either| SearchState { state: 3, done, either, pool_used: 0 };
+        let either = search_state(0, 0b1);
+        assert!(either.dominates(&search_state(0b1, 0), 0, false));
+        assert!(either.dominates(&search_state(0, 0), 0, false));
+        assert!(!search_state(0b1, 0).dominates(&search_state(0, 0), 0, false));
+        assert!(search_state(0b1, 0).dominates(&search_state(0, 0), 0b1, false));
+        assert!(!search_state(0, 0).dominates(&search_state(0b1, 0), 0b1, false));
+        assert!(!search_state(0, 0).dominates(&either, 0, false));
     }
 }
