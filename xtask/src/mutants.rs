@@ -260,7 +260,7 @@ fn sweep(
     (scenario, seed, budget): (&str, u64, f64),
     out: &Path,
 ) -> Result<Search> {
-    // No machine gets through this many seeds within the budget.
+    // Request more seeds than any machine can run within the budget.
     let (seed, count) = (seed.to_string(), (budget as u64 * 200 + 200).to_string());
     let sweep = cmd!(sh, "{squall} sweep {scenario} --seed {seed} -n {count} --chunk 1 -x")
         .args(["-j1", "--verify=none", "--wall-limit=60s", "--format=json", "--out"])
@@ -469,8 +469,8 @@ fn mutate(source: &str, mutants: &[&Mutant]) -> Result<String> {
     Ok(mutated + &source[copied..])
 }
 
-/// Returns the range between the braces of the function that contains `offset`. The source must be
-/// formatted by rustfmt.
+/// Returns the byte range of the body of the function that contains `offset`, excluding the braces.
+/// The source must be formatted by rustfmt.
 fn function_body(source: &str, offset: usize) -> Option<Range<usize>> {
     source[..offset].rmatch_indices("fn ").find_map(|(at, _)| {
         let line = &source[source[..at].rfind('\n').map_or(0, |end| end + 1)..at];

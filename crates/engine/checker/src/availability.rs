@@ -8,7 +8,8 @@
 //! the return of a quorum or includes an election, or if it lasts at least one election timeout.
 //! The last rule catches the failovers of a system that doesn't report its leaders. A recovery is
 //! only timed while the quorum is also *healthy*: its disks and timers work, and no fault degrades
-//! the network. If the scenario requires progress regardless of faults, a connected quorum is enough.
+//! the network. If the scenario requires progress regardless of faults, a connected quorum is
+//! enough.
 //!
 //! For example, take three nodes. If the leader crashes at 1.0 s and clients are served again at
 //! 1.3 s, that is an outage and a recovery of 0.3 s. If a second node is down from 1.1 s to 4.0 s
@@ -122,7 +123,7 @@ pub struct Availability {
     pub waivers: BTreeMap<ProgressWaiver, Nanos>,
     /// Whether an outage exceeded the liveness bound while progress was not required.
     pub has_excused_outage: bool,
-    /// Whether an outage exceeded the bound on recoveries, but didn't count as a recovery because a
+    /// Whether an outage exceeded `expect.recovery.max` but was not timed as a recovery, because a
     /// fault impaired the quorum.
     pub has_untimed_recovery: bool,
 }

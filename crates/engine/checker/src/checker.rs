@@ -13,8 +13,9 @@
 //!
 //! # Pruning
 //!
-//! To check a long run in bounded memory, [`Checker::prune_history`] discards client operations that are
-//! already known to be linearizable, and records of log indexes that no node holds any more.
+//! To check a long run in bounded memory, [`Checker::prune_history`] discards client operations
+//! that are already known to be linearizable, and records of log indexes that no node holds any
+//! more.
 //!
 //! A pruned checker no longer has the evidence to explain a failure, so it can only confirm a pass.
 //! If it finds a violation or needs a discarded record, its verdict is unknown, and the caller
@@ -345,7 +346,8 @@ impl Checker {
     ///   such a run proves nothing.
     /// * `Pass` otherwise.
     ///
-    /// After [`prune_history`](Self::prune_history), a run that would have failed is `Unknown` instead.
+    /// After [`prune_history`](Self::prune_history), a run that would have failed is `Unknown`
+    /// instead.
     #[must_use]
     pub fn finish(mut self, history: &History, limits: SearchLimits) -> Verdict {
         let surviving = self.has_forced_membership().then(|| self.surviving_history(history));

@@ -21,8 +21,9 @@
 //!   overrides it: sections are merged key by key, and all other values are replaced.
 //! * `[[fault]]` pins the plan, so exactly the listed faults are injected. `fault = []` describes a
 //!   fault-free run.
-//! * `[[op]]` pins the client operations, as it does in a scenario. In a case with a `recorded` key,
-//!   they are optional by default, because the saved run may have failed before all of them started.
+//! * `[[op]]` pins the client operations, as it does in a scenario. In a case with a `recorded`
+//!   key, they are optional by default, because the saved run may have failed before all of them
+//!   started.
 //! * A case that must pass can also state the conditions that it guards: the coverage points in
 //!   `[require]`, and the checks in `expect.checks`. If its run stops reaching them, passing no
 //!   longer shows that the bug is absent.

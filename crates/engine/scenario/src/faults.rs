@@ -5,8 +5,8 @@
 //! how it is parsed, serialized, described in the schema and sampled.
 //!
 //! Each kind has two representations. A [`Fault`] is one concrete occurrence, as written under
-//! `[[fault]]`. A [`FaultDistribution`] is the distribution that occurrences are sampled from, as written
-//! under `[[swarm]]`.
+//! `[[fault]]`. A [`FaultDistribution`] is the distribution that occurrences are sampled from, as
+//! written under `[[swarm]]`.
 //!
 //! The behavior of the faults is implemented by the nemesis in `squall-testbed`, which fails to
 //! compile if a kind is missing.
@@ -261,7 +261,7 @@ impl Fault {
         }
     }
 
-    /// Returns the links that a network fault selects, like [`Fault::link_selector`].
+    /// Returns a mutable reference to a network fault's link selector, if it has one.
     pub fn link_selector_mut(&mut self) -> Option<&mut LinkSelector> {
         match self {
             Fault::Partition(Partition { shape })

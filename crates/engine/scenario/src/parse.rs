@@ -8,8 +8,8 @@
 //! 3. The tree is converted into a [`Scenario`]. This step continues after an error, so that all
 //!    errors are reported together.
 //!
-//! [`Scenario::to_json_document`] is the inverse. It writes out every option, which lets a trace embed
-//! the complete scenario that it was recorded with.
+//! [`Scenario::to_json_document`] is the inverse. It writes out every option, which lets a trace
+//! embed the complete scenario that it was recorded with.
 
 pub mod case;
 pub(crate) mod codec;

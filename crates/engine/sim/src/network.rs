@@ -124,8 +124,8 @@ impl Network {
 
     /// Decides the outcome of a message that is sent at time `now`.
     ///
-    /// A partition may start while the message is in flight, so check [`Network::partitioning_fault`]
-    /// again when it arrives.
+    /// A partition may start while the message is in flight, so check
+    /// [`Network::partitioning_fault`] again when it arrives.
     ///
     /// # Panics
     ///

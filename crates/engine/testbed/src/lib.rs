@@ -7,8 +7,8 @@
 //!                                                             +--> the caller's observer
 //! ```
 //!
-//! [`build_plan`] resolves a scenario's random choices for one seed. [`run_system`] then executes the
-//! plan as a single-threaded discrete-event simulation. It repeatedly takes the next scheduled
+//! [`build_plan`] resolves a scenario's random choices for one seed. [`run_system`] then executes
+//! the plan as a single-threaded discrete-event simulation. It repeatedly takes the next scheduled
 //! event from a queue, dispatches it to a node, a client or the nemesis, and performs the effects
 //! that the node requests. Everything that happens is recorded as an event, and events are the only
 //! input to the checkers.

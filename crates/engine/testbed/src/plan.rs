@@ -177,7 +177,8 @@ pub(crate) fn sample_swarm(
         let id = String::new();
         let mut planned =
             ScriptedFault { id, at, when, duration, until: None, optional: true, fault };
-        // This uses the knobs' stream, so that `aimed` doesn't change the faults that it leaves alone.
+        // Use the knobs' random stream, so that setting `aimed` doesn't change the faults that are
+        // not aimed.
         if knobs.with_probability(swarm.aimed) {
             let aim = aim.get_or_insert_with(|| Aim::sample(&planned.fault, &mut knobs));
             aim.apply(&mut planned, &mut knobs);

@@ -1,9 +1,9 @@
-//! Detection of scenarios in which even a correct system may be unable to make progress.
+//! Detects scenarios in which even a correct system may be unable to make progress.
 //!
-//! Raft is safe under any timing, but it is only live if a round trip to a quorum takes much less
-//! than the election timeout (Raft §5.6). Likewise, clients only see progress if they wait long enough
-//! for a response. A scenario's baseline conditions never heal, so if they violate either
-//! requirement, a stall says nothing about the system and the run is inconclusive.
+//! Raft is safe under any timing, but it makes progress only if a round trip to a quorum takes much
+//! less than the election timeout (Raft §5.6). Likewise, clients see progress only if they wait
+//! long enough for a response. A scenario's baseline conditions never heal, so if they violate
+//! either requirement, a stall is not evidence of a bug and the run is inconclusive.
 //!
 //! The estimates use median latencies, and the limits leave a margin of a factor of two. A run that
 //! makes progress anyway passes as usual.
@@ -25,8 +25,8 @@ const UNUSABLE_LOSS: u32 = 250_000;
 /// The assumed size of a message or log entry in addition to its value, in bytes.
 const OVERHEAD_BYTES: u64 = 64;
 
-/// Returns the reason why the baseline conditions of `scenario` can stall a correct system, if they
-/// can.
+/// Returns a message that explains why the baseline conditions of `scenario` can stall a correct
+/// system, or `None` if they can't.
 pub(crate) fn obstacle_to_progress(
     scenario: &Scenario,
     election_timeout: Nanos,

@@ -93,7 +93,8 @@ pub(crate) struct World<'a, M> {
     slow_recovery: Option<Violation>,
     /// A message describing the event or step limit that stopped the run, if any.
     cut_off: Option<String>,
-    /// Whether some acknowledged writes could neither be found on the disks nor be read back.
+    /// Whether the final durability check was unable to verify some acknowledged writes, either on
+    /// the disks or by reading them back.
     is_durability_unverified: bool,
     /// Whether a node has violated its interface with the simulator, which ends the run after the
     /// current step.
@@ -570,7 +571,8 @@ impl<'a, M> World<'a, M> {
         }
     }
 
-    /// Sends a request or reply over the network. Returns its arrival time, or `None` if it is lost.
+    /// Sends a request or reply over the network. Returns its arrival time, or `None` if it is
+    /// lost.
     fn send_client_message(&mut self, from: u64, to: u64) -> Option<Nanos> {
         self.confirm_network_faults(from, to, Some(REQUEST_BYTES.into()));
         let now = self.now();
@@ -661,8 +663,8 @@ impl<'a, M> World<'a, M> {
     /// which the stall was detected, the invocation of the affected operation, or the start of the
     /// phase.
     ///
-    /// If the scenario's baseline conditions can stall a correct system too, the run is inconclusive
-    /// instead, unless the scenario sets `limits.require-progress`.
+    /// If the scenario's baseline conditions can also stall a correct system, the run is
+    /// inconclusive instead, unless the scenario sets `limits.require-progress`.
     pub(crate) fn fail_liveness(&mut self, failure: LivenessFailure) {
         let scenario = self.scenario();
         let is_stall = !matches!(failure.kind, Liveness::Backlog | Liveness::Livelock);

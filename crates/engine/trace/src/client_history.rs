@@ -25,9 +25,9 @@ pub fn add_to_history(history: &mut HistoryBuilder, event: &Event) {
 
 /// Parses a client history from a Squall trace or from any format that `squall_history` can import.
 ///
-/// A compressed trace can hold far more operations than its size suggests. Returns `None` as soon as
-/// they would need more than `memory_max` bytes. For other formats, use
-/// [`formats::estimate_memory`] beforehand.
+/// A compressed trace can hold far more operations than its size suggests, so this returns
+/// `Ok(None)` as soon as a trace's operations need more than `memory_max` bytes. The limit doesn't
+/// apply to other formats; call [`formats::estimate_memory`] first for those.
 ///
 /// # Errors
 ///

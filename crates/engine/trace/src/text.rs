@@ -1,7 +1,7 @@
 //! Human-readable formatting of events and times, shared by the CLI, reports and tests.
 //!
-//! Text terms in a [`Query`](crate::Query) match against [`format_event_line`], and scenarios use such
-//! filters as fault triggers. Rewording an event can therefore change when a fault fires.
+//! Text terms in a [`Query`](crate::Query) match against [`format_event_line`], and scenarios use
+//! such filters as fault triggers. Rewording an event can therefore change when a fault fires.
 
 use std::fmt::Write as _;
 
@@ -35,8 +35,9 @@ pub fn format_bytes(bytes: &[u8]) -> String {
     text
 }
 
-/// Shortens each run of underscores to eight. A value keeps its padding if it also has other parts,
-/// such as an appended value without padding.
+/// Shortens each run of underscores to at most eight. This handles the padding that
+/// `strip_value_padding` leaves in place, for example in a value to which an unpadded suffix was
+/// appended.
 fn shorten_padding(text: &str) -> String {
     let mut run = 0;
     let is_kept = |character: &char| {
@@ -46,7 +47,8 @@ fn shorten_padding(text: &str) -> String {
     text.chars().filter(is_kept).collect()
 }
 
-/// Formats an event as a single line with its time, [`actor_name`] and [description](describe_event).
+/// Formats an event as a single line with its time, [`actor_name`] and
+/// [description](describe_event).
 #[must_use]
 pub fn format_event_line(event: &Event) -> String {
     format!(

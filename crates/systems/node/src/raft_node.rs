@@ -348,12 +348,13 @@ impl RaftNode {
         self.observe(effects);
     }
 
-    /// Tells the sender of a message from an earlier term about this node's term, if nothing else
-    /// would.
+    /// Tells the sender of a stale message about this node's later term, in cases where the sender
+    /// would otherwise never learn of it.
     ///
-    /// The library ignores such a vote request, and without pre-vote and check-quorum also such a
-    /// leader. It expects this node's own election to spread the term. But a learner starts none, a
-    /// candidate only contacts the voters that it knows, and peers with check-quorum ignore it.
+    /// The library ignores a stale vote request. Without pre-vote and check-quorum, it also ignores
+    /// a stale leader. It relies on this node's next election to spread the term, but that can
+    /// fail: a learner never campaigns, a candidate contacts only the voters that it knows, and
+    /// peers with check-quorum ignore vote requests while they have a leader.
     fn report_later_term(&mut self, message: &Message) {
         let raft = &mut self.raw.raft;
         if message.term >= raft.term || self.config.semantics.unguarded_terms {
@@ -366,7 +367,7 @@ impl RaftNode {
             message::is_from_leader(message) && !raft.pre_vote && !raft.check_quorum
         };
         if is_stuck {
-            // An empty acknowledgment, which is also what the library uses for this purpose.
+            // Send an empty append response, as the library does when it reports a later term.
             let (from, to, term) = (self.id, message.from, raft.term);
             let msg_type = MessageType::MsgAppendResponse;
             raft.msgs.push(Message { msg_type, from, to, term, ..Message::default() });

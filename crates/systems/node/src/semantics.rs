@@ -42,8 +42,8 @@ pub struct Semantics {
     /// Whether the leader ignores [`crate::Config::uncommitted_bytes_max`], like early versions of
     /// etcd's library.
     pub unbounded_proposals: bool,
-    /// Whether a node without pre-vote or check-quorum leaves all messages from other terms to the
-    /// library, which can leave it stuck in a later term than its leader.
+    /// Whether the node leaves all messages from other terms to the library. Without pre-vote and
+    /// check-quorum, the node can then get stuck in a later term than its leader.
     pub unguarded_terms: bool,
 }
 

@@ -34,8 +34,8 @@ const PANICKED: u8 = 101;
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of file descriptors that regular client connections must leave free: 256 for incoming
-/// peer connections, 63 for outgoing ones, and the rest for overflow connections and files. The node
-/// halts if it cannot open its next log segment.
+/// peer connections, 63 for outgoing ones, and the rest for overflow connections and files. The
+/// node halts if it cannot open its next log segment.
 const RESERVED_DESCRIPTORS: rlim_t = 400;
 
 /// Runs a server until the node halts or the process is asked to stop.

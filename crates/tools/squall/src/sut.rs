@@ -97,8 +97,8 @@ impl Sut {
 
     /// Adds bugs that scenarios can inject.
     ///
-    /// A run with one of these bugs uses the system `S`, which may be the normal system or a wrapper
-    /// around it. `config` builds its configuration from the bug's
+    /// A run with one of these bugs uses the system `S`, which may be the normal system or a
+    /// wrapper around it. `config` builds its configuration from the bug's
     /// [`injection`](InjectedBug::injection). It may also modify the scenario, for example to turn
     /// off network checksums.
     ///
@@ -258,7 +258,8 @@ impl Sut {
         Cow::Owned(plan)
     }
 
-    /// Runs a plan whose scenario has passed [`Sut::validate`], and passes each event to `observer`.
+    /// Runs a plan whose scenario has passed [`Sut::validate`], and passes each event to
+    /// `observer`.
     pub(crate) fn run(&self, plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
         let runner = plan.scenario.injected_bug.as_ref().map_or(&self.runner, |id| {
             let found = self.bugs.iter().find(|(bug, _)| bug.id == id);

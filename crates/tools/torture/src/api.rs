@@ -361,8 +361,8 @@ mod tests {
         };
         // The kernel accepts the connection, but no response ever arrives.
         assert_eq!(ask(&server, Duration::from_millis(50)), ApiOutcome::Unknown("timeout"));
-        // Closing the listener would not do, because a process that another test is spawning may
-        // still hold a copy of it.
+        // Use another port instead of closing the listener, because a process that another test is
+        // spawning may have inherited its file descriptor.
         let refused = ApiOutcome::Refused { why: "unreachable", leader: None };
         assert_eq!(ask("http://127.0.0.1:1", Duration::from_secs(5)), refused);
     }

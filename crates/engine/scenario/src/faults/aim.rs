@@ -1,12 +1,13 @@
-//! Aiming of random faults at protocol events.
+//! Aims random faults at protocol events.
 //!
-//! Many bugs need a fault within a few milliseconds of a particular step: a crash just after a vote,
-//! or a partition while a snapshot is in flight. A fault at a random time rarely hits such a window.
-//! An aimed fault instead waits for an event, and targets the nodes that the event involves.
+//! Many bugs need a fault within a few milliseconds of a particular step: a crash just after a
+//! vote, or a partition while a snapshot is in flight. A fault at a random time rarely hits such a
+//! window. An *aimed* fault instead waits for an event, and targets the nodes that the event
+//! involves.
 //!
 //! The events are derived from the declarations of the Raft events, message types and coverage
 //! points, and the targets from the declarations of the faults. Every kind of fault is therefore
-//! combined with every kind of event, including those that are added later.
+//! combined with every kind of event, including kinds that are added later.
 
 use std::sync::LazyLock;
 
@@ -23,16 +24,17 @@ use super::{
 /// The maximum number of kinds of event that one generator aims at in one run.
 const MAX_TRIGGERS: u64 = 3;
 
-/// The upper bounds of the delay between an event and its fault. They correspond to no delay, a
-/// disk write, a round trip and an election timeout.
+/// The upper bounds from which the maximum delay between an event and its fault is chosen. They
+/// correspond to no delay (half of the choices), a disk write, a round trip and an election
+/// timeout.
 const MAX_DELAYS: [Nanos; 6] = [0, 0, 0, 2 * MILLISECOND, 20 * MILLISECOND, 200 * MILLISECOND];
 
-/// The probability that an aimed fault ends at a later transition. `hold` faults use `HOLD_UNTIL`
-/// instead.
-const UNTIL: Ppm = 300_000;
-const HOLD_UNTIL: Ppm = 800_000;
+/// The probability that an aimed fault ends at a later state transition. `hold` faults use
+/// `HOLD_UNTIL_PROBABILITY` instead.
+const UNTIL_PROBABILITY: Ppm = 300_000;
+const HOLD_UNTIL_PROBABILITY: Ppm = 800_000;
 
-/// The state transitions of a node and the requests of an operator.
+/// The triggers for a node's state transitions and for admin requests.
 static TRANSITIONS: LazyLock<Vec<Trigger>> = LazyLock::new(|| {
     let filters = RaftEventKind::ALL.into_iter().flat_map(|kind| {
         let name = kind.name();
@@ -41,7 +43,7 @@ static TRANSITIONS: LazyLock<Vec<Trigger>> = LazyLock::new(|| {
                 Role::ALL.map(|role| format!("k:{name} role:{}", role.name())).to_vec()
             }
             RaftEventKind::Append => vec![format!("k:{name} entry:conf")],
-            // These happen for every request, so a fault at a random time is just as close to one.
+            // These events occur for every request, so faults at random times already hit them.
             RaftEventKind::Persisted
             | RaftEventKind::Commit
             | RaftEventKind::Apply
@@ -75,7 +77,8 @@ pub struct Aim {
 }
 
 impl Aim {
-    /// Picks the events for the faults of one generator. `fault` is any one of those faults.
+    /// Chooses the events at which one generator aims its faults. `fault` is any one of those
+    /// faults.
     pub fn sample(fault: &Fault, stream: &mut RngStream) -> Aim {
         let is_hold = matches!(fault, Fault::Hold(_));
         let count = 1 + stream.uniform_below(MAX_TRIGGERS);
@@ -93,12 +96,17 @@ impl Aim {
         Aim { conditions: (0..count).map(condition).collect() }
     }
 
-    /// Makes `planned` wait for one of the events, and usually points it at the event's nodes. It
-    /// may also end early, at a later transition.
+    /// Makes `planned` wait for one of the chosen events and, in most cases, target the nodes that
+    /// the event involves. The fault may also be given a later state transition at which to end
+    /// early.
     pub fn apply(&self, planned: &mut ScriptedFault, stream: &mut RngStream) {
         planned.when = Some(stream.choose(&self.conditions).clone());
         let fault = &mut planned.fault;
-        let until = if matches!(fault, Fault::Hold(_)) { HOLD_UNTIL } else { UNTIL };
+        let until = if matches!(fault, Fault::Hold(_)) {
+            HOLD_UNTIL_PROBABILITY
+        } else {
+            UNTIL_PROBABILITY
+        };
         if stream.with_probability(until) && fault.why_until_is_invalid().is_none() {
             let (trigger, after) = (stream.choose(&TRANSITIONS).clone(), delay(stream));
             planned.until =
@@ -118,7 +126,8 @@ impl Aim {
         if let Fault::Links(links) = fault {
             let sides = [LinkSelector::Isolate, LinkSelector::Mute, LinkSelector::Deaf];
             links.shape.get_or_insert(stream.choose(&sides)(near));
-            // Affecting one type of message separates steps that usually succeed or fail together.
+            // A fault that affects only one type of message can make one protocol step fail while
+            // related steps succeed.
             if links.kinds.is_empty() && stream.uniform_below(4) > 0 {
                 links.kinds = vec![MessageSelector::Kind(*stream.choose(&MessageKind::ALL))];
             }

@@ -1,5 +1,5 @@
-//! The `faults!` macro, which generates [`crate::Fault`], [`crate::FaultDistribution`], [`crate::FAULTS`]
-//! and one struct per kind from a single list of declarations.
+//! The `faults!` macro, which generates [`crate::Fault`], [`crate::FaultDistribution`],
+//! [`crate::FAULTS`] and one struct per kind from a single list of declarations.
 
 use squall_system::Nanos;
 
@@ -47,10 +47,10 @@ impl DurationSemantics {
 
 /// Declares all kinds of fault.
 ///
-/// Each entry consists of a one-line doc comment, the type name, the scenario key, the [`DurationSemantics`]
-/// and the fields. A field is written as `name: RangeType => ValueType`, followed by `= Parser` if
-/// the value type doesn't implement the field trait itself. A range type of
-/// [`std::convert::Infallible`] marks a fault that can only be scripted.
+/// Each entry consists of a one-line doc comment, the type name, the scenario key, the
+/// [`DurationSemantics`] and the fields. A field is written as `name: RangeType => ValueType`,
+/// followed by `= Parser` if the value type doesn't implement the field trait itself. A range type
+/// of [`std::convert::Infallible`] marks a fault that can only be scripted.
 macro_rules! faults {
     ($d:tt $(
         #[doc = $about:literal]

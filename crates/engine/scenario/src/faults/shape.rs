@@ -222,7 +222,8 @@ impl LinkSelector {
         }
     }
 
-    /// Serializes the link selection into a fault's table, as the inverse of [`LinkSelector::read`].
+    /// Serializes the link selection into a fault's table, as the inverse of
+    /// [`LinkSelector::read`].
     pub(super) fn write(&self, table: &mut Json) {
         if !write_endpoints(self, table) {
             table["shape"] = self.write_one();

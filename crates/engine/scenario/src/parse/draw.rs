@@ -160,7 +160,7 @@ impl Scenario {
                 let flag = choice[0].as_bool().map(OptionValue::Flag);
                 flag.or(choice[0].as_u64().map(OptionValue::Int))
             };
-            // The valid values of these two depend on each other.
+            // These two settings constrain each other, so a restart can't vary them independently.
             if !["election-ticks", "heartbeat-ticks"].contains(&key) {
                 per_node.push((key.to_owned(), draw.choices.iter().filter_map(plain).collect()));
             }

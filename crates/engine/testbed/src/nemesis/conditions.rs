@@ -22,7 +22,7 @@ pub(crate) enum Action {
 struct PendingTrigger {
     action: Action,
     when: TriggerCondition,
-    /// Rejects most events that the condition's filter cannot match.
+    /// A cheap test that rules out most events before the full filter is evaluated.
     prefilter: KindPrefilter,
     /// The time from which matching events count toward the trigger.
     from: Nanos,

@@ -4,9 +4,9 @@
 //! inconclusive, unless the step is marked optional. Random faults are always optional, and their
 //! misses are only counted.
 //!
-//! Every step counts as missed until something shows otherwise. Some faults take effect by starting,
-//! such as an immediate crash. The others must first affect a message, a disk operation, a timer or
-//! a client operation; see [`initial_miss_reason`].
+//! Every step counts as missed until something shows otherwise. Some faults take effect by
+//! starting, such as an immediate crash. The others must first affect a message, a disk operation,
+//! a timer or a client operation; see [`initial_miss_reason`].
 
 use std::collections::BTreeMap;
 

@@ -41,8 +41,8 @@ pub(crate) struct Transport<M> {
     arrived: Vec<u64>,
     /// For each node, the peers that have been reported to it as down.
     known_down: Vec<NodeSet>,
-    /// Messages held back until a clog or hold ends or, for systems that require lossless links, until a
-    /// partition heals.
+    /// Messages held back until a `clog` or `hold` fault ends or, for systems that require lossless
+    /// links, until a partition heals.
     held: Vec<Arrival<M>>,
     pub(crate) holds: Vec<MessageHold>,
 }

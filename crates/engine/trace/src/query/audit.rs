@@ -1,8 +1,8 @@
 //! Detection of filters that cannot match any event of a run.
 //!
 //! The absence of a match only means something if a match was possible. `k:raft.role "is leadr"`
-//! never matches because of a typo, and `type:Vote` never matches if the system doesn't classify its
-//! messages. A [`FilterAudit`] looks for such conditions. It is conservative: a condition that
+//! never matches because of a typo, and `type:Vote` never matches if the system doesn't classify
+//! its messages. A [`FilterAudit`] looks for such conditions. It is conservative: a condition that
 //! merely happens not to be met in a run is accepted.
 
 use std::collections::BTreeSet;
@@ -130,8 +130,11 @@ impl FilterAudit {
         }
     }
 
-    /// Checks text that no event contained. Only some kinds of event have a fixed vocabulary;
-    /// the others can contain names, values and messages that the system or the scenario chooses.
+    /// Returns an error message if `text`, which no event contained, is probably a mistake in the
+    /// filter.
+    ///
+    /// This can be decided only for kinds of event with a fixed vocabulary. Other kinds can contain
+    /// names, values and messages that the system or the scenario chooses.
     fn text_objection(&self, text: &str) -> Option<String> {
         if !self.has_kind {
             return Some(format!(
@@ -153,8 +156,8 @@ fn is_satisfiable(test: &Predicate, event: &Event) -> bool {
     }
 }
 
-/// Returns `true` if `name` looks like a misspelling or an abbreviation of the message name `known`,
-/// as `MsgVote` is of `MsgRequestVote`.
+/// Returns `true` if `name` looks like a misspelling or an abbreviation of the message name
+/// `known`. For example, `MsgVote` resembles `MsgRequestVote`.
 fn resembles(name: &str, known: &str) -> bool {
     let known_lowercase = known.to_lowercase();
     let spaced: String = name

@@ -17,7 +17,8 @@ const SYSTEMS: [&str; 10] = [
     "raft-io-1.0",
 ];
 
-/// Asserts that the first `seeds` seeds of a scenario pass. `SQUALL_TEST_SCALE` multiplies the count.
+/// Asserts that the first `seeds` seeds of a scenario pass. `SQUALL_TEST_SCALE` multiplies the
+/// count.
 #[allow(clippy::disallowed_methods, reason = "the scale comes from the environment")]
 fn assert_passes(sut: &str, scenario: &str, seeds: u64, flags: &[&str]) {
     let scale = std::env::var("SQUALL_TEST_SCALE")

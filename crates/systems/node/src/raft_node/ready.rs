@@ -261,8 +261,8 @@ impl RaftNode {
 
     fn send_each(&mut self, messages: &mut Vec<Message>, effects: &Effects) {
         if self.config.batch_appends {
-            // The library can add entries to an empty append that has a different previous index.
-            // Dropping such a message has the same effect as losing it.
+            // When batching, the library can add entries to an empty append whose previous index
+            // doesn't match them. Drop such messages; to Raft, that is ordinary message loss.
             messages.retain(|message| {
                 let first = message.entries.first().filter(|_| message::is_from_leader(message));
                 first.is_none_or(|entry| entry.index == message.index + 1)
@@ -414,7 +414,8 @@ impl RaftNode {
             self.acknowledge(&entries, effects);
         }
         match self.config.semantics.apply {
-            // Recovery applies its entries at once, so that the node starts with its latest members.
+            // Entries are never deferred during recovery, so that the node starts with its latest
+            // configuration.
             ApplyMode::Immediately if self.config.apply_every_ticks == 0 || self.ticks == 0 => {
                 self.apply(entries, effects)
             }

@@ -441,7 +441,8 @@ impl RaftNode {
     ) -> Option<Message> {
         assert_eq!(message.term, self.raw.raft.term, "handling a snapshot chunk from another term");
         self.leader_heard = self.ticks;
-        // The node may have been added again, which it only learns from the complete snapshot.
+        // A removed node may have been added back, which it learns only from the complete snapshot.
+        // Postpone its shutdown while chunks keep arriving.
         let later = self.tick_after_election_timeouts(20);
         if let Lifecycle::Leaving { halt_at, .. } = &mut self.lifecycle {
             *halt_at = later;

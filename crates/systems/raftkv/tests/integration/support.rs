@@ -83,7 +83,8 @@ impl Node {
         if !arguments.contains(&"--election-millis") {
             add(&["--election-millis", "400"]);
         }
-        // A write that is forwarded to a dead leader waits for this timeout before it can be retried.
+        // A write that is forwarded to a dead leader waits for this timeout before it can be
+        // retried.
         if !arguments.contains(&"--request-millis") {
             add(&["--request-millis", "2000"]);
         }

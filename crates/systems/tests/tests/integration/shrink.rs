@@ -119,7 +119,7 @@ fn exhausted_budget_stops_the_search_at_the_same_point() {
     let (plan, signature) = failing(&swarm("send-before-persist"));
     let once = || {
         let small = shrunk(&plan, &signature, BUDGET);
-        // The run that exhausts the budget is completed.
+        // The run that exhausts the budget is allowed to finish.
         let expected = BUDGET..BUDGET + 2 * small.size[0].events;
         assert!(!small.is_minimal && expected.contains(&small.events), "{}", small.events);
         (small.best, small.runs, small.size)

@@ -248,8 +248,8 @@ fn invariant_violations(
     let initial_members = InitialMembers { voters, learners: members.difference(voters) };
     let mut checker = Checker::new(initial_members);
     let mut builder = HistoryBuilder::new();
-    // The rules of the specification depend on the system's contract, which a trace doesn't
-    // contain, so the recorded violations stand.
+    // The `spec` check depends on the system's contract, which a trace doesn't contain. Report its
+    // recorded violations instead of checking again.
     let mut violations = Vec::new();
     for line in reader {
         if let Some(event) = line.map_err(CommandError::bad_input)?.event {

@@ -9,7 +9,7 @@ use squall_system::{
 };
 use squall_trace::{Event, EventKind, FaultDetail, MessageId};
 
-/// The contract of a system that is held to every rule.
+/// The contract of a system to which every rule applies.
 pub(super) const STRICT: Contract = Contract {
     restart: RestartContract::Durable,
     settings: SettingsSupport::ALL,
@@ -221,7 +221,8 @@ impl Cluster {
         self.role(follower, Role::Follower, 1).append(follower, index, 1)
     }
 
-    /// Like [`Cluster::offer`], but the follower also syncs and acknowledges the entry.
+    /// Appends an entry on n1, the leader of term 1, and on `follower`, which syncs and
+    /// acknowledges it.
     pub(super) fn replicate(&mut self, follower: NodeId, index: u64) -> &mut Self {
         self.offer(follower, index).sync(follower).deliver(follower, 1, ack(1, index))
     }

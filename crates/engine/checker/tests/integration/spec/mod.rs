@@ -1,5 +1,5 @@
-//! Tests for the rules of the specification. Each has a script that breaks the rule, and a similar
-//! one that conforms.
+//! Tests for the rules of the `spec` check. Each rule has a script that violates it, and a similar
+//! script that conforms.
 
 mod cluster;
 
@@ -44,7 +44,7 @@ fn terms_come_from_messages() {
 fn term_is_durable_before_the_node_accepts_an_append() {
     let mut cluster = led();
     cluster.deliver(1, 3, append(1, (0, 0), 1, 0)).role(3, Follower, 1);
-    // A response to a heartbeat promises nothing.
+    // A heartbeat response acknowledges no entries, so the term needn't be durable yet.
     cluster.send(3, 1, message(HeartbeatResponse, 1)).conforms();
     cluster.send(3, 1, accept(AppendResponse, 1)).breaks("term-not-durable");
 }
@@ -262,8 +262,8 @@ fn responsive_follower_is_sent_the_entries_that_it_lacks() {
     cluster.conforms();
 }
 
-/// Returns a cluster in which n1 leads term 2, and n2 has entries 1 to 3 of term 1. n1 has
-/// committed none but the first, and has verified n2's log up to index 2.
+/// Returns a cluster in which n1 leads term 2, and n2 has entries 1 to 3 from term 1. n1 has
+/// committed only entry 1, and has verified n2's log up to index 2.
 fn reelected() -> Cluster {
     let mut cluster = led();
     cluster.replicate(2, 2).replicate(2, 3).role(1, Follower, 1).elect(1, 2, 2);
