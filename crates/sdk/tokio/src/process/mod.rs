@@ -24,11 +24,13 @@ mod fs;
 mod real_dir;
 mod sys;
 mod thread;
+mod waker;
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::os::fd::RawFd;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
@@ -48,6 +50,7 @@ use self::fs::FileSystem;
 use self::real_dir::RealDir;
 use self::sys::Errno;
 use self::thread::{Thread, Wait};
+use self::waker::Waker;
 use crate::host::Packet;
 use crate::node::Exit;
 use crate::{Application, BoxError, Node, Storage};
@@ -82,6 +85,7 @@ pub(crate) struct Process {
     /// Whether tokio is about to start a thread for `spawn_blocking`.
     is_spawning_blocking: Arc<AtomicBool>,
     has_runtime: Cell<bool>,
+    waker: Cell<Option<Waker>>,
     /// Whether the process is in its first turn, during which the application starts up.
     is_booting: Cell<bool>,
     /// The result of the sync that a thread is waiting for in [`Thread::sync`], or `None` if it has
@@ -119,6 +123,7 @@ impl Process {
             threads_started: Cell::new(0),
             is_spawning_blocking: Arc::new(AtomicBool::new(true)),
             has_runtime: Cell::new(false),
+            waker: Cell::new(None),
             is_booting: Cell::new(true),
             sync_result: Cell::new(None),
             shutdown: Cell::new(Some(shutdown)),
@@ -196,9 +201,8 @@ impl Process {
         self.run_threads(|| self.node.has_exited());
         self.is_booting.set(false);
         let deadline = self.next_deadline();
-        let is_blocked = |thread: &Thread| {
-            thread.is_runtime() && !matches!(thread.wait.get(), Some(Wait::Idle(_)))
-        };
+        let is_blocked =
+            |thread: &Thread| thread.is_runtime() && !matches!(thread.wait.get(), Some(Wait::Idle));
         if deadline.is_none() && !self.is_syncing() && self.has_thread(is_blocked) {
             self.node.exit(Exit::Failure(
                 "the runtime's thread is blocked forever: it waits for a lock, a channel or another \
@@ -238,7 +242,9 @@ impl Process {
     fn wake_ready_threads(&self) {
         for thread in self.threads.borrow().iter() {
             let is_ready = match thread.wait.get() {
-                Some(Wait::Idle(epoll)) => sys::take_epoll_events(epoll),
+                Some(Wait::Idle) if thread.is_runtime() => {
+                    self.waker.get().expect("tokio has created an eventfd").take_wakeup()
+                }
                 Some(Wait::Futex(futex, _)) => futex.has_changed(),
                 _ => false,
             };
@@ -381,6 +387,15 @@ impl Process {
                  the existing runtime instead",
             );
         }
+    }
+
+    /// Records the creation of an `eventfd`. The first one belongs to the node's runtime.
+    fn create_eventfd(&self, fd: RawFd) -> Result<usize, Errno> {
+        if self.has_runtime.get() && self.waker.get().is_none() {
+            let waker = Waker::register(fd);
+            self.waker.set(Some(waker.ok_or_else(|| self.unsupported("too many open files"))?));
+        }
+        Ok(fd as usize)
     }
 
     /// Fails the run because the application did something that can't be simulated. Returns the

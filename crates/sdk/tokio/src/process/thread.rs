@@ -45,8 +45,8 @@ pub(super) enum Wait {
     /// Waiting to be woken on a futex. If the `bool` is true, the thread runs as soon as it is
     /// woken.
     Futex(Futex, bool),
-    /// The runtime has no tasks to run, and waits for an event on this epoll instance.
-    Idle(RawFd),
+    /// The runtime has no tasks to run, and waits for its waker.
+    Idle,
     /// Sleeping until the thread's deadline.
     Sleep,
     /// Waiting for another thread to exit.
@@ -217,13 +217,13 @@ impl Thread {
 
     /// Implements `epoll_wait`, which tokio calls between batches of tasks. The timeout is the time
     /// until its next timer, or zero if there are more tasks to run.
-    pub(super) fn park_runtime(&self, epoll: RawFd, millis: Option<u64>) {
+    pub(super) fn park_runtime(&self, millis: Option<u64>) {
         let clock = &self.process.clock;
         // tokio counts whole milliseconds since the runtime was created.
         let after = |millis: u64| (clock.uptime() / MILLISECOND + millis) * MILLISECOND;
         if millis != Some(0) {
             self.busy_polls.set(0);
-            self.suspend(Some(Wait::Idle(epoll)), millis.map(after));
+            self.suspend(Some(Wait::Idle), millis.map(after));
             return;
         }
         let polls = self.busy_polls.get() + 1;

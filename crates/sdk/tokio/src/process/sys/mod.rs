@@ -247,13 +247,6 @@ pub(super) fn thread_id() -> c_long {
     unsafe { real_syscall(libc::SYS_gettid, [0; 6]) }
 }
 
-/// Returns whether an epoll instance has any events, and consumes them.
-pub(super) fn take_epoll_events(epoll: RawFd) -> bool {
-    let mut events = [libc::epoll_event { events: 0, u64: 0 }; 4];
-    // SAFETY: The buffer has room for four events.
-    unsafe { libc::epoll_wait(epoll, events.as_mut_ptr(), 4, 0) > 0 }
-}
-
 /// Opens a real descriptor that stands for a simulated file or directory.
 ///
 /// A system call that bypasses the overrides must fail instead of appearing to work. Reading,

@@ -22,6 +22,7 @@ use super::{Errno, Futex, NewThread, StartRoutine, real_syscall, with_current};
 use crate::process::background;
 use crate::process::fs::{File, Metadata};
 use crate::process::thread::Thread;
+use crate::process::waker::Waker;
 
 /// The result of an override, or `None` to call the real function.
 type Outcome = Option<Result<usize, Errno>>;
@@ -114,8 +115,12 @@ overrides! {
         thread.process().create_epoll();
         None
     };
+    fn eventfd(count: c_uint, flags: c_int) -> c_int = |thread| match libc::eventfd(count, flags) {
+        -1 => None,
+        fd => Some(thread.process().create_eventfd(fd)),
+    };
     fn epoll_wait(epoll: c_int, events: *mut c_void, capacity: c_int, millis: c_int) -> c_int = |thread| {
-        thread.park_runtime(epoll, u64::try_from(millis).ok());
+        thread.park_runtime(u64::try_from(millis).ok());
         Some(Ok(0))
     };
     fn pthread_mutex_lock(mutex: *mut libc::pthread_mutex_t) -> c_int = |thread| lock(thread, mutex);
@@ -214,7 +219,10 @@ const MMAP: &str =
 
 // Files, by descriptor.
 overrides! {
-    fn close(fd: c_int) -> c_int = |thread| thread.files()?.close(fd);
+    fn close(fd: c_int) -> c_int = |thread| thread.files()?.close(fd), else {
+        Waker::find(fd).into_iter().for_each(Waker::unregister);
+        real!(close as unsafe extern "C" fn(c_int) -> c_int)(fd)
+    };
     fn closedir(dir: *mut DIR) -> c_int = |thread| thread.files()?.close(libc::dirfd(dir));
     fn readdir | readdir64(dir: *mut DIR) -> *mut dirent64, fails 0 = |thread| {
         let entry = thread.file(libc::dirfd(dir))?.next_entry(mem::zeroed());
@@ -233,7 +241,13 @@ overrides! {
     fn preadv | preadv64(fd: c_int, parts: *const iovec, count: c_int, at: off_t) -> isize =
         |thread| Some(scatter(&thread.file(fd)?, parts, count, Some(at)));
     fn write(fd: c_int, data: *const u8, len: usize) -> isize =
-        |thread| Some(thread.file(fd)?.write(bytes(data, len), None));
+        |thread| Some(thread.file(fd)?.write(bytes(data, len), None)),
+        else if let Some(waker) = Waker::find(fd) {
+            waker.wake();
+            len.cast_signed()
+        } else {
+            real!(write as unsafe extern "C" fn(c_int, *const u8, usize) -> isize)(fd, data, len)
+        };
     fn pwrite | pwrite64(fd: c_int, data: *const u8, len: usize, at: off_t) -> isize =
         |thread| Some(thread.file(fd)?.write(bytes(data, len), Some(at)));
     fn writev(fd: c_int, parts: *const iovec, count: c_int) -> isize =
