@@ -29,7 +29,8 @@ use squall_history::linearizability::{
 use squall_history::violation::ViolationKind as _;
 use squall_history::{History, HistoryBuilder, OpId, Outcome, Violation};
 use squall_system::{
-    DiskFault, EntryFingerprint, HaltReason, NodeId, NodeSet, RaftEvent, RaftEventKinds, RaftStatus,
+    DiskFault, EntryFingerprint, HaltReason, MessageKind, NodeId, NodeSet, RaftEvent,
+    RaftEventKinds, RaftStatus, RaftVariation,
 };
 use squall_trace::{Event, EventKind, Phase, Verdict};
 
@@ -89,6 +90,7 @@ pub struct Checker {
     final_power_failure: Option<u64>,
     /// Whether a run can pass even if no client operation succeeded.
     allows_no_success: bool,
+    has_late_events: bool,
     pending_configs: PendingConfigs,
     config_safety: ConfigSafety,
     admin_responses: AdminAnswers,
@@ -135,6 +137,7 @@ impl Checker {
     /// Describes the system to the `spec` check. Without this call, the check applies only the
     /// rules that hold for every Raft implementation.
     pub fn set_system_profile(&mut self, profile: SystemProfile) {
+        self.has_late_events = profile.allows(RaftVariation::LateEvents);
         self.spec = Specification::new(profile);
     }
 
@@ -186,6 +189,12 @@ impl Checker {
             EventKind::Send { message, summary, .. } => {
                 self.vote_durability.send(message.from, seq, summary);
                 self.election_safety.send(message.from, summary);
+                if self.has_late_events
+                    && matches!(summary.kind, MessageKind::Append | MessageKind::Heartbeat)
+                    && let Some(index) = summary.commit
+                {
+                    self.commit_quorum.announce(message.from, index);
+                }
             }
             EventKind::Request { node, id } => {
                 let led = self.election_safety.highest_leader_term();
@@ -531,6 +540,7 @@ impl Checker {
                 self.term_monotonic.observe(event, findings);
                 self.commit_monotonic.observe(event, replica, findings);
                 self.commit_quorum.observe(event, &self.replicas, findings);
+                self.admin_responses.observe(event, replica, findings);
                 self.check_state(event);
             }
             RaftEvent::Transfer { .. } | RaftEvent::TransferEnded { .. } => {

@@ -73,12 +73,16 @@ pub(crate) struct AdminAnswers {
     /// For each node that is transferring its leadership, the term in which the transfer started
     /// and the sequence number of its start event.
     transfers_in_progress: PerNode<Option<(u64, u64)>>,
+    /// Whether each node restarted in a term that it led, and has not reported a role since. Some
+    /// systems remain leader across a restart.
+    may_have_resumed: PerNode<bool>,
 }
 
 impl AdminAnswers {
     /// Discards the record of any leadership transfer that the restarting node had in progress.
     pub(crate) fn start(&mut self, node: NodeId) {
         self.transfers_in_progress[node] = None;
+        self.may_have_resumed[node] = false;
     }
 
     /// Records the invocation of an admin operation. `configuration` is the latest committed
@@ -99,7 +103,8 @@ impl AdminAnswers {
             },
             AdminRequest::Transfer { to } => {
                 let target = &replicas[*to];
-                let led = target.live && target.role == Role::Leader;
+                let led =
+                    target.live && (target.role == Role::Leader || self.may_have_resumed[*to]);
                 Goal::Transfer { to: *to, term: None, led }
             }
         };
@@ -150,7 +155,18 @@ impl AdminAnswers {
             RaftEvent::Conf { index, voters, outgoing, learners } => {
                 self.on_configuration(event, &Configuration { index, voters, outgoing, learners });
             }
-            RaftEvent::Role { role: Role::Leader, term, .. } => self.on_elected(event.node, term),
+            RaftEvent::Role { role, term, .. } => {
+                self.may_have_resumed[event.node] = false;
+                if role == Role::Leader {
+                    self.on_elected(event.node, term);
+                }
+            }
+            RaftEvent::Recovered { term: Some(term @ 1..), .. }
+                if term == self.last_leader_term[event.node] =>
+            {
+                self.may_have_resumed[event.node] = true;
+                self.on_elected(event.node, term);
+            }
             RaftEvent::Transfer { to } => self.on_transfer_started(event, to, replica.term),
             RaftEvent::TransferEnded { to, moved } => {
                 let begun = self.transfers_in_progress[event.node].take();

@@ -4,6 +4,10 @@
 //! In a correct system this node is the leader, because all others learn about commits from it. A
 //! node that has crashed still counts toward the quorum for the entries that it persisted.
 //!
+//! In a system with [late events](squall_system::RaftVariation::LateEvents), a follower may report a
+//! commit before the leader that announced it. The follower's configuration and role may differ from
+//! the leader's, so the check waits for the leader's report.
+//!
 //! A leader may commit by counting replicas only if the entry is from its own term. Entries from
 //! earlier terms are committed indirectly (Raft §5.4.2, figure 8).
 //!
@@ -32,9 +36,16 @@ invariant! {
 pub(crate) struct CommitQuorum {
     /// The highest index that any node has reported as committed.
     committed: u64,
+    /// The highest commit index that each node has sent, if the system has late events.
+    announced: PerNode<u64>,
 }
 
 impl CommitQuorum {
+    /// Records that `node` has sent a commit index that it may not have reported yet.
+    pub(crate) fn announce(&mut self, node: NodeId, index: u64) {
+        self.announced[node] = self.announced[node].max(index);
+    }
+
     /// Checks that a newly committed entry is durable on a quorum. `replicas` must already have
     /// been updated with `event`.
     pub(crate) fn observe(
@@ -53,7 +64,9 @@ impl CommitQuorum {
             }
             _ => return,
         };
-        if index <= self.committed {
+        let is_learned =
+            |(node, announced): (NodeId, &u64)| node != event.node && index <= *announced;
+        if index <= self.committed || self.announced.iter().any(is_learned) {
             return;
         }
         self.committed = index;

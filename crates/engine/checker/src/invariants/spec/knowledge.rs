@@ -429,6 +429,12 @@ impl Knowledge {
             Append | Snapshot | Heartbeat if term >= state.term => {
                 self.receive_from_leader(now, from, message, state, is_ordered);
             }
+            // The commit index of a deposed leader remains valid, and openraft 0.10 adopts it.
+            Append | Heartbeat => {
+                let commit = message.commit.unwrap_or(0);
+                self.declared_commit = self.declared_commit.max(commit);
+                self.committable = self.committable.max(commit.min(self.received_end.index));
+            }
             AppendResponse if is_granted && message.index != Some(0) => {
                 let index = message.index.unwrap_or(u64::MAX);
                 peer.matched = peer.matched.max(Position { term, index });

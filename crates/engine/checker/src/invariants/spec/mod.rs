@@ -231,7 +231,7 @@ impl SystemProfile {
         rules.iter().for_each(|rule| self.disabled |= 1 << *rule as u32);
     }
 
-    fn allows(&self, variation: RaftVariation) -> bool {
+    pub(crate) fn allows(&self, variation: RaftVariation) -> bool {
         self.variations >> variation as u32 & 1 == 1
     }
 

@@ -829,6 +829,10 @@ impl Step<'_> {
         let Knowledge { declared_commit, committable, leader_term, .. } = *knowledge;
         let is_justified = index <= committable
             || index <= declared_commit && state.log.term_at(index) == Some(leader_term)
+            // A leader has all the entries that earlier leaders committed.
+            || (state.role, knowledge.leadership.term) == (Role::Leader, state.term)
+                && leader_term < state.term
+                && index <= declared_commit.min(knowledge.leadership.inherited)
             // A node that hasn't exchanged messages yet may be restoring its commit index from
             // disk.
             || !(knowledge.has_received && knowledge.has_sent) && state.role != Role::Leader

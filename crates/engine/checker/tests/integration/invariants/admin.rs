@@ -189,6 +189,20 @@ fn transfer_succeeds_if_target_already_won_later_term() {
 }
 
 #[test]
+fn restarted_leader_may_resume_its_term() {
+    let restarted = |term| {
+        let mut run = Run::new();
+        run.lead(1, 5).crash(1).start(1).recover(1, term, 1);
+        run
+    };
+    restarted(5).request_transfer(1).done().assert_ok();
+    restarted(5).follow(1, 5).request_transfer(1).done().assert_violation(NOT_MOVED);
+    restarted(6).request_transfer(1).done().assert_violation(NOT_MOVED);
+    let mut run = Run::new();
+    run.lead(1, 5).crash(1).request_transfer(1).start(1).recover(1, 5, 1).done().assert_ok();
+}
+
+#[test]
 fn restart_clears_transfer_in_progress() {
     let mut run = Run::new();
     run.lead(1, 5).start_transfer(1, 2).crash(1).start(1).end_transfer(1, 2, true).assert_ok();

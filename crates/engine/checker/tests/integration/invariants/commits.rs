@@ -61,6 +61,22 @@ fn leader_counts_replicas_only_for_own_term() {
 }
 
 #[test]
+fn announced_commit_is_checked_when_its_sender_reports_it() {
+    let announced = |holders| {
+        let mut run = held(holders);
+        run.announce_commit(1, 2, 1).conf(2, 0, &[1, 2, 3], &[]);
+        run
+    };
+    announced(&[1, 2]).lead(2, 2).commit(2, 1).assert_ok();
+    announced(&[2]).commit(2, 1).assert_ok();
+    announced(&[2])
+        .commit(2, 1)
+        .append(1, 1, 1)
+        .commit(1, 1)
+        .assert_violation("commit-quorum/not-durable");
+}
+
+#[test]
 fn recovered_commit_is_not_blamed_on_follower() {
     // The leader was a quorum by itself. It persisted its commit index but crashed before reporting
     // it.

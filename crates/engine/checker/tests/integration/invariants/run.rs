@@ -172,6 +172,13 @@ impl Run {
         })
     }
 
+    /// Sends an append that declares `index` committed.
+    pub(crate) fn announce_commit(&mut self, from: NodeId, to: NodeId, index: u64) -> &mut Self {
+        let summary = MessageSummary::new(MessageKind::Append).with_commit(index);
+        let message = MessageId { from, to, number: 1 };
+        self.event(EventKind::Send { message, summary, contents: None })
+    }
+
     pub(crate) fn commit(&mut self, node: NodeId, index: u64) -> &mut Self {
         self.report(node, RaftEvent::Commit { index })
     }

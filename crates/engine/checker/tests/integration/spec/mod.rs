@@ -316,6 +316,27 @@ fn leader_commits_what_a_quorum_acknowledged_in_its_term() {
 }
 
 #[test]
+fn commit_index_of_a_deposed_leader_remains_valid() {
+    let succeeded = || {
+        let mut cluster = led();
+        cluster.replicate(2, 2).replicate(2, 3).commit(1, 2).elect(2, 2, 3);
+        cluster
+    };
+    let stale = append(1, (3, 1), 0, 2);
+    succeeded().deliver(1, 2, stale).commit(2, 2).conforms();
+    succeeded().deliver(1, 2, stale).commit(2, 3).breaks("commit-unjustified");
+    // A follower must know that its log matches that of the current leader.
+    let followed = |entries| {
+        let mut cluster = succeeded();
+        cluster.deliver(2, 3, append(2, (0, 0), entries, 0)).append(3, 1, 1).append(3, 2, 1);
+        cluster.sync(3).deliver(1, 3, stale).commit(3, 2);
+        cluster
+    };
+    followed(2).conforms();
+    followed(1).breaks("commit-unjustified");
+}
+
+#[test]
 fn follower_commits_what_is_declared_and_verified() {
     led().commit(2, 1).breaks("commit-unjustified");
     led().deliver(1, 2, heartbeat(1, 1)).commit(2, 1).conforms();
