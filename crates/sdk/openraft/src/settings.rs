@@ -33,7 +33,7 @@ impl Settings {
     }
 }
 
-/// Workarounds for known bugs in openraft 0.9.
+/// Workarounds for known bugs in openraft.
 ///
 /// Without them, most scenarios hit a bug in the library before they can find one in the
 /// application. The workarounds apply only in simulation, so the application is still exposed to
@@ -59,6 +59,13 @@ pub struct Workarounds {
     /// Delays a `HigherVote` response while the leader is waiting for its log storage. The response
     /// ends a replication task, and openraft shuts down if it then asks that task for a snapshot.
     pub delay_higher_votes: bool,
+    /// Refuses a membership change that doesn't retain a majority of the voters. A node that has
+    /// appended its own removal no longer campaigns, and its longer log can block all elections.
+    pub retain_majority: bool,
+    /// Turns off `Config::enable_leader_restore`, which only 0.10 has. A leader replicates entries
+    /// before it has flushed them. If it loses them in a crash and then resumes its term, it assigns
+    /// the same log IDs to different entries.
+    pub disable_leader_restore: bool,
 }
 
 impl Workarounds {
@@ -69,6 +76,8 @@ impl Workarounds {
         allow_reads_behind_commit: false,
         drop_stale_appends: false,
         delay_higher_votes: false,
+        retain_majority: false,
+        disable_leader_restore: false,
     };
 
     /// Enables every workaround.
@@ -78,5 +87,7 @@ impl Workarounds {
         allow_reads_behind_commit: true,
         drop_stale_appends: true,
         delay_higher_votes: true,
+        retain_majority: true,
+        disable_leader_restore: true,
     };
 }

@@ -135,7 +135,7 @@ pub(crate) struct State {
     /// The most recent vote that is known to be durable.
     saved_ballot: Ballot,
     /// Whether this node won the election for `ballot`, but then stepped down because it was
-    /// removed from the cluster.
+    /// restarted or removed from the cluster.
     has_stepped_down: bool,
     /// The log index just before the first entry in `entries`.
     base: u64,
@@ -243,8 +243,13 @@ pub(crate) struct Tracker {
 
 impl Tracker {
     /// Creates a tracker for `node`, reports the recovered state, and starts publishing the node's
-    /// status.
-    pub(crate) fn new(node: Node, workarounds: Workarounds, recovered: Recovered) -> Self {
+    /// status. `restores_leader` says whether a leader resumes its term after a restart.
+    pub(crate) fn new(
+        node: Node,
+        workarounds: Workarounds,
+        recovered: Recovered,
+        restores_leader: bool,
+    ) -> Self {
         let Recovered { ballot, commit, mut purged, mut entries, machine } = recovered;
         let applied = machine.applied.index;
         // The node crashed after it installed a snapshot. openraft now purges the whole log.
@@ -255,6 +260,9 @@ impl Tracker {
             id: node.id(),
             ballot,
             saved_ballot: ballot,
+            has_stepped_down: !restores_leader
+                && ballot.is_committed
+                && ballot.candidate == node.id(),
             base: purged.index,
             entries: entries.into(),
             commit: commit.max(applied),

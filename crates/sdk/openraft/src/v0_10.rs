@@ -34,8 +34,12 @@ pub use node::OpenraftSystem;
 pub use observed::ObservedStateMachine;
 
 /// The workarounds that this version of openraft needs.
-pub const WORKAROUNDS: Workarounds =
-    Workarounds { time_out_requests: true, allow_reads_behind_commit: true, ..Workarounds::NONE };
+pub const WORKAROUNDS: Workarounds = Workarounds {
+    time_out_requests: true,
+    allow_reads_behind_commit: true,
+    disable_leader_restore: true,
+    ..Workarounds::NONE
+};
 
 /// The `openraft::Raft` handle for the application `A`.
 ///
@@ -86,8 +90,17 @@ async fn start_transfer<A: Application>(raft: &Raft<A>, to: NodeId) {
     let _ = raft.trigger().transfer_leader(to).await;
 }
 
-fn base_config(settings: &PortableSettings) -> Config {
-    Config { enable_pre_vote: Some(settings.pre_vote), ..Config::default() }
+fn base_config(settings: &PortableSettings, workarounds: Workarounds) -> Config {
+    Config {
+        enable_pre_vote: Some(settings.pre_vote),
+        enable_leader_restore: workarounds.disable_leader_restore.then_some(false),
+        ..Config::default()
+    }
+}
+
+/// Returns whether a leader resumes its term after a restart.
+fn restores_leader(config: &Config) -> bool {
+    config.enable_leader_restore != Some(false)
 }
 
 /// Returns whether pre-vote is enabled, or `None` if the application has left it unset.

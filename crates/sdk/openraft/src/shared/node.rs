@@ -96,8 +96,9 @@ async fn run<A: Application>(
         detail: format!("cannot recover from the storage: {error}"),
     };
     let recovered = observed::recover(node, &*application, &mut log, &mut machine).await;
-    let tracker =
-        Tracker::new(node.clone(), settings.workarounds, recovered.map_err(inconsistent)?);
+    let (recovered, restores_leader) =
+        (recovered.map_err(inconsistent)?, super::restores_leader(&config));
+    let tracker = Tracker::new(node.clone(), settings.workarounds, recovered, restores_leader);
     let log = ObservedLog { inner: log, tracker: tracker.clone() };
     let machine = ObservedStateMachine {
         inner: machine,
@@ -128,7 +129,9 @@ async fn run<A: Application>(
 
 /// Builds the openraft configuration from the scenario's settings, and applies the application's
 /// adjustments.
-fn config<A: Application>(Settings { portable: settings, options, .. }: &Settings) -> Config {
+fn config<A: Application>(
+    Settings { portable: settings, options, workarounds }: &Settings,
+) -> Config {
     let heartbeat_interval = settings.heartbeat_interval().div_ceil(MILLISECOND);
     let election_timeout =
         settings.election_timeout().div_ceil(MILLISECOND).max(heartbeat_interval + 1);
@@ -143,7 +146,7 @@ fn config<A: Application>(Settings { portable: settings, options, .. }: &Setting
         max_in_snapshot_log_to_keep: settings.catch_up_entries,
         max_payload_entries: options.append_entries_max,
         purge_batch_size: options.purge_entries_min,
-        ..super::base_config(settings)
+        ..super::base_config(settings, *workarounds)
     };
     A::configure(&mut config);
     config

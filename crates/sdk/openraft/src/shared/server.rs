@@ -158,6 +158,11 @@ impl<A: Application> Server<A> {
             return Err(Reply::Failed(Refusal::ChangePending));
         }
         let goal = self.members().with_changes(changes).map_err(Reply::Failed)?;
+        if self.tracker.workarounds.retain_majority
+            && !self.members().voters.has_majority_in(goal.voters)
+        {
+            return Err(Reply::Failed(Refusal::Unsupported));
+        }
         let added = all(goal).difference(all(self.members()));
         if !added.is_empty() {
             self.change(ChangeMembers::AddNodes(Self::nodes(added)), true).await?;

@@ -76,6 +76,8 @@ fn main() -> ExitCode {
 #[cfg(test)]
 mod tests {
     use squall::Simulation;
+    use squall::openraft_0_10::{WORKAROUNDS, Workarounds, sut_with_workarounds};
+    use squall::scenario::ScenarioSource;
 
     #[test]
     fn passes_and_exercises_the_checks() {
@@ -87,5 +89,22 @@ mod tests {
             unexercised.get_or_insert(checks.clone()).retain(|check| checks.contains(check));
         }
         assert_eq!(unexercised.unwrap(), ["lease"]);
+    }
+
+    #[test]
+    fn restored_leader_reuses_log_ids_without_the_workaround() {
+        let passes = |workarounds, seed| {
+            let sut = sut_with_workarounds::<super::Kv>("openraft-0.10", "0", workarounds);
+            let scenario = ScenarioSource::toml("restore", include_str!("../restored-leader.toml"));
+            let report = Simulation::new(sut, scenario).run(seed).unwrap();
+            assert!(
+                report.passed() || report.to_string().contains("log-matching/diverged"),
+                "{report}"
+            );
+            report.passed()
+        };
+        let restoring = Workarounds { disable_leader_restore: false, ..WORKAROUNDS };
+        assert!((0..20).all(|seed| passes(WORKAROUNDS, seed)));
+        assert!((0..20).any(|seed| !passes(restoring, seed)));
     }
 }
