@@ -142,8 +142,7 @@ impl<B: Backend> Server<B> {
             }
             for input in batch.drain(..) {
                 match input {
-                    // A message that raft-rs rejects has no effect.
-                    Event::Message(message) => drop(self.node.step(message)),
+                    Event::Message(message) => self.step(message),
                     Event::Call(call, responder) => self.call(call, responder)?,
                 }
             }
@@ -151,6 +150,25 @@ impl<B: Backend> Server<B> {
                 self.process_ready(&mut environment)?;
             }
             self.respond();
+        }
+    }
+
+    fn step(&mut self, message: Message) {
+        let raft = &mut self.node.raft;
+        // Without pre-vote or check-quorum, raft-rs ignores a leader from an earlier term. A node
+        // that cannot win an election would never catch up, so tell the leader the current term.
+        if message.msg_type == MessageType::MsgHeartbeat && message.term < raft.term {
+            let (msg_type, from, term) = (MessageType::MsgAppendResponse, raft.id, raft.term);
+            raft.msgs.push(Message {
+                msg_type,
+                from,
+                to: message.from,
+                term,
+                ..Message::default()
+            });
+        } else {
+            // A message that raft-rs rejects has no effect.
+            let _ = self.node.step(message);
         }
     }
 
