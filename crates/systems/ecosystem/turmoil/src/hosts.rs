@@ -17,10 +17,13 @@ use openraft::raft::{
 };
 use openraft::{BasicNode, Config, RaftNetwork, RaftNetworkFactory, SnapshotPolicy};
 use openraft_kv::{Command, LogStore, Raft, StateMachine, TypeConfig};
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use squall::openraft::BoxError;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use turmoil::net::UdpSocket;
 
 use crate::{DELAY, DURATION, KEYS, Load, NODES};
@@ -166,11 +169,15 @@ async fn node(id: u64, dir: PathBuf) -> turmoil::Result {
     endpoint.receive(Some((raft, machine))).await
 }
 
-async fn client(endpoint: Arc<Endpoint>, id: u64, think: Duration, completed: Arc<AtomicU64>) {
-    let mut leader = 1;
-    for number in id.. {
-        let (key, value) = (format!("k{}", number / 5 % KEYS), format!("{number:016}"));
-        let request = if number % 5 < 2 {
+/// Issues operations with the same distribution of keys and intervals as Squall's clients.
+async fn client(endpoint: Arc<Endpoint>, seed: u64, every: Duration, completed: Arc<AtomicU64>) {
+    let (mut leader, mut rng) = (1, SmallRng::seed_from_u64(seed));
+    let mut due = Instant::now();
+    for number in 0_u64.. {
+        due += rng.random_range(every / 2..every * 3 / 2);
+        tokio::time::sleep_until(due).await;
+        let (key, value) = (format!("k{}", rng.random_range(0..KEYS)), format!("{number:016}"));
+        let request = if rng.random_bool(0.4) {
             Request::Get(key)
         } else {
             Request::Write(Command::Put { key, value })
@@ -179,7 +186,6 @@ async fn client(endpoint: Arc<Endpoint>, id: u64, think: Duration, completed: Ar
             Some(_) => drop(completed.fetch_add(1, Ordering::Relaxed)),
             None => leader = leader % NODES + 1,
         }
-        tokio::time::sleep(think).await;
     }
 }
 
@@ -202,7 +208,8 @@ pub fn run(load: Load, seed: u64) -> Result<u64, BoxError> {
     sim.client(address(CLIENTS_HOST), async move {
         let endpoint = Endpoint::bind().await?;
         for id in 0..load.clients {
-            tokio::spawn(client(Arc::clone(&endpoint), id, load.think, Arc::clone(&counter)));
+            let seed = seed * load.clients + id;
+            tokio::spawn(client(Arc::clone(&endpoint), seed, load.every, Arc::clone(&counter)));
         }
         tokio::time::timeout(DURATION, endpoint.receive(None)).await.unwrap_or(Ok(()))
     });

@@ -18,23 +18,26 @@ const NODES: u64 = 5;
 const KEYS: u64 = 5;
 const DELAY: Duration = Duration::from_millis(5);
 const DURATION: Duration = Duration::from_secs(10);
-const ROUNDS: u64 = 5;
+const ROUNDS: u64 = 20;
 
-/// Clients that each wait for `think` between two operations, of which 40% are reads.
+/// Clients that each start an operation `every` so often, on average. 40% of them are reads.
+///
+/// The rate is fixed, because in a closed loop the two simulations would do different amounts of
+/// work: openraft's latency depends on the order in which it sees simultaneous messages.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     clients: u64,
-    think: Duration,
+    every: Duration,
 }
 
-/// The first load is that of the built-in scenarios.
+/// The first load is close to that of the built-in scenarios.
 const LOADS: [Load; 2] = [
-    Load { clients: 5, think: Duration::from_millis(5) },
-    Load { clients: 1, think: Duration::from_millis(100) },
+    Load { clients: 5, every: Duration::from_millis(40) },
+    Load { clients: 1, every: Duration::from_millis(100) },
 ];
 
 /// Runs the load under Squall, and returns the number of operations.
-fn run_squall(Load { clients, think }: Load, seed: u64) -> Result<u64, BoxError> {
+fn run_squall(Load { clients, every }: Load, seed: u64) -> Result<u64, BoxError> {
     // turmoil doesn't simulate the disk, so syncs take no time there.
     let scenario = format!(
         r#"
@@ -46,7 +49,7 @@ fn run_squall(Load { clients, think }: Load, seed: u64) -> Result<u64, BoxError>
         [workload]
         keys = {KEYS}
         mix = {{ get = 40, put = 60 }}
-        pace.closed.think = "{think:?}"
+        pace.open.every = "{every:?}"
         "#
     );
     let report = Simulation::new(sut::sut(), ScenarioSource::toml("load", &scenario)).run(seed)?;
