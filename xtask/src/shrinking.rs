@@ -155,7 +155,7 @@ fn measure(
     let (origin, failure) = record_failure(sh, binary, bug, scenario, first_seed)?;
     // This is the default budget without its time limit, which a busy machine could reach.
     // little_raft leaks a thread per node, which limits the number of runs in one process.
-    let budget = if bug.starts_with("little-raft") { "1M" } else { "4M" };
+    let budget = if bug.starts_with("little-raft") { "1M" } else { "8M" };
     let start = repo::child_cpu_ticks()?;
     let result =
         repo::summary(cmd!(sh, "{binary} shrink trace.jsonl -o small.toml --budget {budget}"))?;

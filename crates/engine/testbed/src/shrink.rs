@@ -56,13 +56,17 @@ use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
 use random::RandomSearch;
 
 /// The default budget of [`shrink`], in simulated events.
-pub const DEFAULT_BUDGET: u64 = 4_000_000;
+pub const DEFAULT_BUDGET: u64 = 8_000_000;
 
 /// The number of events that each candidate is charged for its setup, in addition to its own.
 const SETUP_EVENTS: u64 = 100;
 
 /// A run with more events than this is too expensive for passes that need hundreds of reruns.
 const LONG_RUN_EVENTS: u64 = 5_000;
+
+/// The most events that one run per fault may cost for delta debugging to be worthwhile. It rarely
+/// removes much from a longer run, so those events are better spent on the random search.
+const DDMIN_EVENTS: u64 = 300_000;
 
 /// The signature of a non-linearizable history that matches no named anomaly.
 const GENERIC_SIGNATURE: &str = "linearizable/not-linearizable";
@@ -139,9 +143,11 @@ pub fn shrink(
         while !search.is_stopped && search.events - search.progress_at < search.patience() {
             random.round(&mut search);
             deadlines::shorten(&mut search);
-            match search.best.size.events > LONG_RUN_EVENTS {
-                true => ddmin::faults(&mut search),
-                false => tidy(&mut search),
+            let RunSize { faults, events, .. } = search.best.size;
+            if events <= LONG_RUN_EVENTS {
+                tidy(&mut search);
+            } else if faults * events <= DDMIN_EVENTS {
+                ddmin::faults(&mut search);
             }
         }
     }
@@ -448,7 +454,9 @@ impl<'a> Search<'a> {
         self.evaluate_within(candidate, weight_max, u64::MAX)
     }
 
-    /// Like [`Search::evaluate`], but also cuts the run off after `events_max` events.
+    /// Like [`Search::evaluate`], but also cuts the run off after `events_max` events. A search for
+    /// a stall only limits the fault phase in this way, because the run then has to wait for a
+    /// deadline.
     fn evaluate_within(
         &mut self,
         candidate: ShrinkCandidate,
@@ -470,7 +478,8 @@ impl<'a> Search<'a> {
         let headroom = weight_max.saturating_sub(self.best.size.weight()).min(2_000);
         let events = self.best.size.events;
         limits.events_max = limits.events_max.min(events + headroom.max(events / 8) + 100);
-        limits.events_max = limits.events_max.min(events_max);
+        let whole_run_max = limits.events_max;
+        limits.events_max = whole_run_max.min(events_max);
         limits.steps_max = limits.steps_max.min(2 * self.best.steps + 5_000);
         // In a long run, the linearizability search can take longer than the simulation.
         let skips_search =
@@ -478,7 +487,15 @@ impl<'a> Search<'a> {
         if skips_search {
             limits.check_max = 1;
         }
-        let report = self.simulate(&plan, &mut |_| {});
+        let mut report = self.simulate(&plan, &mut |_| {});
+        let limits = &mut plan.scenario.limits;
+        if is_stall(&self.best.signature)
+            && (limits.events_max + 1..whole_run_max).contains(&report.events)
+            && report.end_time > limits.duration
+        {
+            limits.events_max = whole_run_max;
+            report = self.simulate(&plan, &mut |_| {});
+        }
         let found = report.verdict.signature()?;
 
         let limits = &plan.scenario.limits;

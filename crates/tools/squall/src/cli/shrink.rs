@@ -36,7 +36,7 @@ pub(crate) struct ShrinkArgs {
     pub(crate) output: Option<PathBuf>,
     /// Stop after simulating this many events, such as 500k or 100M, and keep the smallest case
     /// found. A duration such as 30s limits the wall-clock time instead, which makes the result
-    /// depend on the machine. [default: 4M, for at most 5 minutes]
+    /// depend on the machine. [default: 8M, for at most 5 minutes]
     #[arg(long, value_name = "EVENTS", value_parser = parse_budget)]
     pub(crate) budget: Option<Budget>,
     #[command(flatten)]
@@ -486,7 +486,7 @@ mod tests {
 
     #[test]
     fn budget_is_a_number_of_events_or_a_duration() {
-        assert_eq!(parse_budget("4M").map(|budget| budget.events), Ok(DEFAULT_BUDGET));
+        assert_eq!(parse_budget("8M").map(|budget| budget.events), Ok(DEFAULT_BUDGET));
         assert_eq!(parse_budget("5k"), Ok(Budget { events: 5_000, wall: Duration::MAX }));
         assert_eq!(parse_budget("20m").map(|budget| budget.wall.as_secs()), Ok(1_200));
         for text in ["", "M", "1.5M", "-1", "99999999999999999M"] {
