@@ -1093,6 +1093,15 @@ impl<'a> Check<'a> {
             Claim::SnapshotLoop { to, count, since } => {
                 sent(to, since).filter(|message| message.fields.kind == Snapshot).count() == count
             }
+            Claim::SnapshotIgnored { from, count, since } => {
+                let received = self.received(node, end).filter(|message| {
+                    (message.from, message.fields.kind) == (from, Snapshot) && message.at >= since.0
+                });
+                let is_install = |event: &Event| matches!(raft(event), Some((at, RaftEvent::SnapshotInstalled { .. })) if at == node);
+                received.count() == count
+                    && self.reports("raft.snap-installed")
+                    && !self.before(end).any(|event| event.at >= since.0 && is_install(event))
+            }
             Claim::MessagesTooLarge { to, count, since } => {
                 let drops = self.before(end).filter(|event| {
                     matches!(event.kind, EventKind::Drop { message, why: DropReason::Size, .. }

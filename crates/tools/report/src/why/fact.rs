@@ -84,7 +84,7 @@ claims! {
     Repeated { count: usize, since: DisplayTime } "last of {count} since {since}",
     State { state: NodeView } "{state}",
     FirstSign {}
-        "shows the first sign of the failure in this step. The trace establishes no earlier cause.",
+        "took this step, which exposed the violation. The trace does not establish an earlier cause.",
 
     // Elections.
     VotedTwice { term: u64, first: NodeId, second: NodeId }
@@ -131,7 +131,7 @@ claims! {
     AckMismatch { to: NodeId, own: EntryPosition, theirs: EntryPosition }
         "told n{to} that their logs match, but it had {own} where n{to} had {theirs}.",
     DiscardedAcknowledged { to: NodeId, index: u64, term: u64, last: u64 }
-        "cut its log back to index {last} in term {term}, after it had acknowledged index {index} \
+        "truncated its log to index {last} in term {term}, after it had acknowledged index {index} \
          to n{to} in the same term.",
     InstalledOldSnapshot { index: u64, applied: u64 }
         "installed a snapshot at index {index}, although it had already applied index {applied}.",
@@ -186,13 +186,13 @@ claims! {
     RecoveredWithoutSync { path: String }
         "completed a recovery without syncing `{path}`, which had unsynced writes.",
     UnsyncedWrite { path: String }
-        "wrote to `{path}` and went on without syncing it. The write was still not synced when \
+        "wrote to `{path}` and continued without syncing it. The write was still not synced when \
          the node stopped.",
     UnsyncedName { path: String }
-        "created `{path}` and went on without syncing its directory. The directory was still not \
-         synced when the power failed.",
+        "created or replaced `{path}` and continued without syncing its directory. The directory \
+         was still not synced when the power failed.",
     UnsyncedRemoval { path: String }
-        "removed `{path}` and went on without syncing its directory. The directory was still not \
+        "removed `{path}` and continued without syncing its directory. The directory was still not \
          synced when the power failed.",
     LostTerm { persisted: u64, recovered: u64 }
         "had persisted term {persisted}, but restarted in term {recovered}.",
@@ -249,8 +249,8 @@ claims! {
     ReadAfterTransfer { op: OpId, to: NodeId }
         "served op {op} from its lease after it had started a leadership transfer to n{to}.",
     VotedAfterContact { leader: NodeId, gap: DisplayTime }
-        "voted for a new leader {gap} after it last received a message from n{leader}, which went \
-         on to serve a lease read.",
+        "voted for a new leader {gap} after it last received a message from n{leader}, which \
+         later served a lease read.",
     StaleReadIndex { to: NodeId, index: u64, op: OpId, committed: u64 }
         "gave n{to} the read index {index}, the last that n{to} received before serving op {op}. \
          Index {committed} was committed before that request arrived.",
@@ -263,8 +263,8 @@ claims! {
     Ignored { from: NodeId, count: usize, since: DisplayTime }
         "received {count} messages from n{from} since {since}, and sent it none.",
     StoppedReplying { to: NodeId, request: String, reply: String, count: usize }
-        "has received `{request}` from n{to} {count} times since it last sent it `{reply}`, as it \
-         did after an earlier `{request}`.",
+        "used to respond to `{request}` from n{to} with `{reply}`, but has received {count} more \
+         since its last response.",
     NotResent { to: NodeId, name: String, applied: u64 }
         "has not sent n{to} another `{name}` since the last one was dropped, and n{to} has \
          applied only up to index {applied}.",
@@ -272,12 +272,13 @@ claims! {
         "is the leader and received op {op} {count} times, but the operation did not succeed.",
     IgnoredTerm { from: NodeId, message_term: u64, term: u64 }
         "stayed in term {term} after it received a message from n{from} in term {message_term}.",
-    Refused { candidate: NodeId, count: usize } "rejected n{candidate}'s vote requests {count} times.",
+    Refused { candidate: NodeId, count: usize }
+        "rejected n{candidate}'s vote requests at least {count} times.",
     RefusedUpToDate { candidate: NodeId, count: usize, own: EntryPosition, theirs: EntryPosition }
-        "rejected n{candidate}'s vote requests {count} times, although n{candidate}'s log \
+        "rejected n{candidate}'s vote requests at least {count} times, although n{candidate}'s log \
              is at least as up to date: that log ends at {theirs}, while its own ends at {own}.",
     OutdatedCandidate { peer: NodeId, count: usize, own: EntryPosition, theirs: EntryPosition }
-        "asked n{peer} for its vote {count} times with a less up-to-date log: its own log \
+        "asked n{peer} for its vote at least {count} times with a less up-to-date log: its own log \
              ends at {own}, while n{peer}'s ends at {theirs}.",
     IgnoredVotes { term: u64, votes: NodeSet, configuration: ReportedConfiguration }
         "did not become leader in term {term}, although counting itself it had votes from {votes}, \
@@ -294,6 +295,8 @@ claims! {
         "rejected entries from n{leader} {count} times since {since}.",
     SnapshotLoop { to: NodeId, count: usize, since: DisplayTime }
         "sent n{to} {count} snapshot messages since {since}.",
+    SnapshotIgnored { from: NodeId, count: usize, since: DisplayTime }
+        "received {count} snapshot messages from n{from} since {since}, and installed no snapshot.",
     MessagesTooLarge { to: NodeId, count: usize, since: DisplayTime }
         "sent n{to} {count} messages since {since} that were dropped because of their size.",
     NotReplicating { to: NodeId, own: EntryPosition, theirs: EntryPosition, since: DisplayTime }

@@ -128,8 +128,14 @@ impl<'a> Builder<'_, 'a> {
             );
         } else {
             self.list(ExplanationSection::CITED, cited.iter().copied());
+            // A missing response is noticed only in a later step, which is not at fault.
+            let request = cited.iter().position(|event| event.kind.name() == "msg.recv");
+            let cited = match request.filter(|_| violation.kind == "request-ignored") {
+                Some(request) => &cited[..=request],
+                None => &cited[..],
+            };
             let served = cited.last().and_then(|last| last.kind.subject().op);
-            self.explain_steps(&cited, if ops.is_empty() { served.as_slice() } else { ops });
+            self.explain_steps(cited, if ops.is_empty() { served.as_slice() } else { ops });
         }
     }
 
@@ -268,9 +274,8 @@ impl<'a> Builder<'_, 'a> {
         let term = trace.term(node, last.seq).map(|(term, _)| term);
         let changes = own().filter_map(|event| match raft(event) {
             Some(RaftEvent::Append { kind, .. }) => (kind == EntryKind::Conf).then_some(event),
-            Some(RaftEvent::Role { .. } | RaftEvent::Conf { .. } | RaftEvent::Transfer { .. }) => {
-                Some(event)
-            }
+            Some(RaftEvent::Role { .. } | RaftEvent::Conf { .. }) => Some(event),
+            Some(RaftEvent::Transfer { .. } | RaftEvent::TransferEnded { .. }) => Some(event),
             _ if storage::is_storage_milestone(event) => Some(event),
             _ if matches!(event.kind, EventKind::Receive { .. }) => {
                 let message = SentMessage::of(trace.cause(event)?)?;
@@ -456,8 +461,10 @@ fn first_sign<'a>(trace: &TraceIndex<'a>, cited: &[&'a Event], last: &'a Event) 
     let is_local =
         |event: &&Event| node_of(event) == Some(node) || SentMessage::of(event).is_some();
     let input = rules::direct_cause(trace, last);
-    let sent =
-        input.and_then(|input| trace.cause(input)).filter(|sent| SentMessage::of(sent).is_some());
+    let sent = input.and_then(|input| {
+        let sent = trace.cause(input).filter(|sent| SentMessage::of(sent).is_some());
+        sent.or_else(|| rules::triggering_message(trace, input))
+    });
     let role = trace.role(node, last.seq).map(|(_, event)| event);
     let fact = Fact::new(last, Claim::FirstSign {}).citing(cited.iter().copied());
     let fact = fact.citing(rules::dependencies(trace, last));

@@ -78,7 +78,16 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
             }
             (_, Some(message)) if message.accepts(MessageKind::AppendResponse) => {
                 let index = message.fields.index;
-                vec![index.and_then(entry), triggering_message(trace, event)]
+                let commit = trace.commit(node, seq).map(|(_, event)| event);
+                vec![index.and_then(entry), triggering_message(trace, event), commit]
+            }
+            (_, Some(message)) if message.fields.kind == MessageKind::TimeoutNow => {
+                let is_transfer = |event: &&Event| {
+                    use RaftEvent::{Transfer, TransferEnded};
+                    matches!(raft(event), Some(Transfer { .. } | TransferEnded { .. }))
+                };
+                let transfers = trace.current(node, Topic::Other, seq).filter(is_transfer);
+                transfers.rev().take(2).map(Some).collect()
             }
             (_, Some(message)) => {
                 let commit = trace.commit(node, seq).filter(|_| message.fields.commit > Some(0));
@@ -130,6 +139,13 @@ pub(super) fn direct_cause<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<
                 Kind::PreVoteResponse => &[Kind::PreVote],
                 Kind::AppendResponse => &[Kind::Append, Kind::Heartbeat, Kind::Snapshot],
                 Kind::HeartbeatResponse => &[Kind::Append, Kind::Heartbeat],
+                // The requests may be sent in a later step than the one that started the campaign.
+                Kind::Vote | Kind::PreVote => {
+                    return match trace.role(node, event.seq) {
+                        Some((Role::Candidate | Role::PreCandidate, began)) => Some(began),
+                        _ => cause,
+                    };
+                }
                 _ => return cause,
             };
             let received = trace.received(node, 0..cause?.seq.saturating_add(1));
@@ -333,9 +349,17 @@ fn elected_without_quorum(trace: &TraceIndex<'_>, term: u64, event: &Event) -> O
     }
     let granted = votes(trace, node, term, event.seq);
     let votes = node_set(granted.iter().map(|vote| vote.from).chain([node]));
+    // The node may have mistaken any response that arrived during its campaign for a vote.
+    let campaign = trace.role(node, event.seq).map_or(event, |(_, began)| began);
+    let responses = || {
+        trace.received(node, campaign.seq..event.seq).filter(|(message, _)| {
+            matches!(message.fields.kind, MessageKind::VoteResponse | MessageKind::PreVoteResponse)
+        })
+    };
     let fact = |claim| {
         Fact::new(event, claim)
             .citing(granted.iter().map(|vote| vote.sent))
+            .citing(responses().flat_map(|(message, delivery)| [campaign, message.sent, delivery]))
             .citing(triggering_message(trace, event))
     };
     let Some((configuration, configured)) = trace.configuration(node, event.seq) else {
@@ -556,7 +580,8 @@ fn committed_mismatch(trace: &TraceIndex<'_>, index: u64, event: &Event) -> Opti
     let (message, _) = received.rfind(|(message, _)| message.fields.commit >= Some(index))?;
     let (theirs, proposed) = trace.entry(message.from, index, message.sent.seq)?;
     let claim = Claim::CommittedMismatch { from: message.from, own, theirs };
-    (own != theirs).then(|| Fact::new(event, claim).citing([appended, proposed, message.sent]))
+    let fact = Fact::new(event, claim).citing([appended, proposed, message.sent]);
+    (own != theirs).then(|| fact.citing(triggering_message(trace, event)))
 }
 
 /// Returns a fact if a leader committed `index` although no quorum could have stored that entry.

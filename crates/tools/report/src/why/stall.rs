@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use squall_history::Outcome;
-use squall_system::{EntryKind, HaltReason, MessageKind, Nanos, NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{
+    EntryKind, HaltReason, MessageKind, Nanos, NodeId, NodeSet, RaftEvent, RaftEventKind, Role,
+};
 use squall_trace::{DropReason, Event, EventKind};
 
 use super::fact::{Claim, DisplayTime, Fact};
@@ -127,7 +129,14 @@ impl<'t, 'a> Stall<'t, 'a> {
         let (trace, end) = (self.trace, self.window.end);
         let mut facts: Vec<Fact> =
             self.reachable.iter().filter_map(|node| self.ignored_term(node)).collect();
-        facts.extend(self.groups.iter().filter_map(|events| self.message_loop(events)));
+        let loops = self.groups.iter().filter_map(|events| self.message_loop(events));
+        // If the snapshots arrive, their sender is not the node that is stuck.
+        facts.extend(loops.filter(|fact| match (&fact.claim, fact.node) {
+            (Claim::SnapshotLoop { to, .. }, Some(from)) => {
+                self.snapshot_ignored(from, *to).is_none() || self.leader().is_none()
+            }
+            _ => true,
+        }));
         let mut members = self.reachable;
         if let Some((term, leader)) = self.leader() {
             let configuration = trace.configuration(leader, end);
@@ -136,6 +145,7 @@ impl<'t, 'a> Stall<'t, 'a> {
             for node in members.intersection(self.reachable).iter().filter(|node| *node != leader) {
                 let stuck =
                     self.ignored(node, leader).or_else(|| self.not_replicating(leader, node));
+                let stuck = stuck.or_else(|| self.snapshot_ignored(leader, node));
                 let stuck = stuck.or_else(|| self.commit_not_learned(leader, node));
                 facts.extend(stuck.or_else(|| self.not_resent(leader, node)));
             }
@@ -159,7 +169,11 @@ impl<'t, 'a> Stall<'t, 'a> {
             facts.extend(self.reachable.iter().find_map(|node| self.silent(node)));
             let mut refusals: Vec<Fact> =
                 self.groups.iter().filter_map(|events| self.failed_election(events)).collect();
-            refusals.sort_by_key(|fact| matches!(fact.claim, Claim::OutdatedCandidate { .. }));
+            // Campaigning with an outdated log is legal, so it only matters if nothing else does.
+            let is_legal = |fact: &Fact| matches!(fact.claim, Claim::OutdatedCandidate { .. });
+            if !refusals.iter().all(is_legal) {
+                refusals.retain(|fact| !is_legal(fact));
+            }
             facts.extend(self.never_campaigned().into_iter().chain(refusals));
             for node in self.reachable.iter() {
                 facts.extend(self.reachable.iter().find_map(|from| self.ignored(node, from)));
@@ -227,6 +241,24 @@ impl<'t, 'a> Stall<'t, 'a> {
             let fact = Fact::new(ignored.first().filter(|_| count >= MIN_REPEATS)?, claim);
             Some(fact.citing([request.sent, reply.sent]).citing(trace.transit(reply.sent).last()))
         })
+    }
+
+    /// Returns a fact if a node kept receiving snapshot messages from `from`, but installed none.
+    fn snapshot_ignored(&self, from: NodeId, node: NodeId) -> Option<Fact> {
+        let (trace, window) = (self.trace, || self.window.clone());
+        let received = trace.received(node, window()).filter(|(message, _)| {
+            (message.from, message.fields.kind) == (from, MessageKind::Snapshot)
+        });
+        let received: Vec<_> = received.collect();
+        let (last, delivery) = *received.last().filter(|_| received.len() >= MIN_REPEATS)?;
+        let reply = trace
+            .sent(node, window())
+            .rfind(|reply| (reply.to, reply.fields.kind) == (from, MessageKind::AppendResponse));
+        let claim = Claim::SnapshotIgnored { from, count: received.len(), since: self.since };
+        let fact = Fact::new(delivery, claim).citing([last.sent]).citing(reply.map(|m| m.sent));
+        let is_unchanged = trace.history(node, Topic::Applied, window()).next().is_none();
+        (is_unchanged && trace.raft_events.contains(RaftEventKind::SnapshotInstalled))
+            .then_some(fact)
     }
 
     /// Returns a fact if the leader's last message of some type to a lagging node was dropped, and
@@ -390,7 +422,12 @@ impl<'t, 'a> Stall<'t, 'a> {
         let (_, delivery) =
             *grants.last().filter(|_| !has_proceeded && configuration.has_quorum(votes))?;
         let changes = trace.history(node, Topic::Role, request.sent.seq..end).take(1);
-        let fact = Fact::new(delivery, claim).citing([configured, request.sent]).citing(changes);
+        // The node may have abandoned its campaign before the votes arrived.
+        let abandoned = trace.role(node, delivery.seq).filter(|(role, _)| *role == Role::Follower);
+        let step = abandoned.map_or(delivery, |(_, event)| event);
+        let voted = trace.current(node, Topic::Vote, request.sent.seq).next_back();
+        let fact = Fact::new(step, claim).citing([configured, request.sent, delivery]);
+        let fact = fact.citing(changes).citing(voted.filter(|_| !is_pre_vote));
         Some(fact.citing(grants.iter().map(|(grant, _)| grant.sent)))
     }
 
@@ -437,7 +474,11 @@ impl<'t, 'a> Stall<'t, 'a> {
             .filter(|(used, event)| !used.outgoing.is_empty() && self.is_before_window(event));
         let joint = joint.map(|(used, event)| {
             let applied = trace.applied(leader, end).map(|(_, event)| event);
-            Fact::new(event, Claim::StayedJoint { index: used.index }).citing(applied)
+            let elected = trace.leads(leader, end).map(|(_, elected)| elected);
+            let step = elected.filter(|elected| elected.seq > event.seq).unwrap_or(event);
+            Fact::new(step, Claim::StayedJoint { index: used.index })
+                .citing([event])
+                .citing(applied)
         });
         let transfer =
             rules::transfer(trace, leader, end).filter(|(_, event)| self.is_before_window(event));
@@ -485,8 +526,17 @@ impl<'t, 'a> Stall<'t, 'a> {
         let (newest, delivery) = received.max_by_key(|(message, _)| message.fields.commit)?;
         let leader_commit = newest.fields.commit?;
         if leader_commit > commit {
+            // A node is right to ignore the commit index in an append that doesn't match its log.
+            let fields = newest.fields;
+            let previous = fields.index.filter(|_| fields.kind == MessageKind::Append);
+            let is_acceptable = previous.filter(|index| *index > commit).is_none_or(|index| {
+                let entry = trace.entry(node, index, delivery.seq);
+                entry
+                    .is_some_and(|(entry, _)| fields.log_term.is_none_or(|term| term == entry.term))
+            });
             let claim = Claim::CommitIgnored { from: leader, index: leader_commit, commit };
-            return Some(Fact::new(delivery, claim).citing([reported, appended, newest.sent]));
+            let fact = Fact::new(delivery, claim).citing([reported, appended, newest.sent]);
+            return is_acceptable.then_some(fact);
         }
         let mut sent = trace.sent(leader, committed.seq..end);
         let lost = sent.rfind(|message| message.to == node && message.fields.commit > Some(commit));

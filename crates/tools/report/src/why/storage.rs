@@ -59,6 +59,8 @@ struct UnsyncedChanges<'a> {
     /// The files that exist. The value is `false` for a new file that has never been synced or
     /// renamed.
     files: BTreeMap<&'a str, bool>,
+    /// The sequence number of the latest write to each file.
+    last_writes: BTreeMap<&'a str, u64>,
     /// The oldest unsynced write to each file and, if the file has been renamed since, the rename.
     writes: BTreeMap<&'a str, (&'a Event, Option<&'a Event>)>,
     /// The creations, renames and removals that no sync of the directory has covered, by path.
@@ -75,17 +77,20 @@ impl<'a> UnsyncedChanges<'a> {
         match act {
             EffectKind::Append | EffectKind::Write => {
                 self.writes.entry(path).or_insert((event, None));
+                self.last_writes.insert(path, event.seq);
                 if !self.files.contains_key(path) {
                     self.files.insert(path, false);
                     self.directory_changes.insert(path, event);
                 }
             }
             EffectKind::Rename => {
-                // The trace records only the new name, so assume that the old name differs from it
-                // only in its extension, as in `state.tmp` and `state`.
+                // The trace records only the new name, so assume that the source is the most
+                // recently written file that differs from it only in its extension, as in
+                // `state.tmp` and `state`.
                 let is_source =
                     |file: &&str| *file != path && [path, stem(path)].contains(&stem(file));
-                let source = self.files.keys().copied().find(is_source).unwrap_or(path);
+                let sources = self.files.keys().copied().filter(is_source);
+                let source = sources.max_by_key(|file| self.last_writes.get(file)).unwrap_or(path);
                 self.directory_changes.remove(source);
                 self.files.remove(source);
                 self.files.insert(path, true);

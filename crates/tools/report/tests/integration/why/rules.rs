@@ -65,7 +65,8 @@ fn correct_or_unreported_persistence_is_not_blamed() {
     for explanation in [commit(Some(1)), commit(None)] {
         assert_eq!(causes(&explanation).next(), None);
         let text = explanation.render(8);
-        for part in ["first sign", "Causal chain:", "n2  follower, term 1, last entry 1 (term 1)"] {
+        for part in ["exposed the", "Causal chain:", "n2  follower, term 1, last entry 1 (term 1)"]
+        {
             assert!(text.contains(part), "{text}");
         }
     }
@@ -368,6 +369,7 @@ fn failed_recovery_is_traced_to_the_change_that_the_node_relied_on() {
         ("append wal/1; persisted 1", "wal/1 is corrupt", "UnsyncedWrite"),
         ("append wal/1; restart", "wal/1 is corrupt", "RecoveredWithoutSync"),
         ("append snap.tmp; rename snap; sync-dir", "snap: bad header", "RenamedBeforeSync"),
+        ("append s.a; sync s.a; append s.b; rename s; sync-dir", "s: bad", "RenamedBeforeSync"),
         ("append wal/2; sync wal/2; append wal/1", "wal/2 is missing", "UnsyncedName"),
         ("append wal/2; sync-dir wal; remove wal/1; remove wal/2", "wal/2: gap", "UnsyncedRemoval"),
         ("fail wal/1; sync wal/1; persisted 1", "wal/1 is corrupt", "PersistedAfterError"),
@@ -471,7 +473,7 @@ fn rejected_message_is_shown_with_the_request_that_it_answers() {
     handle(&mut trace, (3, 2), MessageSummary::new(MessageKind::Heartbeat));
     trace.send((2, 1), MessageKind::PreVoteResponse, 1, 0);
     let summary = trace.explain(&[]).summary(100);
-    for part in ["n2 shows the first sign", "n2  receives PreVote from n1"] {
+    for part in ["n2 took this step", "n2  receives PreVote from n1"] {
         assert!(summary.contains(part) && !summary.contains("from n3"), "{summary}");
     }
 }
@@ -498,6 +500,86 @@ fn silent_cluster_is_blamed_on_a_voter() {
     trace.violation("liveness", "no-leader", &[], &[]);
     let explanation = explain_failure(&trace.events, &ExplainTarget::Violation(None)).unwrap();
     assert_eq!(claims(&explanation), ["Silent"]);
+}
+
+/// Reports a violation of `check` that cites `core`, and returns its explanation.
+fn explain_as(mut trace: TraceBuilder, (check, kind): (&str, &str), core: &[u64]) -> Explanation {
+    trace.violation(check, kind, core, &[]);
+    explain_failure(&trace.events, &ExplainTarget::Violation(None)).unwrap()
+}
+
+#[test]
+fn ignored_request_is_marked_instead_of_the_step_that_revealed_it() {
+    let mut trace = TraceBuilder::cluster(3);
+    let request = trace.deliver((2, 1), MessageKind::PreVote, 1, 0);
+    let later = trace.deliver((1, 3), MessageKind::HeartbeatResponse, 0, 0) - 1;
+    let explanation = explain_as(trace, ("spec", "request-ignored"), &[request, later]);
+    assert_eq!(explanation.findings[0].step, request);
+}
+
+#[test]
+fn vote_request_is_traced_to_the_input_that_started_the_campaign() {
+    let mut trace = TraceBuilder::cluster(3);
+    handle(&mut trace, (2, 1), MessageSummary::new(MessageKind::TimeoutNow));
+    let sent = trace.role(1, Role::Candidate, 1) - 2;
+    let tick = trace.add(EventKind::Timer { node: 1, timer: "tick".into() });
+    trace.because(tick);
+    trace.send((1, 3), MessageKind::Vote, 1, 0);
+    let evidence = &trace.explain(&[]).findings[0].evidence;
+    assert!(evidence.contains(&sent) && !evidence.contains(&tick), "{evidence:?}");
+}
+
+#[test]
+fn election_without_a_quorum_cites_responses_that_are_not_votes() {
+    let mut trace = TraceBuilder::cluster(3);
+    trace.role(1, Role::Candidate, 1);
+    let pre_vote = trace.deliver((2, 1), MessageKind::PreVoteResponse, 1, 0);
+    trace.deliver((3, 2), MessageKind::VoteResponse, 1, 0);
+    trace.role(1, Role::Leader, 1);
+    assert!(trace.explain(&[]).findings[0].evidence.contains(&pre_vote));
+}
+
+#[test]
+fn wrong_acknowledgment_is_traced_to_an_earlier_wrong_commit() {
+    let mut trace = TraceBuilder::cluster(3);
+    trace.raft_event(1, entry(1, 2));
+    trace.raft_event(2, entry(1, 1));
+    handle(&mut trace, (1, 2), MessageSummary::new(MessageKind::PreVote).with_commit(1));
+    trace.raft_event(2, RaftEvent::Commit { index: 1 });
+    handle(&mut trace, (1, 2), MessageSummary::new(MessageKind::Append));
+    trace.send((2, 1), MessageKind::AppendResponse, 0, 1);
+    assert_eq!(claims(&trace.explain(&[])), ["CommittedMismatch"]);
+}
+
+/// Returns the claims about a stall in which the leader n1 keeps sending `message` to n2, which has
+/// only the first of three committed entries.
+fn lagging_follower(message: MessageSummary) -> Vec<&'static str> {
+    let mut trace = TraceBuilder::cluster(2);
+    trace.raft_event(2, RaftEvent::SnapshotInstalled { index: 0, term: Some(0), digest: None });
+    trace.role(1, Role::Leader, 1);
+    trace.role(2, Role::Follower, 1);
+    for (node, index) in [(1, 1), (1, 2), (1, 3), (2, 1)] {
+        trace.raft_event(node, entry(index, 1));
+    }
+    trace.raft_event(1, RaftEvent::Commit { index: 3 });
+    for _ in 0..20 {
+        handle(&mut trace, (1, 2), message.with_term(1).with_commit(3));
+        trace.deliver((2, 1), MessageKind::HeartbeatResponse, 1, 0);
+    }
+    claims(&explain_as(trace, ("liveness", "not-converged"), &[]))
+}
+
+#[test]
+fn follower_may_ignore_the_commit_index_of_an_append_that_does_not_match() {
+    let after = |index| MessageSummary::new(MessageKind::Append).with_index(index).with_entries(1);
+    assert!(lagging_follower(after(1)).contains(&"CommitIgnored"));
+    assert!(!lagging_follower(after(2)).contains(&"CommitIgnored"));
+}
+
+#[test]
+fn snapshot_loop_is_blamed_on_a_follower_that_installs_none() {
+    let claims = lagging_follower(MessageSummary::new(MessageKind::Snapshot));
+    assert!(claims.contains(&"SnapshotIgnored") && !claims.contains(&"SnapshotLoop"), "{claims:?}");
 }
 
 #[test]
