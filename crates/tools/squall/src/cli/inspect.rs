@@ -48,6 +48,7 @@ pub(crate) struct InspectArgs {
     /// Rerun the trace and show the system's log records between the events: a level such as
     /// `debug`, or a filter such as `info,raft=trace`. Defaults to the records stored in the trace.
     #[arg(long, value_name = "LEVEL", conflicts_with_all = ["at", "why", "lanes"])]
+    #[arg(value_parser = logs::parse_filter)]
     pub(crate) log: Option<LogFilter>,
     /// Show the contents of every message that is sent.
     #[arg(long, conflicts_with_all = ["at", "why", "lanes"])]
@@ -62,6 +63,9 @@ pub(crate) struct InspectArgs {
 
 /// Size of the output buffer.
 const CHUNK_BYTES: usize = 1 << 16;
+
+/// The minimum width of the column of sequence numbers.
+const SEQ_WIDTH: usize = 5;
 
 /// Runs `squall inspect` and returns its exit code.
 pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandError> {
@@ -113,7 +117,8 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
     Ok(exit::PASS)
 }
 
-/// Prints one line per event or log record.
+/// Prints one line per event or log record. An event's line starts with its sequence number, which
+/// `--why` and `replay --break-at` accept.
 fn list<'a>(
     lines: impl Iterator<Item = EventOrLog<'a>>,
     args: &InspectArgs,
@@ -122,11 +127,13 @@ fn list<'a>(
     for line in lines {
         match (line, args.format) {
             (EventOrLog::Event(event), Format::Human) => {
-                text += &format_event_line(event);
+                text += &format!("{:<SEQ_WIDTH$} {}", event.seq, format_event_line(event));
                 text.extend(contents(event, args.contents));
             }
             (EventOrLog::Event(event), Format::Json) => squall_trace::write_line(event, &mut text),
-            (EventOrLog::Log(record), Format::Human) => text += &format_log_line(record),
+            (EventOrLog::Log(record), Format::Human) => {
+                text += &format!("{:SEQ_WIDTH$} {}", "", format_log_line(record));
+            }
             (EventOrLog::Log(record), Format::Json) => {
                 Checkpoint::from(record.clone()).write_line(&mut text);
             }

@@ -22,12 +22,26 @@ pub(crate) fn recorded() -> Option<&'static LogFilter> {
     RECORDED.get()
 }
 
+/// Parses the value of `--log`. A single word that isn't a level selects a target, so this rejects
+/// misspelled levels, which would silently match nothing.
+pub(crate) fn parse_filter(text: &str) -> Result<LogFilter, String> {
+    let word = text.to_ascii_lowercase();
+    let levels = ["off", "error", "warn", "info", "debug", "trace"];
+    let level = squall_trace::closest_match(&word, &levels).filter(|level| *level != word);
+    match level.or((word == "warning").then_some("warn")) {
+        Some(level) if !text.contains([',', '=']) => Err(format!(
+            "unknown log level; use `{level}`, or `{text}=trace` to select a target with that name"
+        )),
+        _ => text.parse::<LogFilter>().map_err(|error| error.to_string()),
+    }
+}
+
 /// The `--log` flag of commands that run a simulation.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct LogArgs {
     /// Print the system's log records to stderr: a level such as `debug`, or a filter such as
     /// `info,raft=trace`. Defaults to RUST_LOG.
-    #[arg(long, value_name = "LEVEL")]
+    #[arg(long, value_name = "LEVEL", value_parser = parse_filter)]
     log: Option<LogFilter>,
 }
 
@@ -88,5 +102,19 @@ pub(crate) fn select(trace: &mut LoadedTrace, filter: &LogFilter, path: &Path) {
                  records stored in the trace",
             path.display()
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn misspelled_level_is_not_taken_for_a_target() {
+        assert!(parse_filter("debgu").unwrap_err().contains("use `debug`"));
+        assert!(parse_filter("warning").unwrap_err().contains("use `warn`"));
+        for valid in ["DEBUG", "raft", "wal", "debgu=trace"] {
+            assert!(parse_filter(valid).is_ok(), "{valid}");
+        }
     }
 }

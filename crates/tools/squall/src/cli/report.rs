@@ -35,6 +35,7 @@ pub(crate) struct ReportArgs {
     /// Rerun the trace and include the system's log records: a level such as `debug`, or a filter
     /// such as `info,raft=trace`. Defaults to the records stored in the trace.
     #[arg(long, value_name = "LEVEL")]
+    #[arg(value_parser = crate::cli::logs::parse_filter)]
     log: Option<LogFilter>,
     #[command(flatten)]
     history: HistoryArgs,
