@@ -134,8 +134,8 @@ options! {
         /// Whether clocks may drift and jump. Leases assume bounded clock error, so a scenario that
         /// samples the read mode turns this off together with lease reads.
         pub clock_errors: bool = true, OptionKind::Flag, if changed;
-        /// A factor that scales the `on` probability of every `[[swarm]]` entry. Draw it to give
-        /// some seeds only a few kinds of fault.
+        /// A factor that scales the `on` probability of every `[[swarm]]` entry. Vary it with
+        /// `[[draw]]` to give some seeds only a few kinds of fault.
         pub swarm_share: Ppm = 1_000_000, OptionKind::Probability, if changed;
     }
 }

@@ -100,6 +100,10 @@ section! {
         pub read: ReadMode = ReadMode::ReadIndex, Choice::new("read mode");
         /// Whether writes use client sessions, which makes it safe to retry them.
         pub sessions: bool = true, OptionKind::Flag;
+        /// Whether a client retries a generated write that a node has refused. If not, it records
+        /// the write as failed and starts its next operation. This exposes a node that refuses a
+        /// write and applies it anyway, which a retry would hide.
+        pub retry_refused: bool = true, OptionKind::Flag, if changed;
         /// How long a client waits for a response before it tries another node.
         pub attempt_timeout: Nanos = 500 * MILLISECOND, OptionKind::Duration(MILLISECOND);
         /// How long a client keeps retrying an operation. After that, the outcome of a write that

@@ -462,7 +462,20 @@ impl Client {
             return self.give_up(world, refusal.name());
         }
         let at = world.now() + BACKOFF;
+        let is_generated = self.script.is_none() && world.phases.is_fault_phase();
         let operation = self.operation();
+        let is_refused_write =
+            !is_read && !operation.ambiguous && operation.waiting_for == WaitingFor::Reply;
+        if is_refused_write && is_generated && !world.scenario().workload.retry_refused {
+            // The next operation takes the place of the retry, so the load stays the same.
+            let pace_at = self.pace_at;
+            self.end_operation(world, from, Outcome::Failed(refusal.name().into()), cause);
+            self.pace_at = pace_at;
+            if self.load_override.is_none() {
+                self.sleep_until(world, at);
+            }
+            return;
+        }
         operation.waiting_for = WaitingFor::Retry;
         operation.cause = cause;
         let at = at.min(operation.deadline);

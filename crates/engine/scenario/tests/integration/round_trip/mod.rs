@@ -128,6 +128,7 @@ fn workload() -> impl Strategy<Value = Workload> {
                 roam,
                 read,
                 sessions,
+                retry_refused: keys % 2 == 0,
                 attempt_timeout,
                 op_timeout,
                 script,
