@@ -45,8 +45,8 @@ system_options! {
         /// The format in which the node writes commands and snapshots. Format 1 imitates an older
         /// release and doesn't support chunked snapshots. Every node reads both formats.
         pub format: u64 = 2, OptionKind::Int(1, 2), per node;
-        /// Whether the node is held to the Raft specification. Turn this off to see the damage that
-        /// an injected bug causes, instead of its first faulty step.
+        /// Whether the `spec` check applies to the node. Turn this off to see the consequences of
+        /// an injected bug, instead of its first faulty step.
         pub check_spec: bool = true, OptionKind::Flag,
             sample Sampling::Excluded("it only turns off a check");
         /// The maximum number of unacknowledged append messages per follower.

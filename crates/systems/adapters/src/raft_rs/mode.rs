@@ -9,7 +9,7 @@ use squall_system::options::{MAX_INT_OPTION, OptionKind};
 use squall_system::{PortableSettings, Random, Sampling, system_options};
 
 system_options! {
-    /// The library's optional features, and the ways of calling it.
+    /// The library's optional features and calling patterns.
     pub struct DriverOptions {
         /// The maximum number of unacknowledged append messages per follower.
         pub inflight_appends_max: u32 = 256, OptionKind::Int(1, 256), per node,

@@ -39,9 +39,9 @@ invariant! {
         TermUnjustified = "term-unjustified" from [ROLE, RECOVERED],
         /// a node led, or accepted an append, in a term that was not durable (Raft figure 2)
         TermNotDurable = "term-not-durable" from [PERSISTED, RECOVERED],
-        /// a node carried on after it learned of a later term or a winning rival (Raft §5.1, §5.2)
+        /// a node kept its role after learning of a later term or another leader (Raft §5.1, §5.2)
         TermIgnored = "term-ignored" from [ROLE, CONF],
-        /// a node sent no response to a request that it had to answer (Raft figure 2, thesis §4.2.1)
+        /// a node did not respond to a request that requires a response (Raft figure 2, thesis §4.2.1)
         RequestIgnored = "request-ignored" from [ROLE, CONF],
         /// a node reported its log or vote as durable without syncing a file (Raft figure 2)
         SyncSkipped = "sync-skipped" from [LOG, PERSISTED],
@@ -69,7 +69,7 @@ invariant! {
         VoteRefused = "vote-refused" from [ROLE, VOTE, LOG],
         /// a node became leader without receiving votes from a quorum (Raft §5.2, §6)
         ElectedWithoutQuorum = "elected-without-quorum" from [ROLE, CONF],
-        /// a leader stayed in office long after it last heard from a quorum (thesis §6.2)
+        /// a leader did not step down after losing contact with a quorum (thesis §6.2)
         QuorumUnchecked = "quorum-unchecked" from [ROLE, CONF, TRANSFER],
         /// a node that is not the leader sent a message that only leaders send (Raft §5.3)
         NotLeader = "not-leader" from [ROLE],
@@ -97,15 +97,15 @@ invariant! {
         HeartbeatOvercommits = "heartbeat-overcommits" from [ROLE],
         /// a leader changed the voters before committing an entry in its term (thesis errata, §4.1)
         ChangePremature = "change-premature" from [ROLE, LOG, COMMIT, CONF],
-        /// a leader handed over to a node that had not caught up (thesis §3.10)
+        /// a leader transferred leadership to a node that had not caught up (thesis §3.10)
         TransferPremature = "transfer-premature" from [ROLE, LOG, TRANSFER],
-        /// a leader handed over to a node that was not the target of a transfer (thesis §3.10)
+        /// a leader sent TimeoutNow to a node that was not a transfer target (thesis §3.10)
         TransferUnrequested = "transfer-unrequested" from [ROLE, TRANSFER],
         /// a new leader served a read before committing the entries it inherited (thesis §6.4)
         ReadPremature = "read-premature" from [ROLE, LOG, CONF],
         /// a node served a ReadIndex read that no quorum had confirmed (thesis §6.4)
         ReadUnconfirmed = "read-unconfirmed" from [READ, ROLE, CONF],
-        /// a leader served a lease read without a recent quorum, or after handing over (thesis §6.4.1)
+        /// a leader served a lease read after its lease had expired or ended (thesis §6.4.1)
         LeaseExpired = "lease-expired" from [READ, ROLE, CONF],
     }
 }

@@ -419,7 +419,7 @@ impl Step<'_> {
                 self,
                 VoteRequestWrong,
                 [state.log.seq_at(last.index)],
-                "requested votes with {claimed} as its last, but its log ends with {last}"
+                "requested votes with a last entry of {claimed}, but its log ends with {last}"
             );
         }
         if let Some(seq) = self.state_lacking_vote(term, self.node) {
@@ -679,7 +679,7 @@ impl Step<'_> {
                 ReplicationStalled,
                 [state.log.seq_at(matched + 1), last_heard.1],
                 "sent n{to} no entries during {idle_rounds} rounds of heartbeats that n{to} \
-                 answered, although n{to} had acknowledged only index {matched} of {}",
+                 answered, although it knew n{to} to have only index {matched} of {}",
                 state.log.last_index()
             );
         }
@@ -781,7 +781,7 @@ impl Step<'_> {
                 self,
                 AckRevoked,
                 [seq, self.state.since.durable.unwrap_or(seq)],
-                "acknowledged index {} to the leader of term {}, but then cut its log back to \
+                "acknowledged index {} to the leader of term {}, but then truncated its log to \
                  index {last}",
                 acknowledged.index,
                 acknowledged.term
@@ -1061,7 +1061,7 @@ impl Step<'_> {
                 ReadPremature,
                 [self.state.log.seq_at(inherited), elected, request],
                 "allowed a read at index {index} as the leader of term {term}, although an \
-                 earlier leader may have committed its entries up to index {inherited}"
+                 earlier leader may have committed entries up to index {inherited}"
             );
         }
     }
