@@ -179,6 +179,8 @@ func (s *server) boot(boot *bootJSON) {
 	n.options, n.bug = boot.Options, boot.Bug
 	n.encoder = json.NewEncoder(&n.effects)
 	n.submissions, n.deliveries = map[uint64]chan error{}, map[uint64]func(bool){}
+	// A delivery report can be for a message from before a restart, so tokens must be unique across restarts.
+	n.lastToken = n.Incarnation << 32
 	s.node, s.seed, s.wall, s.monotonic = n, boot.Seed, boot.Now, boot.Now
 	s.runtime.begin(s.wall, s.monotonic, s.seed, 0)
 	go func() {
@@ -226,7 +228,7 @@ func (s *server) deliver(input inputJSON) {
 			done <- failure
 		}
 		close(done)
-	case input.Delivery != nil:
+	case input.Delivery != nil && n.deliveries[input.Delivery.Token] != nil:
 		callback := n.deliveries[input.Delivery.Token]
 		delete(n.deliveries, input.Delivery.Token)
 		callback(input.Delivery.Delivered)
