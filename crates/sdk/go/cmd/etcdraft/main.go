@@ -38,6 +38,7 @@ func main() {
 		Honors: []string{"election_timeout", "heartbeat_interval", "pre_vote", "check_quorum", "snapshot_every", "catch_up_entries", "read_mode"},
 		Options: []squall.Option{
 			squall.BoolOption("async-storage-writes", false, "Whether the log is written by a separate goroutine (AsyncStorageWrites)."),
+			squall.BoolOption("hold-vote-requests", false, "Whether vote requests wait for asynchronous writes, which works around a bug in the library."),
 			squall.IntOption("max-inflight-msgs", 256, 1, 4096, "Maximum number of unacknowledged appends per follower."),
 			squall.IntOption("max-size-per-msg", 1<<20, 1, 1<<30, "Maximum size of the entries in one append, in bytes."),
 		},
@@ -77,10 +78,14 @@ type server struct {
 	machine machine
 	async   bool
 	leases  bool
+	// holdsVotes is set if vote requests are sent only after the pending writes.
+	holdsVotes bool
 	// toApply holds the MsgStorageApply messages that are waiting, in asynchronous mode.
 	toApply []applyJob
 	// snapshotIndex is the index of the latest snapshot that was started or installed.
 	snapshotIndex uint64
+	// matched is the last index that is known to match the log of the current term's leader.
+	matched uint64
 
 	// These fields are the state that has been reported so far.
 	role         squall.RoleChanged
@@ -99,6 +104,7 @@ type applyJob struct {
 func start(node *squall.Node) (squall.Handler, error) {
 	s := &server{node: node, async: node.Bool("async-storage-writes"), requests: newRequests()}
 	s.leases = node.ReadMode == squall.Lease && node.CheckQuorum
+	s.holdsVotes = s.async && node.Bool("hold-vote-requests")
 	var err error
 	if s.storage, err = openStorage(node, s.async); err != nil {
 		return nil, err
@@ -219,6 +225,11 @@ func (s *server) handleReady(ready raft.Ready) {
 	job := &writeJob{hard: ready.HardState, entries: ready.Entries, snapshot: ready.Snapshot, sync: ready.MustSync || changesMembers, last: s.last}
 	for _, message := range ready.Messages {
 		if message.GetType() == pb.MsgStorageAppend {
+			for _, response := range message.GetResponses() {
+				if response.GetType() == pb.MsgAppResp && !response.GetReject() && response.GetTerm() == s.role.Term {
+					s.matched = max(s.matched, response.GetIndex())
+				}
+			}
 			job.done = func() {
 				for _, response := range message.GetResponses() {
 					s.deliver([]*pb.Message{response})
@@ -241,6 +252,12 @@ func (s *server) handleReady(ready raft.Ready) {
 				job.after = s.storage.started
 			}
 			s.toApply = append(s.toApply, job)
+		case pb.MsgVote:
+			if s.holdsVotes {
+				s.storage.write(&writeJob{done: func() { s.send(message) }})
+			} else {
+				s.send(message)
+			}
 		default:
 			s.send(message)
 		}
@@ -264,7 +281,8 @@ func (s *server) reportLog(ready raft.Ready) {
 	}
 	if !raft.IsEmptySnap(ready.Snapshot) {
 		s.restore(ready.Snapshot)
-		s.storage.invalidateAfter(s.commit)
+		// The pending writes still count as far as their entries agree with the snapshot.
+		s.storage.invalidateAfter(max(s.commit, s.matched))
 		s.commit, s.last = s.snapshotIndex, s.snapshotIndex
 		s.node.Emit(squall.SnapshotInstalled{Index: s.snapshotIndex, Term: ready.Snapshot.GetMetadata().GetTerm(), Digest: s.machine.digest()})
 		s.reportMembers()
@@ -288,6 +306,9 @@ func (s *server) reportRole(role squall.RoleChanged) {
 	}
 	if s.role.Role == squall.Leader {
 		s.abandonProposals()
+	}
+	if role.Term != s.role.Term {
+		s.matched = 0
 	}
 	s.role = role
 	s.node.Emit(role)
