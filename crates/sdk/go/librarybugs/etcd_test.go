@@ -87,7 +87,7 @@ func (c *cluster) handleReady(id uint64) {
 	c.reads = append(c.reads, ready.ReadStates...)
 	if id != c.stalled {
 		c.check(c.disks[id].Append(ready.Entries))
-		if !raft.IsEmptyHardState(ready.HardState) {
+		if ready.MustSync && !raft.IsEmptyHardState(ready.HardState) {
 			c.check(c.disks[id].SetHardState(ready.HardState))
 		}
 	}
@@ -150,6 +150,23 @@ func TestEtcdLeaseOutlivesElectionTimeout(t *testing.T) {
 	}
 }
 
+func TestEtcdSoleVoterServesStaleRead(t *testing.T) {
+	c := newCluster(t, raft.Config{}, 1)
+	c.check(c.nodes[1].Propose([]byte("write")))
+	c.deliver(among(1))
+	committed := c.commit(1)
+
+	// The restart loses the commit index, which didn't have to be synced.
+	c.start(1)
+	c.check(c.nodes[1].Campaign())
+	c.handleReady(1)
+	c.nodes[1].ReadIndex([]byte("read"))
+	c.deliver(among(1))
+	if len(c.reads) != 1 || c.reads[0].Index >= committed {
+		t.Fatalf("the leader returned %v, want a read index below the committed index %d", c.reads, committed)
+	}
+}
+
 func TestEtcdAsyncCandidateWinsWithoutCommittedEntry(t *testing.T) {
 	c := newCluster(t, raft.Config{AsyncStorageWrites: true}, 1, 2, 3)
 	// Nodes 1 and 3 commit an entry. Node 2 has it only in memory.
@@ -176,6 +193,29 @@ func TestEtcdAsyncCandidateWinsWithoutCommittedEntry(t *testing.T) {
 	}
 }
 
+func TestEtcdAsyncNodeLeadsOneTermTwice(t *testing.T) {
+	c := newCluster(t, raft.Config{AsyncStorageWrites: true}, 1, 2, 3)
+	// Node 2 wins with the votes of the others while its own is not durable. Only node 1 gets its entries.
+	c.stalled = 2
+	c.check(c.nodes[2].Campaign())
+	c.deliver(func(m *pb.Message) bool { return m.GetType() != pb.MsgApp })
+	c.check(c.nodes[2].Propose([]byte("first")))
+	c.deliver(among(1, 2))
+	c.inFlight = nil
+
+	// Node 2 restarts in the previous term, and node 3 repeats its vote.
+	c.stalled = 0
+	c.start(2)
+	c.check(c.nodes[2].Campaign())
+	c.deliver(among(2, 3))
+	c.check(c.nodes[2].Propose([]byte("second")))
+	c.deliver(among(1, 2, 3))
+
+	if index := c.commit(1); index != c.commit(2) || c.stored(1, index) != "first" || c.stored(2, index) != "second" {
+		t.Fatal("want nodes 1 and 2 to commit different entries at the same index")
+	}
+}
+
 func TestEtcdDemotedLeaderBlocksElections(t *testing.T) {
 	c := newCluster(t, raft.Config{StepDownOnRemoval: true}, 1, 2)
 	leaveJoint := c.commit(1) + 2
@@ -197,5 +237,24 @@ func TestEtcdDemotedLeaderBlocksElections(t *testing.T) {
 		if c.isLeader(1) || c.isLeader(2) {
 			t.Fatal("the cluster has a leader")
 		}
+	}
+}
+
+func TestEtcdNodeWithHigherTermIsStranded(t *testing.T) {
+	c := newCluster(t, raft.Config{CheckQuorum: true}, 1, 2, 3)
+	// Node 3 runs with the default options, and campaigns once.
+	c.options.CheckQuorum = false
+	c.start(3)
+	c.check(c.nodes[3].Campaign())
+	c.check(c.nodes[1].Propose([]byte("write")))
+
+	for range 100 * electionTicks {
+		for _, node := range c.nodes {
+			node.Tick()
+		}
+		c.deliver(among(1, 2, 3))
+	}
+	if !c.isLeader(1) || c.commit(3) >= c.commit(1) {
+		t.Fatal("node 3 has caught up")
 	}
 }

@@ -14,7 +14,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var members = raft.Configuration{Servers: []raft.Server{{ID: "node", Address: "node"}, {ID: "peer", Address: "peer"}}}
+// members has two voters, and a non-voter that is unreachable unless a test connects it.
+var members = raft.Configuration{Servers: []raft.Server{
+	{ID: "node", Address: "node"}, {ID: "peer", Address: "peer"}, {ID: "non-voter", Address: "non-voter", Suffrage: raft.Nonvoter},
+}}
 
 // A pair is a real node and a peer that the test plays.
 type pair struct {
@@ -104,8 +107,11 @@ func (c *counter) Restore(source io.ReadCloser) error {
 // A slowStore completes one write of the term for each value that is sent to fsync, unless fsync is nil.
 type slowStore struct {
 	*raft.InmemStore
-	fsync chan struct{}
+	fsync     chan struct{}
+	monotonic bool
 }
+
+func (s *slowStore) IsMonotonic() bool { return s.monotonic }
 
 func (s *slowStore) SetUint64(key []byte, value uint64) error {
 	if s.fsync != nil {
@@ -181,6 +187,30 @@ func TestHashicorpSnapshotKeepsConflictingEntries(t *testing.T) {
 	})
 }
 
+func TestHashicorpSnapshotDiscardsAcknowledgedEntries(t *testing.T) {
+	withPair(t, raft.DefaultConfig().TrailingLogs, func(p *pair) {
+		p.store.monotonic = true
+		if !p.sendEntries(1, 1, 10, 0) {
+			p.t.Fatal("the node rejected the entries")
+		}
+		p.sendSnapshot(1, 5)
+		if stored, _ := p.store.LastIndex(); stored != 0 || p.LastIndex() != 10 {
+			p.t.Fatalf("the log ends at %d in the store and %d in memory, want 0 and 10", stored, p.LastIndex())
+		}
+
+		defer func() {
+			if cause := recover(); cause != raft.ErrLogNotFound {
+				p.t.Errorf("got %v, want the node to panic when it applies the entries", cause)
+			}
+		}()
+		// This handler runs on the test's goroutine, where the panic can be recovered.
+		p.transport.heartbeat(raft.RPC{
+			Command:  &raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: 10, PrevLogTerm: 1, LeaderCommitIndex: 10},
+			RespChan: make(chan raft.RPCResponse, 1),
+		})
+	})
+}
+
 // follow makes the peer grant votes and accept heartbeats for some time. It returns the other requests,
 // which it leaves unanswered.
 func (p *pair) follow(duration time.Duration) (unanswered []raft.RPC) {
@@ -210,6 +240,21 @@ func TestHashicorpVerifyLeaderCountsEarlierHeartbeat(t *testing.T) {
 		verify := p.VerifyLeader()
 		synctest.Wait()
 		delayed.Respond(&raft.AppendEntriesResponse{Term: p.CurrentTerm(), Success: true}, nil)
+		if err := verify.Error(); err != nil {
+			p.t.Fatalf("VerifyLeader returned %q, want it to succeed without a quorum", err)
+		}
+	})
+}
+
+func TestHashicorpVerifyLeaderCountsNonVoter(t *testing.T) {
+	withPair(t, 100, func(p *pair) {
+		// The test answers for both servers, until the only other voter becomes unreachable.
+		p.transport.Connect("non-voter", p.peer)
+		p.follow(5 * time.Second)
+		p.transport.Disconnect("peer")
+
+		verify := p.VerifyLeader()
+		p.follow(time.Millisecond)
 		if err := verify.Error(); err != nil {
 			p.t.Fatalf("VerifyLeader returned %q, want it to succeed without a quorum", err)
 		}
