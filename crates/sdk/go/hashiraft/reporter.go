@@ -48,6 +48,7 @@ func (r *reporter) attach(library *raft.Raft) {
 	}
 	recovered.FirstIndex = r.base + 1
 	r.node.Emit(recovered)
+	r.vote = squall.Voted{Term: recovered.Term, Candidate: recovered.Vote}
 	r.reportLogAfterSnapshot()
 	r.persisted()
 	r.reportMembers(snapshot)
