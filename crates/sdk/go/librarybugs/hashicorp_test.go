@@ -27,6 +27,8 @@ type pair struct {
 	store     *slowStore
 	transport *fastPathTransport
 	peer      *raft.InmemTransport
+	// snapshotSender is the server that snapshots claim to come from.
+	snapshotSender raft.RPCHeader
 }
 
 // withPair starts a node in term 1, whose log holds the configuration at index 1. It runs on a fake clock.
@@ -38,7 +40,7 @@ func withPair(t *testing.T, trailingLogs uint64, test func(*pair)) {
 		peer.Connect("node", transport)
 		p := &pair{
 			t: t, fsm: &counter{}, store: &slowStore{InmemStore: raft.NewInmemStore()},
-			transport: &fastPathTransport{InmemTransport: transport}, peer: peer,
+			transport: &fastPathTransport{InmemTransport: transport}, peer: peer, snapshotSender: header,
 		}
 		config, snapshots := raft.DefaultConfig(), raft.NewInmemSnapshotStore()
 		config.LocalID, config.TrailingLogs, config.PreVoteDisabled, config.Logger = "node", trailingLogs, true, hclog.NewNullLogger()
@@ -76,7 +78,7 @@ func (p *pair) sendEntries(term, previous, last, commit uint64) bool {
 // sendSnapshot installs a snapshot from the leader of a term. Its last entry is from that term too.
 func (p *pair) sendSnapshot(term uint64, index byte) {
 	request := &raft.InstallSnapshotRequest{
-		RPCHeader: header, SnapshotVersion: raft.SnapshotVersionMax, Term: term, LastLogIndex: uint64(index), LastLogTerm: term,
+		RPCHeader: p.snapshotSender, SnapshotVersion: raft.SnapshotVersionMax, Term: term, LastLogIndex: uint64(index), LastLogTerm: term,
 		Configuration: raft.EncodeConfiguration(members), ConfigurationIndex: 1, Size: 1,
 	}
 	var response raft.InstallSnapshotResponse
@@ -84,6 +86,14 @@ func (p *pair) sendSnapshot(term uint64, index byte) {
 	if !response.Success {
 		p.t.Fatal("the node rejected the snapshot")
 	}
+}
+
+// requestVote reports whether the node votes for the peer in the next term, given the peer's last entry.
+func (p *pair) requestVote(lastTerm, lastIndex uint64) bool {
+	request := &raft.RequestVoteRequest{RPCHeader: header, Term: p.CurrentTerm() + 1, LastLogTerm: lastTerm, LastLogIndex: lastIndex}
+	var response raft.RequestVoteResponse
+	p.check(p.peer.RequestVote("node", "node", request, &response))
+	return response.Granted
 }
 
 // A counter is a state machine whose state is the last index that it applied.
@@ -211,6 +221,23 @@ func TestHashicorpSnapshotDiscardsAcknowledgedEntries(t *testing.T) {
 	})
 }
 
+func TestHashicorpCandidateRefusesVotesAfterSnapshot(t *testing.T) {
+	withPair(t, 100, func(p *pair) {
+		// The node is campaigning when a snapshot arrives from the leader of its term, which then fails.
+		time.Sleep(5 * time.Second)
+		term := p.CurrentTerm()
+		p.snapshotSender.ID, p.snapshotSender.Addr = []byte("leader"), []byte("leader")
+		p.sendSnapshot(term, 5)
+
+		for range 10 {
+			time.Sleep(5 * time.Second)
+			if p.requestVote(term, 6) {
+				p.t.Fatal("the node voted for a peer with a longer log")
+			}
+		}
+	})
+}
+
 // follow makes the peer grant votes and accept heartbeats for some time. It returns the other requests,
 // which it leaves unanswered.
 func (p *pair) follow(duration time.Duration) (unanswered []raft.RPC) {
@@ -257,6 +284,27 @@ func TestHashicorpVerifyLeaderCountsNonVoter(t *testing.T) {
 		p.follow(time.Millisecond)
 		if err := verify.Error(); err != nil {
 			p.t.Fatalf("VerifyLeader returned %q, want it to succeed without a quorum", err)
+		}
+	})
+}
+
+func TestHashicorpUncommittedRemovalBlocksElections(t *testing.T) {
+	withPair(t, 100, func(p *pair) {
+		// The node is elected and commits its no-op at index 2.
+		p.follow(5 * time.Second)[0].Respond(&raft.AppendEntriesResponse{Term: p.CurrentTerm(), Success: true}, nil)
+		term := p.CurrentTerm()
+
+		// It appends its own removal, and steps down before the peer has received the entry.
+		p.transport.Disconnect("peer")
+		if err := p.RemoveServer("node", 0, 0).Error(); !errors.Is(err, raft.ErrLeadershipLost) {
+			p.t.Fatalf("the removal returned %v", err)
+		}
+		p.transport.Connect("peer", p.peer)
+
+		for range 10 {
+			if p.follow(5 * time.Second); p.State() != raft.Follower || p.requestVote(term, 2) {
+				p.t.Fatal("the node campaigned or voted")
+			}
 		}
 	})
 }
