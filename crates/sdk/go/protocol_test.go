@@ -2,12 +2,14 @@ package squall
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestEventsMatchTheSchema(t *testing.T) {
@@ -64,6 +66,26 @@ func TestCASDistinguishesAbsentFromEmpty(t *testing.T) {
 	}
 	if value, _ := op.Apply(Bytes{}); len(value) != 0 {
 		t.Error("an empty value matches")
+	}
+}
+
+// An idleRuntime is a scheduler that does nothing.
+type idleRuntime struct{}
+
+func (idleRuntime) begin(_, _ int64, _, _ uint64) {}
+func (idleRuntime) settle() time.Duration         { return 0 }
+
+func TestDeliveryReportFromBeforeRestartIsIgnored(t *testing.T) {
+	var token uint64
+	for incarnation := range uint64(2) {
+		s := &server{runtime: idleRuntime{}, system: System{Start: func(*Node) (Handler, error) { select {} }}}
+		s.boot(&bootJSON{Node: Node{Incarnation: incarnation}})
+		s.node.Send(Message{OnDelivery: func(bool) { t.Error("the report went to another message's callback") }})
+		if incarnation == 0 {
+			token = s.node.lastToken
+		} else if _, err := s.respond(fmt.Appendf(nil, `{"inputs":[{"delivery":{"token":%d}}]}`, token), nil); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
