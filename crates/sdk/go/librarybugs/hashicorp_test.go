@@ -288,6 +288,19 @@ func TestHashicorpVerifyLeaderCountsNonVoter(t *testing.T) {
 	})
 }
 
+func TestHashicorpVerifyLeaderCountsRemovedLeader(t *testing.T) {
+	withPair(t, 100, func(p *pair) {
+		p.follow(5 * time.Second)[0].Respond(&raft.AppendEntriesResponse{Term: p.CurrentTerm(), Success: true}, nil)
+		p.transport.Disconnect("peer")
+		p.RemoveServer("node", 0, 0)
+		synctest.Wait()
+
+		if err := p.VerifyLeader().Error(); err != nil {
+			p.t.Fatalf("VerifyLeader returned %q, want it to succeed without the only voter", err)
+		}
+	})
+}
+
 func TestHashicorpUncommittedRemovalBlocksElections(t *testing.T) {
 	withPair(t, 100, func(p *pair) {
 		// The node is elected and commits its no-op at index 2.
