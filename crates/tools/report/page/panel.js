@@ -62,7 +62,7 @@ function renderWhy(page) {
   const findings = why.findings.flatMap((fact) =>
     [paragraph(collapsePadding(fact.text)), eventList(page, fact.evidence, fact.seq)]);
   find('#cause').replaceChildren(...(findings.length ? findings
-    : [element('p', 'The trace establishes no cause beyond the violation itself.')]));
+    : [element('p', 'No cause was identified beyond the violation itself.')]));
   if (run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
   const property = why.property ? [element('p', `Violated property: ${why.property}.`)] : [];
   // A section that only repeats the numbered steps adds nothing.

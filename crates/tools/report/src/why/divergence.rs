@@ -157,7 +157,13 @@ pub(super) fn explain_configuration_divergence(
     let others =
         Some(users(reference).difference(users(suspect))).filter(|others| !others.is_empty())?;
     let claim = Claim::ConfigurationDiverged { index, same: users(suspect), others };
-    Some(Fact::new(suspect, claim).citing([reference]).citing(triggering_message(trace, suspect)))
+    // The reference may be an earlier report of the suspect itself.
+    let witness = trace.events.iter().find(|event| {
+        raft(event) == raft(reference) && node_of(event).is_some_and(|node| others.contains(node))
+    });
+    let witness = witness.filter(|_| node_of(reference) == node_of(suspect));
+    let fact = Fact::new(suspect, claim).citing([reference]).citing(witness);
+    Some(fact.citing(triggering_message(trace, suspect)))
 }
 
 /// Returns the events that appended the entries in a node's log, by index.

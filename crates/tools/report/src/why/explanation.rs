@@ -12,7 +12,7 @@ use super::fact::{Claim, Fact};
 pub const DEFAULT_MAX_ROWS: usize = 8;
 
 /// The text to show when an explanation has no findings.
-const NO_FINDINGS: &str = "The trace establishes no cause beyond the violation itself.";
+const NO_FINDINGS: &str = "No cause was identified beyond the violation itself.";
 
 /// An explanation of a violation, or of another item in a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -84,7 +84,7 @@ claims! {
     Repeated { count: usize, since: DisplayTime } "last of {count} since {since}",
     State { state: NodeView } "{state}",
     FirstSign {}
-        "took this step, which exposed the violation. The trace does not establish an earlier cause.",
+        "took this step, which exposed the violation. No earlier cause was identified.",
 
     // Elections.
     VotedTwice { term: u64, first: NodeId, second: NodeId }

@@ -277,6 +277,7 @@ impl<'a> Builder<'_, 'a> {
             Some(RaftEvent::Role { .. } | RaftEvent::Conf { .. }) => Some(event),
             Some(RaftEvent::Transfer { .. } | RaftEvent::TransferEnded { .. }) => Some(event),
             _ if storage::is_storage_milestone(event) => Some(event),
+            _ if matches!(event.kind, EventKind::Disk { error: Some(_), .. }) => Some(event),
             _ if matches!(event.kind, EventKind::Receive { .. }) => {
                 let message = SentMessage::of(trace.cause(event)?)?;
                 (message.fields.term? > term? && message.fields.reject == Some(true))

@@ -351,7 +351,16 @@ impl<'t, 'a> Stall<'t, 'a> {
         let (peer, candidate) = (last.to, last.to);
         let end = |node| Some(self.trace.last_entry(node, last.sent.seq)?.0);
         let is_outdated = || Some(end(candidate)? < end(last.from)?);
+        let has_voted_for_rival = || {
+            let request = SentMessage::of(rules::triggering_message(self.trace, last.sent)?)?;
+            let vote = self.trace.history(last.from, Topic::Vote, 0..last.sent.seq).next_back()?;
+            let RaftEvent::Vote { term, candidate: chosen } = raft(vote)? else { return None };
+            Some(term >= request.fields.term? && chosen != candidate && chosen != last.from)
+        };
         let claim = match (last.fields.kind, logs) {
+            (VoteResponse | PreVoteResponse, _) if has_voted_for_rival() == Some(true) => {
+                return None;
+            }
             (Vote | PreVote, Some((own, theirs)))
                 if own < theirs && self.reachable.contains(peer) =>
             {

@@ -583,6 +583,21 @@ fn snapshot_loop_is_blamed_on_a_follower_that_installs_none() {
 }
 
 #[test]
+fn voter_may_refuse_a_candidate_after_voting_for_a_rival() {
+    for (chosen, is_blamed) in [(1, true), (3, false)] {
+        let mut trace = TraceBuilder::cluster(3);
+        for term in 1..20 {
+            trace.raft_event(2, RaftEvent::Vote { term, candidate: chosen });
+            handle(&mut trace, (1, 2), MessageSummary::new(MessageKind::Vote).with_term(term));
+            let refusal = MessageSummary::new(MessageKind::VoteResponse).with_reject(true);
+            handle(&mut trace, (2, 1), refusal.with_term(term));
+        }
+        let claims = claims(&explain_as(trace, ("liveness", "no-leader"), &[]));
+        assert_eq!(claims.contains(&"RefusedUpToDate"), is_blamed, "{claims:?}");
+    }
+}
+
+#[test]
 fn targets_round_trip_through_text() {
     for text in ["violation", "sut/halt#x", "17", "f3", "n2", "n1>n3#42", "n3@17", "c2.5"] {
         assert_eq!(
