@@ -447,7 +447,9 @@ impl<'t, 'a> Stall<'t, 'a> {
         let (trace, end) = (self.trace, self.window.end);
         let logs = self.reachable.iter().map(|node| trace.last_entry(node, end));
         let logs = logs.collect::<Option<Vec<_>>>().filter(|_| trace.labels(Vote))?;
-        let (last, ended) = *logs.iter().max_by_key(|(last, _)| *last)?;
+        let is_voter = |node| Some(trace.configuration(node, end)?.0.voters.contains(node));
+        let (last, ended) =
+            *logs.iter().max_by_key(|(last, event)| (*last, node_of(event).and_then(is_voter)))?;
         let best =
             logs.iter().filter(|(other, _)| *other == last).filter_map(|(_, event)| node_of(event));
         let mut sent = best.flat_map(|node| trace.sent(node, self.window.clone()));

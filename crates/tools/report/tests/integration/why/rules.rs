@@ -593,7 +593,7 @@ fn voter_may_refuse_a_candidate_after_voting_for_a_rival() {
             handle(&mut trace, (2, 1), refusal.with_term(term));
         }
         let claims = claims(&explain_as(trace, ("liveness", "no-leader"), &[]));
-        assert_eq!(claims.contains(&"RefusedUpToDate"), is_blamed, "{claims:?}");
+        assert_eq!(claims.contains(&"Refused"), is_blamed, "{claims:?}");
     }
 }
 
