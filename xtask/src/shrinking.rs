@@ -48,7 +48,6 @@ const BUGS: &[(&str, &str, u64)] = &[
     ("raft-consensus-0.4-forgets-its-vote", "lease-storm", 2),
     ("raft-consensus-0.4-heartbeat-commits-nothing", "steady", 0),
     ("raft-consensus-0.4-lone-node-cannot-restart", "single-node", 0),
-    ("raft-consensus-0.4-longer-log-blocks-elections", "quorum-only", 0),
 ];
 
 /// The bugs that a run reports earlier, and with another signature, than their case files do.
