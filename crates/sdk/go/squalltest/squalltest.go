@@ -54,7 +54,30 @@ func Build(t testing.TB, pkg string) *Program {
 	if err := overlay.Build("-o", program.Path, pkg); err != nil {
 		t.Fatal(err)
 	}
+	if _, err := trackSources(pkg); err != nil {
+		t.Fatal(err)
+	}
 	return program
+}
+
+// trackSources opens the directories, embedded files and go.mod files that pkg is built from, and returns
+// their paths. The test doesn't import pkg, so "go test" would otherwise report a cached pass after the
+// program has changed. The cache only tracks paths in the test's own module.
+func trackSources(pkg string) ([]string, error) {
+	const format = `{{if not .Standard}}{{println .Dir}}{{with .Module}}{{println .GoMod}}{{end}}` +
+		`{{range .EmbedFiles}}{{$.Dir}}/{{println .}}{{end}}{{end}}`
+	output, err := exec.Command("go", "list", "-e", "-deps", "-tags=faketime,squall", "-f", format, pkg).Output()
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the sources of %s: %w", pkg, err)
+	}
+	paths := strings.FieldsFunc(string(output), func(r rune) bool { return r == '\n' })
+	for _, path := range paths {
+		// The cache records the attempt even if it fails.
+		if file, err := os.Open(path); err == nil {
+			file.Close()
+		}
+	}
+	return paths, nil
 }
 
 // A Result is the outcome of one run.

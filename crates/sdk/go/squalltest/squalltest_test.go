@@ -1,6 +1,10 @@
 package squalltest
 
-import "testing"
+import (
+	"path/filepath"
+	"slices"
+	"testing"
+)
 
 func TestEnvironmentOverridesSeeds(t *testing.T) {
 	for _, test := range []struct {
@@ -19,6 +23,18 @@ func TestEnvironmentOverridesSeeds(t *testing.T) {
 		first, count, err := selectSeeds(20, func(name string) string { return env[name] })
 		if first != test.first || count != test.count || (err != nil) != (count == 0) {
 			t.Errorf("%v: got %d, %d, %v", env, first, count, err)
+		}
+	}
+}
+
+func TestTrackSourcesIncludesDependencies(t *testing.T) {
+	paths, err := trackSources(".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{".", "../go.mod", "../overlay", "../overlay/runtime.go.txt"} {
+		if path, _ := filepath.Abs(name); !slices.Contains(paths, path) {
+			t.Errorf("%s is missing from %q", path, paths)
 		}
 	}
 }
