@@ -530,7 +530,9 @@ impl<'a, S: System> Simulator<'a, S> {
     /// Membership changes and disk loss can leave the cluster without such a quorum, in which case
     /// it is not required to make progress.
     fn quorum_can_run(&self) -> bool {
-        self.is_quorum(self.cluster.ids(|node| node.is_up() || self.can_run(node.id)))
+        // A node with a damaged disk is never chosen for a partial heal, so it may stay isolated.
+        let is_serving = |id| self.cluster[id].is_up() && self.world.phases.healed.contains(id);
+        self.is_quorum(self.cluster.ids(|node| is_serving(node.id) || self.can_run(node.id)))
     }
 
     /// Returns `true` if a quorum of nodes has intact disks. Without one, data may be permanently

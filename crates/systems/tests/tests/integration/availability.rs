@@ -251,6 +251,17 @@ fn losing_the_quorum_waives_progress() {
 }
 
 #[test]
+fn partial_heal_waives_progress_if_the_quorum_needs_a_damaged_node() {
+    let text = "budget.data-loss = 1\n\
+        limits = { duration = '2s', heal = 'quorum' }\nfault = [\n\
+        { disk = { at = '500ms', for = '100ms', node = 'n2', what = 'unreadable' } },\n\
+        { reconfigure = { at = '1s', for = '500ms', remove = ['n3'] } }]";
+    let report = run(text, 1);
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert!(waived(&report, ProgressWaiver::QuorumLost) > 0);
+}
+
+#[test]
 fn forced_member_takes_over_from_the_lost_nodes() {
     let removal = "{ reconfigure = { at = '1s', remove = 'n3' } }";
     let partition = "{ partition = { at = '1s', for = '1s', shape = 'isolate-n3' } }";
