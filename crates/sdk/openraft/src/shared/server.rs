@@ -176,6 +176,10 @@ impl<A: Application> Server<A> {
         if !removed.is_empty() {
             self.change(ChangeMembers::RemoveNodes(removed.iter().collect()), false).await?;
         }
+        // A concurrent request, such as a retry of this one, may have started to change the voters.
+        if !self.members().outgoing.is_empty() {
+            return Err(Reply::Unknown("another membership change is in progress"));
+        }
         Ok(self.tracker.read(|state| state.config.index))
     }
 
