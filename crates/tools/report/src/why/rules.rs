@@ -14,12 +14,7 @@ use super::index::{SentMessage, Topic, TraceIndex, is_append, log_end, node_of, 
 pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<&'a Event> {
     let Some(node) = node_of(event) else { return Vec::new() };
     let seq = event.seq;
-    let last_sent = |kinds: &[MessageKind]| {
-        let is_binding = |message: &SentMessage<'_>| {
-            kinds.contains(&message.fields.kind) && message.fields.reject != Some(true)
-        };
-        trace.sent(node, 0..seq).rfind(is_binding).map(|message| message.sent)
-    };
+    let last_sent = |kinds: &[MessageKind]| last_binding_message(trace, node, kinds, seq);
     let configuration = trace.configuration(node, seq).map(|(_, event)| event);
     let entry = |index| trace.entry(node, index, seq).map(|(_, event)| event);
     let found = match raft(event) {
@@ -82,12 +77,8 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
                 vec![index.and_then(entry), triggering_message(trace, event), commit]
             }
             (_, Some(message)) if message.fields.kind == MessageKind::TimeoutNow => {
-                let is_transfer = |event: &&Event| {
-                    use RaftEvent::{Transfer, TransferEnded};
-                    matches!(raft(event), Some(Transfer { .. } | TransferEnded { .. }))
-                };
-                let transfers = trace.current(node, Topic::Other, seq).filter(is_transfer);
-                transfers.rev().take(2).map(Some).collect()
+                let events = trace.current(node, Topic::Other, seq).rev();
+                events.filter(|event| is_transfer(event)).take(2).map(Some).collect()
             }
             (_, Some(message)) => {
                 let commit = trace.commit(node, seq).filter(|_| message.fields.commit > Some(0));
@@ -99,6 +90,23 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
         },
     };
     found.into_iter().flatten().collect()
+}
+
+/// Returns the last message of one of the given kinds that a node sent, other than a rejection.
+fn last_binding_message<'a>(
+    trace: &TraceIndex<'a>,
+    node: NodeId,
+    kinds: &[MessageKind],
+    before: u64,
+) -> Option<&'a Event> {
+    let is_binding = |message: &SentMessage<'_>| {
+        kinds.contains(&message.fields.kind) && message.fields.reject != Some(true)
+    };
+    trace.sent(node, 0..before).rfind(is_binding).map(|message| message.sent)
+}
+
+fn is_transfer(event: &Event) -> bool {
+    matches!(raft(event), Some(RaftEvent::Transfer { .. } | RaftEvent::TransferEnded { .. }))
 }
 
 /// Returns the events in `range` in which a node removed entries from the end of its log, or

@@ -454,7 +454,10 @@ impl<'t, 'a> Stall<'t, 'a> {
             logs.iter().filter(|(other, _)| *other == last).filter_map(|(_, event)| node_of(event));
         let mut sent = best.flat_map(|node| trace.sent(node, self.window.clone()));
         let is_passive = !sent.any(|message| [Vote, PreVote, Other].contains(&message.fields.kind));
-        let node = node_of(ended).filter(|_| is_passive)?;
+        let is_learner = |node| {
+            trace.configuration(node, end).is_some_and(|(used, _)| used.learners.contains(node))
+        };
+        let node = node_of(ended).filter(|node| is_passive && !is_learner(*node))?;
         let role = trace.role(node, end).map(|(_, event)| event);
         let configured = trace.configuration(node, end).map(|(_, event)| event);
         let claim = Claim::NeverCampaigned { last, since: self.since };
