@@ -32,7 +32,8 @@ const HEADING_LENGTH_MAX = 150;
 
 /** Splits a long sentence after its first colon, into a heading and details. */
 function splitSentence(text) {
-  const at = text.length > HEADING_LENGTH_MAX ? text.indexOf(': ', 40) + 1 : 0;
+  const outsideParentheses = text.replace(/\([^()]*\)/g, part => ' '.repeat(part.length));
+  const at = text.length > HEADING_LENGTH_MAX ? outsideParentheses.indexOf(': ', 40) + 1 : 0;
   return at ? [text.slice(0, at), text.slice(at)] : [text, ''];
 }
 
