@@ -978,8 +978,10 @@ impl<'a> Check<'a> {
             self.sent(node, end).filter(|sent| sent.to == to && sent.fields.label() == name).last()
         };
         let has_quorum = |kind: MessageKind, term: u64, votes: NodeSet, configuration| {
+            // The step may be the one in which the node gave up, before the votes arrived.
+            let last_cited = self.fact.evidence.last().copied().unwrap_or(self.step.seq);
             let grants = self
-                .received(node, self.step.seq + 1)
+                .received(node, last_cited + 1)
                 .filter(|grant| grant.is(kind, false) && grant.fields.term == Some(term));
             let granted: NodeSet = grants.map(|grant| grant.from).chain([node]).collect();
             votes.difference(granted).is_empty()
