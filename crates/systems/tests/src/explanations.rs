@@ -1034,6 +1034,19 @@ impl<'a> Check<'a> {
         })
     }
 
+    /// Returns the number of snapshot messages that the node received from `from` since the time
+    /// `since`, or `None` if it may have installed a snapshot in that period.
+    fn ignored_snapshots(&self, from: u64, since: u64, end: u64) -> Option<usize> {
+        let node = self.fact.node?;
+        let is_install = |event: &Event| matches!(raft(event), Some((at, RaftEvent::SnapshotInstalled { .. })) if at == node);
+        let has_installed = self.before(end).any(|event| event.at >= since && is_install(event));
+        let received = self.received(node, end).filter(|message| {
+            (message.from, message.fields.kind) == (from, MessageKind::Snapshot)
+                && message.at >= since
+        });
+        (self.reports("raft.snap-installed") && !has_installed).then(|| received.count())
+    }
+
     fn stalled_exchange(&self) -> Option<bool> {
         use MessageKind::{
             Append, AppendResponse, PreVote, PreVoteResponse, Snapshot, Vote, VoteResponse,
@@ -1096,13 +1109,7 @@ impl<'a> Check<'a> {
                 sent(to, since).filter(|message| message.fields.kind == Snapshot).count() == count
             }
             Claim::SnapshotIgnored { from, count, since } => {
-                let received = self.received(node, end).filter(|message| {
-                    (message.from, message.fields.kind) == (from, Snapshot) && message.at >= since.0
-                });
-                let is_install = |event: &Event| matches!(raft(event), Some((at, RaftEvent::SnapshotInstalled { .. })) if at == node);
-                received.count() == count
-                    && self.reports("raft.snap-installed")
-                    && !self.before(end).any(|event| event.at >= since.0 && is_install(event))
+                self.ignored_snapshots(from, since.0, end) == Some(count)
             }
             Claim::MessagesTooLarge { to, count, since } => {
                 let drops = self.before(end).filter(|event| {
