@@ -26,6 +26,13 @@ impl OpId {
     pub fn from_request_id(request: RequestId) -> OpId {
         OpId { client: request >> 40, number: request >> 12 & 0xfff_ffff }
     }
+
+    /// Returns the request ID of an attempt at this operation. This is the inverse of
+    /// [`from_request_id`](Self::from_request_id).
+    #[must_use]
+    pub fn request_id(self, attempt: u32) -> u64 {
+        self.client << 40 | self.number << 12 | u64::from(attempt.min(0xfff))
+    }
 }
 
 impl fmt::Display for OpId {

@@ -945,7 +945,7 @@ fn requester_endpoint(id: RequestId) -> u64 {
 /// Packs a client id, an operation number and an attempt number into a request id.
 pub(crate) fn request_id(client: u64, number: u64, attempt: u32) -> RequestId {
     assert!(client < 1 << 24 && number < 1 << 28, "too many clients or operations");
-    client << 40 | number << 12 | u64::from(attempt.min(0xfff))
+    OpId { client, number }.request_id(attempt)
 }
 
 /// Unpacks a request id into its client id, operation number and attempt number.

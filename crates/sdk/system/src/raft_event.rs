@@ -254,7 +254,7 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
             /// The applied index at which the read was served.
             index: u64 = Index,
         },
-        /// The node proposed a client request.
+        /// The node proposed a client request, and the Raft library accepted the proposal.
         Proposed "raft.propose" {
             /// The request that was proposed.
             request: RequestId = Request("req"),

@@ -180,6 +180,9 @@ pub(super) struct Knowledge {
     pub(super) pending_step_down: Option<PendingStepDown>,
     /// The latest message that is known to have reset the node's election timer.
     pub(super) timer_reset: Option<Contact>,
+    /// The latest message from a leader whose response may have extended that leader's lease. The
+    /// lease remains valid if the node restarts or moves to a later term (thesis §6.4.1).
+    pub(super) lease_contact: Option<Contact>,
     /// The reason, if any, why the node was not allowed to start its current campaign.
     pub(super) ineligible: Option<Ineligible>,
     /// The index and append event of a membership change that the node has committed.
@@ -372,7 +375,7 @@ impl Knowledge {
     /// leader, because some systems remain leader across a restart.
     pub(super) fn restart(&mut self) {
         let leadership = Leadership { term: self.leadership.term, ..Leadership::default() };
-        *self = Knowledge { leadership, ..Knowledge::default() };
+        *self = Knowledge { leadership, lease_contact: self.lease_contact, ..Knowledge::default() };
     }
 
     #[inline]
@@ -567,15 +570,16 @@ impl Knowledge {
         let stale_log = stale_log.filter(|(theirs, ours)| theirs < ours).map(|(theirs, ours)| {
             Objection::StaleLog { theirs, ours, seq: state.log.seq_at(ours.index) }
         });
-        let live_leader = self.timer_reset.and_then(|contact| {
+        let followed = self.timer_reset.filter(|contact| {
+            settings.check_quorum && contact.is_leader && contact.term >= self.term.max(state.term)
+        });
+        let leased = self.lease_contact.filter(|_| settings.has_leases);
+        let live_leader = followed.or(leased).and_then(|contact| {
             let age = now.at - contact.delivered.at;
-            let still_follows = contact.is_leader
-                && contact.term >= self.term.max(state.term)
-                && self.timeout_now_term < Some(contact.term)
-                && !self.has_opaque;
-            let is_disruptive =
-                settings.check_quorum && term > contact.term && !request.is_transfer;
-            (still_follows && is_disruptive && age < settings.shortest_timeout())
+            let is_released = request.is_transfer
+                || self.timeout_now_term >= Some(contact.term)
+                || self.has_opaque;
+            (!is_released && term > contact.term && age < settings.shortest_timeout())
                 .then_some(Objection::LiveLeader { contact, age })
         });
         let objection = stale_log.or(live_leader);

@@ -18,9 +18,10 @@ mod knowledge;
 mod rules;
 
 use squall_history::violation::ViolationKind as _;
+use squall_history::{OpId, Outcome};
 use squall_system::{
-    Contract, EffectKind, MessageKind, Nanos, NodeId, NodeSet, PortableSettings, RaftVariation,
-    RestartContract,
+    Contract, EffectKind, MessageKind, Nanos, NodeId, NodeSet, PortableSettings, RaftEvent,
+    RaftVariation, RestartContract,
 };
 use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, RESTART_KIND};
 use squall_trace::{Event, EventKind, FaultDetail, MessageId};
@@ -107,6 +108,8 @@ invariant! {
         ReadUnconfirmed = "read-unconfirmed" from [READ, ROLE, CONF],
         /// a leader served a lease read after its lease had expired or ended (thesis §6.4.1)
         LeaseExpired = "lease-expired" from [READ, ROLE, CONF],
+        /// a node reported a write as failed while its entry could still commit (thesis §6.3)
+        RefusalPremature = "refusal-premature" from [LOG, COMMIT],
     }
 }
 
@@ -131,6 +134,7 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
             ReplicationStalled,
             CampaignPremature,
             VoteDespiteLeader,
+            RefusalPremature,
         ],
         LateEvents => &[
             RequestIgnored,
@@ -178,6 +182,8 @@ struct Settings {
     /// Whether the system is known not to use leases. A system with leases may ignore vote requests
     /// at any time.
     has_no_leases: bool,
+    /// Whether the system is known to use leases that last for one election timeout.
+    has_leases: bool,
     /// The minimum election timeout, if it is known and the node's clock is accurate.
     election_timeout: Option<Nanos>,
     /// The minimum election timeout in ticks, if it is known.
@@ -196,6 +202,8 @@ impl SystemProfile {
             pre_vote: support.pre_vote.effective_value(requested.pre_vote) == Some(true),
             check_quorum: check_quorum == Some(true),
             has_no_leases: !contract.capabilities.lease_reads && check_quorum.is_some(),
+            has_leases: contract.capabilities.lease_reads
+                && !contract.variations.contains(&RaftVariation::ExtendedLeases),
             election_timeout: timeout,
             election_ticks: timeout.map(|timeout| timeout.div_ceil(requested.tick.max(1))),
             tick: requested.tick,
@@ -250,6 +258,20 @@ impl Default for SystemProfile {
 /// it is treated as opaque, meaning that its contents are unknown.
 const LINK_CAPACITY: u64 = 1024;
 
+/// The number of clients whose writes are tracked, which bounds the memory used for a corrupt trace.
+const CLIENTS_MAX: u64 = 1 << 16;
+
+/// A client's latest write, and what became of its latest attempt.
+#[derive(Clone, Copy, Debug)]
+struct PendingWrite {
+    id: OpId,
+    attempt: u32,
+    /// The event in which the client sent the attempt.
+    sent: u64,
+    /// The leader that proposed the attempt, and the event in which it did.
+    proposed: Option<(NodeId, u64)>,
+}
+
 /// The `spec` check, which validates every step of every node.
 #[derive(Debug, Default)]
 pub(crate) struct Specification {
@@ -259,6 +281,8 @@ pub(crate) struct Specification {
     links: PerNode<Vec<Vec<Message>>>,
     /// The latest vote of each node, as a term and a candidate.
     votes: PerNode<(u64, NodeId)>,
+    /// The latest write of each client, indexed by client ID.
+    writes: Vec<Option<PendingWrite>>,
     /// The settings of each node. A setting is reset to its default if a fault invalidates it.
     settings: PerNode<Settings>,
     /// Whether any message summary has had a kind other than `Other`. Until one does, every message
@@ -291,8 +315,18 @@ impl Specification {
         match &event.kind {
             EventKind::Raft { node, raft_event } => {
                 self.step(event, *node, replicas, violations).transition(raft_event, requests);
-                if let squall_system::RaftEvent::Vote { term, candidate } = *raft_event {
-                    self.votes[*node] = self.votes[*node].max((term, candidate));
+                match *raft_event {
+                    RaftEvent::Vote { term, candidate } => {
+                        self.votes[*node] = self.votes[*node].max((term, candidate));
+                    }
+                    RaftEvent::Proposed { request, forwarded: false } => {
+                        if let Some(write) = self.write(OpId::from_request_id(request))
+                            && write.id.request_id(write.attempt) == request
+                        {
+                            write.proposed = Some((*node, event.seq));
+                        }
+                    }
+                    _ => {}
                 }
             }
             EventKind::Send { message: id, summary, .. } => {
@@ -323,6 +357,23 @@ impl Specification {
                     message.is_opaque = true;
                 }
             }
+            EventKind::Invoke { id, op } if !op.is_read() && id.client < CLIENTS_MAX => {
+                let write = PendingWrite { id: *id, attempt: 0, sent: event.seq, proposed: None };
+                *element(&mut self.writes, id.client) = Some(write);
+            }
+            EventKind::Attempt { id, attempt, .. } => {
+                if let Some(write) = self.write(*id) {
+                    (write.attempt, write.sent, write.proposed) = (*attempt, event.seq, None);
+                }
+            }
+            EventKind::Return { id, outcome, node } if matches!(**outcome, Outcome::Failed(_)) => {
+                if let Some(&mut PendingWrite { sent, proposed: Some((by, seq)), .. }) =
+                    self.write(*id)
+                    && by == *node
+                {
+                    self.step(event, by, replicas, violations).refuse_write(*id, sent, seq);
+                }
+            }
             EventKind::Start { node, .. } => self.knowledge[*node].restart(),
             EventKind::Timer { node, .. } => self.knowledge[*node].timer = Some(event.seq),
             EventKind::Disk { node, act, error, .. } => {
@@ -335,6 +386,12 @@ impl Specification {
             EventKind::FaultStart { name, detail, .. } => self.invalidate_settings(name, detail),
             _ => {}
         }
+    }
+
+    /// Returns the write `id`, unless its client has moved on to another one.
+    fn write(&mut self, id: OpId) -> Option<&mut PendingWrite> {
+        let write = self.writes.get_mut(usize::try_from(id.client).ok()?)?;
+        write.as_mut().filter(|write| write.id == id)
     }
 
     /// Stops relying on the settings that a clock fault or a restart with new settings invalidates
@@ -380,10 +437,10 @@ fn in_flight(links: &mut PerNode<Vec<Vec<Message>>>, id: MessageId) -> Option<&m
     link.get_mut((id.number % LINK_CAPACITY) as usize).filter(|message| message.number == id.number)
 }
 
-/// Returns the element for `node`, extending the vector with default values if necessary.
+/// Returns the element for a node or client, extending the vector with default values if necessary.
 #[inline]
-fn element<T: Default>(items: &mut Vec<T>, node: NodeId) -> &mut T {
-    let index = node as usize;
+fn element<T: Default>(items: &mut Vec<T>, id: u64) -> &mut T {
+    let index = id as usize;
     if items.len() <= index {
         items.resize_with(index + 1, T::default);
     }

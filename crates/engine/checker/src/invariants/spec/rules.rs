@@ -470,8 +470,8 @@ impl Step<'_> {
     /// Checks the preconditions that votes and pre-votes share.
     ///
     /// The candidate must have requested the vote, and its log must be at least as up to date as
-    /// the voter's. With check-quorum, a node that has recently heard from its leader may vote only
-    /// during a leadership transfer.
+    /// the voter's. With check-quorum or leases, a node that has recently heard from its leader may
+    /// vote only during a leadership transfer.
     fn grant(&mut self, to: NodeId, term: u64, ballot: &str, request: VoteRequest) {
         if self.knowledge.peer(to).is_opaque {
             return;
@@ -552,6 +552,9 @@ impl Step<'_> {
             && self.state.role == Role::Follower
         {
             self.knowledge.timer_reset = Some(contact);
+            if contact.is_leader {
+                self.knowledge.lease_contact = Some(contact);
+            }
         }
     }
 
@@ -1094,6 +1097,28 @@ impl Step<'_> {
                 "served a lease read although, within the election timeout of {} ms, its \
                  leadership was confirmed by only {shortfall}",
                 timeout / MILLISECOND
+            );
+        }
+    }
+
+    // Client requests (thesis §6.3)
+
+    /// Checks that a node refuses a write that it has proposed only once the outcome is known.
+    ///
+    /// Even if the node has stepped down or truncated the entry, another node may have a copy and
+    /// commit it. That remains possible until an entry that was appended later is committed.
+    /// `sent` and `proposed` are the events in which the client sent the write and the node
+    /// proposed it.
+    pub(super) fn refuse_write(&mut self, op: OpId, sent: u64, proposed: u64) {
+        let state = self.state;
+        let appended = state.log.entry(state.commit).map_or(state.since.commit, |entry| entry.seq);
+        if appended < sent {
+            violation!(
+                self,
+                RefusalPremature,
+                [state.since.commit, proposed],
+                "proposed op {op} and then reported that it had failed, although its entry could \
+                 still be committed"
             );
         }
     }

@@ -1,10 +1,10 @@
 //! A builder that feeds a scripted exchange of messages to a checker.
 
 use squall_checker::{Checker, InitialMembers, SystemProfile};
-use squall_history::OpId;
+use squall_history::{OpId, Outcome};
 use squall_system::options::MILLISECOND;
 use squall_system::{
-    Contract, EffectKind, EntryKind, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
+    Contract, EffectKind, EntryKind, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, Op,
     PortableSettings, RaftEvent, RaftEventKinds, ReadPath, RestartContract, Role, SettingsSupport,
 };
 use squall_trace::{Event, EventKind, FaultDetail, MessageId};
@@ -16,6 +16,8 @@ pub(super) const STRICT: Contract = Contract {
     variations: &[],
     ..Contract::MINIMAL
 };
+
+const OP: OpId = OpId { client: 1, number: 1 };
 
 pub(super) fn message(kind: MessageKind, term: u64) -> MessageSummary {
     MessageSummary::new(kind).with_term(term)
@@ -179,11 +181,24 @@ impl Cluster {
     }
 
     pub(super) fn request_read(&mut self, node: NodeId) -> &mut Self {
-        self.input(node, EventKind::Request { node, id: OpId { client: 1, number: 1 } })
+        self.input(node, EventKind::Request { node, id: OP })
+    }
+
+    /// Sends an attempt at `op` to n1, which proposes attempt number `proposed`.
+    pub(super) fn propose(&mut self, op: Op, attempt: u32, proposed: u32) -> &mut Self {
+        self.event(0, EventKind::Invoke { id: OP, op: op.into() });
+        self.event(0, EventKind::Attempt { id: OP, to: 1, attempt });
+        self.input(1, EventKind::Request { node: 1, id: OP });
+        self.report(1, RaftEvent::Proposed { request: OP.request_id(proposed), forwarded: false })
+    }
+
+    /// Ends the client's operation with a response from n1.
+    pub(super) fn respond(&mut self, outcome: Outcome) -> &mut Self {
+        self.event(0, EventKind::Return { id: OP, outcome: Box::new(outcome), node: 1 })
     }
 
     pub(super) fn serve_read(&mut self, node: NodeId, path: ReadPath, index: u64) -> &mut Self {
-        self.report(node, RaftEvent::Read { request: 1 << 40 | 1 << 12 | 1, path, index })
+        self.report(node, RaftEvent::Read { request: OP.request_id(1), path, index })
     }
 
     fn last_entry(&self, node: NodeId) -> (u64, u64) {

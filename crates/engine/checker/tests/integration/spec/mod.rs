@@ -4,13 +4,15 @@
 mod cluster;
 
 use cluster::{Cluster, STRICT, accept, ack, append, heartbeat, message, request};
+use squall_history::Outcome;
 use squall_system::MessageKind::{
     Append, AppendResponse, HeartbeatResponse, Other, PreVote, PreVoteResponse, ReadIndex,
     ReadIndexResponse, Snapshot, TimeoutNow, Vote, VoteResponse,
 };
 use squall_system::Role::{Candidate, Follower, Leader, PreCandidate};
 use squall_system::{
-    Contract, EntryKind, MessageSummary, RaftEvent, RaftVariation, ReadPath, RestartContract,
+    Capabilities, Contract, EntryKind, MessageSummary, Op, RaftEvent, RaftVariation, ReadPath,
+    RestartContract,
 };
 
 fn fresh() -> Cluster {
@@ -496,5 +498,50 @@ fn read_request_may_be_forwarded_by_a_third_node() {
         cluster.request_read(2).deliver(2, 3, read).deliver(3, 1, read).ping(3);
         cluster.deliver(1, 2, message(ReadIndexResponse, 1).with_index(1));
         cluster.serve_read(2, ReadPath::FollowerReadIndex, 1).conforms();
+    }
+}
+
+#[test]
+fn proposed_write_is_refused_only_once_its_entry_cannot_commit() {
+    let (write, read) = (Op::Delete { key: "k".into() }, Op::Get { key: "k".into() });
+    let failed = || Outcome::Failed("dropped".into());
+    let proposed = |op: &Op, attempt| {
+        let mut cluster = led();
+        cluster.propose(op.clone(), attempt, 1).append(1, 2, 1);
+        cluster
+    };
+    let overwritten = || {
+        let mut cluster = proposed(&write, 1);
+        cluster.deliver(2, 1, append(2, (1, 1), 1, 2)).role(1, Follower, 2);
+        cluster.report(1, RaftEvent::Truncate { from: 2 }).append(1, 2, 2);
+        cluster
+    };
+    proposed(&write, 1).respond(failed()).breaks("refusal-premature");
+    proposed(&write, 1).respond(Outcome::Unknown("timeout".into())).conforms();
+    proposed(&read, 1).respond(failed()).conforms();
+    // The refusal answers a later attempt than the one that was proposed.
+    proposed(&write, 2).respond(failed()).conforms();
+    overwritten().respond(failed()).breaks("refusal-premature");
+    overwritten().commit(1, 2).respond(failed()).conforms();
+}
+
+#[test]
+fn lease_binds_a_follower_that_has_restarted_or_moved_to_a_later_term() {
+    let restart: fn(&mut Cluster) = |cluster| _ = cluster.restart(3, 1, 0);
+    let move_on: fn(&mut Cluster) = |cluster| {
+        cluster.deliver(4, 3, message(AppendResponse, 2).with_reject(true)).role(3, Follower, 2);
+    };
+    for forget_leader in [restart, move_on] {
+        let asked = |lease_reads, after| {
+            let capabilities = Capabilities { lease_reads, ..STRICT.capabilities };
+            let mut cluster = led_with(&Contract { capabilities, ..STRICT });
+            forget_leader(cluster.ping(3));
+            cluster.wait(after).deliver(2, 3, request(PreVote, 3, (1, 1)));
+            cluster.send(3, 2, accept(PreVoteResponse, 3));
+            cluster
+        };
+        asked(true, 100).breaks("vote-despite-leader");
+        asked(true, 150).conforms();
+        asked(false, 100).conforms();
     }
 }
