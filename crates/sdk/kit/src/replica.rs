@@ -375,21 +375,28 @@ impl Replica {
 
     /// Records the start of a leadership transfer. The reply to `request` is sent once a leader is
     /// known for a later term, or after a one-second timeout.
+    ///
+    /// Returns `true` if the caller must now start the transfer in its Raft library. If `to` is
+    /// this node or another transfer is in progress, replies immediately and returns `false`.
+    #[must_use]
     pub fn start_leadership_transfer<M>(
         &mut self,
         to: NodeId,
         request: RequestId,
         effects: &Effects<M>,
-    ) {
+    ) -> bool {
         if to == self.id {
-            return effects.reply(request, done(0));
+            effects.reply(request, done(0));
+            return false;
         }
         if self.admin.transfer.is_some() {
-            return effects.reply(request, Reply::Failed(Refusal::ChangePending));
+            effects.reply(request, Reply::Failed(Refusal::ChangePending));
+            return false;
         }
         effects.emit(RaftEvent::Transfer { to });
         effects.set_timer(TRANSFER, TRANSFER_TIMEOUT, false);
         self.admin.transfer = Some((to, self.raft_state.term, request));
+        true
     }
 
     /// Handles `timer` if it belongs to the replica. Returns `true` if the timer was handled, or

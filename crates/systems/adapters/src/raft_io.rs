@@ -169,8 +169,10 @@ impl Node {
     fn admin(&mut self, id: RequestId, admin: AdminRequest, effects: &Effects<Message>) {
         let changes = match admin {
             AdminRequest::Transfer { to } => {
-                self.replica.start_leadership_transfer(to, id, effects);
-                return self.step(Event::TransferLeadership(to), effects);
+                if self.replica.start_leadership_transfer(to, id, effects) {
+                    self.step(Event::TransferLeadership(to), effects);
+                }
+                return;
             }
             AdminRequest::Reconfigure { changes, .. } => changes,
         };

@@ -243,8 +243,9 @@ impl Node {
         }
         match request {
             Request::Admin(AdminRequest::Transfer { to }) => {
-                self.replica.start_leadership_transfer(to, id, effects);
-                self.raft.transfer_leader(to);
+                if self.replica.start_leadership_transfer(to, id, effects) {
+                    self.raft.transfer_leader(to);
+                }
                 return Ok(());
             }
             Request::Op { op: Op::Get { key }, read, .. } if read != ReadMode::Log => {

@@ -266,16 +266,17 @@ impl Node {
     /// Returns the leader's commit index from before it appended new entries in the current library
     /// call.
     ///
-    /// The result can be lower than `commit` if the leader has just left a joint configuration and
-    /// is now the only voter. Such a leader commits the new entries on its own, so their commit
-    /// must be reported after the membership change.
+    /// The result can be lower than `commit` if the leader has just left a joint configuration. It
+    /// then commits further entries with a quorum of the new voters alone, so their commit must be
+    /// reported after the membership change.
     fn commit_index_before_append(&self, commit: u64) -> u64 {
         let RaftStatus { term, last_index, outgoing, .. } = self.replica.raft_status();
-        if commit <= last_index || outgoing.is_empty() {
+        if outgoing.is_empty() || self.raft.config().is_joint_consensus() && commit <= last_index {
             return commit.min(last_index);
         }
         let is_own = |index: &u64| self.entry(*index).is_some_and(|mark| mark.term == term);
-        (self.replica.last_conf_index(last_index)..=last_index).find(is_own).unwrap_or(0)
+        let joint = self.replica.last_conf_index(last_index);
+        (joint..=last_index).find(is_own).unwrap_or(0).min(commit)
     }
 
     /// Takes a snapshot if one is due, or if the library has compacted its log past the adapter's
