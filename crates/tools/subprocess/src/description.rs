@@ -52,6 +52,15 @@ pub struct SystemDescription {
 pub struct DescribeError {
     program: String,
     problem: String,
+    has_started: bool,
+}
+
+impl DescribeError {
+    /// Returns `false` if the program could not be started, for example because it doesn't exist.
+    #[must_use]
+    pub fn has_started(&self) -> bool {
+        self.has_started
+    }
 }
 
 impl SystemDescription {
@@ -62,14 +71,16 @@ impl SystemDescription {
     /// Fails if the program cannot be started or doesn't respond with a valid description.
     pub fn query(program: SubprocessCommand) -> Result<SystemDescription, DescribeError> {
         let name = program.path.display().to_string();
-        let line = ChildProcess::start(&program).and_then(|mut child| {
+        let child = ChildProcess::start(&program);
+        let has_started = child.is_ok();
+        let line = child.and_then(|mut child| {
             child
                 .exchange(&HostRequest::Describe { protocol: PROTOCOL_VERSION })
                 .map(<[u8]>::to_vec)
         });
         line.map_err(|failure| failure.to_string())
             .and_then(|line| parse(program, &line))
-            .map_err(|problem| DescribeError { program: name, problem })
+            .map_err(|problem| DescribeError { program: name, problem, has_started })
     }
 }
 

@@ -107,6 +107,14 @@ fn conformance_shows_the_offending_exchange() {
 }
 
 #[test]
+fn conformance_treats_a_missing_program_as_invalid_input() {
+    let tmp = TestDir::empty("exec-conformance-missing");
+    let result = tmp.run(&["conformance", "./missing"]);
+    assert!(result.code == 2 && result.stderr.contains("./missing"), "{result:?}");
+    assert_eq!(tmp.run(&["conformance", "true"]).code, 100);
+}
+
+#[test]
 fn checked_in_protocol_schema_is_current() {
     let path = crate::test_dir::scenarios().join("../crates/tools/subprocess/protocol.schema.json");
     let schema = TestDir::empty("exec-schema").run(&["schema", "protocol"]).stdout;

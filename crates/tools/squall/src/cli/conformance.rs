@@ -45,7 +45,10 @@ pub(crate) fn conformance(args: &ConformanceArgs, color: Color) -> Result<u8, Co
     };
     let sut = match subprocess::sut_for_command(command) {
         Ok(sut) => sut,
-        Err(error) => return print(false, "describe", &error).map(|()| exit::FAIL),
+        Err(error) if error.has_started() => {
+            return print(false, "describe", &error.to_string()).map(|()| exit::FAIL);
+        }
+        Err(error) => return Err(CommandError::bad_input(error.to_string())),
     };
     let about = format!("{} {}, protocol {PROTOCOL_VERSION}", sut.name(), sut.version());
     print(true, "describe", &about)?;

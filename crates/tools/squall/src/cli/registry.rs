@@ -78,7 +78,10 @@ pub(crate) fn injected_bugs() -> impl Iterator<Item = (&'static InjectedBug, Str
 fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
     let Some(name) = &scenario.sut else { return Ok(&all()[0]) };
     if let Some(command) = name.strip_prefix(subprocess::PREFIX) {
-        return subprocess::sut_for_command(command);
+        if command.trim().is_empty() {
+            return Err("missing path after `exec:`; expected exec:PATH [ARGUMENTS]".to_owned());
+        }
+        return subprocess::sut_for_command(command).map_err(|error| error.to_string());
     }
     all().iter().chain([&*DEMO]).find(|program| program.name() == name).ok_or_else(|| {
         let names: Vec<&str> = all().iter().map(|program| program.name()).collect();

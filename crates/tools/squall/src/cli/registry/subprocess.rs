@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use squall_scenario::Scenario;
 use squall_subprocess::{
-    SubprocessCommand, SubprocessConfig, SubprocessModel, SubprocessNode, SystemDescription,
+    DescribeError, SubprocessCommand, SubprocessConfig, SubprocessModel, SubprocessNode,
+    SystemDescription,
 };
 use squall_system::Model;
 
@@ -26,15 +27,15 @@ fn known() -> MutexGuard<'static, Known> {
 
 /// Returns the system under test for a command line. The first call starts the command to query its
 /// name and contract, and later calls use the cached result.
-pub(crate) fn sut_for_command(command: &str) -> Result<&'static Sut, String> {
+pub(crate) fn sut_for_command(command: &str) -> Result<&'static Sut, DescribeError> {
     let mut known = known();
     if let Some((sut, _)) = known.get(command) {
         return Ok(sut);
     }
     let mut words = command.split_whitespace().map(str::to_owned);
-    let path = words.next().ok_or("missing path after `exec:`; expected exec:PATH [ARGUMENTS]")?;
+    let path = words.next().unwrap_or_default();
     let description = SystemDescription::query(SubprocessCommand::new(path, words.collect()));
-    let description = Arc::new(description.map_err(|error| error.to_string())?);
+    let description = Arc::new(description?);
     let SystemDescription { name, version, bugs, models, .. } = (*description).clone();
     let config = move |bug, scenario: &Scenario| SubprocessConfig {
         description: Arc::clone(&description),
