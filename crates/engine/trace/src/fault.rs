@@ -121,6 +121,9 @@ impl fmt::Display for FaultDetail {
             (false, true) => self.nodes.to_string(),
             (false, false) => format!("{} on {}", self.how, self.nodes),
             (true, false) if links.len() == 1 => format!("{} {}", self.how, links[0]),
+            (true, false) if self.settings.iter().any(|(name, _)| *name == self.how) => {
+                String::new()
+            }
             (true, false) => self.how.to_string(),
             (true, true) if groups.is_empty() => links.join(" "),
             (true, true) => String::new(),

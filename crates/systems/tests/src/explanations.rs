@@ -1177,6 +1177,11 @@ impl<'a> Check<'a> {
                 let (is_leader, used) = (own().is_leader(), own().configuration?);
                 is_leader && used.index == index && !used.outgoing.is_empty()
             }
+            Claim::InLaterTerm { term, leader, leader_term } => {
+                let (own, theirs) = (own(), self.model(leader, end));
+                (own.term?, theirs.term?, theirs.role?) == (term, leader_term, Role::Leader)
+                    && term > leader_term
+            }
             Claim::StayedLeader { to } => {
                 raft(self.step)?.1 == RaftEvent::Transfer { to }
                     && own().is_leader()

@@ -1,6 +1,6 @@
 //! The structure of an explanation, and its rendering as text and JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use squall_system::MessageKind;
@@ -29,6 +29,8 @@ pub struct Explanation {
     pub sections: Vec<ExplanationSection>,
     /// The events that the facts cite, by sequence number.
     pub(super) events: BTreeMap<u64, Event>,
+    /// The cited events in which a restarting node reports an entry from its disk.
+    pub(super) recovered_entries: BTreeSet<u64>,
 }
 
 /// A list of related facts in an [`Explanation`].
@@ -41,7 +43,7 @@ pub struct ExplanationSection {
 }
 
 impl ExplanationSection {
-    pub(super) const CITED: &'static str = "Events that the check cites";
+    pub(super) const CITED: &'static str = "Evidence for the violation";
     pub(super) const CHAIN: &'static str = "Causal chain";
     pub(super) const CHANGES: &'static str = "Last notable events at the node";
     pub(super) const DISK: &'static str = "Last changes to the node's storage";
@@ -170,6 +172,10 @@ impl Explanation {
             && summary.kind == MessageKind::Other
         {
             described = format!("{described}: {}", crate::lanes::truncate(contents, 100));
+        }
+        // A restarting node reports the log that it recovered as a series of appends.
+        if self.recovered_entries.contains(&seq) {
+            described = described.replacen("appends", "recovers", 1);
         }
         // The sequence number already identifies a message, so its ID is left out.
         let id = event.kind.subject().message.map_or(String::new(), |id| format!(" [{id}]"));

@@ -84,7 +84,7 @@ claims! {
     Repeated { count: usize, since: DisplayTime } "last of {count} since {since}",
     State { state: NodeView } "{state}",
     FirstSign {}
-        "took this step, which exposed the violation. No earlier cause was identified.",
+        "showed the first sign of the violation at the marked event. No earlier cause was found.",
 
     // Elections.
     VotedTwice { term: u64, first: NodeId, second: NodeId }
@@ -272,6 +272,9 @@ claims! {
         "is the leader and received op {op} {count} times, but the operation did not succeed.",
     IgnoredTerm { from: NodeId, message_term: u64, term: u64 }
         "stayed in term {term} after it received a message from n{from} in term {message_term}.",
+    InLaterTerm { term: u64, leader: NodeId, leader_term: u64 }
+        "is in term {term}, so it can't follow n{leader}, which is still the leader of term \
+         {leader_term}.",
     Refused { candidate: NodeId, count: usize }
         "rejected n{candidate}'s vote requests at least {count} times.",
     RefusedUpToDate { candidate: NodeId, count: usize, own: EntryPosition, theirs: EntryPosition }

@@ -208,6 +208,19 @@ impl<'a> TraceIndex<'a> {
         self.history(node, Topic::Process, 0..before).rfind(|event| !event.kind.terminates_node())
     }
 
+    /// Returns `true` if `event` reports an entry that a node read from its disk. Such entries
+    /// follow the node's `Recovered` event, with no other Raft event in between.
+    pub(super) fn is_recovered_entry(&self, event: &Event) -> bool {
+        let earlier = self.until(event.seq).iter().rev();
+        let mut own = earlier.filter(|own| raft(own).is_some() && node_of(own) == node_of(event));
+        let is_replay = |earlier: &&Event| is_append(earlier) && earlier.cause == event.cause;
+        is_append(event)
+            && own.find(|earlier| !is_replay(earlier)).is_some_and(|first| {
+                matches!(raft(first), Some(RaftEvent::Recovered { .. }))
+                    && first.cause == event.cause
+            })
+    }
+
     /// Returns a node's events on `topic` since it last started.
     ///
     /// The result is empty if the system doesn't report changes to that topic, because the value

@@ -445,10 +445,12 @@ impl<'a> Builder<'_, 'a> {
     /// Returns the explanation, with a copy of every event that it cites.
     fn finish(self) -> Explanation {
         let cited = self.explanation.facts().flat_map(|fact| &fact.evidence);
-        let events =
-            cited.filter_map(|seq| Some((*seq, self.trace.event(*seq)?.clone()))).collect();
+        let cited: Vec<&Event> = cited.filter_map(|seq| self.trace.event(*seq)).collect();
+        let recovered = cited.iter().filter(|event| self.trace.is_recovered_entry(event));
+        let recovered_entries = recovered.map(|event| event.seq).collect();
+        let events = cited.into_iter().map(|event| (event.seq, event.clone())).collect();
         let about = explanation::abbreviate(&self.explanation.about);
-        Explanation { about, events, ..self.explanation }
+        Explanation { about, events, recovered_entries, ..self.explanation }
     }
 }
 

@@ -143,8 +143,8 @@ impl<'t, 'a> Stall<'t, 'a> {
             members = configuration.map_or(members, |(configuration, _)| configuration.members());
             facts.extend(self.stuck_leader(leader, term));
             for node in members.intersection(self.reachable).iter().filter(|node| *node != leader) {
-                let stuck =
-                    self.ignored(node, leader).or_else(|| self.not_replicating(leader, node));
+                let stuck = self.ignored(node, leader).or_else(|| self.in_later_term(node, leader));
+                let stuck = stuck.or_else(|| self.not_replicating(leader, node));
                 let stuck = stuck.or_else(|| self.snapshot_ignored(leader, node));
                 let stuck = stuck.or_else(|| self.commit_not_learned(leader, node));
                 facts.extend(stuck.or_else(|| self.not_resent(leader, node)));
@@ -295,6 +295,17 @@ impl<'t, 'a> Stall<'t, 'a> {
         let claim = Claim::Ignored { from, count: received.len(), since: self.since };
         let role = self.trace.term(node, self.window.end).map(|(_, event)| event);
         is_silent.then(|| Fact::new(delivery, claim).citing([last.sent]).citing(role))
+    }
+
+    /// Returns a fact if a node has been in a later term than the leader throughout the window.
+    fn in_later_term(&self, node: NodeId, leader: NodeId) -> Option<Fact> {
+        let (trace, end) = (self.trace, self.window.end);
+        let ((leader_term, elected), (term, entered)) =
+            (trace.leads(leader, end)?, trace.term(node, end)?);
+        trace.term(node, self.window.start).filter(|(term, _)| *term > leader_term)?;
+        let last = trace.sent(node, 0..end).rfind(|message| message.to == leader);
+        let fact = Fact::new(entered, Claim::InLaterTerm { term, leader, leader_term });
+        (term > leader_term).then(|| fact.citing([elected]).citing(last.map(|last| last.sent)))
     }
 
     /// Returns a fact if a node stayed in its term despite several messages from a later term.

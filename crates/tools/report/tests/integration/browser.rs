@@ -127,6 +127,18 @@ fn network_access_is_blocked() {
 
 #[test]
 #[ignore = "needs Chromium"]
+fn long_headline_is_not_split_inside_parentheses() {
+    let mut browser = Browser::start("headline");
+    let heading = "n1 committed index 7 in the current configuration (voters: n1, n2) too early:";
+    let mut input = failing();
+    input.violations[0].message = format!("{heading}{}", " and so on".repeat(10));
+    browser.open(&write(&input, "headline"), "");
+    let shown = browser.evaluate("document.querySelector('#sentence').firstChild.textContent");
+    assert_eq!(shown, heading);
+}
+
+#[test]
+#[ignore = "needs Chromium"]
 fn keyboard_shortcuts_navigate_the_run() {
     let mut browser = Browser::start("keys");
     let input = failing();

@@ -598,6 +598,35 @@ fn voter_may_refuse_a_candidate_after_voting_for_a_rival() {
 }
 
 #[test]
+fn node_in_a_later_term_is_blamed_instead_of_its_leader() {
+    let mut trace = TraceBuilder::cluster(3);
+    trace.role(1, Role::Leader, 1);
+    trace.append(1, 1);
+    for term in 2..20 {
+        trace.deliver((1, 2), MessageKind::Heartbeat, 1, 0);
+        trace.role(2, Role::Candidate, term);
+        trace.deliver((2, 1), MessageKind::Vote, term, 0);
+    }
+    let findings = findings(&explain_as(trace, ("liveness", "not-converged"), &[]));
+    let expected = "n2 is in term 19, so it can't follow n1, which is still the leader of term 1.";
+    assert_eq!(findings, [expected]);
+}
+
+#[test]
+fn entries_read_from_disk_are_not_described_as_new() {
+    let mut trace = TraceBuilder::cluster(1);
+    let start = trace.start(1, 1);
+    trace.because(start);
+    trace.recovered(1, 1, 0);
+    let (_, recovered) = (trace.append(1, 1), trace.append(1, 2));
+    trace.role(1, Role::Leader, 2);
+    let new = trace.append(1, 3);
+    let text = explain_as(trace, ("log-matching", "gap"), &[recovered, new]).render(8);
+    assert!(text.contains("recovers entry 2") && text.contains("appends entry 3"), "{text}");
+    assert!(!text.contains("appends entry 2"), "{text}");
+}
+
+#[test]
 fn targets_round_trip_through_text() {
     for text in ["violation", "sut/halt#x", "17", "f3", "n2", "n1>n3#42", "n3@17", "c2.5"] {
         assert_eq!(
