@@ -58,6 +58,13 @@ pub(crate) fn squall(sh: &Shell) -> Result<PathBuf> {
     Ok(target_dir().join("release/squall"))
 }
 
+/// Builds the Go adapters in `target/go`, where their saved cases expect them.
+pub(crate) fn build_go_adapters(sh: &Shell) -> Result<()> {
+    require(sh, "go")?;
+    let build = "run ./cmd/squall-go build -o ../../../target/go/".split(' ');
+    Ok(cmd!(sh, "go -C crates/sdk/go {build...} ./examples/kv ./cmd/etcdraft").run()?)
+}
+
 /// Runs a `squall` command and returns its exit code and stdout. Any verdict, including a
 /// violation, is accepted; other exit codes are errors.
 pub(crate) fn verdict(command: Cmd<'_>) -> Result<(i32, String)> {

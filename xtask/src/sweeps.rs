@@ -164,6 +164,10 @@ pub(crate) fn record_golden(sh: &Shell) -> Result<()> {
     let adapters = "traces/known-bugs/adapters";
     cmd!(sh, "cargo run --release --bin squall-adapters -- corpus update --quiet --dir {adapters}")
         .run()?;
+    if repo::require(sh, "go").is_ok() {
+        repo::build_go_adapters(sh)?;
+        cmd!(sh, "{squall} corpus update --quiet --dir traces/known-bugs/go").run()?;
+    }
     Ok(())
 }
 

@@ -109,10 +109,8 @@ pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
         .filter_map(|bug| Some((&bug.report, bug.rerun.as_ref()?)))
         .collect();
     ensure!(!reruns.is_empty(), "no bug with a command has `{filter}` in the name of its report");
-    if reruns.iter().any(|(_, rerun)| rerun.command.contains("exec:target/go/")) {
-        repo::require(sh, "go")?;
-        let build = "run ./cmd/squall-go build -o ../../../target/go/".split(' ');
-        cmd!(sh, "go -C crates/sdk/go {build...} ./examples/kv ./cmd/etcdraft").run()?;
+    if reruns.iter().any(|(report, _)| report.starts_with("go/")) {
+        repo::build_go_adapters(sh)?;
     }
     cmd!(sh, "cargo build --release --package squall-adapters").run()?;
     let programs = BTreeMap::from([

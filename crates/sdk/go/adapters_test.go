@@ -2,6 +2,9 @@ package squall_test
 
 import (
 	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -22,7 +25,7 @@ func build(t *testing.T, pkg string) *squalltest.Program {
 // find runs seeds until one fails with the injected bug and passes without it.
 func find(t *testing.T, program *squalltest.Program, scenario, bug string, flags ...string) {
 	t.Helper()
-	flags = append(flags, slowClients, "--trace=none", "--no-verify", "--stop-on-violation", "--quiet")
+	flags = append(flags, "--trace=none", "--no-verify", "--stop-on-violation", "--quiet")
 	for seed := range uint64(20) {
 		result := program.Run(t, scenario, seed, append(flags, "--inject-bug="+bug)...)
 		if result.Failed && program.Run(t, scenario, seed, flags...).Passed {
@@ -45,10 +48,34 @@ func TestEtcd(t *testing.T) {
 	program.Check(t, "membership", 1, slowClients, "--set=node.async-storage-writes=true")
 }
 
+func TestKnownBugsReproduce(t *testing.T) {
+	header := regexp.MustCompile(`sig = "(.+?)".*\nseed = (\d+)`)
+	for library, pkg := range map[string]string{"etcd": "./cmd/etcdraft", "hashicorp": "./examples/kv"} {
+		program := build(t, pkg)
+		reports, _ := filepath.Glob("../../../traces/known-bugs/go/" + library + "-*.md")
+		if len(reports) == 0 {
+			t.Errorf("found no reports for %s", library)
+		}
+		for _, report := range reports {
+			path := strings.TrimSuffix(report, ".md") + ".case.toml"
+			text, err := os.ReadFile(path)
+			match := header.FindStringSubmatch(string(text))
+			if match == nil {
+				t.Fatalf("cannot read the signature and seed of %s: %v", path, err)
+			}
+			seed, _ := strconv.ParseUint(match[2], 10, 64)
+			result := program.Run(t, path, seed, "--trace=none", "--no-verify", "--quiet")
+			if !result.Failed || !strings.Contains(result.Output, match[1]) {
+				t.Errorf("%s no longer fails with %s:\n%s", path, match[1], result.Output)
+			}
+		}
+	}
+}
+
 func TestCustomModel(t *testing.T) {
 	program := build(t, "./examples/max")
 	program.Check(t, "steady", 1, slowClients, "--set=limits.duration=1s")
-	find(t, program, "steady", "keep-latest", "--set=limits.duration=1s")
+	find(t, program, "steady", "keep-latest", slowClients, "--set=limits.duration=1s")
 }
 
 func TestInjectedBugsAreFound(t *testing.T) {
@@ -61,11 +88,15 @@ func TestInjectedBugsAreFound(t *testing.T) {
 		{"forget-vote", "crashes"},
 		{"lose-last-entry", "crashes"},
 		{"no-dir-sync", "crashes"},
-		{"shared-snapshot", "chaos"},
 		{"merge-on-restore", "chaos"},
 	} {
 		t.Run(bug.id, func(t *testing.T) {
-			find(t, program, bug.scenario, bug.id, "--set=limits.duration=6s", "--set=node.snapshot-every=20", "--set=node.catch-up-entries=5")
+			find(t, program, bug.scenario, bug.id, slowClients, "--set=limits.duration=6s", "--set=node.snapshot-every=20", "--set=node.catch-up-entries=5")
 		})
 	}
+	t.Run("shared-snapshot", func(t *testing.T) {
+		// An entry must be applied while a snapshot waits for the main loop, which needs a busy, slow disk.
+		find(t, program, "crashes", "shared-snapshot", "--set=workload.pace.closed.think=10ms", "--set=disk.sync=10ms",
+			"--set=limits.duration=6s", "--set=node.snapshot-every=5", "--set=node.catch-up-entries=1000")
+	})
 }

@@ -16,7 +16,7 @@ func TestRuntimeDependsOnlyOnTheSeed(t *testing.T) {
 	if err := overlay.Build("-o", probe, "./testdata/probe"); err != nil {
 		t.Fatal(err)
 	}
-	run := func(seed int, env ...string) (responses string) {
+	run := func(seed, incarnation, turn int, env ...string) (responses string) {
 		process := exec.Command(probe)
 		process.Env = env
 		stdin, _ := process.StdinPipe()
@@ -28,9 +28,9 @@ func TestRuntimeDependsOnlyOnTheSeed(t *testing.T) {
 		defer stdin.Close()
 		lines := bufio.NewReader(stdout)
 		for _, request := range []string{
-			fmt.Sprintf(`{"boot":{"seed":"%d"}}`, seed),
+			fmt.Sprintf(`{"boot":{"seed":"%d","incarnation":%d}}`, seed, incarnation),
 			// The clock was set back, which must not affect the sleep.
-			`{"turn":1,"now":600000000000,"clock_jump":-3000000000000,"inputs":[{"timer":"runtime"}]}`,
+			fmt.Sprintf(`{"turn":%d,"now":600000000000,"clock_jump":-3000000000000,"inputs":[{"timer":"runtime"}]}`, turn),
 		} {
 			fmt.Fprintln(stdin, request)
 			line, _ := lines.ReadString('\n')
@@ -38,18 +38,29 @@ func TestRuntimeDependsOnlyOnTheSeed(t *testing.T) {
 		}
 		return responses
 	}
-	first := run(1)
+	first := run(1, 0, 1)
 	for _, want := range []string{`"after":3600000000000`, "slept 1h0m0s, env []"} {
 		if !strings.Contains(first, want) {
 			t.Fatalf("the responses lack %s:\n%s", want, first)
 		}
 	}
 	for i := range 10 {
-		if again := run(1, "GOMAXPROCS=8", "GOGC=1", "PADDING="+strings.Repeat("x", 100*i)); again != first {
+		if again := run(1, 0, 1, "GOMAXPROCS=8", "GOGC=1", "PADDING="+strings.Repeat("x", 100*i)); again != first {
 			t.Fatalf("two runs differ:\n%s\n%s", first, again)
 		}
 	}
-	if run(2) == first {
+	random := func(responses string) string {
+		_, values, _ := strings.Cut(responses, ", random ")
+		return values
+	}
+	if random(run(2, 0, 1)) == random(first) {
 		t.Error("the seed has no effect")
+	}
+	if random(run(1, 0, 7)) != random(first) {
+		t.Error("random numbers depend on the number of earlier turns")
+	}
+	// The probe makes one unrelated draw per earlier incarnation.
+	if random(run(1, 3, 1)) != random(first) {
+		t.Error("random numbers depend on the draws of another caller")
 	}
 }

@@ -41,13 +41,19 @@ var patches = []patch{
 	{"runtime/alg.go", "cpu.X86.HasAES &&", "false &&"},
 	{"runtime/alg.go", "&& cpu.ARM64.HasAES", "&& false && cpu.ARM64.HasAES"},
 	{"runtime/runtime1.go", "\tenvs = make([]string, n)\n", "\tn = 0; envs = make([]string, n)\n"},
-	// Derive crypto/rand from the run's seed.
-	{"crypto/internal/sysrand/rand.go", "func Read(b []byte) {", `//go:linkname squallRand runtime.rand
+	// Give each caller of math/rand and crypto/rand its own stream, derived from the run's seed.
+	{"math/rand/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.squallRand"},
+	{"math/rand/v2/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.squallRand"},
+	{"crypto/internal/sysrand/rand.go", "func Read(b []byte) {", `//go:linkname squallRand runtime.squallRand
 func squallRand() uint64
 
 func Read(b []byte) {
+	var bits uint64
 	for i := range b {
-		b[i] = byte(squallRand())
+		if i%8 == 0 {
+			bits = squallRand()
+		}
+		b[i] = byte(bits >> (i % 8 * 8))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	crypto "crypto/rand"
 	"fmt"
 	"math/rand"
+	randv2 "math/rand/v2"
 	"os"
 	"sync"
 	"time"
@@ -15,6 +16,10 @@ import (
 
 var garbage []byte
 
+func draw() string { return fmt.Sprint(rand.Int(), randv2.Int(), crypto.Text()) }
+
+func unrelatedDraw() { draw() }
+
 func main() {
 	squall.Main(squall.System{Name: "probe", Version: "1", Start: func(node *squall.Node) (squall.Handler, error) {
 		start := time.Now()
@@ -23,6 +28,9 @@ func main() {
 			garbage = make([]byte, 1<<20)
 		}
 		time.Sleep(time.Hour)
+		for range node.Incarnation {
+			unrelatedDraw()
+		}
 		var order []int
 		var workers sync.WaitGroup
 		pointers, ready := map[*int]bool{}, make(chan int)
@@ -41,6 +49,6 @@ func main() {
 		for pointer := range pointers {
 			order = append(order, *pointer)
 		}
-		return nil, fmt.Errorf("slept %v, env %v: %v %v %v %v", time.Since(start), os.Environ(), start.UnixNano(), order, rand.Int(), crypto.Text())
+		return nil, fmt.Errorf("slept %v, env %v: %v %v, random %v", time.Since(start), os.Environ(), start.UnixNano(), order, draw())
 	}})
 }
