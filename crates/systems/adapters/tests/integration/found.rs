@@ -96,6 +96,7 @@ fn openraft_workarounds_avoid_the_known_bugs() {
         ("restarted-leader-reads-stale", "openraft-0.9-reads"),
         ("deposed-leader-replicates", "openraft-0.9-streams"),
         ("closed-stream-ends-the-node", "openraft-0.9-all"),
+        ("uncommitted-removal-blocks-elections", "openraft-0.9-all"),
     ] {
         let case = format!("{KNOWN_BUGS}/openraft-0.9-{bug}.case.toml");
         let run = ["run", &case, "--sut", sut, "--no-verify"];

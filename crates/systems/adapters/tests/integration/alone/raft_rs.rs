@@ -100,6 +100,32 @@ fn learner_with_higher_term_is_stranded() {
     }
 }
 
+/// A vote request from an old term is dropped too. The library relies on the recipient's own
+/// requests to spread its term, but they only go to the voters that it knows of.
+#[test]
+fn candidate_with_lower_term_is_ignored() {
+    // Node 1 has missed the promotion of node 4, which has the longer log. Node 3 is down.
+    let config = |id| Config { id, check_quorum: true, ..Config::default() };
+    let mut outdated = start(&config(1), &[1, 2, 3], &[4]);
+    let mut promoted = start(&config(4), &[1, 3, 4], &[2]);
+    let entry = Entry { index: 1, term: 1, ..Entry::default() };
+    promoted.raft.raft_log.append(&[entry]);
+    promoted.raft.become_follower(1, 0);
+    outdated.raft.become_follower(2, 0);
+    // Returns true if node 1 responds to node 4's next election.
+    let mut elect = |outdated: &mut Node| {
+        promoted.campaign().unwrap();
+        let request = proceed(&mut promoted).into_iter().find(|sent| sent.to == 1).unwrap();
+        outdated.step(request).unwrap();
+        proceed(outdated).iter().any(|sent| sent.to == 4)
+    };
+    for _ in 0..100 {
+        outdated.campaign().unwrap();
+        assert!(!elect(&mut outdated));
+    }
+    assert!(elect(&mut outdated), "node 1 should respond once node 4 has reached its term");
+}
+
 /// A leader applies its own removal in step 3 of the documented loop, and panics when it looks up
 /// its own progress in step 7.
 #[test]

@@ -5,8 +5,8 @@
 
 mod node;
 
-use openraft::raft::AppendEntriesRequest;
 use openraft::raft::AppendEntriesResponse::{Conflict, HigherVote};
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::{
     Entry, EntryPayload, LeaderId, LogId, Membership, Raft, Snapshot, SnapshotMeta,
     StoredMembership, Vote,
@@ -107,6 +107,35 @@ fn restarted_leader_reads_below_announced_commit() {
         assert!(disk.sent.iter().any(|sent| sent.leader_commit == Some(id(1, 2))));
         let (raft, _) = start(1, State { is_slow: false, acknowledged: None, ..disk }).await;
         assert_eq!(raft.ensure_linearizable().await.unwrap(), Some(id(1, 1)));
+    });
+}
+
+#[test]
+fn uncommitted_removal_blocks_elections() {
+    run(async {
+        let mut state = State { acknowledged: Some(id(1, 3)), ..leader() };
+        state.log[0].payload = EntryPayload::Membership(Membership::new(vec![[1, 2].into()], ()));
+        let (raft, world) = start(1, state).await;
+        raft.client_write(()).await.unwrap();
+        // Node 2 receives the joint configuration in entry 3, but not the final one in entry 4.
+        let leader = raft.clone();
+        spawn_local(async move { leader.change_membership([2], false).await });
+        settle().await;
+        assert_eq!(world.0.borrow().log.last().unwrap().log_id, id(1, 4));
+
+        // Node 2 starts an election, which deposes this node.
+        world.0.borrow_mut().refusals = vec![|| HigherVote(Vote::new(2, 2))];
+        world.0.borrow_mut().acknowledged = Some(id(1, 4));
+        settle().await;
+
+        raft.trigger().elect().await.unwrap();
+        settle().await;
+        assert_eq!(world.0.borrow().vote, Some(Vote::new(2, 2)), "node 1 should not campaign");
+        // Node 2 needs this node's vote, which it would get only if it had entry 4.
+        for (last, is_granted) in [(id(1, 3), false), (id(1, 4), true)] {
+            let response = raft.vote(VoteRequest::new(Vote::new(3, 2), Some(last))).await.unwrap();
+            assert_eq!(response.vote_granted, is_granted);
+        }
     });
 }
 
