@@ -22,8 +22,6 @@ use std::time::{Duration, Instant};
 
 use super::sys::{self, Errno, Futex, NewThread};
 
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// A thread whose timeout is deferred checks at this interval whether the turn has ended. It gives
 /// up after [`MAX_DEFERRALS`] checks, in case the turn is waiting for it.
 const DEFERRAL: Duration = Duration::from_millis(10);
@@ -100,10 +98,10 @@ pub(super) fn spawn(thread: &NewThread) -> Result<(), Errno> {
 }
 
 /// Waits until all background threads are asleep. Returns `false` if the wait times out.
-pub(super) fn settle() -> bool {
+pub(super) fn settle(timeout: Duration) -> bool {
     DEFERS_TIMEOUTS.store(true, SeqCst);
     let start = Instant::now();
-    while start.elapsed() < SETTLE_TIMEOUT {
+    while start.elapsed() < timeout {
         let activity = ACTIVITY.load(SeqCst);
         if activity == SETTLED.load(SeqCst) {
             return true;

@@ -3,7 +3,9 @@
 use std::cell::Cell;
 
 use squall_system::Nanos;
-use squall_system::options::{MILLISECOND, SECOND};
+use squall_system::options::SECOND;
+
+use super::stall::MAX_BLOCKED_SECONDS;
 
 /// The monotonic clock's value when a node starts. It is large, so that applications can subtract
 /// durations from an `Instant`.
@@ -15,6 +17,9 @@ const WALL_START: Nanos = 1_704_067_200 * SECOND;
 /// The number of times a thread can read the clock without waiting before it is assumed to be
 /// spinning.
 const SPIN_READINGS: u64 = 50_000;
+
+/// The time that each further reading takes, on average.
+const SPIN_READING_TIME: Nanos = 1000;
 
 /// A node's monotonic clock and wall clock, from one start of the node until it exits.
 ///
@@ -77,10 +82,16 @@ impl Clock {
         let readings = self.readings_since_tick.get() + 1;
         self.readings_since_tick.set(readings);
         if readings >= SPIN_READINGS && readings.is_multiple_of(100) {
-            self.advance_to(self.after(MILLISECOND / 10));
+            self.advance_to(self.after(100 * SPIN_READING_TIME));
         }
         self.wall_readings.set(self.wall_readings.get() + u64::from(is_wall_clock(id)));
         saturate(self.origin(id) + i128::from(self.uptime()))
+    }
+
+    /// Returns whether the running thread has been busy-waiting for too long.
+    pub(super) fn is_spinning_forever(&self) -> bool {
+        let spins = self.readings_since_tick.get().saturating_sub(SPIN_READINGS);
+        spins * SPIN_READING_TIME > MAX_BLOCKED_SECONDS * SECOND
     }
 
     /// Returns the uptime that is `delay` nanoseconds from now, for use as a deadline.

@@ -22,6 +22,7 @@ mod background;
 mod clock;
 mod fs;
 mod real_dir;
+mod stall;
 mod sys;
 mod thread;
 mod waker;
@@ -48,6 +49,7 @@ use tokio::task::LocalSet;
 use self::clock::Clock;
 use self::fs::FileSystem;
 use self::real_dir::RealDir;
+use self::stall::{BlockedTime, MAX_BLOCKED_SECONDS, Timeouts};
 use self::sys::Errno;
 use self::thread::{Thread, Wait};
 use self::waker::Waker;
@@ -65,6 +67,9 @@ const MAX_SWITCHES_PER_TURN: u64 = 1_000_000;
 /// The maximum number of timeouts that are fired after a crash, to give the process's threads a
 /// chance to wake up and exit.
 const MAX_TIMEOUTS_AFTER_EXIT: usize = 100;
+
+/// How long a background thread of a real storage engine may run without waiting.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The simulated process of a node, from one start until it crashes or exits. Call
 /// [`Process::kill`] to release its resources.
@@ -86,6 +91,8 @@ pub(crate) struct Process {
     is_spawning_blocking: Arc<AtomicBool>,
     has_runtime: Cell<bool>,
     waker: Cell<Option<Waker>>,
+    blocked: Cell<BlockedTime>,
+    timeouts: Rc<Timeouts>,
     /// Whether the process is in its first turn, during which the application starts up.
     is_booting: Cell<bool>,
     /// The result of the sync that a thread is waiting for in [`Thread::sync`], or `None` if it has
@@ -124,6 +131,8 @@ impl Process {
             is_spawning_blocking: Arc::new(AtomicBool::new(true)),
             has_runtime: Cell::new(false),
             waker: Cell::new(None),
+            blocked: Cell::default(),
+            timeouts: Timeouts::of_run(&boot),
             is_booting: Cell::new(true),
             sync_result: Cell::new(None),
             shutdown: Cell::new(Some(shutdown)),
@@ -203,14 +212,31 @@ impl Process {
         let deadline = self.next_deadline();
         let is_blocked =
             |thread: &Thread| thread.is_runtime() && !matches!(thread.wait.get(), Some(Wait::Idle));
-        if deadline.is_none() && !self.is_syncing() && self.has_thread(is_blocked) {
-            self.node.exit(Exit::Failure(
-                "the runtime's thread is blocked forever: it waits for a lock, a channel or another \
-                 thread, and no other thread can run"
-                    .to_owned(),
-            ));
+        if self.has_thread(is_blocked) && !self.is_syncing() && !self.node.has_exited() {
+            self.check_blocked_runtime(deadline);
         }
         deadline
+    }
+
+    /// Fails the run if the runtime's thread is stuck. `deadline` is the next time at which any
+    /// thread wakes up.
+    fn check_blocked_runtime(&self, deadline: Option<Nanos>) {
+        let message = if let Some(deadline) = deadline {
+            self.blocked.set(self.blocked.get().with_wait(self.clock.uptime(), deadline));
+            if !self.blocked.get().is_too_long() {
+                return;
+            }
+            format!(
+                "a task blocks the runtime's thread for more than {MAX_BLOCKED_SECONDS} s: it calls \
+                 `thread::sleep`, or waits for a lock, a channel or another thread"
+            )
+        } else {
+            "the runtime's thread is blocked forever: it waits for a lock, a channel or another \
+             thread, and no other thread can run"
+                .to_owned()
+        };
+        self.timeouts.lock.record_failure();
+        self.node.exit(Exit::Failure(message));
     }
 
     /// Resumes threads until none is runnable or `is_done` returns `true`.
@@ -373,8 +399,10 @@ impl Process {
 
     /// Waits in real time until the background threads of a real storage engine are idle.
     fn settle(&self) {
-        if self.real_dir.is_some() && !background::settle() {
-            self.unsupported("a background thread kept running for ten seconds without waiting");
+        let timeout = &self.timeouts.background;
+        if self.real_dir.is_some() && !background::settle(timeout.duration(SETTLE_TIMEOUT)) {
+            timeout.record_failure();
+            self.unsupported("a background thread keeps running without ever waiting");
         }
     }
 

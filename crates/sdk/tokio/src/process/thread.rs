@@ -11,13 +11,13 @@ use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Effect, FileEffect, Nanos, panics};
 
 use super::fs::{File, Files};
+use super::stall::{MAX_BLOCKED_SECONDS, SHORT_WAIT};
 use super::sys::{self, Coroutine, Errno, Futex, NewThread};
 use super::{Process, background};
 use crate::node::Exit;
 
 /// How long to wait in real time for a lock that a thread outside the simulation may be holding.
 const LONG_WAIT: Duration = Duration::from_secs(1);
-const SHORT_WAIT: Duration = Duration::from_millis(5);
 
 /// The value of the futex word in a contended [`std::sync::Mutex`].
 const CONTENDED_MUTEX: u32 = 2;
@@ -121,6 +121,13 @@ impl Thread {
     }
 
     pub(super) fn read_clock(&self, id: libc::clockid_t) -> Nanos {
+        if self.process.clock.is_spinning_forever() {
+            self.process.unsupported(&format!(
+                "a thread busy-waited on the clock for {MAX_BLOCKED_SECONDS} s; threads are never \
+                 preempted, so it must sleep or yield"
+            ));
+            self.freeze();
+        }
         self.process.clock.read(id)
     }
 
@@ -219,6 +226,7 @@ impl Thread {
     /// until its next timer, or zero if there are more tasks to run.
     pub(super) fn park_runtime(&self, millis: Option<u64>) {
         let clock = &self.process.clock;
+        self.process.blocked.take();
         // tokio counts whole milliseconds since the runtime was created.
         let after = |millis: u64| (clock.uptime() / MILLISECOND + millis) * MILLISECOND;
         if millis != Some(0) {
@@ -292,7 +300,7 @@ impl Thread {
             return is_mutex.then_some(SHORT_WAIT);
         }
         (is_mutex || process.real_dir.is_some() || process.next_deadline().is_none())
-            .then_some(LONG_WAIT)
+            .then(|| process.timeouts.lock.duration(LONG_WAIT))
     }
 
     /// Wakes up to `count` threads that are waiting on the futex at `address`, and returns how many

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::io::Read;
 use std::sync::{Arc, Condvar, Mutex, mpsc};
 use std::thread;
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -312,8 +312,12 @@ fn unsupported_calls_are_reported_by_name() {
         });
         script.assert_fails_with(name);
     };
-    fails("`socket`", |_| drop(std::net::TcpListener::bind("127.0.0.1:0")));
-    fails("`getaddrinfo`", |_| drop(std::net::TcpStream::connect("example.com:80")));
+    fails("(`socket`); use `squall::tokio::net`", |_| {
+        drop(std::net::TcpListener::bind("127.0.0.1:0"));
+    });
+    fails("(`getaddrinfo`); use `squall::tokio::net`", |_| {
+        drop(std::net::TcpStream::connect("example.com:80"));
+    });
     fails("child process", |_| drop(std::process::Command::new("true").status()));
     fails("second runtime", |_| {
         let build = || drop(tokio::runtime::Builder::new_current_thread().enable_io().build());
@@ -341,6 +345,104 @@ fn unsupported_calls_are_reported_by_name() {
         let (_sender, receiver) = mpsc::channel::<()>();
         thread::spawn(move || receiver.recv()).join().unwrap().unwrap();
     });
+}
+
+/// Returns a script that calls `call` on the runtime's thread, and lasts for ten seconds.
+fn blocking(call: fn()) -> Script {
+    script(move |_, _| async move {
+        call();
+        Ok(())
+    })
+    .seconds(10)
+}
+
+fn receive_forever() {
+    let (_sender, receiver) = mpsc::channel::<()>();
+    receiver.recv().unwrap();
+}
+
+fn sleep_repeatedly() {
+    loop {
+        thread::sleep(millis(50));
+    }
+}
+
+#[test]
+fn blocked_runtime_is_reported_even_if_timers_are_pending() {
+    const BLOCKED: &str = "blocks the runtime's thread for more than 5 s";
+    blocking(|| thread::sleep(Duration::MAX)).assert_fails_with(BLOCKED);
+    blocking(|| thread::park_timeout(Duration::from_secs(3600))).assert_fails_with(BLOCKED);
+    blocking(sleep_repeatedly).assert_fails_with(BLOCKED);
+    blocking(|| {
+        thread::spawn(sleep_repeatedly);
+        receive_forever();
+    })
+    .assert_fails_with(BLOCKED);
+}
+
+#[test]
+fn short_waits_pauses_and_slow_disks_do_not_count_as_a_blocked_runtime() {
+    let waits = script(|node, log| async move {
+        thread::spawn(|| thread::sleep(Duration::MAX));
+        for _ in 0..3 {
+            (0..3).for_each(|_| thread::sleep(millis(1000)));
+            sleep(millis(1)).await;
+        }
+        std::fs::File::create(node.data_dir().join("file"))?.sync_all()?;
+        log.push("done");
+        Ok(())
+    });
+    let pause = "pause = { at = '500ms', for = '6s', target = 'n1' }";
+    assert_eq!(waits.seconds(40).set("disk.sync = '6s'").fault(pause).log(), ["done"]);
+}
+
+#[test]
+fn endless_loop_that_reads_the_clock_is_reported() {
+    let spins = blocking(|| while Instant::now().elapsed() < Duration::MAX {});
+    spins.assert_fails_with("busy-waited on the clock");
+}
+
+#[test]
+#[expect(unsafe_code)]
+fn blocking_libc_calls_are_reported_by_name() {
+    use std::ptr::{null, null_mut};
+
+    blocking(|| {
+        let (mut socket, _peer) = std::os::unix::net::UnixStream::pair().unwrap();
+        drop(socket.read(&mut [0]));
+    })
+    .assert_fails_with("`recv`");
+    blocking(|| {
+        let (mut reader, _writer) = std::io::pipe().unwrap();
+        drop(reader.read_vectored(&mut [std::io::IoSliceMut::new(&mut [0])]));
+    })
+    .assert_fails_with("`readv`");
+    // SAFETY: These functions accept null pointers.
+    unsafe {
+        blocking(|| _ = libc::pause()).assert_fails_with("`pause`");
+        blocking(|| _ = libc::ppoll(null_mut(), 0, null(), null())).assert_fails_with("`ppoll`");
+        blocking(|| _ = libc::select(0, null_mut(), null_mut(), null_mut(), null_mut()))
+            .assert_fails_with("`select`");
+        blocking(|| _ = libc::sleep(u32::MAX)).assert_fails_with("blocks the runtime's thread");
+        blocking(|| _ = libc::usleep(u32::MAX)).assert_fails_with("blocks the runtime's thread");
+    }
+}
+
+#[test]
+#[expect(unsafe_code)]
+fn only_the_first_deadlock_of_a_run_waits_in_real_time() {
+    fn lock_twice() {
+        let mut mutex = libc::PTHREAD_MUTEX_INITIALIZER;
+        // SAFETY: The mutex is initialized, and doesn't move.
+        (0..2).for_each(|_| _ = unsafe { libc::pthread_mutex_lock(&raw mut mutex) });
+    }
+    for (call, message) in [(receive_forever as fn(), "forever"), (lock_twice, "mutex_lock")] {
+        let start = Instant::now();
+        let exits = blocking(call).nodes(15).run().exits;
+        assert!(exits.len() >= 15 && exits.iter().all(|exit| exit.contains(message)), "{exits:?}");
+        // Waiting for every node would take at least a second each.
+        assert!(start.elapsed() < Duration::from_secs(14));
+    }
 }
 
 #[test]

@@ -12,7 +12,8 @@
 
 use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::{mem, ptr, slice};
+use std::time::{Duration, UNIX_EPOCH};
+use std::{mem, slice};
 
 use libc::{AT_FDCWD, DIR, dirent64, iovec, mode_t, off_t, pthread_t, timespec};
 use squall_system::Nanos;
@@ -87,13 +88,17 @@ overrides! {
         Some(Ok(seconds as usize))
     };
     fn nanosleep(time: *const timespec, rest: *mut timespec) -> c_int =
-        |thread| sleep(thread, thread.process().clock.after(nanos(time)?));
+        |thread| sleep_until(thread, thread.process().clock.after(nanos(time)?));
     fn clock_nanosleep(clock: c_int, flags: c_int, time: *const timespec, rest: *mut timespec)
         -> c_int = |thread| {
         let (time, clocks) = (nanos(time)?, &thread.process().clock);
         let is_absolute = flags & libc::TIMER_ABSTIME != 0;
-        sleep(thread, if is_absolute { clocks.at(clock, time) } else { clocks.after(time) })
+        sleep_until(thread, if is_absolute { clocks.at(clock, time) } else { clocks.after(time) })
     };
+    fn sleep(seconds: c_uint) -> c_uint =
+        |thread| sleep_until(thread, thread.process().clock.after(u64::from(seconds) * SECOND));
+    fn usleep(micros: c_uint) -> c_int =
+        |thread| sleep_until(thread, thread.process().clock.after(u64::from(micros) * 1000));
     fn getrandom(out: *mut u8, len: usize, flags: c_uint) -> isize =
         |thread| Some(Ok(thread.fill_random(bytes_mut(out, len), flags)));
 }
@@ -133,6 +138,19 @@ overrides! {
     fn sem_wait(semaphore: *mut c_void) -> c_int = |thread| thread.block_in_libc("sem_wait");
     fn poll(descriptors: *mut c_void, count: libc::nfds_t, millis: c_int) -> c_int =
         |thread| if millis == 0 { None } else { thread.block_in_libc("poll") };
+    fn ppoll(descriptors: *mut c_void, count: libc::nfds_t, time: *const timespec,
+        signals: *const c_void) -> c_int =
+        |thread| if nanos(time) == Some(0) { None } else { thread.block_in_libc("ppoll") };
+    fn select(count: c_int, reads: *mut c_void, writes: *mut c_void, errors: *mut c_void,
+        time: *mut libc::timeval) -> c_int = |thread| match time.as_ref() {
+        Some(libc::timeval { tv_sec: 0, tv_usec: 0 }) => None,
+        _ => thread.block_in_libc("select"),
+    };
+    fn pause() -> c_int = |thread| thread.block_in_libc("pause");
+    fn recv(fd: c_int, out: *mut u8, len: usize, flags: c_int) -> isize = |thread| {
+        let blocks = flags & libc::MSG_DONTWAIT == 0 && would_block(fd);
+        if blocks { thread.block_in_libc("recv") } else { None }
+    };
     // The standard library and `parking_lot` wait through this function, and `rand` 0.8 seeds itself.
     fn syscall(number: c_long, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize)
         -> c_long = |thread| match number {
@@ -158,8 +176,8 @@ overrides! {
         |thread| Some(Ok(error_number(Err(thread.process().unsupported(CHILD)))));
 }
 
-const SOCKET: &str = "the node opened a real socket (`socket`); use `squall_tokio::net` instead";
-const DNS: &str = "the node resolved a host name (`getaddrinfo`); use `squall_tokio::net` instead";
+const SOCKET: &str = "the node opened a real socket (`socket`); use `squall::tokio::net` instead";
+const DNS: &str = "the node resolved a host name (`getaddrinfo`); use `squall::tokio::net` instead";
 const CHILD: &str =
     "the node started a child process (`posix_spawn` or `fork`), which cannot be simulated";
 
@@ -237,7 +255,11 @@ overrides! {
     fn pread | pread64(fd: c_int, out: *mut u8, len: usize, at: off_t) -> isize =
         |thread| Some(thread.file(fd)?.read(bytes_mut(out, len), Some(at)));
     fn readv(fd: c_int, parts: *const iovec, count: c_int) -> isize =
-        |thread| Some(scatter(&thread.file(fd)?, parts, count, None));
+        |thread| match thread.file(fd) {
+            Some(file) => Some(scatter(&file, parts, count, None)),
+            None if would_block(fd) => thread.block_in_libc("readv"),
+            None => None,
+        };
     fn preadv | preadv64(fd: c_int, parts: *const iovec, count: c_int, at: off_t) -> isize =
         |thread| Some(scatter(&thread.file(fd)?, parts, count, Some(at)));
     fn write(fd: c_int, data: *const u8, len: usize) -> isize =
@@ -334,9 +356,16 @@ unsafe fn lock(thread: &Thread, mutex: *mut libc::pthread_mutex_t) -> Outcome {
         if result != libc::EBUSY {
             return Some(Ok(result as usize));
         }
-        let deadline = timespec { tv_sec: libc::time(ptr::null_mut()) + 3, tv_nsec: 0 };
+        let timeout = &thread.process().timeouts.lock;
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let at = now + timeout.duration(Duration::from_secs(3));
+        let deadline = timespec { tv_sec: at.as_secs() as _, tv_nsec: at.subsec_nanos().into() };
         match libc::pthread_mutex_timedlock(mutex, &raw const deadline) {
-            libc::ETIMEDOUT => thread.block_in_libc("pthread_mutex_lock"),
+            libc::ETIMEDOUT => {
+                // With a real directory, the call goes on to wait for a background thread.
+                thread.files().inspect(|_| timeout.record_failure());
+                thread.block_in_libc("pthread_mutex_lock")
+            }
             result => Some(Ok(result as usize)),
         }
     }
@@ -369,7 +398,7 @@ unsafe fn real_stat(dir: c_int, path: *const c_char, out: *mut libc::stat, flags
     }
 }
 
-fn sleep(thread: &Thread, deadline: Nanos) -> Outcome {
+fn sleep_until(thread: &Thread, deadline: Nanos) -> Outcome {
     thread.sleep(deadline);
     Some(Ok(0))
 }

@@ -1,0 +1,74 @@
+//! Detection of nodes that are stuck.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use squall_system::options::SECOND;
+use squall_system::{BootContext, Nanos};
+
+/// The simulated time for which a node may block its runtime, or busy-wait on the clock.
+pub(super) const MAX_BLOCKED_SECONDS: u64 = 5;
+
+/// How long to wait in real time for something that is unlikely to happen.
+pub(super) const SHORT_WAIT: Duration = Duration::from_millis(5);
+
+/// Adds up the simulated time for which the runtime's thread waits without returning to its event
+/// loop. Only time up to a deadline counts, so that pausing the node adds nothing.
+#[derive(Clone, Copy, Default)]
+pub(super) struct BlockedTime {
+    total: Nanos,
+    counted_until: Nanos,
+}
+
+impl BlockedTime {
+    /// Adds a wait from `now` until `deadline`, which may overlap the previous one.
+    pub(super) fn with_wait(self, now: Nanos, deadline: Nanos) -> BlockedTime {
+        let added = deadline.saturating_sub(now.max(self.counted_until));
+        BlockedTime {
+            total: self.total.saturating_add(added),
+            counted_until: deadline.max(self.counted_until),
+        }
+    }
+
+    pub(super) fn is_too_long(self) -> bool {
+        self.total > MAX_BLOCKED_SECONDS * SECOND
+    }
+}
+
+/// The timeouts for waiting on threads outside the simulation, which all nodes of a run share.
+///
+/// A node is only known to be stuck once such a timeout has expired. The run then goes on, and the
+/// same code usually gets stuck on every node and after every restart.
+#[derive(Default)]
+pub(super) struct Timeouts {
+    pub(super) lock: Timeout,
+    pub(super) background: Timeout,
+}
+
+impl Timeouts {
+    /// Returns the timeouts of the run on this thread. A run begins with the first start of node 1.
+    pub(super) fn of_run(boot: &BootContext) -> Rc<Timeouts> {
+        thread_local!(static CURRENT: RefCell<Rc<Timeouts>> = RefCell::default());
+        if (boot.id, boot.incarnation) == (1, 0) {
+            CURRENT.take();
+        }
+        CURRENT.with_borrow(Rc::clone)
+    }
+}
+
+/// A real-time timeout that becomes short once it has failed the run.
+#[derive(Default)]
+pub(super) struct Timeout {
+    has_failed: Cell<bool>,
+}
+
+impl Timeout {
+    pub(super) fn duration(&self, initial: Duration) -> Duration {
+        if self.has_failed.get() { SHORT_WAIT } else { initial }
+    }
+
+    pub(super) fn record_failure(&self) {
+        self.has_failed.set(true);
+    }
+}
