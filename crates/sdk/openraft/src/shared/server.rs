@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use super::openraft::error::{ChangeMembershipError, ClientWriteError};
 use super::openraft::{ChangeMembers, RaftTypeConfig};
 use super::{Application, Raft};
-use crate::tracker::{State, Tracker};
+use crate::tracker::{IndexedConfig, State, Tracker};
 
 /// The request timeout, as a multiple of the maximum election timeout.
 const REQUEST_TIMEOUTS: u32 = 7;
@@ -151,43 +151,42 @@ impl<A: Application> Server<A> {
     /// Performs a membership change, and returns the log index of the final configuration.
     ///
     /// The change has three steps: adding the new nodes as learners, changing the voters, and
-    /// removing the departing nodes.
+    /// removing the departing nodes. They are all planned up front. If this node is deposed during
+    /// one step, it may see its successor perform the next, which doesn't mean that it will commit.
     async fn reconfigure(&self, changes: &[ConfChange]) -> Result<u64, Reply> {
         let all = |members: ClusterConfig| members.voters.union(members.learners);
-        if !self.members().outgoing.is_empty() {
+        let IndexedConfig { mut index, members: old } = self.tracker.read(|state| state.config);
+        if !old.outgoing.is_empty() {
             return Err(Reply::Failed(Refusal::ChangePending));
         }
-        let goal = self.members().with_changes(changes).map_err(Reply::Failed)?;
-        if self.tracker.workarounds.retain_majority
-            && !self.members().voters.has_majority_in(goal.voters)
-        {
+        let goal = old.with_changes(changes).map_err(Reply::Failed)?;
+        if self.tracker.workarounds.retain_majority && !old.voters.has_majority_in(goal.voters) {
             return Err(Reply::Failed(Refusal::Unsupported));
         }
-        let added = all(goal).difference(all(self.members()));
+        let added = all(goal).difference(all(old));
         if !added.is_empty() {
-            self.change(ChangeMembers::AddNodes(Self::nodes(added)), true).await?;
+            index = self.change(ChangeMembers::AddNodes(Self::nodes(added)), true).await?;
         }
-        if goal.voters != self.members().voters {
-            let demotes = !goal.learners.intersection(self.members().voters).is_empty();
-            self.change(ChangeMembers::ReplaceAllVoters(goal.voters.iter().collect()), demotes)
-                .await?;
+        // openraft either removes all departing voters, or turns all of them into learners.
+        let demotes = !goal.learners.intersection(old.voters).is_empty();
+        if goal.voters != old.voters {
+            let voters = goal.voters.iter().collect();
+            index = self.change(ChangeMembers::ReplaceAllVoters(voters), demotes).await?;
         }
-        let removed = all(self.members()).difference(all(goal));
+        let removed = if demotes { all(old) } else { old.learners }.difference(all(goal));
         if !removed.is_empty() {
-            self.change(ChangeMembers::RemoveNodes(removed.iter().collect()), false).await?;
+            let nodes = removed.iter().collect();
+            index = self.change(ChangeMembers::RemoveNodes(nodes), false).await?;
         }
-        // A concurrent request, such as a retry of this one, may have started to change the voters.
-        if !self.members().outgoing.is_empty() {
-            return Err(Reply::Unknown("another membership change is in progress"));
-        }
-        Ok(self.tracker.read(|state| state.config.index))
+        Ok(index)
     }
 
+    /// Performs one step of a membership change, and returns the index of its committed entry.
     async fn change(
         &self,
         change: ChangeMembers<NodeId, NodeOf<A>>,
         retain: bool,
-    ) -> Result<(), Reply> {
+    ) -> Result<u64, Reply> {
         let deposed = Reply::Unknown("the node is no longer the leader");
         // A leader that has removed itself steps down only at its next tick. Until then, openraft
         // 0.9 accepts another change, and fails a debug assertion.
@@ -195,7 +194,10 @@ impl<A: Application> Server<A> {
         if !voters.union(outgoing).union(learners).contains(self.tracker.node.id()) {
             return Err(deposed);
         }
-        let Err(error) = self.raft.change_membership(change, retain).await else { return Ok(()) };
+        let error = match self.raft.change_membership(change, retain).await {
+            Ok(response) => return Ok(super::position::<A::Types>(Some(&response.log_id)).index),
+            Err(error) => error,
+        };
         Err(match error.api_error() {
             Some(ClientWriteError::ChangeMembershipError(error)) => Reply::Failed(match error {
                 ChangeMembershipError::InProgress(_) => Refusal::ChangePending,

@@ -51,6 +51,12 @@ fn openraft_completes_membership_changes() {
     assert_passes("openraft-0.9-all", "grow-and-shrink", 2, &[]);
 }
 
+#[test]
+fn deposed_openraft_leader_does_not_acknowledge_an_unfinished_change() {
+    let scenario = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenarios/deposed-leader.toml");
+    assert_passes("openraft-0.9-all", scenario, 3, &[]);
+}
+
 /// Lease reads involve no quorum round trip, and the checkers must not require one.
 #[test]
 fn lease_reads_pass_without_faults() {
