@@ -247,14 +247,14 @@ fn report_change_not_applied(
     if let Some(joint) = joint {
         let message = format!(
             "a membership change was reported as successful while still in joint consensus: n{} \
-             had entered a joint configuration, and no node had adopted a final configuration \
-             that includes the change",
+             had entered a joint configuration, and no node had adopted a committed final \
+             configuration that includes the change",
             joint.0
         );
         findings.report_for_op(open.id, Kind::StillJoint, &[asked, joint, (0, seq)], message);
     } else {
         let message = "a membership change was reported as successful, but no node had adopted a \
-             configuration that includes it";
+             committed configuration that includes it";
         findings.report_for_op(open.id, Kind::NotApplied, &[asked, (0, seq)], message.into());
     }
 }
