@@ -127,6 +127,37 @@ pub(crate) struct Recovered {
     pub(crate) machine: MachineState,
 }
 
+impl Recovered {
+    /// Checks for contradictions that openraft doesn't detect at startup, and that would otherwise
+    /// surface much later. The error names the storage method at fault.
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        let positions = || self.entries.iter().map(|entry| entry.position);
+        let mut pairs = [self.purged].into_iter().chain(positions()).zip(positions());
+        if let Some((before, entry)) = pairs.find(|(before, entry)| entry.term < before.term) {
+            return Err(format!(
+                "`try_get_log_entries` returned entry {} (term {}) after entry {} (term {}); check \
+                 that `truncate` also removes entries from the disk",
+                entry.index, entry.term, before.index, before.term
+            ));
+        }
+        let (applied, config) = (self.machine.applied.index, self.machine.config.index);
+        // The first entry of every log is a membership, even if it has been purged.
+        let in_log = self.entries.iter().filter(|entry| entry.members.is_some());
+        let indexes = [1].into_iter().chain(in_log.map(|entry| entry.position.index));
+        match indexes.take_while(|index| *index <= applied).last() {
+            Some(latest) if latest > config => Err(format!(
+                "`applied_state` returned entry {applied} as applied, but {}; the state machine \
+                 must restore its membership along with its data",
+                match config {
+                    0 => "no membership".to_owned(),
+                    _ => format!("the membership of entry {config}, which entry {latest} replaced"),
+                }
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
 /// A node's Raft state, as inferred from openraft's storage calls.
 #[derive(Debug, Default)]
 pub(crate) struct State {
@@ -503,4 +534,44 @@ fn unapplied_configs(state: &State) -> impl Iterator<Item = IndexedConfig> {
         Some(IndexedConfig { index: entry.position.index, members: entry.members? })
     };
     state.entries_after(state.applied()).filter_map(config)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Validates a log that was purged up to entry 2 (term 2) and continues with entries of the given
+    /// terms. Entry 4 is a membership.
+    fn validate(terms: &[u64], applied: u64, config: u64) -> Result<(), String> {
+        let entries = (3..).zip(terms).map(|(index, &term)| match index {
+            4 => LogEntry::membership(Position { index, term }, ClusterConfig::default()),
+            _ => LogEntry::blank(Position { index, term }),
+        });
+        let mut machine = MachineState::default();
+        (machine.applied.index, machine.config.index) = (applied, config);
+        let (purged, entries) = (Position { index: 2, term: 2 }, entries.collect());
+        Recovered { ballot: Ballot::default(), commit: 0, purged, entries, machine }.validate()
+    }
+
+    #[test]
+    fn consistent_state_is_accepted() {
+        for (applied, config) in [(0, 0), (3, 1), (4, 4), (9, 7)] {
+            assert_eq!(validate(&[2, 2, 3], applied, config), Ok(()));
+        }
+    }
+
+    #[test]
+    fn entry_from_an_earlier_term_names_truncate() {
+        let error = validate(&[2, 3, 2], 2, 1).unwrap_err();
+        assert!(error.contains("entry 5 (term 2) after entry 4 (term 3)"), "{error}");
+        assert!(validate(&[1], 2, 1).unwrap_err().contains("`truncate`"));
+    }
+
+    #[test]
+    fn missing_or_stale_membership_names_applied_state() {
+        let error = validate(&[], 2, 0).unwrap_err();
+        assert!(error.contains("`applied_state`") && error.contains("no membership"), "{error}");
+        let error = validate(&[2, 2], 4, 1).unwrap_err();
+        assert!(error.contains("of entry 1, which entry 4 replaced"), "{error}");
+    }
 }

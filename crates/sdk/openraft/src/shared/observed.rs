@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use squall_assert::buggify;
+use squall_assert::{always, buggify};
 use squall_tokio::{BoxError, Node};
 use tokio::time::sleep;
 
@@ -20,7 +20,7 @@ use super::openraft::storage::{RaftLogStorage, RaftStateMachine};
 use super::openraft::{LogIdOptionExt, RaftLogReader};
 use super::storage::{self, Data, Meta, StorageResult};
 use super::{Application, LogId, Vote, ballot, position};
-use crate::tracker::{Recovered, Tracker};
+use crate::tracker::{MachineState, Recovered, Tracker};
 
 /// The time for which a fault point delays a call to the storage.
 const SLOW_CALL: Duration = Duration::from_millis(40);
@@ -53,13 +53,15 @@ pub(super) async fn recover<A: Application>(
     };
     let (applied, membership) = machine.applied_state().await?;
     let digest = application.digest().await;
-    Ok(Recovered {
+    let recovered = Recovered {
         ballot: ballot::<A::Types>(&vote),
         commit: log.read_committed().await?.next_index(),
         purged: position::<A::Types>(state.last_purged_log_id.as_ref()),
         entries: entries.iter().map(log_entry::<A>).collect(),
         machine: machine_state::<A::Types>(applied.as_ref(), &membership, digest),
-    })
+    };
+    recovered.validate()?;
+    Ok(recovered)
 }
 
 /// Wraps the log storage of the application `A`.
@@ -127,6 +129,17 @@ impl<A: Application> ObservedStateMachine<A> {
         let (last, digest) = (meta.last_log_id.as_ref(), self.application.digest().await);
         let state = machine_state::<A::Types>(last, &meta.last_membership, digest);
         self.tracker.snapshot_installed(state);
+        let (applied, membership) = self.inner.applied_state().await?;
+        let actual = machine_state::<A::Types>(applied.as_ref(), &membership, None);
+        let indexes = |state: MachineState| (state.applied.index, state.config.index);
+        always!(
+            indexes(actual) == indexes(state),
+            "snapshot-is-installed",
+            "after `install_snapshot`, `applied_state` returned (applied index, membership index) = \
+             {:?}, but the snapshot has {:?}",
+            indexes(actual),
+            indexes(state)
+        );
         Ok(())
     }
 }

@@ -1,6 +1,8 @@
-//! Runs the application in Squall's built-in scenarios. Set `SQUALL_SEEDS=100` to run more seeds.
+//! Runs the application in Squall's scenarios. Set `SQUALL_SEEDS=100` to run more seeds.
 
 mod sut;
+
+use squall::scenario::ScenarioSource;
 
 const SEEDS: u64 = 1;
 
@@ -12,4 +14,28 @@ fn survives_crashes() {
 #[test]
 fn survives_membership_changes() {
     squall::test(sut::sut(), "membership-storm", SEEDS);
+}
+
+#[test]
+fn survives_all_faults_combined() {
+    squall::test(sut::sut(), "swarm", SEEDS);
+}
+
+/// A custom scenario, which aims a crash at a moment that random faults rarely hit.
+#[test]
+fn truncated_entries_do_not_reappear() {
+    let scenario = r#"
+        about = "A deposed leader truncates its log, and crashes before it has caught up."
+        cluster.nodes = 3
+        node.append-entries-max = 1
+        limits.duration = "4s"
+
+        [[swarm]]
+        partition = { every = "1s", for = "700ms", shape = "isolate-leader" }
+
+        [[fault]]
+        crash = { when = { event = "k:raft.truncate", after = "5ms", times = 5 }, for = "50ms", target = "subject" }
+        optional = true
+    "#;
+    squall::test(sut::sut(), ScenarioSource::toml("truncation", scenario), SEEDS);
 }
