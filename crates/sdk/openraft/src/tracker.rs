@@ -187,6 +187,8 @@ pub(crate) struct State {
     recovered: (Ballot, u64),
     /// Whether openraft's main task is waiting for the log storage.
     pub(crate) is_in_log_call: bool,
+    /// Whether the state machine has failed to install a snapshot.
+    has_failed_install: bool,
 }
 
 impl State {
@@ -420,9 +422,15 @@ impl Tracker {
     }
 
     /// Records that the entries up to and including index `last` are about to be removed.
-    pub(crate) async fn purge(&self, last: u64) {
+    ///
+    /// Returns `false` if they must be kept, because the purge was waiting for a snapshot that
+    /// could not be installed. openraft then shuts down with the state machine's error.
+    pub(crate) async fn purge(&self, last: u64) -> bool {
         if self.workarounds.delay_purge {
-            self.wait_until(|state| state.applied() >= last).await;
+            self.wait_until(|state| state.applied() >= last || state.has_failed_install).await;
+            if self.read(|state| state.applied() < last) {
+                return false;
+            }
         }
         self.state.send_modify(|state| {
             if last > state.base {
@@ -430,6 +438,12 @@ impl Tracker {
                 self.node.emit(RaftEvent::Compact { first_index: last + 1 });
             }
         });
+        true
+    }
+
+    /// Records that the state machine has failed to install a snapshot.
+    pub(crate) fn install_failed(&self) {
+        self.state.send_modify(|state| state.has_failed_install = true);
     }
 
     /// Records a commit index that openraft has passed to the log storage.

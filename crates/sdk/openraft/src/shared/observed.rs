@@ -97,7 +97,9 @@ impl<A: Application> ObservedLog<A> {
 
     pub(super) async fn purge(&mut self, last: LogId<A::Types>) -> StorageResult<()> {
         let _call = self.tracker.begin_log_call();
-        self.tracker.purge(last.index + 1).await;
+        if !self.tracker.purge(last.index + 1).await {
+            return Ok(());
+        }
         self.inner.purge(last).await?;
         if buggify!("slow-purge") {
             sleep(SLOW_CALL).await;
@@ -125,7 +127,8 @@ impl<A: Application> ObservedStateMachine<A> {
         data: Data<A>,
     ) -> StorageResult<()> {
         self.tracker.begin_apply(meta.last_log_id.next_index());
-        self.inner.install_snapshot(meta, data).await?;
+        let result = self.inner.install_snapshot(meta, data).await;
+        result.inspect_err(|_| self.tracker.install_failed())?;
         let (last, digest) = (meta.last_log_id.as_ref(), self.application.digest().await);
         let state = machine_state::<A::Types>(last, &meta.last_membership, digest);
         self.tracker.snapshot_installed(state);

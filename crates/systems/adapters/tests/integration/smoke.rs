@@ -57,6 +57,24 @@ fn deposed_openraft_leader_does_not_acknowledge_an_unfinished_change() {
     assert_passes("openraft-0.9-all", scenario, 3, &[]);
 }
 
+#[test]
+fn openraft_node_stops_if_it_cannot_install_a_snapshot() {
+    let scenario = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenarios/failed-install.toml");
+    assert_passes("openraft-0.9-all", scenario, 2, &[]);
+}
+
+/// In this run, a leader that has lost its quorum refuses a second transfer.
+#[test]
+fn refused_transfer_does_not_reach_the_library() {
+    run_adapters(0, &["run", "swarm", "--sut", "raft-0.7", "--seed", "1257"]);
+}
+
+/// In this run, one response commits a joint configuration and the entry after it.
+#[test]
+fn noraft_leaves_a_joint_configuration_before_it_commits_further_entries() {
+    run_adapters(0, &["run", "swarm", "--sut", "noraft-0.4", "--seed", "1886"]);
+}
+
 /// Lease reads involve no quorum round trip, and the checkers must not require one.
 #[test]
 fn lease_reads_pass_without_faults() {
