@@ -512,7 +512,8 @@ fn proposed_write_is_refused_only_once_its_entry_cannot_commit() {
     };
     let overwritten = || {
         let mut cluster = proposed(&write, 1);
-        cluster.deliver(2, 1, append(2, (1, 1), 1, 2)).role(1, Follower, 2);
+        cluster.elect(2, 2, 3).append(2, 2, 2).sync(2);
+        cluster.deliver(2, 1, append(2, (1, 1), 1, 0)).role(1, Follower, 2);
         cluster.report(1, RaftEvent::Truncate { from: 2 }).append(1, 2, 2);
         cluster
     };
@@ -522,7 +523,9 @@ fn proposed_write_is_refused_only_once_its_entry_cannot_commit() {
     // The refusal answers a later attempt than the one that was proposed.
     proposed(&write, 2).respond(failed()).conforms();
     overwritten().respond(failed()).breaks("refusal-premature");
-    overwritten().commit(1, 2).respond(failed()).conforms();
+    let mut superseded = overwritten();
+    superseded.sync(1).deliver(1, 2, ack(2, 2)).commit(2, 2).deliver(2, 1, heartbeat(2, 2));
+    superseded.commit(1, 2).respond(failed()).conforms();
 }
 
 #[test]

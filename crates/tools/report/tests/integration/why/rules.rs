@@ -65,8 +65,7 @@ fn correct_or_unreported_persistence_is_not_blamed() {
     for explanation in [commit(Some(1)), commit(None)] {
         assert_eq!(causes(&explanation).next(), None);
         let text = explanation.render(8);
-        for part in ["exposed the", "Causal chain:", "n2  follower, term 1, last entry 1 (term 1)"]
-        {
+        for part in ["first sign", "Causal chain:", "n2  follower, term 1, last entry 1 (term 1)"] {
             assert!(text.contains(part), "{text}");
         }
     }
@@ -473,7 +472,7 @@ fn rejected_message_is_shown_with_the_request_that_it_answers() {
     handle(&mut trace, (3, 2), MessageSummary::new(MessageKind::Heartbeat));
     trace.send((2, 1), MessageKind::PreVoteResponse, 1, 0);
     let summary = trace.explain(&[]).summary(100);
-    for part in ["n2 took this step", "n2  receives PreVote from n1"] {
+    for part in ["n2 showed the first sign", "n2  receives PreVote from n1"] {
         assert!(summary.contains(part) && !summary.contains("from n3"), "{summary}");
     }
 }
@@ -599,7 +598,7 @@ fn voter_may_refuse_a_candidate_after_voting_for_a_rival() {
 
 #[test]
 fn node_in_a_later_term_is_blamed_instead_of_its_leader() {
-    let mut trace = TraceBuilder::cluster(3);
+    let mut trace = TraceBuilder::cluster(2);
     trace.role(1, Role::Leader, 1);
     trace.append(1, 1);
     for term in 2..20 {
