@@ -151,8 +151,9 @@ impl<A: Application> Server<A> {
     /// Performs a membership change, and returns the log index of the final configuration.
     ///
     /// The change has three steps: adding the new nodes as learners, changing the voters, and
-    /// removing the departing nodes. They are all planned up front. If this node is deposed during
-    /// one step, it may see its successor perform the next, which doesn't mean that it will commit.
+    /// removing the departing nodes. All three are planned from the initial configuration, because
+    /// a node that is deposed during one step may see its successor's entry for the next step, and
+    /// that entry might never be committed.
     async fn reconfigure(&self, changes: &[ConfChange]) -> Result<u64, Reply> {
         let all = |members: ClusterConfig| members.voters.union(members.learners);
         let IndexedConfig { mut index, members: old } = self.tracker.read(|state| state.config);

@@ -18,7 +18,7 @@ const WALL_START: Nanos = 1_704_067_200 * SECOND;
 /// spinning.
 const SPIN_READINGS: u64 = 50_000;
 
-/// The time that each further reading takes, on average.
+/// The average simulated time that each clock reading takes after the first [`SPIN_READINGS`].
 const SPIN_READING_TIME: Nanos = 1000;
 
 /// A node's monotonic clock and wall clock, from one start of the node until it exits.

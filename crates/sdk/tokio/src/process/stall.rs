@@ -10,7 +10,7 @@ use squall_system::{BootContext, Nanos};
 /// The simulated time for which a node may block its runtime, or busy-wait on the clock.
 pub(super) const MAX_BLOCKED_SECONDS: u64 = 5;
 
-/// How long to wait in real time for something that is unlikely to happen.
+/// The real-time timeout for waits that are expected to time out, such as after a deadlock.
 pub(super) const SHORT_WAIT: Duration = Duration::from_millis(5);
 
 /// Adds up the simulated time for which the runtime's thread waits without returning to its event
@@ -38,8 +38,9 @@ impl BlockedTime {
 
 /// The timeouts for waiting on threads outside the simulation, which all nodes of a run share.
 ///
-/// A node is only known to be stuck once such a timeout has expired. The run then goes on, and the
-/// same code usually gets stuck on every node and after every restart.
+/// Detecting a stuck node means waiting for one of these timeouts to expire. The run then
+/// continues, and the same code usually gets stuck on every node and after every restart. Sharing
+/// the timeouts means that only the first occurrence costs the full wait.
 #[derive(Default)]
 pub(super) struct Timeouts {
     pub(super) lock: Timeout,
@@ -57,7 +58,7 @@ impl Timeouts {
     }
 }
 
-/// A real-time timeout that becomes short once it has failed the run.
+/// A real-time timeout that drops to [`SHORT_WAIT`] once its expiry has caused the run to fail.
 #[derive(Default)]
 pub(super) struct Timeout {
     has_failed: Cell<bool>,

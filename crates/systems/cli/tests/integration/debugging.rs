@@ -154,7 +154,7 @@ fn gdb_stops_just_before_the_event() {
         gdb.env(bug.0, bug.1).args(["-nx", "-batch"]);
         for command in [
             "run",
-            "rbreak Chatty.*count_message",
+            "break keeper::chatty::Chatty::count_message",
             "continue",
             "echo STOPPED\\n",
             "backtrace 3",

@@ -180,8 +180,9 @@ pub(super) struct Knowledge {
     pub(super) pending_step_down: Option<PendingStepDown>,
     /// The latest message that is known to have reset the node's election timer.
     pub(super) timer_reset: Option<Contact>,
-    /// The latest message from a leader whose response may have extended that leader's lease. The
-    /// lease remains valid if the node restarts or moves to a later term (thesis §6.4.1).
+    /// The latest message from a leader, if this node's response may have extended the leader's
+    /// lease. The lease remains valid even if this node restarts or moves to a later term
+    /// (thesis §6.4.1).
     pub(super) lease_contact: Option<Contact>,
     /// The reason, if any, why the node was not allowed to start its current campaign.
     pub(super) ineligible: Option<Ineligible>,

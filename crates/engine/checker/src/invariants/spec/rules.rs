@@ -1103,7 +1103,7 @@ impl Step<'_> {
 
     // Client requests (thesis §6.3)
 
-    /// Checks that a node refuses a write that it has proposed only once the outcome is known.
+    /// Checks that a node doesn't report a write as failed while its proposed entry can commit.
     ///
     /// Even if the node has stepped down or truncated the entry, another node may have a copy and
     /// commit it. That remains possible until an entry that was appended later is committed.

@@ -184,7 +184,8 @@ impl Cluster {
         self.input(node, EventKind::Request { node, id: OP })
     }
 
-    /// Sends an attempt at `op` to n1, which proposes attempt number `proposed`.
+    /// Sends attempt number `attempt` of `op` to n1. The node then reports that it has proposed
+    /// attempt number `proposed`, which may be an earlier one.
     pub(super) fn propose(&mut self, op: Op, attempt: u32, proposed: u32) -> &mut Self {
         self.event(0, EventKind::Invoke { id: OP, op: op.into() });
         self.event(0, EventKind::Attempt { id: OP, to: 1, attempt });

@@ -362,7 +362,8 @@ unsafe fn lock(thread: &Thread, mutex: *mut libc::pthread_mutex_t) -> Outcome {
         let deadline = timespec { tv_sec: at.as_secs() as _, tv_nsec: at.subsec_nanos().into() };
         match libc::pthread_mutex_timedlock(mutex, &raw const deadline) {
             libc::ETIMEDOUT => {
-                // With a real directory, the call goes on to wait for a background thread.
+                // Record a failure only on the simulated disk. With a real directory, a background
+                // thread may hold the lock, so the call continues to wait.
                 thread.files().inspect(|_| timeout.record_failure());
                 thread.block_in_libc("pthread_mutex_lock")
             }

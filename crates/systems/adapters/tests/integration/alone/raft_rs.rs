@@ -100,8 +100,9 @@ fn learner_with_higher_term_is_stranded() {
     }
 }
 
-/// A vote request from an old term is dropped too. The library relies on the recipient's own
-/// requests to spread its term, but they only go to the voters that it knows of.
+/// A node silently drops a vote request from an earlier term. The library expects the candidate to
+/// learn the later term from that node's own vote requests, but the node sends those only to the
+/// voters in its outdated configuration.
 #[test]
 fn candidate_with_lower_term_is_ignored() {
     // Node 1 has missed the promotion of node 4, which has the longer log. Node 3 is down.
