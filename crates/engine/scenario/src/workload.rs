@@ -98,7 +98,8 @@ section! {
         pub roam: Ppm = 0, OptionKind::Probability, if changed;
         /// The read mode that clients request.
         pub read: ReadMode = ReadMode::ReadIndex, Choice::new("read mode");
-        /// Whether writes use client sessions, which makes it safe to retry them.
+        /// Whether writes use client sessions, which makes it safe to retry them. Without sessions,
+        /// a write that a follower forwards is applied twice if the network duplicates it.
         pub sessions: bool = true, OptionKind::Flag;
         /// Whether a client retries a generated write that a node has refused. If not, it records
         /// the write as failed and starts its next operation. This exposes a node that refuses a
