@@ -346,8 +346,35 @@ impl<'a, S: System> Simulator<'a, S> {
         None
     }
 
+    /// Returns the healed nodes that are disrupting the cluster because they never learned of their
+    /// removal. Only pre-vote and check-quorum protect against that (thesis §4.2.3).
+    fn disruptive_nodes(&self) -> NodeSet {
+        if self.world.effective_plan.contract.capabilities.tolerates_partial_partitions {
+            return NodeSet::EMPTY;
+        }
+        let (healed, members) = (self.world.phases.healed, self.world.monitor().membership());
+        let removed = healed.difference(members.possible_voters().union(members.learners));
+        let latest_term = healed.iter().filter_map(|id| self.cluster.status(id).term).max();
+        let is_disruptive = |id: &NodeId| {
+            let status = self.cluster.status(*id);
+            let is_recent = |(own, latest): (u64, u64)| own >= latest.saturating_sub(1);
+            self.cluster[*id].is_up()
+                && status.voters.contains(*id)
+                && status.term.zip(latest_term).is_some_and(is_recent)
+        };
+        removed.iter().filter(is_disruptive).collect()
+    }
+
     /// Fails the run because the cluster did not recover in time after the faults ended.
+    ///
+    /// If removed nodes are disrupting the cluster, instead isolates them, as an operator would, and
+    /// extends the deadline.
     fn fail_unsettled(&mut self, mut missing: LivenessFailure) {
+        let disruptive = self.disruptive_nodes();
+        if !disruptive.is_empty() {
+            self.world.phases.healed = self.world.phases.healed.difference(disruptive);
+            return self.heal_nodes(NodeSet::EMPTY);
+        }
         let after = squall_trace::text::format_time(self.world.now() - self.world.phases.healed_at);
         let healed = match self.world.scenario().limits.heal {
             HealScope::All => "all faults were healed".to_owned(),

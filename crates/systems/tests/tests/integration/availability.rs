@@ -262,6 +262,15 @@ fn partial_heal_waives_progress_if_the_quorum_needs_a_damaged_node() {
 }
 
 #[test]
+fn removed_node_that_disrupts_elections_is_isolated_before_the_run_fails() {
+    let text = "limits = { duration = '3s', settle = '3s' }\n\
+        node = { pre-vote = false, check-quorum = false }\nfault = [\n\
+        { restart = { at = '500ms', for = '2s', node = 'n3', setup = { election-ticks = 2, heartbeat-ticks = 1 } } },\n\
+        { reconfigure = { at = '1s', for = '1s', remove = ['n3'] } }]";
+    assert_eq!(run(text, 1).verdict, Verdict::Pass);
+}
+
+#[test]
 fn forced_member_takes_over_from_the_lost_nodes() {
     let removal = "{ reconfigure = { at = '1s', remove = 'n3' } }";
     let partition = "{ partition = { at = '1s', for = '1s', shape = 'isolate-n3' } }";
