@@ -162,8 +162,10 @@ function renderLegend({ run }) {
 function operationSummary(run, operation) {
   const { id, begin, end, status, node } = operation;
   const outcome = { ok: 'ok', fail: 'failed', info: 'unknown', open: '' }[status];
-  const state = node && stateAfter(run, node, end);
-  const by = state ? `, served by ${node} (${state.role} in term ${state.term})` : '';
+  const [before, after] = [begin, end].map(pos => node && stateAfter(run, node, pos));
+  // If the node's role changed during the operation, it could have served it in either one.
+  const isSteady = after && before?.role === after.role && before.term === after.term;
+  const by = after ? `, served by ${node}${isSteady ? ` (${after.role} in term ${after.term})` : ''}` : '';
   const times = end < 0 ? `${shortTime(run.time[begin])}, never returned`
     : `${shortTime(run.time[begin])} to ${shortTime(run.time[end])}, ${outcome}${by}`;
   return [element('strong', `${id} ${formatCall(operation)}${formatResult(operation)}`), element('br'), element('time', times)];

@@ -43,7 +43,7 @@ pub struct ExplanationSection {
 }
 
 impl ExplanationSection {
-    pub(super) const CITED: &'static str = "Evidence for the violation";
+    pub(super) const CITED: &'static str = "Events involved";
     pub(super) const CHAIN: &'static str = "Causal chain";
     pub(super) const CHANGES: &'static str = "Last notable events at the node";
     pub(super) const DISK: &'static str = "Last changes to the node's storage";
