@@ -619,7 +619,11 @@ impl Step<'_> {
         let peer = self.knowledge.peer(to);
         peer.idle_rounds = 0;
         if message.kind == Snapshot {
-            peer.awaited_index = peer.awaited_index.max(message.index.unwrap_or(u64::MAX));
+            // If the follower has already acknowledged the snapshot's index, only a later
+            // acknowledgment shows that the leader has stopped waiting.
+            let next = peer.matched.index_in(message.term).saturating_add(1);
+            peer.awaited_index =
+                peer.awaited_index.max(message.index.unwrap_or(u64::MAX).max(next));
         }
         if let Some(end) = message.end().filter(|end| *end > log.last_index()) {
             violation!(

@@ -262,6 +262,12 @@ fn responsive_follower_is_sent_the_entries_that_it_lacks() {
     let mut cluster = led();
     rounds(cluster.send(1, 3, request(Snapshot, 1, (1, 1))));
     cluster.conforms();
+    // A stale rejection can make the leader send a snapshot that the follower doesn't need.
+    let mut cluster = led();
+    cluster.deliver(1, 3, append(1, (0, 0), 1, 0)).role(3, Follower, 1).append(3, 1, 1).sync(3);
+    cluster.deliver(3, 1, ack(1, 1)).append(1, 2, 1);
+    rounds(cluster.send(1, 3, request(Snapshot, 1, (1, 1))));
+    cluster.conforms();
 }
 
 /// Returns a cluster in which n1 leads term 2, and n2 has entries 1 to 3 from term 1. n1 has
