@@ -349,7 +349,8 @@ impl<'a, S: System> Simulator<'a, S> {
     /// Returns the healed nodes that are disrupting the cluster because they never learned of their
     /// removal. Only pre-vote and check-quorum protect against that (thesis §4.2.3).
     fn disruptive_nodes(&self) -> NodeSet {
-        if self.world.effective_plan.contract.capabilities.tolerates_partial_partitions {
+        let capabilities = &self.world.effective_plan.contract.capabilities;
+        if capabilities.tolerates_partial_partitions && !self.has_unprotected_node() {
             return NodeSet::EMPTY;
         }
         let (healed, members) = (self.world.phases.healed, self.world.monitor().membership());
@@ -699,17 +700,23 @@ impl<'a, S: System> Simulator<'a, S> {
     /// Adjusts the liveness requirements to the settings that the nodes are running with.
     fn update_deadlines(&mut self) {
         let (now, plan) = (self.world.now(), self.world.effective_plan);
-        let setups = || self.cluster.iter().filter(|node| node.is_up()).map(|node| &node.setup);
-        if let Some(timeout) = setups().map(|setup| plan.election_timeout_with(setup)).max() {
+        let setups = self.cluster.iter().filter(|node| node.is_up()).map(|node| &node.setup);
+        if let Some(timeout) = setups.map(|setup| plan.election_timeout_with(setup)).max() {
             self.world.deadlines.update(now, timeout);
         }
         let bound = self.world.deadlines.progress();
         self.world.monitor_mut().set_progress_timeout(bound);
-        let mut features =
-            setups().flat_map(|setup| ["pre-vote", "check-quorum"].map(|key| setup.get(key)));
-        if features.any(|feature| feature == Some(OptionValue::Flag(false))) {
+        if self.has_unprotected_node() {
             self.world.monitor_mut().record_disruption_prone_node(now);
         }
+    }
+
+    /// Returns `true` if a running node was restarted without pre-vote or check-quorum.
+    fn has_unprotected_node(&self) -> bool {
+        let running = self.cluster.iter().filter(|node| node.is_up());
+        running
+            .flat_map(|node| ["pre-vote", "check-quorum"].map(|key| node.setup.get(key)))
+            .any(|feature| feature == Some(OptionValue::Flag(false)))
     }
 
     /// Reports each running node's settings, commit index and applied index to the liveness

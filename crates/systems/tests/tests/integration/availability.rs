@@ -271,6 +271,16 @@ fn removed_node_that_disrupts_elections_is_isolated_before_the_run_fails() {
 }
 
 #[test]
+fn disruptive_node_is_also_isolated_if_restarts_disabled_pre_vote() {
+    let text = "limits = { duration = '6s', settle = '3s' }\nfault = [\n\
+        { restart = { at = '100ms', for = '50ms', node = 'n1', setup = { pre-vote = false, check-quorum = false } } },\n\
+        { restart = { at = '200ms', for = '50ms', node = 'n2', setup = { pre-vote = false, check-quorum = false } } },\n\
+        { restart = { at = '1500ms', for = '2s', node = 'n3', setup = { pre-vote = false, check-quorum = false, election-ticks = 2, heartbeat-ticks = 1 } } },\n\
+        { reconfigure = { at = '2s', for = '1s', remove = ['n3'] } }]";
+    assert_eq!(run(text, 1).verdict, Verdict::Pass);
+}
+
+#[test]
 fn forced_member_takes_over_from_the_lost_nodes() {
     let removal = "{ reconfigure = { at = '1s', remove = 'n3' } }";
     let partition = "{ partition = { at = '1s', for = '1s', shape = 'isolate-n3' } }";
