@@ -330,6 +330,27 @@ fn logs_are_centered_on_the_failing_index() {
 
 #[test]
 #[ignore = "needs Chromium"]
+fn role_is_omitted_if_it_changed_during_an_operation() {
+    let script =
+        "document.querySelector('#steps').textContent.match(/served by n\\d \\(/g)?.length ?? 0";
+    let mut input = failing();
+    let with_role = evaluate("role", &input, script).as_u64().expect("the result is a count");
+    // Replace the event before the response to the stale read with a change of role.
+    let read = *input.violations[0].ops.last().expect("the violation cites the read");
+    let returned = input.events.iter().enumerate().find_map(|(at, event)| match event.kind {
+        EventKind::Return { id, node, .. } if id == read => Some((at, node)),
+        _ => None,
+    });
+    let (at, node) = returned.expect("the read returned");
+    let Event { seq, at: time, .. } = input.events[at - 1];
+    let line = json!({ "seq": seq, "t": time, "k": "raft.role", "node": format!("n{node}"), "role": "candidate", "term": 99 });
+    let event = squall_trace::parse_line(&line.to_string());
+    input.events[at - 1] = event.expect("the line is valid").expect("the kind is known");
+    assert_eq!(evaluate("role", &input, script), with_role - 1);
+}
+
+#[test]
+#[ignore = "needs Chromium"]
 fn crash_is_shaded_until_the_restart() {
     let input = failing();
     let script = "const crash = squall.events.findIndex(({ k }) => k === 'node.crash');
