@@ -33,6 +33,10 @@ use crate::{format, message};
 use ready::{PendingReadies, ReportedState};
 use snapshots::SnapshotDeliveries;
 
+/// The end of a [`Halt`]'s detail if the leader revealed that this node has lost entries that it
+/// had acknowledged. The node's files look intact, so only the host can prevent it from restarting.
+pub const ENTRIES_LOST: &str = "the disk has lost entries";
+
 /// The label under which the node reports the memory used by uncommitted proposals, which is
 /// limited by [`Config::uncommitted_bytes_max`].
 const UNCOMMITTED_BYTES: &str = "bytes of uncommitted proposals";
@@ -763,7 +767,7 @@ impl RaftNode {
             let (leader, commit) = (message.from, message.commit);
             let detail = format!(
                 "the log ends at index {last}, but this node acknowledged index {commit} to \
-                     n{leader}: the disk has lost entries"
+                     n{leader}: {ENTRIES_LOST}"
             );
             self.abort_pending_requests(effects);
             self.halt(HaltReason::Inconsistent, detail, effects);

@@ -68,8 +68,8 @@ pub(crate) enum DirState {
     Usable,
     /// The node's state was found to differ from that of the other members.
     Diverged,
-    /// A peer reported that this node previously used a different data directory, so its original
-    /// data has been lost.
+    /// A peer reported that this node previously used a different data directory, or had
+    /// acknowledged entries that are missing from this one.
     Wiped,
 }
 

@@ -324,6 +324,9 @@ impl Driver {
                 Effect::CancelTimer { timer } => self.timers.cancel(timer),
                 Effect::Submit { token, effects } => self.submit(token, effects),
                 Effect::Halt(halt) => {
+                    if halt.detail.ends_with(squall_node::ENTRIES_LOST) {
+                        self.mark_unusable(DirState::Wiped);
+                    }
                     self.shared.set_raft_status(self.node.raft_status());
                     return Some(halt);
                 }

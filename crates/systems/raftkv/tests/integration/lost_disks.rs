@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
 use crate::support::{Cluster, Node, eventually, free_port};
 
@@ -159,6 +160,33 @@ fn wiped_members_stay_down_after_the_witness_is_gone() {
         assert_eq!(node.wait().code(), Some(2));
         assert!(node.log().contains("has lost its original data"));
     }
+}
+
+/// The copy has the right disk ID, so the loss shows only in the leader's heartbeats.
+#[test]
+fn member_restored_from_an_old_copy_stays_down() {
+    let mut cluster = cluster_with_known_disks();
+    let leader = cluster.node(1).wait_for_leader();
+    let follower = leader % 3 + 1;
+    let directory = cluster.node(follower).directory.clone();
+    let copy = directory.with_extension("copy");
+    cluster.node_mut(follower).kill();
+    assert!(Command::new("cp").arg("-a").args([&directory, &copy]).status().unwrap().success());
+    cluster.node_mut(follower).start();
+    // The second write ensures that the leader has seen the follower acknowledge the first.
+    for value in ["w", "x"] {
+        eventually("the write succeeds", || cluster.node(leader).put("/k", value).status == 204);
+        eventually("the follower has it", || cluster.node(follower).get("/k").text() == value);
+    }
+    wipe(&mut cluster, follower);
+    fs::rename(copy, directory).unwrap();
+    cluster.node_mut(follower).start();
+    assert_eq!(cluster.node_mut(follower).wait().code(), Some(1));
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let node = cluster.node_mut(follower);
+    node.start();
+    assert_eq!(node.wait().code(), Some(2));
+    assert!(node.log().contains("has lost its original data"));
 }
 
 #[test]
