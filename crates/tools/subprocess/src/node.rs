@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
@@ -25,6 +26,9 @@ use crate::wire::{self, Base64, JsonNodeSet, VariantName};
 const MAX_TIMER_NAMES: usize = 1 << 16;
 const MAX_TIMER_NAME_BYTES: usize = 256;
 
+/// The limit on the total size of a node's responses whose messages are still undelivered.
+const MAX_UNDELIVERED_BYTES: usize = 1 << 30;
+
 /// A program, and the settings that its nodes start with.
 #[derive(Clone, Debug)]
 pub struct SubprocessConfig {
@@ -44,6 +48,34 @@ pub struct SubprocessMessage {
     /// The message's position on its link: the sender's incarnation, and the number of earlier
     /// messages it sent to this peer.
     position: (u64, u64),
+    /// Shared by all messages from the same response.
+    _reservation: Option<Arc<Reservation>>,
+}
+
+/// Counts the size of a response toward [`MAX_UNDELIVERED_BYTES`] until it is dropped.
+#[derive(Debug)]
+struct Reservation {
+    total: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl Reservation {
+    fn new(total: &Arc<AtomicUsize>, bytes: usize) -> Result<Arc<Self>, String> {
+        let reservation = Reservation { total: Arc::clone(total), bytes };
+        if total.fetch_add(bytes, Ordering::Relaxed) + bytes > MAX_UNDELIVERED_BYTES {
+            let gibibytes = MAX_UNDELIVERED_BYTES >> 30;
+            return Err(format!(
+                "the process has more than {gibibytes} GiB of undelivered messages"
+            ));
+        }
+        Ok(Arc::new(reservation))
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 /// A node that runs as a child process.
@@ -60,6 +92,7 @@ pub struct SubprocessNode {
     timer_names: BTreeSet<&'static str>,
     /// The number of messages sent to each peer.
     sent: BTreeMap<NodeId, u64>,
+    undelivered_bytes: Arc<AtomicUsize>,
     /// The expected position (incarnation and message number) of the next message from each peer.
     /// `None` unless the system's links are connections.
     expected: Option<BTreeMap<NodeId, (u64, u64)>>,
@@ -108,6 +141,7 @@ impl System for SubprocessNode {
             state: ReportedState::new(description.contract.raft_events, members),
             timer_names: BTreeSet::new(),
             sent: BTreeMap::new(),
+            undelivered_bytes: Arc::default(),
             expected: (description.links == LinkGuarantee::Connections).then(BTreeMap::new),
         };
         node.take_turn(&HostRequest::Boot(Box::new(request)), effects)?;
@@ -169,7 +203,7 @@ impl System for SubprocessNode {
     fn decode(bytes: &[u8]) -> Result<SubprocessMessage, String> {
         let (position, body) = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         let summary = MessageSummary::new(MessageKind::Other).with_bytes(bytes.len() as u32);
-        Ok(SubprocessMessage { body, summary, position })
+        Ok(SubprocessMessage { body, summary, position, _reservation: None })
     }
 }
 
@@ -182,6 +216,8 @@ impl SubprocessNode {
         effects: &Effects<SubprocessMessage>,
     ) -> Result<(), Halt> {
         let line = self.child.exchange(request).map_err(halt_or_unwind)?;
+        let reservation =
+            Reservation::new(&self.undelivered_bytes, line.len()).map_err(protocol_error)?;
         let response: TurnResponse = wire::parse(line).map_err(protocol_error)?;
         match response.turn {
             None => self.child.check_for_surplus_output().map_err(halt_or_unwind)?,
@@ -195,7 +231,7 @@ impl SubprocessNode {
             }
         }
         for effect in response.effects.unwrap_or_default() {
-            effects.push(self.convert(effect).map_err(protocol_error)?);
+            effects.push(self.convert(effect, &reservation).map_err(protocol_error)?);
         }
         if let Some(update) = response.status {
             self.state.status = update.apply_to(self.state.status);
@@ -203,7 +239,11 @@ impl SubprocessNode {
         Ok(())
     }
 
-    fn convert(&mut self, effect: JsonEffect) -> Result<Effect<SubprocessMessage>, String> {
+    fn convert(
+        &mut self,
+        effect: JsonEffect,
+        reservation: &Arc<Reservation>,
+    ) -> Result<Effect<SubprocessMessage>, String> {
         Ok(match effect {
             JsonEffect::Append { path, data } => Effect::Append { path: path.into(), data: data.0 },
             JsonEffect::Write { path, offset, data } => {
@@ -215,21 +255,27 @@ impl SubprocessNode {
             JsonEffect::Remove { path } => Effect::Remove { path: path.into() },
             JsonEffect::SyncDir { dir } => Effect::SyncDir { dir: dir.unwrap_or_default().into() },
             JsonEffect::Submit { token, effects } => {
-                let effects =
-                    effects.into_iter().flatten().map(|effect| match self.convert(effect)? {
+                let effects = effects.into_iter().flatten().map(|effect| {
+                    match self.convert(effect, reservation)? {
                         effect if effect.is_disk_effect() => Ok(effect.into_file_effect()),
                         other => Err(format!(
                             "`submit` only accepts file effects, not `{}`",
                             other.name()
                         )),
-                    });
+                    }
+                });
                 Effect::Submit { token, effects: effects.collect::<Result<_, String>>()? }
             }
             JsonEffect::Send(send) => {
                 let sent = self.sent.entry(send.to).or_default();
                 let (summary, position) = (send.summary(), (self.incarnation, *sent));
                 *sent += 1;
-                let message = SubprocessMessage { body: send.body, summary, position };
+                let message = SubprocessMessage {
+                    body: send.body,
+                    summary,
+                    position,
+                    _reservation: Some(Arc::clone(reservation)),
+                };
                 Effect::Send { to: send.to, message, report: send.token }
             }
             JsonEffect::Reply(reply) => Effect::Reply {
@@ -441,6 +487,15 @@ mod tests {
     use squall_system::EntryKind;
 
     use super::*;
+
+    #[test]
+    fn only_undelivered_messages_count_toward_the_limit() {
+        let (total, half) = (Arc::default(), MAX_UNDELIVERED_BYTES / 2);
+        let [first, _second] = [(); 2].map(|()| Reservation::new(&total, half).unwrap());
+        assert!(Reservation::new(&total, 1).unwrap_err().contains("undelivered"));
+        drop(first);
+        assert!(Reservation::new(&total, half).is_ok());
+    }
 
     #[test]
     fn log_indexes_follow_events_only_if_all_are_declared() {
