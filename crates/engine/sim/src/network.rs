@@ -254,10 +254,13 @@ impl Network {
         to: u64,
         message: Option<MessageInfo>,
     ) -> impl Iterator<Item = u32> {
+        // A message that a partition drops is never delayed or altered.
+        let is_dropped = message.is_some() && !self.holds && self.cuts.find(from, to).is_some();
         let at_departure = message.into_iter().flat_map(move |message| {
             self.clogs.faults_on(from, to).chain(self.layers.faults_on(from, to, message))
         });
-        self.cuts.faults_on(from, to).chain(self.blocked.faults_on(from, to)).chain(at_departure)
+        let others = self.blocked.faults_on(from, to).chain(at_departure);
+        self.cuts.faults_on(from, to).chain(others.filter(move |_| !is_dropped))
     }
 
     /// Returns the permanent overrides that apply to a message, numbered from 0 in the order in

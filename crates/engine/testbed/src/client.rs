@@ -281,8 +281,7 @@ impl Client {
                     Some((next.op, None, next.to))
                 }
                 None => {
-                    if let Some(load) =
-                        self.load_override.filter(|load| load.pace != PacingOverride::Paused)
+                    if let Some(load) = self.load_override.filter(|load| load.alters(workload.pace))
                     {
                         world.misses_mut().confirm(load.fault);
                     }
@@ -652,6 +651,16 @@ impl LoadOverride {
         let (new, old) = (u128::from(other.mean_interval()), u128::from(pace.mean_interval()));
         let pause = (u128::from(default) * new).checked_div(old).unwrap_or(new);
         Nanos::try_from(pause).unwrap_or(Nanos::MAX)
+    }
+
+    /// Returns `true` if this override changes the rate or the destination of operations that
+    /// would normally be issued at `pace`.
+    fn alters(&self, pace: Pacing) -> bool {
+        match self.pace {
+            PacingOverride::Paused => false,
+            PacingOverride::Custom(other) if other.mean_interval() != pace.mean_interval() => true,
+            _ => self.to.is_some(),
+        }
     }
 
     /// Returns the earliest time at which the next operation may start.

@@ -174,6 +174,7 @@ fn fault_that_affects_nothing_is_missed() {
         ("flap = { at = '1ms', for = '5ms', period = '1ms', shape = 'halves' }", no_message),
         ("load = { at = '500ms', for = '1ns', to = 'n2' }", no_operation),
         ("load = { at = '500ms', for = '1ns', pace = 'none' }", no_operation),
+        ("load = { at = '500ms', for = '400ms', pace.closed.think = '30ms' }", no_operation),
         (
             "pause = { at = '5ms', for = '1ns', node = 'n1' }",
             "the node had nothing to process during the pause",
@@ -249,6 +250,16 @@ fn overlapping_network_faults_all_match() {
     let cut = "[[fault]]\npartition = { at = '500ms', for = '200ms', shape = 'isolate-n1' }\n";
     let run = Run::new(&cut.repeat(2), &[]);
     assert_eq!((run.report.verdict, run.report.missed), (Verdict::Pass, Vec::new()));
+}
+
+#[test]
+fn delay_on_a_partitioned_link_is_missed() {
+    let cut = "{ partition = { at = '400ms', for = '500ms', shape = 'isolate-n1' } }";
+    let link = "at = '500ms', for = '300ms', from = 'n1', to = 'n2'";
+    for fault in [format!("clog = {{ {link} }}"), format!("links = {{ {link}, delay = '90ms' }}")] {
+        let run = Run::new(&format!("fault = [{cut}, {{ {fault} }}]"), &[]);
+        assert!(run.inconclusive_reason().starts_with("fault f2"), "{fault}");
+    }
 }
 
 #[test]
