@@ -149,8 +149,19 @@ pub(super) fn explain_configuration_divergence(
     let index = last.kind.subject().index?;
     let other =
         used.find(|other| other.kind.subject().index == Some(index) && raft(other) != raft(last))?;
+    // Count only each node's first report, because other nodes may repeat the mistake later.
+    let first_report = |node| {
+        let mut reports = trace.history(node, Topic::Configuration, 0..u64::MAX);
+        reports.find(|event| event.kind.subject().index == Some(index)).and_then(raft)
+    };
     let users = |used| {
-        node_set(trace.events.iter().filter(|event| raft(event) == raft(used)).filter_map(node_of))
+        node_set(
+            trace
+                .nodes
+                .iter()
+                .filter(|node| first_report(*node) == raft(used))
+                .chain(node_of(used)),
+        )
     };
     let [suspect, reference] =
         if users(last).len() <= users(other).len() { [last, other] } else { [other, last] };

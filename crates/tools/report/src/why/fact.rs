@@ -303,8 +303,8 @@ claims! {
     MessagesTooLarge { to: NodeId, count: usize, since: DisplayTime }
         "sent n{to} {count} messages since {since} that were dropped because of their size.",
     NotReplicating { to: NodeId, own: EntryPosition, theirs: EntryPosition, since: DisplayTime }
-        "has sent n{to} neither entries nor a snapshot since {since}, although it is the leader \
-         and n{to}'s log ends at {theirs}, while its own ends at {own}.",
+        "has sent n{to} neither entries nor a snapshot since at least {since}, although it is the \
+         leader and n{to}'s log ends at {theirs}, while its own ends at {own}.",
     NotCommitting { index: u64, commit: u64, copies: NodeSet, configuration: ReportedConfiguration }
         "left its commit index at {commit}, although it knew that index {index} was stored \
              on a quorum, {copies} ({configuration}).",

@@ -78,14 +78,14 @@ pub fn explain_failure(events: &[Event], target: &ExplainTarget) -> Result<Expla
 
 /// Returns the violation with the given signature, and the event that reported it.
 ///
-/// If `signature` is `None`, returns the earliest violation.
+/// If `signature` is `None`, returns the violation whose evidence was complete first.
 fn find_violation<'a>(
     events: &'a [Event],
     signature: Option<&str>,
 ) -> Result<(&'a Event, &'a Violation), String> {
     let all = || events.iter().filter_map(|event| Some((event, event.kind.violation()?)));
     let Some(signature) = signature else {
-        let first = all().min_by_key(|(_, found)| (found.at, found.core.last().copied()));
+        let first = all().min_by_key(|(event, found)| found.core.last().unwrap_or(&event.seq));
         return first.ok_or_else(|| "the trace contains no violation".to_owned());
     };
     let is_wanted =
@@ -250,8 +250,12 @@ impl<'a> Builder<'_, 'a> {
             .flat_map(|event| rules::dependencies(trace, event));
         let is_new = |event: &&Event| !cited.contains(event) && !chain.contains(event);
         self.list("Related earlier events", sorted(related.filter(is_new)));
-        self.list_preceding(last);
         self.explain_recovery(&mut facts, cited, &recoveries, last);
+        if facts.is_empty() {
+            facts.extend(storage::ignored_error(trace, last));
+        }
+        let blamed = facts.first().filter(|fact| fact.node != node_of(last));
+        self.list_preceding(blamed.and_then(|fact| trace.event(fact.step)).unwrap_or(last));
         if self.explanation.is_violation {
             let retried = ops.iter().filter_map(|op| operations::proposed_repeatedly(trace, *op));
             let before = facts.is_empty().then_some(last.seq);

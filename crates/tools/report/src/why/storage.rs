@@ -162,6 +162,9 @@ pub(super) fn explain_data_loss(
     let Some(stop) = stop.or_else(|| process.rfind(|event| event.kind.terminates_node())) else {
         return Vec::new();
     };
+    if repeats_earlier_panic(trace, recovery) {
+        return Vec::new();
+    }
     let node_events = trace.until(stop.seq).iter().filter(|event| node_of(event) == Some(node));
     let mut unsynced = UnsyncedChanges::default();
     node_events.clone().for_each(|event| unsynced.observe(event));
@@ -226,6 +229,31 @@ pub(super) fn explain_data_loss(
     }
     facts.extend(persisted_without_write(trace, stop, recovery).filter(|_| named_files.is_empty()));
     facts
+}
+
+/// Returns `true` if `recovery` failed with the same message as an earlier panic during normal
+/// operation. Replaying the log then repeats a bug that has nothing to do with storage.
+fn repeats_earlier_panic(trace: &TraceIndex<'_>, recovery: &Event) -> bool {
+    let message = match &recovery.kind {
+        EventKind::DiskContents { found, .. } => found.refused.as_ref(),
+        EventKind::Panic { panic, .. } => Some(&panic.message),
+        _ => None,
+    };
+    trace.until(recovery.seq).iter().any(|event| {
+        matches!(&event.kind, EventKind::Panic { panic, .. } if Some(&panic.message) == message)
+            && !trace
+                .cause(event)
+                .is_some_and(|cause| matches!(cause.kind, EventKind::Start { .. }))
+    })
+}
+
+/// Returns a fact if a node reports its state as persisted in `event`, directly after a failed disk
+/// operation.
+pub(super) fn ignored_error(trace: &TraceIndex<'_>, event: &Event) -> Option<Fact> {
+    let failed = trace.current(node_of(event)?, Topic::Disk, event.seq).next_back()?;
+    let EventKind::Disk { path, error: Some(_), .. } = &failed.kind else { return None };
+    persisted_after_error(trace, path, failed, event.seq.saturating_add(1))
+        .filter(|fact| fact.step == event.seq)
 }
 
 /// Returns a fact if a disk operation on `path` failed, and the node then reported its state as

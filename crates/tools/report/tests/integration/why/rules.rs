@@ -6,7 +6,7 @@ use squall_system::{
     EffectKind, EntryKind, HaltReason, MessageKind, MessageSummary, NodeSet, Op, RaftEvent,
     ReadPath, Role,
 };
-use squall_trace::{CrashKind, EventKind, MessageId, Phase};
+use squall_trace::{CrashKind, EventKind, MessageId, PanicInfo, Phase};
 
 use crate::why::builder::{TraceBuilder, request};
 
@@ -505,6 +505,61 @@ fn silent_cluster_is_blamed_on_a_voter() {
 fn explain_as(mut trace: TraceBuilder, (check, kind): (&str, &str), core: &[u64]) -> Explanation {
     trace.violation(check, kind, core, &[]);
     explain_failure(&trace.events, &ExplainTarget::Violation(None)).unwrap()
+}
+
+#[test]
+fn default_violation_is_the_one_that_was_established_first() {
+    let mut trace = TraceBuilder::cluster(1);
+    let [written, panicked, lost] = [1, 2, 3].map(|index| trace.append(1, index));
+    // A lost write is dated to its acknowledgment.
+    trace.violation("durability", "unreadable", &[written, lost], &[]);
+    let explanation = explain_as(trace, ("sut", "panic"), &[panicked]);
+    assert!(explanation.about.starts_with("sut/panic"), "{}", explanation.about);
+}
+
+#[test]
+fn panic_that_recurs_during_recovery_is_not_blamed_on_storage() {
+    let mut trace = TraceBuilder::cluster(2);
+    let panic = |node| {
+        let panic = PanicInfo { place: String::new(), message: "invalid command".into() };
+        EventKind::Panic { node, panic: Box::new(panic) }
+    };
+    trace.disk(1, EffectKind::Append, "wal/1");
+    trace.persisted(1, 1, 0);
+    trace.add(panic(2));
+    trace.crash(1, CrashKind::Power);
+    let start = trace.start(1, 1);
+    trace.because(start);
+    trace.add(panic(1));
+    assert_eq!(claims(&trace.explain(&[])), ["FailedToRecover"]);
+}
+
+#[test]
+fn report_of_persistence_is_traced_to_a_failed_sync() {
+    let mut trace = TraceBuilder::cluster(1);
+    trace.failed(1, EffectKind::Sync, "wal/1");
+    trace.persisted(1, 1, 0);
+    assert_eq!(claims(&trace.explain(&[])), ["PersistedAfterError"]);
+}
+
+#[test]
+fn later_reports_do_not_change_which_configuration_is_the_minority() {
+    let mut trace = TraceBuilder::cluster(3);
+    let mut report = |node, voters| {
+        let (voters, none) = (NodeSet::first_n(voters), NodeSet::EMPTY);
+        trace.raft_event(node, RaftEvent::Conf { index: 5, voters, outgoing: none, learners: none })
+    };
+    let seqs = [(1, 3), (2, 3), (3, 3), (1, 2), (2, 2)].map(|(node, voters)| report(node, voters));
+    let found = findings(&explain_as(trace, ("config-safety", "diverged"), &[seqs[0], seqs[3]]));
+    assert!(found[0].contains("{n1} used one configuration, while {n2 n3}"), "{found:?}");
+}
+
+#[test]
+fn context_is_shown_for_the_node_that_is_blamed() {
+    let explanation = commit(Some(0));
+    let section =
+        explanation.sections.iter().find(|section| section.title.starts_with("Preceding"));
+    assert_eq!(section.unwrap().facts[0].node, explanation.findings[0].node);
 }
 
 #[test]
