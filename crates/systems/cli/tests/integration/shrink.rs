@@ -36,6 +36,17 @@ fn shrink_produces_a_short_reproducible_case() {
     assert!(text.lines().count() < 60 && text.contains("# The failure still occurs"), "{text}");
 }
 
+#[test]
+fn option_given_on_the_command_line_is_kept() {
+    let tmp = TestDir::with_scenarios("shrink-pinned");
+    assert_eq!(
+        tmp.run(&[&FAILING_RUN[..], &["--set=node.inflight-appends-max=77"]].concat()).code,
+        100
+    );
+    let result = tmp.run(&["shrink", "latest", "-o", "-"]);
+    assert!(result.stdout.contains("inflight-appends-max = 77"), "{result:?}");
+}
+
 /// A search that runs out of events must not report ranges that it didn't test.
 #[test]
 fn stopped_search_omits_untested_ranges() {

@@ -248,7 +248,7 @@ fn corpus_command(subcommand: &str, directory: &Path) -> String {
 
 /// Builds a case from the trace at `path`.
 fn case_from_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
-    let (plan, footer) = replay::read_plan_and_footer(path)?;
+    let (_, plan, footer) = replay::read_metadata(path)?;
     let (name, seed) = (&plan.scenario.name, plan.seed);
     let expect = expectation(args, footer.signature.clone())?;
     let reason = case::title(&footer.reason);

@@ -135,9 +135,9 @@ pub(crate) fn record_again(path: &Path) -> Result<bool, CommandError> {
     Ok(is_equivalent)
 }
 
-/// Reads a complete trace and returns its plan and footer.
-pub(crate) fn read_plan_and_footer(path: &Path) -> Result<(Plan, TraceFooter), CommandError> {
-    read(path).map(|recorded| (recorded.plan, recorded.footer))
+/// Reads a complete trace and returns everything except its events.
+pub(crate) fn read_metadata(path: &Path) -> Result<(TraceHeader, Plan, TraceFooter), CommandError> {
+    read(path).map(|recorded| (recorded.header, recorded.plan, recorded.footer))
 }
 
 /// Reads a trace for replay. Fails if it is corrupt or truncated.
@@ -299,7 +299,7 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
     let pairs = parts(then).into_iter().zip(parts(&now));
     let (then, now): (Vec<_>, Vec<_>) = pairs.filter(|(then, now)| then != now).unzip();
     match then.is_empty() {
-        true => "recorded with the current build".to_owned(),
+        true => "recorded with the same version numbers".to_owned(),
         false => format!("recorded with {}, now {}", then.join(", "), now.join(", ")),
     }
 }

@@ -80,6 +80,8 @@ pub(crate) struct FailingRun {
     title: String,
     pub(crate) signature: String,
     pub(crate) plan: Plan,
+    /// The `[node]` keys that were given with `--set`.
+    overridden_keys: Vec<String>,
 }
 
 /// The result of shrinking a failure.
@@ -164,14 +166,18 @@ fn shrink_and_save(
         &failure.plan,
         &failure.signature,
         budget.events,
-        &mut run_shrink_candidate,
+        &mut |plan, observer| run_shrink_candidate(&failure, plan, observer),
         &mut keep_going,
     );
     line.end();
     if let Some(stop) = write_error {
         return Err(stop);
     }
-    let shrunk = shrunk.map_err(|now| not_reproduced_error(&failure.signature, &now))?;
+    let mut shrunk = shrunk.map_err(|now| not_reproduced_error(&failure.signature, &now))?;
+    if signals.received() {
+        // The signal also reaches nodes that run as subprocesses, which then appear to have crashed.
+        shrunk.other_failures.retain(|(signature, _)| !signature.starts_with("sut/"));
+    }
     failure.signature.clone_from(&shrunk.signature);
     let case = verified_case(&failure, &shrunk, color)?;
     let text = write(&path, &case, &shrunk.timing_notes)?;
@@ -189,9 +195,13 @@ fn shrink_and_save(
     })
 }
 
-/// Runs a candidate plan during shrinking. Rejects a plan that has fewer voters than the system
-/// needs, because the simulator would silently add the missing voters back.
+/// Runs a candidate plan during shrinking.
+///
+/// Rejects a plan that has fewer voters than the system needs, because the simulator would silently
+/// add the missing voters back. Also rejects a change to a system-specific option that was given
+/// with `--set`, because such an option often works around another bug.
 fn run_shrink_candidate(
+    failure: &FailingRun,
     plan: &Plan,
     observer: &mut dyn FnMut(&squall_trace::Event),
 ) -> squall_testbed::RunReport {
@@ -200,6 +210,10 @@ fn run_shrink_candidate(
         report.verdict = squall_trace::Verdict::Unknown(
             "the cluster has fewer voters than the system requires".into(),
         );
+    }
+    let [old, new] = [&failure.plan, plan].map(|plan| &plan.scenario.system_options);
+    if let Some(key) = failure.overridden_keys.iter().find(|key| old.get(key) != new.get(key)) {
+        report.verdict = squall_trace::Verdict::Unknown(format!("`node.{key}` must be kept"));
     }
     report
 }
@@ -231,16 +245,18 @@ pub(crate) fn load_failure(source: &Path, color: Color) -> Result<FailingRun, Co
             .verdict
             .signature()
             .filter(|now| squall_scenario::signature_matches(&signature, now));
-        return Ok(FailingRun { title, signature: now.unwrap_or(signature), plan });
+        let signature = now.unwrap_or(signature);
+        return Ok(FailingRun { title, signature, plan, overridden_keys: Vec::new() });
     }
-    let (plan, footer) = replay::read_plan_and_footer(source)?;
+    let (header, plan, footer) = replay::read_metadata(source)?;
     let Some(signature) = footer.signature else {
         return Err(CommandError::bad_input(format!(
             "cannot use {name}: the run did not fail, and this command needs a failure"
         )));
     };
     let title = case::title(&footer.reason);
-    Ok(FailingRun { title, signature, plan })
+    let keys = header.overrides.iter().filter_map(|(key, _)| key.strip_prefix("node."));
+    Ok(FailingRun { title, signature, plan, overridden_keys: keys.map(str::to_owned).collect() })
 }
 
 /// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
