@@ -195,7 +195,7 @@ impl Scenario {
         let mut fields = json!({
             "name": self.name,
             "about": self.description,
-            "profile": self.profile.name(),
+            "profile": self.profile.as_deref().unwrap_or(crate::scenario::DEFAULT_PROFILE),
             "cluster": self.cluster.document(),
             "node": self.node.document(),
             "workload": self.workload.document(),

@@ -25,9 +25,8 @@ pub struct Scenario {
     pub name: String,
     /// A one- or two-sentence description of what the scenario tests.
     pub description: String,
-    /// Selects whether the built-in reference node behaves correctly or imitates etcd's
-    /// raftexample.
-    pub profile: Profile,
+    /// The name of one of the system's behavior profiles. `None` selects its normal behavior.
+    pub profile: Option<String>,
     /// The ID of the bug to inject into the system under test, if any. The system validates the ID.
     pub injected_bug: Option<String>,
     /// The name of the system under test. `None` selects the default system.
@@ -48,7 +47,8 @@ pub struct Scenario {
     pub disk: DiskOptions,
     /// Limits on the combined damage that faults can cause.
     pub budget: FaultBudget,
-    /// The scenario options that vary by seed, from the `[[draw]]` tables.
+    /// The scenario options that vary by seed, from the `[[draw]]` tables. A drawn value replaces
+    /// the value of the corresponding field.
     pub draws: Vec<SampledOptions>,
     /// Whether [`Scenario::add_declared_options`] has yet to add the options of the system under
     /// test to `draws`.
@@ -72,20 +72,8 @@ pub struct Scenario {
     pub exempt: BTreeMap<String, String>,
 }
 
-squall_system::named! {
-    /// Selects whether the built-in reference node behaves correctly or imitates another
-    /// implementation.
-    #[derive(Default)]
-    pub enum Profile {
-        /// The reference node's normal behavior.
-        #[default]
-        Correct = "correct",
-        /// Imitates etcd's raftexample as of 2018: writes are acknowledged when proposed, reads are
-        /// served locally, snapshots are recorded in the log before they are durable, and there are
-        /// no sessions.
-        Raftexample = "raftexample",
-    }
-}
+/// The value of the `profile` key that selects a system's normal behavior.
+pub(crate) const DEFAULT_PROFILE: &str = "correct";
 
 section! {
     /// The number of nodes and clients in the cluster.
@@ -211,7 +199,7 @@ impl Scenario {
         let mut settings = NodeSettings::default();
         settings.portable = self.node;
         settings.read_mode = self.workload.read;
-        settings.profile = (self.profile != Profile::default()).then(|| self.profile.name());
+        settings.profile.clone_from(&self.profile);
         settings.options = self.system_options.clone();
         settings
     }

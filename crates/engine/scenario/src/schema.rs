@@ -20,8 +20,9 @@ use crate::scenario::{ClusterOptions, DiskOptions, FaultBudget, Limits};
 use crate::workload::{Workload, op_schema};
 use build::{described, int, list, one_of, one_or_more, property, reference, seed, table, text};
 
-const PROFILE: &str = "The behavior of the reference node: `correct`, or `raftexample` to imitate \
-    etcd's raftexample as of 2018, which loses acknowledged writes.";
+const PROFILE: &str = "A behavior profile that the system declares, or `correct` for its normal \
+    behavior. The reference node has the profile `raftexample`, which imitates etcd's raftexample \
+    as of 2018 and loses acknowledged writes.";
 
 const SUT: &str =
     "The system under test. See `squall list systems`; the default is the first one listed.";
@@ -64,7 +65,7 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
                 text(),
                 "A one- or two-sentence description of what the scenario tests.",
             ),
-            property("profile", one_of(&["correct", "raftexample"]), PROFILE),
+            property("profile", text(), PROFILE),
             property(
                 "inject-bug",
                 text(),

@@ -96,7 +96,7 @@ pub struct NodeSettings {
     /// The name of the behavior profile that the scenario selects, or `None` for the default
     /// profile. A profile makes the system imitate another implementation, such as etcd's
     /// `raftexample`.
-    pub profile: Option<&'static str>,
+    pub profile: Option<String>,
     /// The values of the system-specific options. A scenario can run on several systems, so some of
     /// these may be meant for another system.
     pub options: OptionValues,
@@ -461,7 +461,7 @@ impl SettingsSupport {
         if matches!(self.read_mode, Support::Fixed(mode) if mode != settings.read_mode) {
             keys.push("workload.read".to_owned());
         }
-        if settings.profile.is_some_and(|profile| !self.profiles.contains(&profile)) {
+        if settings.profile.as_deref().is_some_and(|profile| !self.profiles.contains(&profile)) {
             keys.push("profile".to_owned());
         }
         keys

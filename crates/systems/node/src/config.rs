@@ -139,7 +139,7 @@ impl Config {
         let mut config = settings.options::<Config>().with_portable(settings.portable);
         config.read_retry_ticks = config.heartbeat_ticks.max(2);
         config.leases = settings.read_mode == ReadMode::Lease;
-        if settings.profile == Some(RAFTEXAMPLE) {
+        if settings.profile.as_deref() == Some(RAFTEXAMPLE) {
             config.forward = true;
             config.semantics = Config::raftexample().semantics;
         }

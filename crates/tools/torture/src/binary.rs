@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use squall_scenario::{Profile, Scenario};
+use squall_scenario::Scenario;
 use squall_system::NodeSettings;
 use squall_system::options::OptionValue;
 
@@ -63,7 +63,9 @@ impl ServerBinary {
             "--stop-with-stdin".to_owned(),
         ];
         let mut protocol = interface.clone();
-        if scenario.profile == Profile::Raftexample && interface == ServerInterface::Raftkv {
+        if scenario.profile.as_deref() == Some("raftexample")
+            && interface == ServerInterface::Raftkv
+        {
             protocol = ServerInterface::Spec(Arc::new(ServerSpec::raftexample()));
             flags.extend(["--compat".to_owned(), "raftexample".to_owned()]);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use squall_system::{NodeSet, OptionValues, PortableSettings};
 use squall_trace::CoveragePoint;
 
-use super::codec::{Choice, Section, ValueCodec as _};
+use super::codec::Section;
 use super::ineffective;
 use super::reader::{Reader, Table, suggestion};
 use super::settings::{check_ticks, node_table};
@@ -16,10 +16,8 @@ use crate::faults::{
     Fault, FaultDistribution, LinkOptions, Restart, RestartSettingChoices, ScriptedFault, scripted,
     swarm,
 };
-use crate::scenario::{ClusterOptions, Limits, NetworkOptions, Profile, Scenario};
+use crate::scenario::{ClusterOptions, DEFAULT_PROFILE, Limits, NetworkOptions, Scenario};
 use crate::workload::{Workload, scripted_op};
-
-const PROFILE: Choice<Profile> = Choice::new("profile");
 
 /// The valid top-level keys of a scenario.
 pub(crate) const TOP_KEYS: &[&str] = &[
@@ -61,7 +59,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         None => stem.to_owned(),
     };
     let description = reader.required(top, "about", Reader::nonempty);
-    let profile = reader.optional(top, "profile", |r, n| PROFILE.read(r, n));
+    let profile = reader.optional(top, "profile", Reader::nonempty);
     let injected_bug = reader.optional(top, "inject-bug", Reader::nonempty);
     let sut = reader.optional(top, "sut", Reader::nonempty);
     let (node, system_options) = node_options(reader, top);
@@ -90,7 +88,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     let scenario = Scenario {
         name,
         description: description?,
-        profile: profile.unwrap_or(Profile::Correct),
+        profile: profile.filter(|name| name != DEFAULT_PROFILE),
         injected_bug,
         sut,
         cluster,

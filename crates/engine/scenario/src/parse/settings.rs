@@ -15,7 +15,7 @@ use super::reader::{Reader, Table, quoted, suggestion};
 use super::source::{Field, Node, Span, Value};
 use super::{decode_text, finish, overrides, parse_tree};
 use crate::diagnostic::Diagnostics;
-use crate::scenario::Scenario;
+use crate::scenario::{DEFAULT_PROFILE, Scenario};
 
 const UNSUPPORTED_HELP: &str = "remove this override, or test a system that supports the setting";
 
@@ -102,7 +102,8 @@ pub(crate) fn write_option(value: Plain) -> Option<Json> {
 /// * a restart that changes an option that must be equal on all nodes;
 /// * an unsupported setting that was given with `--set`.
 ///
-/// Also returns every other `--set` value that the run would ignore or replace.
+/// Also returns every other `--set` value that the run would ignore or replace, and the `[workload]`
+/// keys that scripted operations make irrelevant.
 pub fn check_settings(
     file_name: &str,
     bytes: &[u8],
@@ -128,6 +129,7 @@ pub fn check_settings(
     let setups = faults.filter_map(|fault| fault.get("restart")?.get("setup"));
     setups.flat_map(Node::fields).for_each(|field| check.restart(field));
     check.read_mode_and_profile(&root, scenario);
+    check.ignored_workload_keys(file_name, &root, scenario);
     check.ignored_overrides(overrides, scenario, effective);
     finish(check.reader, Some(()), file_name, text, overrides)
 }
@@ -207,9 +209,39 @@ impl SettingsCheck<'_> {
             }
         }
         if let Some(value) = root.get("profile")
+            && let Some(name) = &scenario.profile
             && self.unsupported.iter().any(|key| key == "profile")
         {
-            self.reject_flag("profile", value, None);
+            let known = [&[DEFAULT_PROFILE], self.contract.settings.profiles].concat();
+            match suggestion("profile", name, &known) {
+                Some(help) => {
+                    let message = format!("unknown profile `{name}`");
+                    self.reader.error("S017", message, value.span, "").help = Some(help);
+                }
+                None => self.reject_flag("profile", value, None),
+            }
+        }
+    }
+
+    /// Reports the `[workload]` keys that scripted operations make irrelevant.
+    ///
+    /// Generated files are exempt: a case keeps the settings of the run that it was saved from, and
+    /// a JSON document lists every key.
+    fn ignored_workload_keys(&mut self, file_name: &str, root: &Node, scenario: &Scenario) {
+        if !file_name.ends_with(".toml") || root.get("squall-case").is_some() {
+            return;
+        }
+        for field in root.get("workload").map_or(&[][..], Node::fields) {
+            let key = format!("workload.{}", field.name);
+            if let Some(reason) = why_unused(&key, scenario).filter(|_| !is_from_flag(&field.node))
+            {
+                self.reader.error(
+                    "S033",
+                    format!("`{key}` would have no effect"),
+                    field.span,
+                    reason,
+                );
+            }
         }
     }
 

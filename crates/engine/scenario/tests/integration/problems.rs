@@ -320,12 +320,6 @@ fn reversed_ranges_are_rejected() {
 #[test]
 fn unknown_keywords_are_rejected() {
     assert_error(
-        "profile = \"corect\"",
-        "S017",
-        "\"corect\"",
-        &["there is a profile named `correct`"],
-    );
-    assert_error(
         "[workload]\nread = \"psychic\"",
         "S017",
         "\"psychic\"",

@@ -14,8 +14,8 @@ use serde_json::json;
 use squall_scenario::{
     Assertion, Case, CaseOrigin, ClusterOptions, Delay, DiskOptions, ExpectedCaseVerdict,
     FaultBudget, HealScope, KeyDistribution, LargeValueOptions, Limits, NetworkOptions,
-    OperationMix, Pacing, Profile, RecoveryBounds, SampledOptions, Scenario, ScriptedFault,
-    ScriptedOp, SweepExpectation, Workload, fault_to_json, parse_case, parse_fault, parse_scenario,
+    OperationMix, Pacing, RecoveryBounds, SampledOptions, Scenario, ScriptedFault, ScriptedOp,
+    SweepExpectation, Workload, fault_to_json, parse_case, parse_fault, parse_scenario,
 };
 use squall_system::options::OptionValue;
 use squall_system::{Op, ReadMode};
@@ -288,7 +288,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 Scenario {
                     name,
                     description,
-                    profile: if correct { Profile::Correct } else { Profile::Raftexample },
+                    profile: (!correct).then(|| "raftexample".to_owned()),
                     injected_bug: (require.len() == 1).then(|| "no-fsync".to_owned()),
                     sut: (require.len() == 2).then(|| "exec:./node --id 'a b'".to_owned()),
                     cluster: ClusterOptions {
