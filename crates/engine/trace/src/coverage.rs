@@ -27,6 +27,7 @@ macro_rules! coverage_points {
         /// fsync.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[repr(u8)]
+        #[non_exhaustive]
         pub enum CoveragePoint { $(#[doc = $about] $variant,)* }
 
         impl CoveragePoint {

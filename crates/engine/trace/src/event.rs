@@ -120,6 +120,7 @@ pub fn reported_raft_events<'a>(events: impl IntoIterator<Item = &'a Event>) -> 
 events! {
     /// The kind of an [`Event`], together with the data specific to that kind.
     #[derive(Clone, Debug, PartialEq, Eq)]
+    #[non_exhaustive]
     EventKind {
         /// A node starts or restarts from the contents of its disk.
         Start "node.start" {

@@ -122,6 +122,7 @@ pub enum Response {
 
 /// The reason why a request was rejected. A rejected request is guaranteed to have had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Refusal {
     /// The node is not the leader.
     NotLeader {

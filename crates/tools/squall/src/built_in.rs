@@ -10,6 +10,9 @@ use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
 /// this list.
 pub(crate) const ALL: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/built_in.rs"));
 
+/// The value of `expect.within` that allows a failure without requiring one.
+pub(crate) const NO_DEADLINE: u64 = u32::MAX as u64;
+
 /// Returns the TOML source of a built-in scenario.
 pub(crate) fn source_text(stem: &str) -> Option<&'static str> {
     ALL.iter().find(|(known, _)| *known == stem).map(|(_, text)| *text)
@@ -29,7 +32,7 @@ pub(crate) fn relax_expectations(scenario: &mut Scenario) {
     scenario.recovery = RecoveryBounds::default();
     if let SweepExpectation::Fail { signatures, within } = &mut scenario.expect {
         *signatures = squall_testbed::all_checks().map(|(check, _)| format!("{check}/*")).collect();
-        *within = u32::MAX.into();
+        *within = NO_DEADLINE;
     }
 }
 

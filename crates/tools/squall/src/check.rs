@@ -1,19 +1,21 @@
 //! Runs a simulation as a `cargo test` test, and turns a failure into a panic message.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
 use std::path::Path;
 
 use squall_report::SuggestedCommands;
-use squall_scenario::{SweepExpectation, signature_matches};
+use squall_scenario::{Case, SweepExpectation, signature_matches};
 use squall_trace::text::{format_event_line, format_log_line};
 
+use crate::built_in::NO_DEADLINE;
 use crate::recording::{self, MAX_BUFFERED_EVENTS, REPORT_FILE, TRACE_FILE};
 use crate::scenario::ScenarioSource;
-use crate::{Simulation, SimulationReport, Sut, Violation, logging, seed};
+use crate::trace::CoveragePoint;
+use crate::{Scenario, Simulation, SimulationReport, Sut, Violation, logging, seed};
 
 /// Explains the abbreviations in failure messages.
 pub(crate) const NOTATION: &str = "n4 is node 4; op c1.2 is the 2nd operation of client 1";
@@ -42,6 +44,8 @@ impl Simulation {
     /// trace and an HTML report are saved in the [artifact directory](Self::artifact_dir).
     /// Unsupported settings, and kinds of fault that never had an effect, are printed to stderr.
     ///
+    /// A case file is a single saved run, so only its own seed runs, whatever seeds are requested.
+    ///
     /// Environment variables override the test:
     ///
     /// | Variable | Effect |
@@ -54,9 +58,10 @@ impl Simulation {
     /// # Panics
     ///
     /// Panics if a seed is inconclusive or fails in a way that the scenario's `[expect]` table does
-    /// not allow, or if no seed produces a failure that the table requires. Also panics if the
-    /// system supports none of the scenario's faults, if `seeds` is empty, or if the scenario or an
-    /// environment variable is invalid.
+    /// not allow. Unless `SQUALL_SEED` is set, panics if no seed produces an expected failure or
+    /// reaches a coverage point in `[require]`. Also panics if the system supports none of the
+    /// scenario's faults, if `seeds` is empty, or if the scenario or an environment variable is
+    /// invalid.
     #[track_caller]
     pub fn check(&self, seeds: Range<u64>) {
         let selection = Selection::new(seeds, |name| std::env::var(name).ok());
@@ -70,31 +75,32 @@ impl Simulation {
         if let Some(name) = &selection.scenario {
             simulation.source = name.as_str().into();
         }
-        let scenario = simulation.scenario().map_err(|error| error.to_string())?;
-        let mut missing = match &scenario.expect {
-            SweepExpectation::Pass => Vec::new(),
-            SweepExpectation::Fail { signatures, .. } => signatures.clone(),
+        let (scenario, case) = simulation.load().map_err(|error| error.to_string())?;
+        let (first, count) =
+            case.as_ref().map_or((selection.first, selection.count), |case| (case.seed, 1));
+        // One seed that is being reproduced can't be expected to meet every requirement.
+        let mut unmet = match selection.is_reproduction && case.is_none() {
+            true => Vec::new(),
+            false => Requirement::all(&scenario, case.as_ref()),
         };
         let mut untested = Untested::default();
-        for seed in (0..selection.count).map_while(|n| selection.first.checked_add(n)) {
+        for seed in (0..count).map_while(|n| first.checked_add(n)) {
             let report = simulation.run_scenario(&scenario, seed);
-            let found: Vec<String> = report.violations().iter().map(Violation::signature).collect();
-            if !report.passed()
-                && !found.iter().any(|found| scenario.expect.allows_signature(found))
-            {
+            let is_allowed =
+                |found: &Violation| scenario.expect.allows_signature(&found.signature());
+            if !report.passed() && !report.violations().iter().any(is_allowed) {
                 return Err(self.failure_message(&report, &selection.command(seed)));
             }
-            missing.retain(|pattern| !found.iter().any(|found| signature_matches(pattern, found)));
+            unmet.retain(|requirement| !requirement.is_met_by(&report));
             untested.add(&report);
         }
-        untested.report(&scenario.name, self.sut.name())?;
-        missing.first().map_or(Ok(()), |signature| {
-            Err(format!(
-                "scenario `{}` expects a failure with {signature}, but none of the {} seeds \
-                     produced one",
-                scenario.name, selection.count
-            ))
-        })
+        untested.report(&scenario, self.sut.name())?;
+        let Some(requirement) = unmet.first() else { return Ok(()) };
+        let runs = match count {
+            1 => format!("seed {first}"),
+            _ => format!("any of the {count} seeds"),
+        };
+        Err(format!("scenario `{}` {requirement}, which did not occur in {runs}", scenario.name))
     }
 
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
@@ -153,6 +159,58 @@ impl Simulation {
     }
 }
 
+/// A condition that at least one seed of a test must meet.
+enum Requirement<'a> {
+    /// A failure whose signature matches the pattern.
+    Failure(&'a str),
+    Coverage(CoveragePoint),
+    /// A run in which the named check has something to examine.
+    Check(&'a str),
+}
+
+impl<'a> Requirement<'a> {
+    fn all(scenario: &'a Scenario, case: Option<&'a Case>) -> Vec<Self> {
+        let failures = match &scenario.expect {
+            SweepExpectation::Fail { signatures, within } if *within != NO_DEADLINE => {
+                &signatures[..]
+            }
+            _ => &[],
+        };
+        let failures = failures.iter().map(|pattern| Requirement::Failure(pattern));
+        let points = scenario.required_coverage.iter().copied().map(Requirement::Coverage);
+        let checks = case.into_iter().flat_map(|case| &case.required_checks);
+        failures.chain(points).chain(checks.map(|check| Requirement::Check(check))).collect()
+    }
+
+    fn is_met_by(&self, report: &SimulationReport) -> bool {
+        match *self {
+            Requirement::Failure(pattern) => report
+                .violations()
+                .iter()
+                .any(|found| signature_matches(pattern, &found.signature())),
+            Requirement::Coverage(point) => report.reached(point),
+            Requirement::Check(name) => {
+                squall_testbed::all_checks().any(|(check, _)| check == name)
+                    && report.unexercised_checks().all(|check| check != name)
+            }
+        }
+    }
+}
+
+impl fmt::Display for Requirement<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Requirement::Failure(pattern) => write!(f, "expects a failure with {pattern}"),
+            Requirement::Coverage(point) => {
+                write!(f, "requires the coverage point `{}`", point.name())
+            }
+            Requirement::Check(name) => {
+                write!(f, "requires an event that exercises the check `{name}`")
+            }
+        }
+    }
+}
+
 /// The parts of a scenario that had no effect in any of the seeds of a test.
 #[derive(Default)]
 struct Untested {
@@ -174,7 +232,8 @@ impl Untested {
     }
 
     /// Prints a warning for each untested part. Returns an error if every fault was skipped.
-    fn report(self, scenario: &str, system: &str) -> Result<(), String> {
+    fn report(mut self, scenario: &Scenario, system: &str) -> Result<(), String> {
+        let Scenario { name: scenario, expect, recovery, .. } = scenario;
         if self.has_skipped_fault && self.fault_kinds.is_empty() {
             let skipped: Vec<String> = self.skipped.into_iter().collect();
             return Err(format!(
@@ -183,6 +242,14 @@ impl Untested {
                      faults in the system's `Contract`.",
                 skipped.join("\n  ")
             ));
+        }
+        if matches!(expect, SweepExpectation::Fail { within: NO_DEADLINE, .. }) {
+            let message = "this scenario demonstrates a failure, so any violation is allowed";
+            self.skipped.insert(message.to_owned());
+        }
+        if *recovery != recovery.for_single_run() {
+            let message = "only `squall sweep` checks the percentiles in `expect.recovery`";
+            self.skipped.insert(message.to_owned());
         }
         let idle = self.fault_kinds.iter().filter(|(_, had_effect)| !**had_effect);
         let idle = idle.map(|(kind, _)| format!("no `{kind}` fault had an effect"));
@@ -242,6 +309,8 @@ struct Selection {
     scenario: Option<String>,
     first: u64,
     count: u64,
+    /// Whether `SQUALL_SEED` selects a single seed.
+    is_reproduction: bool,
 }
 
 impl Selection {
@@ -262,7 +331,8 @@ impl Selection {
                 format!("{SEEDS_VARIABLE}: expected a positive number of seeds, found `{text}`")
             })?;
         }
-        Ok(Selection { scenario, first, count })
+        let is_reproduction = count == 1 && variable(SEED_VARIABLE).is_some();
+        Ok(Selection { scenario, first, count, is_reproduction })
     }
 
     /// Returns the shell command that reruns one seed of the current test.
@@ -291,7 +361,9 @@ mod tests {
 
     #[test]
     fn environment_overrides_seeds_and_scenario() {
-        let seeds = |first, count| Ok(Selection { scenario: None, first, count });
+        let seeds = |first, count| {
+            Ok(Selection { scenario: None, first, count, is_reproduction: count == 1 })
+        };
         assert_eq!(select(&[]), seeds(5, 20));
         assert_eq!(select(&[(SEED_VARIABLE, "0x11")]), seeds(17, 1));
         assert_eq!(select(&[(SEEDS_VARIABLE, "3")]), seeds(5, 3));

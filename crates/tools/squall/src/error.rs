@@ -54,6 +54,15 @@ pub enum Error {
     /// The event filter of an [`Assertion`](crate::scenario::Assertion) is malformed.
     #[error(transparent)]
     InvalidFilter(#[from] squall_trace::QueryError),
+    /// The scenario's `sut` key names a different system.
+    #[error("the scenario has `sut = \"{expected}\"`, but the system under test is `{actual}`")]
+    #[non_exhaustive]
+    WrongSystem {
+        /// The name in the scenario.
+        expected: String,
+        /// The name of the system under test.
+        actual: String,
+    },
     /// The scenario injects a bug that the system does not declare.
     #[error("unknown bug `{id}`; {help}")]
     #[non_exhaustive]

@@ -1,16 +1,61 @@
 //! Scenario loading, and the types for building a scenario in Rust.
 //!
 //! A [`Scenario`] is plain data with public fields. Durations are in nanoseconds (see
-//! [`MILLISECOND`] and [`SECOND`]), and probabilities are in parts per million. Faults are usually
-//! easier to write in TOML: load a scenario with [`ScenarioSource::load`], then adjust it in Rust.
+//! [`MILLISECOND`] and [`SECOND`]), and probabilities are in parts per million. The types that
+//! describe faults are in [`faults`].
+//!
+//! You can also load a scenario with [`ScenarioSource::load`] and adjust it. Assigning to a field
+//! changes nothing else: a value in [`Scenario::draws`] still replaces it, and
+//! [`Limits::events_max`] doesn't grow with the duration. [`Simulation::set`](crate::Simulation::set)
+//! takes care of both.
 
 use std::path::{Path, PathBuf};
 
 pub use squall_scenario::{
-    Assertion, ClusterOptions, Delay, DiskOptions, FaultBudget, HealScope, KeyDistribution, Limits,
-    ModelRef, NetworkOptions, OperationMix, Pacing, ScriptedOp, SweepExpectation, Workload,
+    Assertion, ClusterOptions, Delay, DiskOptions, FaultBudget, HealScope, KeyDistribution,
+    LargeValueOptions, Limits, LinkOptions, ModelRef, NetworkOptions, OperationMix, Pacing,
+    RecoveryBounds, SampledOptions, ScriptedOp, SweepExpectation, Workload,
 };
 pub use squall_system::options::{MICROSECOND, MILLISECOND, SECOND};
+
+/// Scripted faults, and generators of random faults.
+///
+/// # Examples
+///
+/// ```
+/// use squall::scenario::MILLISECOND;
+/// use squall::scenario::faults::{Fault, FaultTarget, Pause, ScriptedFault};
+/// use squall::{Scenario, Simulation};
+///
+/// let mut scenario = Scenario::default();
+/// scenario.limits.duration = 500 * MILLISECOND;
+/// scenario.faults.push(ScriptedFault {
+///     id: "pause-leader".to_owned(),
+///     at: 100 * MILLISECOND,
+///     duration: 50 * MILLISECOND,
+///     when: None,
+///     until: None,
+///     optional: false,
+///     fault: Fault::Pause(Pause { target: FaultTarget::Leader }),
+/// });
+/// let report = Simulation::new(squall::demo::sut(), scenario).run(0)?;
+/// assert_eq!(report.fault_kinds().collect::<Vec<_>>(), [("pause", true)]);
+/// # Ok::<(), squall::Error>(())
+/// ```
+pub mod faults {
+    pub use squall_scenario::LinkFault;
+    pub use squall_scenario::faults::{
+        ClockSkewDirection, Clog, Crash, CrashLoop, CrashMode, CrashPoint, CrashPointDistribution,
+        Destroy, Disk, DiskFaultKind, DiskFaultOptions, Drift, EffectClass, EffectStage, Endpoint,
+        Fault, FaultDistribution, FaultTarget, Flap, Hold, Jump, LinkConditionsDistribution,
+        LinkGroup, LinkSelector, Links, Load, LoadChange, MemberChange, MemberChangeDistribution,
+        MemberChangeKind, Membership, MessageSelector, PacingOverride, Partition, Pause,
+        RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices, ScriptedFault,
+        TickStall, Transfer, Trigger, TriggerCondition, VoterBounds,
+    };
+}
+
+use squall_scenario::Case;
 
 use crate::lookup::{self, ScenarioFile};
 use crate::{Error, Scenario, Sut, built_in};
@@ -61,17 +106,18 @@ impl ScenarioSource {
     ///
     /// # Errors
     ///
-    /// Returns an error if the scenario cannot be found, read or parsed, or if it refers to an
-    /// option, model or injected bug that the system does not have.
+    /// Returns an error if the scenario cannot be found, read or parsed, or if it refers to
+    /// another system, or to an option, model or injected bug that the system does not have.
     pub fn load(&self, sut: &Sut) -> Result<Scenario, Error> {
-        self.load_with_overrides(sut, &[])
+        Ok(self.load_with_overrides(sut, &[])?.0)
     }
 
+    /// Loads the scenario, and also returns the case if the source is a case file.
     pub(crate) fn load_with_overrides(
         &self,
         sut: &Sut,
         overrides: &[(String, String)],
-    ) -> Result<Scenario, Error> {
+    ) -> Result<(Scenario, Option<Case>), Error> {
         let ScenarioFile { file, bytes, .. } = match &self.0 {
             Source::Name(name) => ScenarioFile::find(name)?,
             Source::Path(path) => ScenarioFile::open(path)?,
@@ -86,11 +132,15 @@ impl ScenarioSource {
                 overrides,
                 &mut lookup::read_base_scenario,
             )
-            .map(|case| case.scenario)
+            .map(|case| (case.scenario.clone(), Some(case)))
         } else {
             squall_scenario::parse_scenario_bytes(&file, &bytes, overrides)
+                .map(|scenario| (scenario, None))
         };
-        let mut scenario = parsed.map_err(Error::invalid_scenario)?;
+        let (mut scenario, case) = parsed.map_err(Error::invalid_scenario)?;
+        if let Some(expected) = scenario.sut.clone().filter(|name| name != sut.name()) {
+            return Err(Error::WrongSystem { expected, actual: sut.name().to_owned() });
+        }
         sut.validate(&scenario)?;
         let contract = sut.contract(&scenario);
         let effective = squall_testbed::EffectivePlan::restrict_settings(&scenario, contract);
@@ -106,7 +156,7 @@ impl ScenarioSource {
         if !sut.meets_built_in_expectations() && built_in::is_built_in_source(&bytes) {
             built_in::relax_expectations(&mut scenario);
         }
-        Ok(scenario)
+        Ok((scenario, case))
     }
 }
 

@@ -3,6 +3,8 @@
 use std::fmt::Display;
 use std::path::PathBuf;
 
+use squall_scenario::Case;
+
 use crate::recording::RUNS_DIRECTORY;
 use crate::scenario::{Assertion, ScenarioSource};
 use crate::{Error, Scenario, SimulationReport, Sut};
@@ -100,7 +102,7 @@ impl Simulation {
     /// Returns an error if the scenario cannot be [loaded](ScenarioSource::load) or an override is
     /// invalid.
     pub fn run(&self, seed: u64) -> Result<SimulationReport, Error> {
-        Ok(self.run_scenario(&self.scenario()?, seed))
+        Ok(self.run_scenario(&self.load()?.0, seed))
     }
 
     /// Returns an iterator that runs one seed each time it is advanced.
@@ -113,18 +115,19 @@ impl Simulation {
         &self,
         seeds: I,
     ) -> Result<impl Iterator<Item = SimulationReport> + use<I>, Error> {
-        let (simulation, scenario) = (self.clone(), self.scenario()?);
+        let (simulation, scenario) = (self.clone(), self.load()?.0);
         Ok(seeds.into_iter().map(move |seed| simulation.run_scenario(&scenario, seed)))
     }
 
-    pub(crate) fn scenario(&self) -> Result<Scenario, Error> {
-        let mut scenario = self.source.load_with_overrides(&self.sut, &self.overrides)?;
+    /// Returns the scenario, and also the case if the source is a case file.
+    pub(crate) fn load(&self) -> Result<(Scenario, Option<Case>), Error> {
+        let (mut scenario, case) = self.source.load_with_overrides(&self.sut, &self.overrides)?;
         if self.assertions.is_empty() {
-            return Ok(scenario);
+            return Ok((scenario, case));
         }
         // Loading the scenario again validates the added assertions.
         scenario.assertions.extend_from_slice(&self.assertions);
-        ScenarioSource::from(scenario).load(&self.sut)
+        Ok((ScenarioSource::from(scenario).load(&self.sut)?, case))
     }
 
     pub(crate) fn run_scenario(&self, scenario: &Scenario, seed: u64) -> SimulationReport {

@@ -130,6 +130,18 @@ fn override_that_the_run_would_ignore_is_an_error() {
 }
 
 #[test]
+fn workload_key_that_a_script_replaces_is_an_error() {
+    let script = "op = [{ client = 1, at = '9ms', put = { key = 'x', value = '1' } }]";
+    let run = |workload: &str| {
+        let text = format!("{SHORT}{workload}\n{script}");
+        Simulation::new(demo::sut(), ScenarioSource::toml("script", &text)).run(0)
+    };
+    assert!(run("workload.op-timeout = '1s'").is_ok());
+    let message = run("workload.keys = 50").expect_err("the key is unused").to_string();
+    assert!(message.contains("`workload.keys` would have no effect"), "{message}");
+}
+
+#[test]
 fn assertions_can_be_added_in_rust() {
     let with = |assertion| short(demo::sut()).assert(assertion).run(0);
     let never = Assertion::never("k:op.ok").unwrap().named("idle");
@@ -190,4 +202,52 @@ fn check_requires_the_failure_that_a_scenario_expects() {
     simulation.clone().inject_bug("lost-writes").check(0..2);
     let message = panic_message(&simulation);
     assert!(message.contains("expects a failure with linearizable/*"), "{message}");
+}
+
+#[test]
+fn built_in_scenario_that_expects_a_failure_does_not_require_one_of_other_systems() {
+    Simulation::new(demo::sut(), "raftexample").set("limits.duration", "1s").check(0..1);
+}
+
+#[test]
+fn check_requires_the_coverage_points_that_a_scenario_lists() {
+    let text = format!("{SHORT}require.coverage = ['two-leaders-at-once']\n");
+    let message = panic_message(&Simulation::new(demo::sut(), ScenarioSource::toml("two", &text)));
+    assert!(message.contains("requires the coverage point `two-leaders-at-once`"), "{message}");
+}
+
+#[test]
+fn case_file_runs_its_own_seed_and_must_reach_its_checks() {
+    let case = |checks: &str| {
+        let text = format!(
+            "squall-case = '1.1'\ntitle = 'A case.'\nname = 'case'\nseed = 41\n\
+             expect = {{ verdict = 'pass', checks = ['{checks}'] }}\n{SHORT}"
+        );
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("case");
+        Simulation::new(demo::sut(), ScenarioSource::toml("saved.case", &text))
+            .artifact_dir(directory)
+    };
+    case("linearizable").check(0..3);
+    let message = panic_message(&case("linearizable").inject_bug("lost-writes"));
+    assert!(message.contains("SQUALL_SEED=41 "), "{message}");
+    let message = panic_message(&case("lease"));
+    assert!(message.contains("the check `lease`") && message.contains("seed 41"), "{message}");
+}
+
+#[test]
+fn scenario_for_another_system_is_an_error() {
+    assert!(short(demo::sut()).set("sut", demo::sut().name()).run(0).is_ok());
+    let result = short(demo::sut()).set("sut", "other").run(0);
+    assert!(matches!(result, Err(Error::WrongSystem { .. })));
+}
+
+#[test]
+fn misspelled_profile_is_an_error_and_another_systems_profile_is_skipped() {
+    let run = |profile: &str| {
+        let text = format!("profile = '{profile}'\n{SHORT}");
+        Simulation::new(demo::sut(), ScenarioSource::toml("profile", &text)).run(0)
+    };
+    let message = run("corect").expect_err("the profile is misspelled").to_string();
+    assert!(message.contains("there is a profile named `correct`"), "{message}");
+    assert!(run("legacy").unwrap().skipped().any(|(item, _)| item == "profile"));
 }

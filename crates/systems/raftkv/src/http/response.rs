@@ -166,6 +166,7 @@ fn refused(shared: &SharedState, refusal: Refusal) -> HttpResponse {
             (StatusCode::NOT_IMPLEMENTED, "this service does not support the operation")
         }
         Refusal::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "the key or value is too large"),
+        other => (StatusCode::SERVICE_UNAVAILABLE, other.name()),
     };
     if status == StatusCode::SERVICE_UNAVAILABLE {
         unavailable(shared, reason)
