@@ -71,8 +71,8 @@ pub enum Storage {
     /// The simulated disk. Operations take simulated time and can fail, the node can crash during
     /// any of them, and a power failure loses or tears unsynced data.
     ///
-    /// As on ext4, XFS and Btrfs, syncing a new file also makes its name durable. A rename or
-    /// removal is only durable once the directory has been synced.
+    /// Much as on ext4, the first sync of a new file also syncs its directory. A rename or removal
+    /// is only durable once the directory has been synced, explicitly or in this way.
     #[default]
     Simulated,
     /// The simulated disk with only the guarantees that POSIX requires. A power failure can lose a

@@ -181,6 +181,30 @@ fn disk_error_reaches_the_application_and_restarts_the_node() {
 }
 
 #[test]
+#[expect(unsafe_code)]
+fn file_calls_that_are_not_simulated_are_reported_by_name() {
+    use std::os::fd::AsRawFd;
+    use std::ptr::null;
+
+    let run = |call: fn(i32) -> i64| {
+        script(move |node, log| async move {
+            let file = File::create(node.data_dir().join("file"))?;
+            log.push(call(file.as_raw_fd()));
+            Ok(())
+        })
+    };
+    // SAFETY: The paths are null-terminated, and the lists of buffers are empty.
+    unsafe {
+        run(|fd| libc::syncfs(fd).into()).assert_fails_with("`syncfs`");
+        run(|fd| libc::pwritev2(fd, null(), 0, 0, 0) as i64).assert_fails_with("`pwritev2`");
+        run(|fd| libc::preadv2(fd, null(), 0, 0, 0) as i64).assert_fails_with("`preadv2`");
+        run(|_| libc::truncate(c"".as_ptr(), 0).into()).assert_fails_with("`truncate`");
+        run(|_| libc::creat(c"".as_ptr(), 0).into()).assert_fails_with("`creat`");
+        assert_eq!(run(|fd| libc::syscall(libc::SYS_fdatasync, fd)).log(), ["0"]);
+    }
+}
+
+#[test]
 fn real_directory_is_removed_and_kept_out_of_the_trace() {
     let names_path = script(|node, log| async move {
         log.push(node.data_dir());

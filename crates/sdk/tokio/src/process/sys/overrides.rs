@@ -155,6 +155,7 @@ overrides! {
     fn syscall(number: c_long, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize)
         -> c_long = |thread| match number {
             libc::SYS_futex => futex(thread, [a, b, c, d, e, f]),
+            libc::SYS_fsync | libc::SYS_fdatasync => Some(thread.file(a as _)?.sync()),
             libc::SYS_getrandom => Some(Ok(thread.fill_random(bytes_mut(a as _, b), c as _))),
             _ => None,
         },
@@ -307,6 +308,31 @@ overrides! {
         |thread| thread.file(to).or(thread.file(from)).map(|_| Err(Errno(libc::EINVAL)));
     fn mmap | mmap64(at: *mut c_void, len: usize, protection: c_int, flags: c_int, fd: c_int,
         offset: off_t) -> *mut c_void = |thread| thread.file(fd).and_then(|_| refuse(thread, MMAP));
+}
+
+// Calls that the simulated disk doesn't implement. `sync` returns nothing, so its result is ignored.
+overrides! {
+    fn sync() -> c_int = |thread| thread.files().and_then(|_| refuse_call(thread, "sync", "fsync"));
+    fn syncfs(fd: c_int) -> c_int =
+        |thread| thread.file(fd).and_then(|_| refuse_call(thread, "syncfs", "fsync"));
+    fn preadv2 | preadv64v2(fd: c_int, parts: *const iovec, count: c_int, at: off_t, flags: c_int)
+        -> isize = |thread| thread.file(fd).and_then(|_| refuse_call(thread, "preadv2", "preadv"));
+    fn pwritev2 | pwritev64v2(fd: c_int, parts: *const iovec, count: c_int, at: off_t, flags: c_int)
+        -> isize = |thread| thread.file(fd).and_then(|_| refuse_call(thread, "pwritev2", "pwritev"));
+    fn truncate | truncate64(path: *const c_char, len: off_t) -> c_int =
+        |thread| thread.files().and_then(|_| refuse_call(thread, "truncate", "ftruncate"));
+    fn creat | creat64(path: *const c_char, mode: mode_t) -> c_int =
+        |thread| thread.files().and_then(|_| refuse_call(thread, "creat", "open"));
+    fn mkstemp | mkstemp64(template: *mut c_char) -> c_int =
+        |thread| thread.files().and_then(|_| refuse_call(thread, "mkstemp", "open"));
+    fn renameat2(from_dir: c_int, from: *const c_char, to_dir: c_int, to: *const c_char,
+        flags: c_uint) -> c_int =
+        |thread| thread.files().and_then(|_| refuse_call(thread, "renameat2", "rename"));
+}
+
+fn refuse_call(thread: &Thread, call: &str, alternative: &str) -> Outcome {
+    let what = format!("the node called `{call}`; use `{alternative}` or `Storage::RealDirectory`");
+    refuse(thread, &what)
 }
 
 unsafe fn futex(thread: &Thread, [word, operation, value, time, ..]: [usize; 6]) -> Outcome {
