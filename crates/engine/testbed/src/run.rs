@@ -350,9 +350,12 @@ impl<'a, S: System> Simulator<'a, S> {
     /// removal. Only pre-vote and check-quorum protect against that (thesis §4.2.3).
     fn disruptive_nodes(&self) -> NodeSet {
         let capabilities = &self.world.effective_plan.contract.capabilities;
-        if capabilities.tolerates_partial_partitions && !self.has_unprotected_node() {
-            return NodeSet::EMPTY;
-        }
+        let unprotected = match capabilities.tolerates_partial_partitions {
+            true if self.running_without("check-quorum").is_empty() => {
+                self.running_without("pre-vote")
+            }
+            _ => self.world.phases.healed,
+        };
         let (healed, members) = (self.world.phases.healed, self.world.monitor().membership());
         let removed = healed.difference(members.possible_voters().union(members.learners));
         let latest_term = healed.iter().filter_map(|id| self.cluster.status(id).term).max();
@@ -363,7 +366,7 @@ impl<'a, S: System> Simulator<'a, S> {
                 && status.voters.contains(*id)
                 && status.term.zip(latest_term).is_some_and(is_recent)
         };
-        removed.iter().filter(is_disruptive).collect()
+        removed.intersection(unprotected).iter().filter(is_disruptive).collect()
     }
 
     /// Fails the run because the cluster did not recover in time after the faults ended.
@@ -706,17 +709,18 @@ impl<'a, S: System> Simulator<'a, S> {
         }
         let bound = self.world.deadlines.progress();
         self.world.monitor_mut().set_progress_timeout(bound);
-        if self.has_unprotected_node() {
+        if ["pre-vote", "check-quorum"].iter().any(|key| !self.running_without(key).is_empty()) {
             self.world.monitor_mut().record_disruption_prone_node(now);
         }
     }
 
-    /// Returns `true` if a running node was restarted without pre-vote or check-quorum.
-    fn has_unprotected_node(&self) -> bool {
-        let running = self.cluster.iter().filter(|node| node.is_up());
-        running
-            .flat_map(|node| ["pre-vote", "check-quorum"].map(|key| node.setup.get(key)))
-            .any(|feature| feature == Some(OptionValue::Flag(false)))
+    /// Returns the running nodes that were restarted with the setting `feature` turned off.
+    fn running_without(&self, feature: &str) -> NodeSet {
+        let is_off = |id: &NodeId| {
+            let node = &self.cluster[*id];
+            node.is_up() && node.setup.get(feature) == Some(OptionValue::Flag(false))
+        };
+        (1..=self.cluster.len()).filter(is_off).collect()
     }
 
     /// Reports each running node's settings, commit index and applied index to the liveness
