@@ -26,7 +26,7 @@ use crate::wire::{self, Base64, JsonNodeSet, VariantName};
 const MAX_TIMER_NAMES: usize = 1 << 16;
 const MAX_TIMER_NAME_BYTES: usize = 256;
 
-/// The limit on the total size of a node's responses whose messages are still undelivered.
+/// The limit on the total size of the messages from one node that are still undelivered.
 const MAX_UNDELIVERED_BYTES: usize = 1 << 30;
 
 /// A program, and the settings that its nodes start with.
@@ -48,11 +48,11 @@ pub struct SubprocessMessage {
     /// The message's position on its link: the sender's incarnation, and the number of earlier
     /// messages it sent to this peer.
     position: (u64, u64),
-    /// Shared by all messages from the same response.
+    /// Shared with any duplicates of this message.
     _reservation: Option<Arc<Reservation>>,
 }
 
-/// Counts the size of a response toward [`MAX_UNDELIVERED_BYTES`] until it is dropped.
+/// A guard that counts a message toward [`MAX_UNDELIVERED_BYTES`] while the message exists.
 #[derive(Debug)]
 struct Reservation {
     total: Arc<AtomicUsize>,
@@ -216,8 +216,6 @@ impl SubprocessNode {
         effects: &Effects<SubprocessMessage>,
     ) -> Result<(), Halt> {
         let line = self.child.exchange(request).map_err(halt_or_unwind)?;
-        let reservation =
-            Reservation::new(&self.undelivered_bytes, line.len()).map_err(protocol_error)?;
         let response: TurnResponse = wire::parse(line).map_err(protocol_error)?;
         match response.turn {
             None => self.child.check_for_surplus_output().map_err(halt_or_unwind)?,
@@ -231,7 +229,7 @@ impl SubprocessNode {
             }
         }
         for effect in response.effects.unwrap_or_default() {
-            effects.push(self.convert(effect, &reservation).map_err(protocol_error)?);
+            effects.push(self.convert(effect).map_err(protocol_error)?);
         }
         if let Some(update) = response.status {
             self.state.status = update.apply_to(self.state.status);
@@ -239,11 +237,7 @@ impl SubprocessNode {
         Ok(())
     }
 
-    fn convert(
-        &mut self,
-        effect: JsonEffect,
-        reservation: &Arc<Reservation>,
-    ) -> Result<Effect<SubprocessMessage>, String> {
+    fn convert(&mut self, effect: JsonEffect) -> Result<Effect<SubprocessMessage>, String> {
         Ok(match effect {
             JsonEffect::Append { path, data } => Effect::Append { path: path.into(), data: data.0 },
             JsonEffect::Write { path, offset, data } => {
@@ -255,26 +249,27 @@ impl SubprocessNode {
             JsonEffect::Remove { path } => Effect::Remove { path: path.into() },
             JsonEffect::SyncDir { dir } => Effect::SyncDir { dir: dir.unwrap_or_default().into() },
             JsonEffect::Submit { token, effects } => {
-                let effects = effects.into_iter().flatten().map(|effect| {
-                    match self.convert(effect, reservation)? {
+                let effects =
+                    effects.into_iter().flatten().map(|effect| match self.convert(effect)? {
                         effect if effect.is_disk_effect() => Ok(effect.into_file_effect()),
                         other => Err(format!(
                             "`submit` only accepts file effects, not `{}`",
                             other.name()
                         )),
-                    }
-                });
+                    });
                 Effect::Submit { token, effects: effects.collect::<Result<_, String>>()? }
             }
             JsonEffect::Send(send) => {
                 let sent = self.sent.entry(send.to).or_default();
                 let (summary, position) = (send.summary(), (self.incarnation, *sent));
                 *sent += 1;
+                let bytes =
+                    send.body.as_str().map_or_else(|| send.body.to_string().len(), str::len);
                 let message = SubprocessMessage {
                     body: send.body,
                     summary,
                     position,
-                    _reservation: Some(Arc::clone(reservation)),
+                    _reservation: Some(Reservation::new(&self.undelivered_bytes, bytes)?),
                 };
                 Effect::Send { to: send.to, message, report: send.token }
             }
