@@ -78,7 +78,7 @@ pub fn explain_failure(events: &[Event], target: &ExplainTarget) -> Result<Expla
 
 /// Returns the violation with the given signature, and the event that reported it.
 ///
-/// If `signature` is `None`, returns the violation whose evidence was complete first.
+/// If `signature` is `None`, returns the violation whose last cited event is earliest.
 fn find_violation<'a>(
     events: &'a [Event],
     signature: Option<&str>,

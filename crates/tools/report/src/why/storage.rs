@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_history::Outcome;
 use squall_system::{DiskFault, EffectKind, NodeId, RaftEvent, RaftEventKind};
-use squall_trace::{CrashKind, Event, EventKind};
+use squall_trace::{CrashKind, Event, EventKind, PanicInfo};
 
 use super::fact::{Claim, Fact};
 use super::index::{ReportedValue, Topic, TraceIndex, node_of, raft};
@@ -234,21 +234,20 @@ pub(super) fn explain_data_loss(
 /// Returns `true` if `recovery` failed with the same message as an earlier panic during normal
 /// operation. Replaying the log then repeats a bug that has nothing to do with storage.
 fn repeats_earlier_panic(trace: &TraceIndex<'_>, recovery: &Event) -> bool {
-    let message = match &recovery.kind {
-        EventKind::DiskContents { found, .. } => found.refused.as_ref(),
-        EventKind::Panic { panic, .. } => Some(&panic.message),
-        _ => None,
+    let is_repeated = |earlier: &PanicInfo| match &recovery.kind {
+        EventKind::DiskContents { found, .. } => found.refused.as_ref() == Some(&earlier.message),
+        EventKind::Panic { panic, .. } => **panic == *earlier,
+        _ => false,
     };
     trace.until(recovery.seq).iter().any(|event| {
-        matches!(&event.kind, EventKind::Panic { panic, .. } if Some(&panic.message) == message)
+        matches!(&event.kind, EventKind::Panic { panic, .. } if is_repeated(panic))
             && !trace
                 .cause(event)
                 .is_some_and(|cause| matches!(cause.kind, EventKind::Start { .. }))
     })
 }
 
-/// Returns a fact if a node reports its state as persisted in `event`, directly after a failed disk
-/// operation.
+/// Returns a fact if `event` reports state as persisted right after a disk operation failed.
 pub(super) fn ignored_error(trace: &TraceIndex<'_>, event: &Event) -> Option<Fact> {
     let failed = trace.current(node_of(event)?, Topic::Disk, event.seq).next_back()?;
     let EventKind::Disk { path, error: Some(_), .. } = &failed.kind else { return None };

@@ -511,7 +511,7 @@ fn explain_as(mut trace: TraceBuilder, (check, kind): (&str, &str), core: &[u64]
 fn default_violation_is_the_one_that_was_established_first() {
     let mut trace = TraceBuilder::cluster(1);
     let [written, panicked, lost] = [1, 2, 3].map(|index| trace.append(1, index));
-    // A lost write is dated to its acknowledgment.
+    // The evidence for a lost write starts at its acknowledgment, but ends after the panic.
     trace.violation("durability", "unreadable", &[written, lost], &[]);
     let explanation = explain_as(trace, ("sut", "panic"), &[panicked]);
     assert!(explanation.about.starts_with("sut/panic"), "{}", explanation.about);
