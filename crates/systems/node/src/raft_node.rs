@@ -33,8 +33,8 @@ use crate::{format, message};
 use ready::{PendingReadies, ReportedState};
 use snapshots::SnapshotDeliveries;
 
-/// The end of a [`Halt`]'s detail if the leader revealed that this node has lost entries that it
-/// had acknowledged. The node's files look intact, so only the host can prevent it from restarting.
+/// The suffix of [`Halt::detail`] when a heartbeat shows that this node has lost acknowledged
+/// entries. The node's files look intact, so only the host can prevent it from restarting.
 pub const ENTRIES_LOST: &str = "the disk has lost entries";
 
 /// The label under which the node reports the memory used by uncommitted proposals, which is

@@ -58,10 +58,10 @@ impl Simulation {
     /// # Panics
     ///
     /// Panics if a seed is inconclusive or fails in a way that the scenario's `[expect]` table does
-    /// not allow. Unless `SQUALL_SEED` is set, panics if no seed produces an expected failure or
-    /// reaches a coverage point in `[require]`. Also panics if the system supports none of the
-    /// scenario's faults, if `seeds` is empty, or if the scenario or an environment variable is
-    /// invalid.
+    /// not allow. Each expected failure and each coverage point in `[require]` must occur in at least
+    /// one seed, except when `SQUALL_SEED` selects a single seed of a scenario. Also panics if the
+    /// system supports none of the scenario's faults, if `seeds` is empty, or if the scenario or an
+    /// environment variable is invalid.
     #[track_caller]
     pub fn check(&self, seeds: Range<u64>) {
         let selection = Selection::new(seeds, |name| std::env::var(name).ok());
@@ -78,7 +78,7 @@ impl Simulation {
         let (scenario, case) = simulation.load().map_err(|error| error.to_string())?;
         let (first, count) =
             case.as_ref().map_or((selection.first, selection.count), |case| (case.seed, 1));
-        // One seed that is being reproduced can't be expected to meet every requirement.
+        // Skip the requirements when reproducing a single seed.
         let mut unmet = match selection.is_reproduction && case.is_none() {
             true => Vec::new(),
             false => Requirement::all(&scenario, case.as_ref()),
@@ -205,7 +205,7 @@ impl fmt::Display for Requirement<'_> {
                 write!(f, "requires the coverage point `{}`", point.name())
             }
             Requirement::Check(name) => {
-                write!(f, "requires an event that exercises the check `{name}`")
+                write!(f, "requires activity for the check `{name}` to examine")
             }
         }
     }

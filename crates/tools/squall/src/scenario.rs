@@ -4,8 +4,8 @@
 //! [`MILLISECOND`] and [`SECOND`]), and probabilities are in parts per million. The types that
 //! describe faults are in [`faults`].
 //!
-//! You can also load a scenario with [`ScenarioSource::load`] and adjust it. Assigning to a field
-//! changes nothing else: a value in [`Scenario::draws`] still replaces it, and
+//! You can also load a scenario with [`ScenarioSource::load`] and adjust it. The fields are
+//! independent: [`Scenario::draws`] still overrides an assigned value, and
 //! [`Limits::events_max`] doesn't grow with the duration. [`Simulation::set`](crate::Simulation::set)
 //! takes care of both.
 

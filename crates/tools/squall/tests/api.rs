@@ -137,6 +137,8 @@ fn workload_key_that_a_script_replaces_is_an_error() {
         Simulation::new(demo::sut(), ScenarioSource::toml("script", &text)).run(0)
     };
     assert!(run("workload.op-timeout = '1s'").is_ok());
+    let steady = Simulation::new(demo::sut(), "steady").set("limits.duration", "300ms");
+    assert!(steady.set("op", &script["op = ".len()..]).run(0).is_ok());
     let message = run("workload.keys = 50").expect_err("the key is unused").to_string();
     assert!(message.contains("`workload.keys` would have no effect"), "{message}");
 }
@@ -205,7 +207,7 @@ fn check_requires_the_failure_that_a_scenario_expects() {
 }
 
 #[test]
-fn built_in_scenario_that_expects_a_failure_does_not_require_one_of_other_systems() {
+fn built_in_expected_failure_is_optional_for_other_systems() {
     Simulation::new(demo::sut(), "raftexample").set("limits.duration", "1s").check(0..1);
 }
 
@@ -217,7 +219,7 @@ fn check_requires_the_coverage_points_that_a_scenario_lists() {
 }
 
 #[test]
-fn case_file_runs_its_own_seed_and_must_reach_its_checks() {
+fn case_file_runs_its_own_seed_and_must_exercise_its_checks() {
     let case = |checks: &str| {
         let text = format!(
             "squall-case = '1.1'\ntitle = 'A case.'\nname = 'case'\nseed = 41\n\

@@ -228,7 +228,8 @@ impl SettingsCheck<'_> {
     /// Generated files are exempt: a case keeps the settings of the run that it was saved from, and
     /// a JSON document lists every key.
     fn ignored_workload_keys(&mut self, file_name: &str, root: &Node, scenario: &Scenario) {
-        if !file_name.ends_with(".toml") || root.get("squall-case").is_some() {
+        let is_generated = !file_name.ends_with(".toml") || root.get("squall-case").is_some();
+        if is_generated || root.get("op").is_some_and(is_from_flag) {
             return;
         }
         for field in root.get("workload").map_or(&[][..], Node::fields) {

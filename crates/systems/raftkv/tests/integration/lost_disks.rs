@@ -167,7 +167,7 @@ fn wiped_members_stay_down_after_the_witness_is_gone() {
 fn member_restored_from_an_old_copy_stays_down() {
     let mut cluster = cluster_with_known_disks();
     let leader = cluster.node(1).wait_for_leader();
-    let follower = leader % 3 + 1;
+    let (follower, term) = (leader % 3 + 1, cluster.node(leader).status("term"));
     let directory = cluster.node(follower).directory.clone();
     let copy = directory.with_extension("copy");
     cluster.node_mut(follower).kill();
@@ -181,6 +181,15 @@ fn member_restored_from_an_old_copy_stays_down() {
     wipe(&mut cluster, follower);
     fs::rename(copy, directory).unwrap();
     cluster.node_mut(follower).start();
+    let has_halted = || cluster.node(follower).log().contains("has lost entries");
+    eventually("the follower halts", || {
+        has_halted() || cluster.node(leader).status("term") != term
+    });
+    if !has_halted() {
+        // An election on a busy machine has erased the leader's record of the follower's log.
+        drop(cluster);
+        return member_restored_from_an_old_copy_stays_down();
+    }
     assert_eq!(cluster.node_mut(follower).wait().code(), Some(1));
     cluster.nodes.iter_mut().for_each(Node::kill);
     let node = cluster.node_mut(follower);

@@ -299,7 +299,7 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
     let pairs = parts(then).into_iter().zip(parts(&now));
     let (then, now): (Vec<_>, Vec<_>) = pairs.filter(|(then, now)| then != now).unzip();
     match then.is_empty() {
-        true => "recorded with the same version numbers".to_owned(),
+        true => "the recorded versions match this build".to_owned(),
         false => format!("recorded with {}, now {}", then.join(", "), now.join(", ")),
     }
 }

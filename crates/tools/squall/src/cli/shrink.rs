@@ -174,8 +174,14 @@ fn shrink_and_save(
         return Err(stop);
     }
     let mut shrunk = shrunk.map_err(|now| not_reproduced_error(&failure.signature, &now))?;
-    if signals.received() {
-        // The signal also reaches nodes that run as subprocesses, which then appear to have crashed.
+    let is_subprocess = failure
+        .plan
+        .scenario
+        .sut
+        .as_ref()
+        .is_some_and(|name| name.starts_with(registry::subprocess::PREFIX));
+    if is_subprocess && signals.received() {
+        // The signal also reaches the nodes, which then appear to have crashed.
         shrunk.other_failures.retain(|(signature, _)| !signature.starts_with("sut/"));
     }
     failure.signature.clone_from(&shrunk.signature);
@@ -255,8 +261,10 @@ pub(crate) fn load_failure(source: &Path, color: Color) -> Result<FailingRun, Co
         )));
     };
     let title = case::title(&footer.reason);
-    let keys = header.overrides.iter().filter_map(|(key, _)| key.strip_prefix("node."));
-    Ok(FailingRun { title, signature, plan, overridden_keys: keys.map(str::to_owned).collect() })
+    let paths =
+        header.overrides.iter().map(|(key, _)| squall_scenario::aliases::canonical_key("", key));
+    let keys = paths.filter_map(|path| Some(path.strip_prefix("node.")?.to_owned()));
+    Ok(FailingRun { title, signature, plan, overridden_keys: keys.collect() })
 }
 
 /// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
