@@ -359,6 +359,10 @@ impl RaftNode {
     /// a stale leader. It relies on this node's next election to spread the term, but that can
     /// fail: a learner never campaigns, a candidate contacts only the voters that it knows, and
     /// peers with check-quorum ignore vote requests while they have a leader.
+    ///
+    /// The library also ignores a stale rejection of a pre-vote, together with the commit index that
+    /// it carries. If that index covers a membership change that removed the sender, this node
+    /// would otherwise wait forever for the sender's vote.
     fn report_later_term(&mut self, message: &Message) {
         let raft = &mut self.raw.raft;
         if message.term >= raft.term || self.config.semantics.unguarded_terms {
@@ -367,6 +371,11 @@ impl RaftNode {
         let is_stuck = if message.get_msg_type() == MessageType::MsgRequestVote {
             raft.raft_log.is_up_to_date(message.index, message.log_term)
                 && !(raft.promotable() && self.conf.is_voter(message.from))
+        } else if message.get_msg_type() == MessageType::MsgRequestPreVoteResponse {
+            let log = &raft.raft_log;
+            (log.committed + 1..=message.commit.min(log.last_index()))
+                .filter_map(|index| log.store.entry_at(index))
+                .any(|entry| entry.get_entry_type() != raft::prelude::EntryType::EntryNormal)
         } else {
             message::is_from_leader(message) && !raft.pre_vote && !raft.check_quorum
         };
