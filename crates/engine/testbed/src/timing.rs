@@ -20,7 +20,7 @@ use squall_trace::text::format_time;
 use crate::nemesis::network::resolve_links;
 
 /// The loss rate, in parts per million, at or above which a link is considered unusable.
-const UNUSABLE_LOSS: u32 = 250_000;
+pub(crate) const UNUSABLE_LOSS: u32 = 250_000;
 
 /// The assumed size of a message or log entry in addition to its value, in bytes.
 const OVERHEAD_BYTES: u64 = 64;
@@ -120,6 +120,7 @@ fn permanent_conditions(
             old.delay = new.delay.or(old.delay);
             old.loss = new.loss.or(old.loss);
             old.corrupt = new.corrupt.or(old.corrupt);
+            old.reorder = new.reorder.or(old.reorder);
             old.bandwidth = new.bandwidth.or(old.bandwidth);
         }
     }
@@ -130,8 +131,10 @@ fn permanent_conditions(
 fn one_way_time(scenario: &Scenario, link: LinkConditions) -> Option<Nanos> {
     let net = &scenario.net;
     let loss = link.loss.unwrap_or(net.loss) + link.corrupt.unwrap_or(net.corrupt);
+    let is_usually_held = !net.in_order && link.reorder.unwrap_or(net.reorder) > 500_000;
     (loss < UNUSABLE_LOSS).then(|| {
         median(link.delay.unwrap_or(net.delay))
+            .saturating_add(if is_usually_held { net.reorder_hold / 2 } else { 0 })
             .saturating_add(transfer_time(scenario, link.bandwidth.or(net.bandwidth)))
             .saturating_add(transfer_time(scenario, scenario.cluster.cpu_bandwidth))
     })

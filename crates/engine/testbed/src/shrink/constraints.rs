@@ -18,6 +18,7 @@ use squall_system::options::Delay;
 
 use super::ShrinkCandidate;
 use crate::assertions::{AssertionFailure, violation};
+use crate::timing::UNUSABLE_LOSS;
 
 /// The constraints on the candidates for one failure.
 pub(super) struct ShrinkConstraints {
@@ -100,8 +101,10 @@ pub(super) fn is_stall(signature: &str) -> bool {
 }
 
 /// Returns `true` if the changes from `original` to `scenario` could make even a correct system fail
-/// with `signature`. Enough permanent message loss, or latency relative to the election timeout, stalls any system, and a bound on the
-/// recovery time also presupposes the original timers.
+/// with `signature`, or keep it from passing.
+///
+/// Enough permanent message loss, reordering, or latency relative to the election timeout stalls any
+/// system. A bound on the recovery time also presupposes the original timers.
 pub(super) fn could_stall_correct_system(
     scenario: &Scenario,
     original: &Scenario,
@@ -118,9 +121,14 @@ pub(super) fn could_stall_correct_system(
     let shortest_timeout = original.node.election_timeout().min(defaults.node.election_timeout());
     let has_slower_timers = node.tick > original.node.tick
         || node.heartbeat_interval() > original.node.heartbeat_interval();
+    let damage = net.loss + net.corrupt;
+    if damage >= UNUSABLE_LOSS && damage > original.net.loss + original.net.corrupt {
+        return true;
+    }
     is_stall(signature)
         && (net.loss > original.net.loss
             || net.corrupt > original.net.corrupt
+            || net.reorder > original.net.reorder
             || node.election_timeout() < shortest_timeout
             || is_slower(|scenario| scenario.net.delay)
             || is_slower(|scenario| scenario.disk.sync)
@@ -132,12 +140,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn unusable_network_discredits_every_failure() {
+        let mut scenario = Scenario::default();
+        (scenario.net.loss, scenario.net.corrupt) = (200_000, 100_000);
+        assert!(could_stall_correct_system(&scenario, &Scenario::default(), "sut/panic"));
+        assert!(!could_stall_correct_system(&scenario, &scenario, "sut/panic"));
+    }
+
+    #[test]
     fn harsher_environment_discredits_only_stalls() {
         for (change, liveness, recovery) in [
             ("node.snapshot-every = 1", false, false),
             ("node.heartbeat-ticks = 10", false, true),
             ("node.tick = '1ms'", true, true),
-            ("net.loss = 0.5", true, true),
+            ("net.loss = 0.2", true, true),
+            ("net.reorder = 0.2", true, true),
             ("disk.sync = { dist = 'fixed', value = '50ms' }", true, true),
         ] {
             let text = format!("about = 'x'\n{change}");
