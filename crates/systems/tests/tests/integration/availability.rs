@@ -282,7 +282,7 @@ fn disruptive_node_is_also_isolated_if_restarts_disabled_pre_vote() {
 
 #[test]
 fn stall_is_inconclusive_if_most_messages_are_held_longer_than_an_election() {
-    let text = "cluster = { nodes = 2, clients = 0 }\nlimits = { duration = '1ms', settle = '1s' }\n\
+    let text = "limits = { duration = '1ms', settle = '1s' }\n\
         net = { reorder = 1.0, reorder-hold = '5s' }";
     let verdict = run(text, 1).verdict;
     assert!(matches!(&verdict, Verdict::Unknown(why) if why.contains("too slow")), "{verdict:?}");
