@@ -198,6 +198,11 @@ impl EventOrder {
             self.suspect = None;
             findings.remove_matching(|found| found.core.contains(&suspect.seq));
             self.report(event, suspect.seq, pair, findings);
+        } else if event.node == suspect.node
+            && matches!(event.raft_event, RaftEvent::SnapshotInstalled { .. })
+        {
+            // The node has replaced its state, so its later events can't belong before the suspect.
+            self.suspect = None;
         }
     }
 

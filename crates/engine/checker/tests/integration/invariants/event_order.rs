@@ -104,3 +104,11 @@ fn recovered_event_must_come_first() {
     let mut run = Run::new();
     run.append(1, 1, 1).recover(1, 1, 0).assert_violation(OUT_OF_ORDER);
 }
+
+#[test]
+fn events_after_a_snapshot_installation_do_not_excuse_an_earlier_violation() {
+    let committed = RaftEvent::Commit { index: 2 };
+    let log = [append(1, 1), append(2, 1), committed, applied(1)];
+    let found = found(&[&log, &[taken(2), installed(1), append(2, 1), committed, applied(2)]]);
+    assert_eq!(found[0], "snapshot-prefix/ahead");
+}
