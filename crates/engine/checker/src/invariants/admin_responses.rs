@@ -50,9 +50,9 @@ enum Goal {
         /// Whether a configuration that includes the requested changes has been in effect at some
         /// point.
         met: bool,
-        /// The node that most recently reported a joint configuration, and the sequence number of
-        /// that event.
-        joint: Option<(NodeId, u64)>,
+        /// The newest configuration since the request, with the node that first reported it and
+        /// the sequence number of that event.
+        newest: Option<(Configuration, (NodeId, u64))>,
     },
     Transfer {
         to: NodeId,
@@ -99,7 +99,7 @@ impl AdminAnswers {
                 changes: changes.clone(),
                 base: configuration.index,
                 met: includes_changes(configuration, changes),
-                joint: None,
+                newest: None,
             },
             AdminRequest::Transfer { to } => {
                 let target = &replicas[*to];
@@ -125,8 +125,8 @@ impl AdminAnswers {
             return;
         }
         match open.goal {
-            Goal::Change { met: false, joint, .. } => {
-                report_change_not_applied(&open, joint, seq, findings);
+            Goal::Change { met: false, newest, .. } => {
+                report_change_not_applied(&open, newest, seq, findings);
             }
             Goal::Transfer { to, term, led: false } => {
                 let best = self.last_leader_term[to];
@@ -180,11 +180,11 @@ impl AdminAnswers {
 
     fn on_configuration(&mut self, event: NodeEvent<'_>, new: &Configuration) {
         for open in &mut self.open {
-            let Goal::Change { changes, base, met, joint } = &mut open.goal else { continue };
+            let Goal::Change { changes, base, met, newest } = &mut open.goal else { continue };
             if new.index > *base {
                 *met |= includes_changes(new, changes);
-                if !new.outgoing.is_empty() {
-                    *joint = Some((event.node, event.seq));
+                if newest.is_none_or(|(known, _)| known.index < new.index) {
+                    *newest = Some((*new, (event.node, event.seq)));
                 }
             }
         }
@@ -239,24 +239,27 @@ impl AdminAnswers {
 
 fn report_change_not_applied(
     open: &PendingAdminOp,
-    joint: Option<(NodeId, u64)>,
+    newest: Option<(Configuration, (NodeId, u64))>,
     seq: u64,
     findings: &mut ViolationLog,
 ) {
-    let asked = (0, open.seq);
-    if let Some(joint) = joint {
-        let message = format!(
-            "a membership change was reported as successful while still in joint consensus: n{} \
-             had entered a joint configuration, and no node had adopted a committed final \
-             configuration that includes the change",
-            joint.0
-        );
-        findings.report_for_op(open.id, Kind::StillJoint, &[asked, joint, (0, seq)], message);
-    } else {
-        let message = "a membership change was reported as successful, but no node had adopted a \
-             committed configuration that includes it";
-        findings.report_for_op(open.id, Kind::NotApplied, &[asked, (0, seq)], message.into());
-    }
+    let (requested, done) = ((0, open.seq), (0, seq));
+    let prefix = "a membership change was reported as successful";
+    let Some((configuration, adopted)) = newest else {
+        let message =
+            format!("{prefix}, but no node had adopted a committed configuration that includes it");
+        return findings.report_for_op(open.id, Kind::NotApplied, &[requested, done], message);
+    };
+    let (kind, problem) = match configuration.outgoing.is_empty() {
+        true => (Kind::NotApplied, "doesn't include it"),
+        false => (Kind::StillJoint, "is still joint"),
+    };
+    let message = format!(
+        "{prefix}, but the newest committed configuration {problem}: n{} adopted \
+         ({configuration}) at index {}",
+        adopted.0, configuration.index
+    );
+    findings.report_for_op(open.id, kind, &[requested, adopted, done], message);
 }
 
 /// Describes the last term in which `node` was leader, for a violation message.

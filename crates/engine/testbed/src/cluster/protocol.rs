@@ -4,6 +4,7 @@
 //! their ID. Every effect and status therefore passes through this module first. Invalid or
 //! unbounded output is a [`ProtocolError`], which fails the run as `sut/protocol-error`.
 
+use squall_history::OpId;
 use squall_system::files::parent_dir;
 use squall_system::{
     Effect, Halt, HaltReason, Nanos, NodeId, NodeSet, NodeStatus, Output, OutputKind, RaftEvent,
@@ -46,7 +47,10 @@ pub(crate) enum ProtocolError {
          last started"
     )]
     UnexpectedReply(RequestId),
-    #[error("it replied to request {request} with {found}, but that request needs {expected}")]
+    #[error(
+        "it replied to request {request} (op {}) with {found}, but that request needs {expected}",
+        OpId::from_request_id(*.request)
+    )]
     WrongResponse { request: RequestId, found: &'static str, expected: &'static str },
     #[error("{place} refers to node {node}, but the node IDs are 1 to {nodes}")]
     UnknownNode { place: &'static str, node: NodeId, nodes: NodeId },

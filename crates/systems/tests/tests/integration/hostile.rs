@@ -95,7 +95,7 @@ fn invalid_output_is_a_protocol_error() {
     let cases: [(Behavior, &str); 15] = [
         (|_, e| e.reply(999_999, DONE), "replied to request 999999"),
         (|id, e| (0..2).for_each(|_| e.reply(id, Reply::Unknown(""))), "already answered"),
-        (|id, e| e.reply(id, DONE), "with `done`, but that request needs `value`"),
+        (|id, e| e.reply(id, DONE), ".1) with `done`, but that request needs `value`"),
         (|_, e| e.send(99, 0), "refers to node 99"),
         (|_, e| e.set_timer(Timer("t"), 0, true), "periodic timer `t` to 0ns"),
         (|_, e| e.emit(RaftEvent::Commit { index: 1 << 40 }), "log index 1099511627776"),

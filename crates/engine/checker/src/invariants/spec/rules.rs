@@ -346,14 +346,15 @@ impl Step<'_> {
         if role == Role::Candidate
             && needs_pre_vote
             && timeout_now_term < Some(previous)
-            && let Some(shortfall) =
-                self.missing_quorum(|_, peer| peer.pre_vote_granted >= Some(previous))
+            && let Some(missing) =
+                self.missing_voters(|_, peer| peer.pre_vote_granted >= Some(previous))
         {
             violation!(
                 self,
                 PreVoteSkipped,
                 [state.since.role, state.since.configuration],
-                "started an election for term {term} with pre-votes from only {shortfall}"
+                "started an election for term {term} without a quorum of pre-votes: it had none \
+                 for that term from {missing}"
             );
         }
     }
@@ -580,12 +581,13 @@ impl Step<'_> {
         let may_have_voted = |id| !knows_votes || votes[id].0 > term || votes[id] == (term, node);
         let has_voted =
             |id, peer: &Peer| peer.vote_granted >= term || peer.is_opaque && may_have_voted(id);
-        if let Some(shortfall) = self.missing_quorum(has_voted).filter(|_| led != term) {
+        if let Some(missing) = self.missing_voters(has_voted).filter(|_| led != term) {
             violation!(
                 self,
                 ElectedWithoutQuorum,
                 [state.since.role, state.since.configuration],
-                "became leader in term {term} with votes from only {shortfall}"
+                "became leader in term {term} without a quorum of votes: it had none for that term \
+                 from {missing}"
             );
         }
         self.knowledge.old_configuration = None;
@@ -1099,7 +1101,7 @@ impl Step<'_> {
                 LeaseExpired,
                 [self.state.since.configuration, request.seq],
                 "served a lease read although, within the election timeout of {} ms, its \
-                 leadership was confirmed by only {shortfall}",
+                 leadership could have been confirmed by only {shortfall}",
                 timeout / MILLISECOND
             );
         }
@@ -1164,6 +1166,14 @@ impl Step<'_> {
     fn missing_quorum(&self, supports: impl Fn(NodeId, &Peer) -> bool) -> Option<String> {
         let configuration = self.state.configuration.filter(|_| !self.has_quorum(&supports))?;
         Some(format!("{} ({configuration})", node_list(self.supporters(supports))))
+    }
+
+    /// Like [`Self::missing_quorum`], but describes the voters that don't satisfy `supports`. Use
+    /// this if `supports` is an overestimate, because only those voters are then certain.
+    fn missing_voters(&self, supports: impl Fn(NodeId, &Peer) -> bool) -> Option<String> {
+        let configuration = self.state.configuration.filter(|_| !self.has_quorum(&supports))?;
+        let missing = configuration.all_voters().difference(self.supporters(supports));
+        Some(format!("{} ({configuration})", node_list(missing)))
     }
 
     #[cold]

@@ -120,6 +120,11 @@ fn change_cannot_succeed_while_still_joint() {
     entered().done().assert_violation(STILL_JOINT);
     entered().conf(2, 5, &[1, 2, 4], &[1, 2, 3]).done().assert_violation(STILL_JOINT);
     entered().given_up().assert_ok();
+    // The cluster has left joint consensus without the change, although n2 hasn't noticed yet.
+    let mut run = configured();
+    run.request_change(&swap).conf(1, 5, &[1, 2], &[1, 2, 3]);
+    run.conf(1, 6, &[1, 2], &[]).conf(2, 5, &[1, 2], &[1, 2, 3]);
+    run.done().assert_violation(NOT_IN_FORCE);
 }
 
 #[test]

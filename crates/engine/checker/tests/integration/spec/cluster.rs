@@ -46,7 +46,7 @@ pub(super) fn heartbeat(term: u64, commit: u64) -> MessageSummary {
 
 /// A scripted run of the voters n1 to n3 and the learner n4, with an election timeout of 150 ms.
 pub(super) struct Cluster {
-    checker: Checker,
+    pub(super) checker: Checker,
     seq: u64,
     now: Nanos,
     /// The latest input of each node.

@@ -117,7 +117,10 @@ fn follower_waits_for_its_election_timeout() {
 
 #[test]
 fn election_follows_a_successful_pre_vote() {
-    fresh().role(1, Candidate, 1).breaks("pre-vote-skipped");
+    let message_of = |cluster: &Cluster| cluster.checker.violations()[0].message.to_string();
+    let mut cluster = fresh();
+    cluster.role(1, Candidate, 1).breaks("pre-vote-skipped");
+    assert!(message_of(&cluster).contains("it had none for that term from n2, n3 (voters"));
     Cluster::new(&allowing(&[RaftVariation::EarlyElections])).role(1, Candidate, 1).conforms();
     let mut cluster = fresh();
     cluster.role(1, PreCandidate, 0).deliver(1, 2, request(PreVote, 1, (0, 0)));
