@@ -14,7 +14,8 @@ use squall_report::why::{
     ReportedConfiguration, explain_failure,
 };
 use squall_system::{
-    EffectKind, MessageKind, MessageSummary, NodeId, NodeSet, RaftEvent, ReadPath, Role,
+    AdminRequest, ConfChange, EffectKind, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet,
+    RaftEvent, ReadPath, Role,
 };
 use squall_trace::{CrashKind, DropReason, Event, EventKind, Phase};
 
@@ -66,15 +67,28 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
         _ => step.kind.subject().node,
     };
     let check = Check { events, end, step, node: fact.node.unwrap_or(0), fact };
-    let families =
-        [Check::context, Check::election, Check::replication, Check::divergence, Check::read];
-    let more = [Check::storage, Check::operation, Check::stalled_exchange, Check::stalled_node];
-    let rest =
-        [Check::log, Check::read_index, Check::stalled_protocol, Check::unsynced, Check::snapshot];
+    let families = [
+        Check::context,
+        Check::election,
+        Check::replication,
+        Check::log,
+        Check::snapshot,
+        Check::divergence,
+        Check::storage,
+        Check::unsynced,
+        Check::operation,
+        Check::membership,
+        Check::read,
+        Check::read_index,
+        Check::stalled_exchange,
+        Check::stalled_protocol,
+        Check::stalled_node,
+        Check::omission,
+    ];
     is_cited
         && (is_state || actor == fact.node)
         && fact.evidence.last().is_some_and(|last| *last < events.len() as u64)
-        && families.iter().chain(&more).chain(&rest).any(|family| family(&check) == Some(true))
+        && families.iter().any(|family| family(&check) == Some(true))
 }
 
 /// The state that a node has reported since it last started.
@@ -162,6 +176,10 @@ struct Message {
 impl Message {
     fn is(&self, kind: MessageKind, reject: bool) -> bool {
         self.fields.kind == kind && self.fields.reject == Some(reject)
+    }
+
+    fn is_vote_request(&self) -> bool {
+        [MessageKind::Vote, MessageKind::PreVote].contains(&self.fields.kind)
     }
 
     fn end(&self) -> Option<u64> {
@@ -372,6 +390,12 @@ impl<'a> Check<'a> {
                 step?.is(MessageKind::VoteResponse, false)
                     && (step?.to, step?.fields.term) == (rival, Some(term))
                     && self.notes(seq).any(|own| own == RaftEvent::Vote { term, candidate: node })
+            }
+            Claim::VotedAndWon { term, rival } => {
+                let is_elected = |own| matches!(own, RaftEvent::Role { role: Role::Leader, term: led, .. } if led == term);
+                step?.is(MessageKind::VoteResponse, false)
+                    && (step?.to, step?.fields.term) == (rival, Some(term))
+                    && self.notes(self.events.len() as u64).any(is_elected)
             }
             Claim::VotedForOutdatedLog { candidate, own, theirs } => {
                 let request = self.received(node, seq).find(|request| {
@@ -827,24 +851,20 @@ impl<'a> Check<'a> {
                 self.success(op)?.0 == self.step
                     && matches!(attempt.kind, EventKind::Attempt { id, to, .. } if (id, to) == (op, node))
             }
-            Claim::AnsweredWhileJoint { op, index } => {
-                let done = self.first("admin.ok", op, None)?;
-                let request = self.before(done).rfind(
-                    |event| matches!(event.kind, EventKind::Request { id, .. } if id == op),
-                )?;
-                let used = self.model(node, done).configuration?;
-                request.kind.subject().node == Some(node)
-                    && (used.index == index && !used.outgoing.is_empty())
-            }
-            Claim::FailedAfterProposal { op } => {
+            Claim::FailedAfterProposal { op, action } => {
                 let fails = |event: &Event| match &event.kind {
                     EventKind::Return { id, outcome, .. } => {
                         *id == op && matches!(**outcome, Outcome::Failed(_))
                     }
                     _ => false,
                 };
-                (self.step.kind.name(), self.step.kind.subject().op) == ("raft.propose", Some(op))
-                    && self.events.iter().any(fails)
+                let is_proposal = |raft_event| match raft_event {
+                    RaftEvent::Proposed { request, forwarded } => {
+                        OpId::from_request_id(request) == op && forwarded == (action == "forwarded")
+                    }
+                    _ => false,
+                };
+                self.notes(seq + 1).any(is_proposal) && self.events.iter().any(fails)
             }
             Claim::ProposedRepeatedly { op, count } => {
                 let proposals =
@@ -868,6 +888,46 @@ impl<'a> Check<'a> {
         })
     }
 
+    fn membership(&self) -> Option<bool> {
+        let node = self.node;
+        Some(match self.fact.claim {
+            Claim::AnsweredWhileJoint { op, index } => {
+                let done = self.first("admin.ok", op, None)?;
+                let request = self.before(done).rfind(
+                    |event| matches!(event.kind, EventKind::Request { id, .. } if id == op),
+                )?;
+                let used = self.model(node, done).configuration?;
+                request.kind.subject().node == Some(node)
+                    && (used.index == index && !used.outgoing.is_empty())
+            }
+            Claim::AnsweredWithoutChange { op, index } => {
+                let (invoked, done) =
+                    (self.first("admin.invoke", op, None)?, self.first("admin.ok", op, None)?);
+                let EventKind::AdminInvoke { admin, .. } = &self.events[invoked as usize].kind
+                else {
+                    return None;
+                };
+                let AdminRequest::Reconfigure { changes, .. } = &**admin else { return None };
+                let request = self.before(done).rfind(
+                    |event| matches!(event.kind, EventKind::Request { id, .. } if id == op),
+                )?;
+                let used = self.model(node, done).configuration?;
+                let is_included = |change: &ConfChange| {
+                    let roles = [used.voters, used.learners].map(|set| set.contains(change.node()));
+                    match change {
+                        ConfChange::AddVoter(_) => roles[0],
+                        ConfChange::AddLearner(_) => roles[1],
+                        ConfChange::Remove(_) => roles == [false; 2],
+                    }
+                };
+                request.kind.subject().node == Some(node)
+                    && used.index == index
+                    && !changes.iter().all(is_included)
+            }
+            _ => false,
+        })
+    }
+
     fn read(&self) -> Option<bool> {
         let (node, seq, subject) = (self.node, self.step.seq, self.step.kind.subject());
         let arrival = |op, node| self.first("op.request", op, Some(node));
@@ -884,6 +944,18 @@ impl<'a> Check<'a> {
                     && subject.index? == index
                     && index < required
                     && answers.map(|answer| answer.fields.index).min()? == Some(required)
+            }
+            Claim::ReadIndexUnconfirmed { to, op, heard, configuration } => {
+                let request = self.evidence().find(|event| event.kind.name() == "msg.recv")?;
+                let (arrived, asked) = (arrival(op, to)?, self.message(request)?);
+                let answer = self.message(self.step)?;
+                let mut responses = self.received(node, seq).filter(|m| m.sent > request.seq);
+                (asked.from, asked.fields.kind) == (to, MessageKind::ReadIndex)
+                    && (answer.to, answer.fields.kind) == (to, MessageKind::ReadIndexResponse)
+                    && asked.sent > arrived
+                    && responses.all(|response| heard.contains(response.from))
+                    && self.own().configuration? == configuration
+                    && !is_quorum(configuration, heard)
             }
             Claim::ReadAfterTransfer { op, to } => {
                 serves(op)
@@ -1125,6 +1197,57 @@ impl<'a> Check<'a> {
                 self.model(node, end).is_leader()
                     && (last(node)?, last(to)?) == (own, theirs)
                     && !sent(to, since).any(has_data)
+            }
+            _ => false,
+        })
+    }
+
+    fn omission(&self) -> Option<bool> {
+        let (node, end) = (self.node, self.end);
+        Some(match &self.fact.claim {
+            Claim::IgnoredVoteRequests { from, count, since } => {
+                let requests = self.received(node, end).filter(|request| {
+                    request.from == *from && request.at >= since.0 && request.is_vote_request()
+                });
+                requests.count() == *count
+                    && !self.sent(node, end).any(|Message { to, at, fields, .. }| {
+                        (to == *from && at >= since.0)
+                            && [MessageKind::VoteResponse, MessageKind::PreVoteResponse]
+                                .contains(&fields.kind)
+                    })
+            }
+            Claim::VoterNotAsked { voter, since } => {
+                let used = self.model(node, end).configuration?;
+                let sent = self.sent(node, end).filter(|m| m.at >= since.0 && m.is_vote_request());
+                let asked: NodeSet = sent.map(|request| request.to).collect();
+                (used.voters.contains(*voter) || used.outgoing.contains(*voter))
+                    && !(asked.is_empty() || asked.contains(*voter))
+            }
+            Claim::UnawareOfChange { index, peer } => {
+                let (own, theirs) = (self.model(node, end), self.model(*peer, end));
+                let is_change = |raft_event| matches!(raft_event, RaftEvent::Append { index: at, kind: EntryKind::Conf, .. } if at == *index);
+                self.notes(end).any(is_change)
+                    && own.log.get(index)?.0 == theirs.log.get(index)?.0
+                    && own.commit?.max(own.configuration?.index) < *index
+                    && theirs.commit? >= *index
+            }
+            Claim::NotRetransmitted { to, count } => {
+                let (first, last) = (
+                    self.step.seq,
+                    *self.fact.evidence.iter().rfind(|seq| {
+                        let event = &self.events[**seq as usize];
+                        event.kind.name() == "msg.send" && event.kind.subject().node == Some(node)
+                    })?,
+                );
+                let responses = |before| {
+                    let received = self.received(node, before).filter(|m| m.from == *to);
+                    received.filter(|m| m.fields.kind == MessageKind::HeartbeatResponse).count()
+                };
+                responses(last) - responses(first) == *count
+                    && self.sent(node, last).filter(|m| m.to == *to && m.sent > first).all(|m| {
+                        m.fields.kind != MessageKind::Snapshot
+                            && (m.fields.kind != MessageKind::Append || m.fields.entries == Some(0))
+                    })
             }
             _ => false,
         })

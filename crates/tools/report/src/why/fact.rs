@@ -91,6 +91,8 @@ claims! {
         "granted its vote in term {term} to both n{first} and n{second}.",
     VotedForRival { term: u64, rival: NodeId }
         "granted its vote in term {term} to n{rival}, although it had already voted for itself.",
+    VotedAndWon { term: u64, rival: NodeId }
+        "granted its vote in term {term} to n{rival}, and also became the leader of that term.",
     VotedForOutdatedLog { candidate: NodeId, own: EntryPosition, theirs: EntryPosition }
         "voted for n{candidate}, whose log was less up to date than its own: n{candidate}'s \
              log ended at {theirs}, while its own ended at {own}.",
@@ -133,6 +135,9 @@ claims! {
     DiscardedAcknowledged { to: NodeId, index: u64, term: u64, last: u64 }
         "truncated its log to index {last} in term {term}, after it had acknowledged index {index} \
          to n{to} in the same term.",
+    NotRetransmitted { to: NodeId, count: usize }
+        "received {count} heartbeat responses from n{to}, starting at the marked event, without \
+         sending it any entries.",
     InstalledOldSnapshot { index: u64, applied: u64 }
         "installed a snapshot at index {index}, although it had already applied index {applied}.",
     CompactedBeyondSnapshot { index: u64, snapshot: u64 }
@@ -216,10 +221,13 @@ claims! {
     AnsweredWhileJoint { op: OpId, index: u64 }
         "was the last node to receive op {op}, and was still in the joint configuration at index \
          {index} when that operation succeeded.",
-    FailedAfterProposal { op: OpId }
-        "proposed op {op}, but the client was told that the operation had failed.",
+    AnsweredWithoutChange { op: OpId, index: u64 }
+        "was the last node to receive op {op}. When that operation succeeded, it was using the \
+         configuration at index {index}, which doesn't include the requested change.",
+    FailedAfterProposal { op: OpId, action: &'static str }
+        "{action} op {op}, but the client was told that the operation had failed.",
     ProposedRepeatedly { op: OpId, count: usize }
-        "proposed op {op} again. In total, it was proposed {count} times.",
+        "submitted op {op} again. In total, it was proposed or forwarded {count} times.",
     ReadMissedWrite { op: OpId, index: u64, write: OpId, written: u64 }
         "served op {op} from its state at index {index}, although op {write} had already \
          completed at index {written}.",
@@ -254,6 +262,9 @@ claims! {
     StaleReadIndex { to: NodeId, index: u64, op: OpId, committed: u64 }
         "gave n{to} the read index {index}, the last that n{to} received before serving op {op}. \
          Index {committed} was committed before that request arrived.",
+    ReadIndexUnconfirmed { to: NodeId, op: OpId, heard: NodeSet, configuration: ReportedConfiguration }
+        "gave n{to} a read index without confirmation from a quorum. Since n{to} requested one \
+         for op {op}, only {heard} could have confirmed its leadership ({configuration}).",
     RequestInterrupted { op: OpId }
         "changed its role or replaced its log after it had received op {op}, and the client got \
          no result from it.",
@@ -289,6 +300,15 @@ claims! {
     IgnoredPreVotes { term: u64, votes: NodeSet, configuration: ReportedConfiguration }
         "requested no votes for term {term}, although counting itself it had pre-votes from \
          {votes}, which is a quorum ({configuration}).",
+    IgnoredVoteRequests { from: NodeId, count: usize, since: DisplayTime }
+        "received {count} vote or pre-vote requests from n{from} since {since}, and responded to \
+         none.",
+    VoterNotAsked { voter: NodeId, since: DisplayTime }
+        "has been campaigning, but has not requested a vote or pre-vote from n{voter} since \
+         {since}, although n{voter} is a voter in its configuration.",
+    UnawareOfChange { index: u64, peer: NodeId }
+        "has the membership change at index {index} in its log, but has neither committed nor \
+         adopted it, although n{peer} has committed it.",
     NeverCampaigned { last: EntryPosition, since: DisplayTime }
         "has requested no votes since {since}, although no reachable node has a more \
              up-to-date log. Its log ends at {last}.",

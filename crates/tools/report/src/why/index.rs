@@ -77,6 +77,15 @@ pub(super) fn node_of(event: &Event) -> Option<NodeId> {
     event.kind.subject().node
 }
 
+/// Returns the node that took the step `event`. For a response to a client, this is the node that
+/// responded.
+pub(super) fn actor_of(event: &Event) -> Option<NodeId> {
+    match event.kind {
+        EventKind::Return { node, .. } => Some(node).filter(|node| *node != 0),
+        _ => node_of(event),
+    }
+}
+
 /// Collects nodes into a set, ignoring the invalid IDs that a corrupt trace may contain.
 pub(super) fn node_set(nodes: impl IntoIterator<Item = NodeId>) -> NodeSet {
     nodes.into_iter().filter(|node| (1..=NodeSet::MAX).contains(node)).collect()
@@ -110,6 +119,14 @@ impl<'a> SentMessage<'a> {
         self.fields.kind == kind
             && self.fields.reject != Some(true)
             && self.fields.term.is_none_or(|sent| sent == term)
+    }
+
+    /// Returns `true` unless this message is known to carry neither entries nor a snapshot.
+    pub(super) fn may_carry_entries(&self) -> bool {
+        match self.fields.kind {
+            MessageKind::Append => self.fields.entries != Some(0),
+            kind => kind == MessageKind::Snapshot || kind == MessageKind::Other,
+        }
     }
 
     /// Returns the indexes of the entries in an append, if they are known.

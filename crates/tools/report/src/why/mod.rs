@@ -34,7 +34,7 @@ use squall_trace::{Event, EventKind, Phase, text};
 
 pub use explanation::{DEFAULT_MAX_ROWS, Explanation, ExplanationSection};
 pub use fact::{Claim, DisplayTime, EntryPosition, Fact, NodeView, ReportedConfiguration};
-use index::{SentMessage, Topic, TraceIndex, node_of, node_set, raft};
+use index::{SentMessage, Topic, TraceIndex, actor_of, node_of, node_set, raft};
 use stall::Stall;
 pub use target::ExplainTarget;
 
@@ -78,14 +78,18 @@ pub fn explain_failure(events: &[Event], target: &ExplainTarget) -> Result<Expla
 
 /// Returns the violation with the given signature, and the event that reported it.
 ///
-/// If `signature` is `None`, returns the violation whose last cited event is earliest.
+/// If `signature` is `None`, returns the violation that was established first.
 fn find_violation<'a>(
     events: &'a [Event],
     signature: Option<&str>,
 ) -> Result<(&'a Event, &'a Violation), String> {
     let all = || events.iter().filter_map(|event| Some((event, event.kind.violation()?)));
     let Some(signature) = signature else {
-        let first = all().min_by_key(|(event, found)| found.core.last().unwrap_or(&event.seq));
+        // A stall cites the events at its start, but is only established when it is reported.
+        let first = all().min_by_key(|(event, found)| match found.core.last() {
+            Some(last) if !is_stall(found) => *last,
+            _ => event.seq,
+        });
         return first.ok_or_else(|| "the trace contains no violation".to_owned());
     };
     let is_wanted =
@@ -95,6 +99,11 @@ fn find_violation<'a>(
         let names: Vec<String> = names.into_iter().collect();
         format!("the trace has no violation `{signature}`; it contains: {}", names.join(", "))
     })
+}
+
+/// Returns `true` if `violation` is a lack of progress.
+fn is_stall(violation: &Violation) -> bool {
+    ["liveness", "availability", "recovery"].contains(&&*violation.check)
 }
 
 /// Assembles an [`Explanation`] section by section.
@@ -118,7 +127,7 @@ impl<'a> Builder<'_, 'a> {
         // Treat a violation of an unknown check as a stall if time passed after its last cited
         // event, because the check was then waiting for something to happen.
         let is_overdue = check.is_none() && cited.last().is_none_or(|last| last.at < violation.at);
-        if is_overdue || [liveness.name, "availability", "recovery"].contains(&&*violation.check) {
+        if is_overdue || is_stall(violation) {
             let reached = trace.until(event.seq).iter().find(|later| later.at > violation.at);
             self.explain_stall(
                 &cited,
@@ -199,10 +208,7 @@ impl<'a> Builder<'_, 'a> {
             |event: &&&Event| node_of(event).is_some() || event.kind.subject().op.is_some();
         let Some(&last) = cited.iter().rfind(has_actor).or(cited.last()) else { return };
         let chain = causal_chain(trace, last);
-        let responders = cited.iter().filter_map(|event| match event.kind {
-            EventKind::Return { node, .. } => Some(node),
-            _ => node_of(event),
-        });
+        let responders = cited.iter().copied().filter_map(actor_of);
         let nodes =
             node_set(responders.chain(chain.iter().rev().take(4).copied().filter_map(node_of)));
         let recoveries = nodes.iter().filter_map(|node| {
@@ -221,7 +227,8 @@ impl<'a> Builder<'_, 'a> {
             ops
         };
         facts.extend(operations::examine(trace, ops));
-        facts.extend(operations::answered_while_joint(trace, last));
+        facts.extend(operations::unfinished_change(trace, last));
+        facts.extend(rules::not_retransmitted(trace, cited[0], last));
         // A recovery is relevant if it breaks a rule, for example by losing data, or if it lies
         // between two cited events of the same node.
         let is_spanned = |recovery: &Event| {
@@ -254,7 +261,7 @@ impl<'a> Builder<'_, 'a> {
         if facts.is_empty() {
             facts.extend(storage::ignored_error(trace, last));
         }
-        let blamed = facts.first().filter(|fact| fact.node != node_of(last));
+        let blamed = facts.first().filter(|fact| fact.step != last.seq);
         self.list_preceding(blamed.and_then(|fact| trace.event(fact.step)).unwrap_or(last));
         if self.explanation.is_violation {
             let retried = ops.iter().filter_map(|op| operations::proposed_repeatedly(trace, *op));
@@ -267,7 +274,7 @@ impl<'a> Builder<'_, 'a> {
 
     /// Adds sections that list the last inputs and state changes at a node before its event `last`.
     fn list_preceding(&mut self, last: &'a Event) {
-        let (trace, Some(node)) = (self.trace, node_of(last)) else { return };
+        let (trace, Some(node)) = (self.trace, actor_of(last)) else { return };
         let own =
             || trace.until(last.seq).iter().rev().filter(|event| node_of(event) == Some(node));
         let recent = own().filter(|event| {

@@ -1,11 +1,13 @@
 //! Finds bugs in how nodes served client operations, such as early responses and stale reads.
 
 use squall_history::{OpId, Outcome};
-use squall_system::{MessageKind, NodeId, Op, Output, RaftEvent, ReadPath};
+use squall_system::{
+    AdminRequest, ConfChange, MessageKind, NodeId, Op, Output, RaftEvent, ReadPath,
+};
 use squall_trace::{Event, EventKind};
 
 use super::fact::{Claim, DisplayTime, Fact};
-use super::index::{SentMessage, Topic, TraceIndex, is_append, node_of, node_set, raft};
+use super::index::{SentMessage, Topic, TraceIndex, actor_of, is_append, node_of, node_set, raft};
 use super::rules;
 
 /// Returns the events that belong to an operation.
@@ -106,8 +108,13 @@ fn failed_after_proposal(events: &[&Event]) -> Option<Fact> {
         matches!(&event.kind, EventKind::Return { outcome, .. } if matches!(**outcome, Outcome::Failed(_)))
     })?;
     let proposed = *proposals(events).last()?;
-    let claim = Claim::FailedAfterProposal { op: failed.kind.subject().op? };
-    Some(Fact::new(proposed, claim).citing([failed]))
+    let is_forwarded = matches!(raft(proposed), Some(RaftEvent::Proposed { forwarded: true, .. }));
+    let action = if is_forwarded { "forwarded" } else { "proposed" };
+    let claim = Claim::FailedAfterProposal { op: failed.kind.subject().op?, action };
+    // If a later attempt went to another node, the trace doesn't show the proposer's response.
+    let node = node_of(proposed);
+    let step = if actor_of(failed) == node { failed } else { proposed };
+    Some(Fact { node, ..Fact::new(step, claim) }.citing([proposed, failed]))
 }
 
 /// Explains how another node became leader while the node that served `read` still held its lease.
@@ -161,17 +168,30 @@ fn answered_early(trace: &TraceIndex<'_>, write: &Completed<'_>) -> Option<Fact>
     is_early.then(|| write.fact(Claim::AnsweredBeforePersist { op, index }).citing([previous]))
 }
 
-/// Returns a fact if a membership change completed while the node that handled it was still in the
-/// joint configuration.
-pub(super) fn answered_while_joint(trace: &TraceIndex<'_>, done: &Event) -> Option<Fact> {
+/// Returns a fact if a membership change succeeded while the node that handled it was still in the
+/// joint configuration, or in a configuration without that change.
+pub(super) fn unfinished_change(trace: &TraceIndex<'_>, done: &Event) -> Option<Fact> {
     let EventKind::AdminDone { id: op } = done.kind else { return None };
-    let request = events(trace, op)
-        .into_iter()
+    let events = events(trace, op);
+    let request = *events
+        .iter()
         .rfind(|event| matches!(event.kind, EventKind::Request { .. }) && event.seq < done.seq)?;
     let (used, configured) = trace.configuration(node_of(request)?, done.seq)?;
-    let claim = Claim::AnsweredWhileJoint { op, index: used.index };
-    (!used.outgoing.is_empty() && request.seq < configured.seq)
-        .then(|| Fact::new(configured, claim).citing([request, done]))
+    let (is_new, index) = (request.seq < configured.seq, used.index);
+    if !used.outgoing.is_empty() {
+        let fact = Fact::new(configured, Claim::AnsweredWhileJoint { op, index });
+        return is_new.then(|| fact.citing([request, done]));
+    }
+    let EventKind::AdminInvoke { admin, .. } = &events[0].kind else { return None };
+    let AdminRequest::Reconfigure { changes, .. } = &**admin else { return None };
+    let is_missing = changes.iter().any(|change| match *change {
+        ConfChange::AddVoter(node) => !used.voters.contains(node),
+        ConfChange::AddLearner(node) => !used.learners.contains(node),
+        ConfChange::Remove(node) => used.members().contains(node),
+    });
+    let step = if is_new { configured } else { request };
+    let fact = Fact::new(step, Claim::AnsweredWithoutChange { op, index });
+    is_missing.then(|| fact.citing([events[0], request, configured, done]))
 }
 
 /// Returns a fact if `op` was proposed more than once. Repeated proposals are only harmless if
@@ -220,6 +240,9 @@ fn unsafe_read(trace: &TraceIndex<'_>, op: OpId, events: &[&Event], read: &Event
             );
         }
         let answer = answers(0).next_back()?;
+        if let Some(fact) = unconfirmed_read_index(trace, op, arrived, answer) {
+            return Some(fact.citing([arrived, read]));
+        }
         let (required, (committed, event)) = (answer.fields.index?, newest?);
         if required >= committed {
             let claim = Claim::ReadBelowLastReadIndex { op, index, required };
@@ -240,6 +263,34 @@ fn unsafe_read(trace: &TraceIndex<'_>, op: OpId, events: &[&Event], read: &Event
             .citing(role)
             .citing(rules::triggering_message(trace, read))
     })
+}
+
+/// Returns a fact if a leader sent the read index `answer` before a quorum had confirmed its
+/// leadership. `arrived` is the event in which the follower received `op`.
+///
+/// Returns `None` if `answer` may belong to an older request, which a quorum may have confirmed.
+fn unconfirmed_read_index(
+    trace: &TraceIndex<'_>,
+    op: OpId,
+    arrived: &Event,
+    answer: SentMessage<'_>,
+) -> Option<Fact> {
+    let SentMessage { from: leader, to, sent, .. } = answer;
+    let (_, elected) = trace.leads(leader, sent.seq)?;
+    let previous = trace
+        .sent(leader, elected.seq..sent.seq)
+        .rfind(|earlier| (earlier.to, earlier.fields.kind) == (to, MessageKind::ReadIndexResponse));
+    let since = previous.map_or(elected.seq, |previous| previous.sent.seq);
+    let mut received = trace.received(leader, since..sent.seq);
+    let (request, delivery) = received
+        .find(|(request, _)| (request.from, request.fields.kind) == (to, MessageKind::ReadIndex))
+        .filter(|(request, _)| request.sent.seq > arrived.seq)?;
+    let responses = received.filter(|(response, _)| response.sent.seq > delivery.seq);
+    let heard = node_set(responses.map(|(response, _)| response.from).chain([leader]));
+    let (configuration, configured) = trace.configuration(leader, sent.seq)?;
+    let claim = Claim::ReadIndexUnconfirmed { to, op, heard, configuration };
+    (!configuration.has_quorum(heard))
+        .then(|| Fact::new(sent, claim).citing([configured, request.sent, delivery]))
 }
 
 /// Returns a fact that explains why a leader served a read at the stale index `index`: either it

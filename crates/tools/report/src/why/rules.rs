@@ -9,6 +9,7 @@ use squall_trace::{Event, EventKind};
 
 use super::fact::{Claim, EntryPosition, Fact};
 use super::index::{SentMessage, Topic, TraceIndex, is_append, log_end, node_of, node_set, raft};
+use super::stall::MIN_REPEATS;
 
 /// Returns the earlier events that justify `event`, such as the votes that elected a leader.
 pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<&'a Event> {
@@ -65,11 +66,8 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
         _ => match (&event.kind, SentMessage::of(event)) {
             (EventKind::Halt { .. } | EventKind::Panic { .. }, _) => {
                 let removed = removals(trace, node, 0..seq).next_back();
-                vec![
-                    triggering_message(trace, event),
-                    last_sent(&[MessageKind::AppendResponse]),
-                    removed,
-                ]
+                let acknowledged = last_sent(&[MessageKind::AppendResponse]);
+                vec![triggering_message(trace, event), acknowledged, removed]
             }
             (_, Some(message)) if message.accepts(MessageKind::AppendResponse) => {
                 let index = message.fields.index;
@@ -84,12 +82,45 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
                 let commit = trace.commit(node, seq).filter(|_| message.fields.commit > Some(0));
                 let corrupted =
                     trace.transit(event).filter(|delivery| check(trace, delivery).is_some());
-                corrupted.map(Some).chain([commit.map(|(_, event)| event)]).collect()
+                let progress = follower_progress(trace, message);
+                corrupted
+                    .map(Some)
+                    .chain([commit.map(|(_, event)| event)])
+                    .chain(progress)
+                    .collect()
             }
             _ => Vec::new(),
         },
     };
     found.into_iter().flatten().collect()
+}
+
+/// Returns the last acknowledgment from the recipient of a heartbeat, and the last snapshot that
+/// was sent to it. These determine the heartbeat's commit index.
+fn follower_progress<'a>(
+    trace: &TraceIndex<'a>,
+    message: SentMessage<'a>,
+) -> [Option<&'a Event>; 2] {
+    let SentMessage { from, to, fields, sent } = message;
+    let leads = trace.leads(from, sent.seq).filter(|_| fields.kind == MessageKind::Heartbeat);
+    let Some((_, elected)) = leads else { return [None; 2] };
+    let snapshot = trace
+        .sent(from, elected.seq..sent.seq)
+        .rfind(|earlier| (earlier.to, earlier.fields.kind) == (to, MessageKind::Snapshot));
+    [last_append_response(trace, from, to, sent.seq), snapshot.map(|snapshot| snapshot.sent)]
+}
+
+/// Returns the send event of the last append response that `leader` received from `follower`.
+fn last_append_response<'a>(
+    trace: &TraceIndex<'a>,
+    leader: NodeId,
+    follower: NodeId,
+    before: u64,
+) -> Option<&'a Event> {
+    let mut received = trace.received(leader, 0..before).map(|(message, _)| message);
+    let found = received
+        .rfind(|reply| (reply.from, reply.fields.kind) == (follower, MessageKind::AppendResponse));
+    found.map(|reply| reply.sent)
 }
 
 /// Returns the last message of one of the given kinds that a node sent, other than a rejection.
@@ -298,15 +329,21 @@ fn voted_twice(trace: &TraceIndex<'_>, vote: SentMessage<'_>) -> Option<Fact> {
         (is_for_other || earlier.fields.kind == MessageKind::Vote)
             && earlier.fields.term == Some(term)
     })?;
-    // A vote request counts as a vote for the sender only if the sender also reported that vote.
-    let first = if earlier.fields.kind == MessageKind::Vote { vote.from } else { earlier.to };
-    let mut votes = trace.history(vote.from, Topic::Vote, 0..vote.sent.seq);
-    if first == vote.from {
-        votes.find(|own| raft(own) == Some(RaftEvent::Vote { term, candidate: first }))?;
-    }
-    let claim = match first == vote.from {
-        true => Claim::VotedForRival { term, rival: vote.to },
-        false => Claim::VotedTwice { term, first, second: vote.to },
+    let (node, rival) = (vote.from, vote.to);
+    let claim = if earlier.fields.kind != MessageKind::Vote {
+        Claim::VotedTwice { term, first: earlier.to, second: rival }
+    } else if trace
+        .history(node, Topic::Vote, 0..vote.sent.seq)
+        .any(|own| raft(own) == Some(RaftEvent::Vote { term, candidate: node }))
+    {
+        Claim::VotedForRival { term, rival }
+    } else {
+        // Without a reported vote, only an election shows that the candidate counted itself.
+        let elected = trace.history(node, Topic::Role, 0..u64::MAX).find(|event| {
+            matches!(raft(event), Some(RaftEvent::Role { role: Role::Leader, term: led, .. }) if led == term)
+        })?;
+        let fact = Fact::new(vote.sent, Claim::VotedAndWon { term, rival });
+        return Some(fact.citing([earlier.sent, elected]));
     };
     let process = trace.history(vote.from, Topic::Process, earlier.sent.seq..vote.sent.seq);
     Some(Fact::new(vote.sent, claim).citing(process.take(2).chain([earlier.sent])))
@@ -525,11 +562,43 @@ fn discarded_acknowledged(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -
         .filter(|ack| ack.accepts(MessageKind::AppendResponse) && ack.fields.term == Some(term));
     let ack = acks.max_by_key(|ack| ack.fields.index)?;
     let (index, (before, _)) = (ack.fields.index?, trace.last_entry(node, event.seq)?);
-    let end = end_of_step(trace, node, event);
+    // Appending the entries again only makes up for the truncation if they remain durable.
+    let saved = trace.history(node, Topic::Persisted, event.seq..u64::MAX).next();
+    let has_no_io =
+        |saved: &Event| trace.history(node, Topic::Disk, event.seq..saved.seq).count() == 0;
+    let is_durable = saved.is_some_and(has_no_io) || !trace.reports(Topic::Persisted);
+    let end = if is_durable { end_of_step(trace, node, event) } else { event };
     let (last, _) = log_end(end)?;
     let claim = Claim::DiscardedAcknowledged { to: ack.to, index, term, last };
     (last < index && index <= before.index)
         .then(|| Fact::new(event, claim).citing([ack.sent, request.sent, end]))
+}
+
+/// Returns a fact if a leader that is sending `heartbeat` has sent the follower no entries since
+/// the event `appended`, despite several heartbeat responses. A lost append is normally
+/// retransmitted after the first one.
+pub(super) fn not_retransmitted(
+    trace: &TraceIndex<'_>,
+    appended: &Event,
+    heartbeat: &Event,
+) -> Option<Fact> {
+    let SentMessage { from, to, fields, .. } = SentMessage::of(heartbeat)?;
+    if fields.kind != MessageKind::Heartbeat || !is_append(appended) {
+        return None;
+    }
+    let (_, elected) = trace.leads(from, heartbeat.seq)?;
+    let mut sent = trace.sent(from, elected.seq..heartbeat.seq);
+    let last = sent.rfind(|message| message.to == to && message.may_carry_entries());
+    let since = appended.seq.max(last.map_or(elected.seq, |last| last.sent.seq));
+    let ack = last_append_response(trace, from, to, heartbeat.seq);
+    let responses = trace.received(from, since..heartbeat.seq).filter(|(response, _)| {
+        (response.from, response.fields.kind) == (to, MessageKind::HeartbeatResponse)
+    });
+    let responses: Vec<&Event> = responses.map(|(_, delivery)| delivery).collect();
+    let first = responses.first().filter(|_| responses.len() >= MIN_REPEATS)?;
+    let fact = Fact::new(first, Claim::NotRetransmitted { to, count: responses.len() });
+    let last = last.into_iter().flat_map(|last| trace.transit(last.sent).chain([last.sent]));
+    Some(fact.citing([appended, heartbeat]).citing(last).citing(ack))
 }
 
 /// Returns the last of the appends that directly follow a change to a node's log in the same step,
@@ -544,7 +613,8 @@ fn installed_old_snapshot(trace: &TraceIndex<'_>, index: u64, event: &Event) -> 
     let node = node_of(event)?;
     let (applied, reported) = trace.applied(node, event.seq)?;
     let fact = Fact::new(event, Claim::InstalledOldSnapshot { index, applied });
-    (index < applied).then(|| fact.citing([reported]).citing(triggering_message(trace, event)))
+    let snapshot = trace.last_received(node, MessageKind::Snapshot, event.seq);
+    (index < applied).then(|| fact.citing([reported]).citing(snapshot.map(|message| message.sent)))
 }
 
 /// Returns a fact if a node compacted its log up to `index` without a snapshot that covers it.

@@ -20,7 +20,7 @@ use super::rules;
 use super::storage::last_data_loss_fault;
 
 /// The minimum number of occurrences for an event to count as repeating.
-const MIN_REPEATS: usize = 3;
+pub(super) const MIN_REPEATS: usize = 3;
 
 /// Groups events that have the same kind, node, peer and outcome, in order of first occurrence.
 pub(super) fn group<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<Vec<&'a Event>> {
@@ -66,6 +66,10 @@ fn is_activity(event: &Event) -> bool {
         ),
         kind => kind.terminates_node(),
     }
+}
+
+fn is_vote_request(message: &SentMessage<'_>) -> bool {
+    matches!(message.fields.kind, MessageKind::Vote | MessageKind::PreVote)
 }
 
 /// The steady state of a stalled cluster.
@@ -149,6 +153,11 @@ impl<'t, 'a> Stall<'t, 'a> {
                 let stuck = stuck.or_else(|| self.commit_not_learned(leader, node));
                 facts.extend(stuck.or_else(|| self.not_resent(leader, node)));
             }
+            // A leader can't leave a joint configuration while it is unable to commit.
+            let last = trace.last_entry(leader, end).map(|(last, _)| last.index);
+            if last > trace.commit(leader, end).map(|(commit, _)| commit) {
+                facts.sort_by_key(|fact| matches!(fact.claim, Claim::StayedJoint { .. }));
+            }
             if facts.is_empty() {
                 facts.extend(
                     self.reachable.iter().find_map(|node| self.stopped_replying(node, leader)),
@@ -167,6 +176,11 @@ impl<'t, 'a> Stall<'t, 'a> {
             );
             facts.extend(self.groups.iter().filter_map(|events| self.ignored_quorum(events)));
             facts.extend(self.reachable.iter().find_map(|node| self.silent(node)));
+            facts.extend(self.never_campaigned());
+            for (node, peer) in self.pairs() {
+                let fact = self.ignored(node, peer).or_else(|| self.ignored_requests(node, peer));
+                facts.extend(fact.or_else(|| self.voter_not_asked(node, peer)));
+            }
             let mut refusals: Vec<Fact> =
                 self.groups.iter().filter_map(|events| self.failed_election(events)).collect();
             // Campaigning with an outdated log is legal, so it only matters if nothing else does.
@@ -174,9 +188,9 @@ impl<'t, 'a> Stall<'t, 'a> {
             if !refusals.iter().all(is_legal) {
                 refusals.retain(|fact| !is_legal(fact));
             }
-            facts.extend(self.never_campaigned().into_iter().chain(refusals));
+            let unaware = self.reachable.iter().find_map(|node| self.unaware_of_change(node));
+            facts.extend(unaware.into_iter().chain(refusals));
             for node in self.reachable.iter() {
-                facts.extend(self.reachable.iter().find_map(|from| self.ignored(node, from)));
                 let configuration = trace.configuration(node, end);
                 members = members.union(configuration.map_or(members, |(used, _)| used.members()));
             }
@@ -186,6 +200,68 @@ impl<'t, 'a> Stall<'t, 'a> {
         let suspects = if facts.is_empty() { members.union(affected) } else { affected };
         facts.extend(suspects.iter().filter_map(|node| self.stayed_down(node)));
         facts
+    }
+
+    /// Returns every ordered pair of different reachable nodes.
+    fn pairs(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
+        let nodes = self.reachable;
+        let pairs = nodes.iter().flat_map(move |node| nodes.iter().map(move |peer| (node, peer)));
+        pairs.filter(|(node, peer)| node != peer)
+    }
+
+    /// Returns a fact if a node kept receiving vote requests from the node `from`, but never
+    /// responded.
+    fn ignored_requests(&self, node: NodeId, from: NodeId) -> Option<Fact> {
+        use MessageKind::{Other, PreVoteResponse, VoteResponse};
+        let received = self.trace.received(node, self.window.clone());
+        let requests: Vec<_> = received
+            .filter(|(message, _)| message.from == from && is_vote_request(message))
+            .collect();
+        let (last, delivery) = *requests.last().filter(|_| requests.len() >= MIN_REPEATS)?;
+        let has_responded = self.trace.sent(node, self.window.clone()).any(|reply| {
+            reply.to == from && [VoteResponse, PreVoteResponse, Other].contains(&reply.fields.kind)
+        });
+        let claim = Claim::IgnoredVoteRequests { from, count: requests.len(), since: self.since };
+        let role = self.trace.role(node, delivery.seq).map(|(_, event)| event);
+        (!has_responded).then(|| Fact::new(delivery, claim).citing([last.sent]).citing(role))
+    }
+
+    /// Returns a fact if a node kept requesting votes, but never from `voter`.
+    fn voter_not_asked(&self, node: NodeId, voter: NodeId) -> Option<Fact> {
+        let (used, configured) = self.trace.configuration(node, self.window.end)?;
+        let requests = self.trace.sent(node, self.window.clone()).filter(is_vote_request);
+        let requests: Vec<_> = requests.collect();
+        let last =
+            requests.last().filter(|_| requests.len() >= MIN_REPEATS * used.members().len())?;
+        let claim = Claim::VoterNotAsked { voter, since: self.since };
+        (used.voters.union(used.outgoing).contains(voter)
+            && self.is_before_window(configured)
+            && requests.iter().all(|request| request.to != voter))
+        .then(|| Fact::new(last.sent, claim).citing([configured]))
+    }
+
+    /// Returns a fact if a node has a membership change in its log that another node has committed,
+    /// but still uses an older configuration.
+    fn unaware_of_change(&self, node: NodeId) -> Option<Fact> {
+        let (trace, end) = (self.trace, self.window.end);
+        let ((commit, committed), (used, _)) =
+            (trace.commit(node, end)?, trace.configuration(node, end)?);
+        let (entry, appended) = trace.current(node, Topic::Log, end).find_map(|event| {
+            let RaftEvent::Append { index, kind: EntryKind::Conf, .. } = raft(event)? else {
+                return None;
+            };
+            trace
+                .entry(node, index, end)
+                .filter(|(_, current)| current.seq == event.seq && index > commit.max(used.index))
+        })?;
+        trace.nodes.iter().find_map(|peer| {
+            let (_, known) = trace.commit(peer, end).filter(|(own, _)| *own >= entry.index)?;
+            trace.entry(peer, entry.index, end).filter(|(theirs, _)| *theirs == entry)?;
+            let heard = trace.received(node, self.window.clone()).rfind(|(m, _)| m.from == peer);
+            let claim = Claim::UnawareOfChange { index: entry.index, peer };
+            let fact = Fact::new(heard.map_or(appended, |(_, delivery)| delivery), claim);
+            Some(fact.citing([appended, committed, known]).citing(heard.map(|(m, _)| m.sent)))
+        })
     }
 
     /// Returns a fact if a node panicked or halted and never restarted. A halt is expected if the
@@ -519,13 +595,9 @@ impl<'t, 'a> Stall<'t, 'a> {
             trace.last_entry(to, end).filter(|(_, event)| self.is_before_window(event))?;
         trace.last_entry(leader, self.window.start).filter(|(own, _)| *own > theirs)?;
         let (own, appended) = trace.last_entry(leader, end)?;
-        let previous = trace.sent(leader, 0..end).rfind(|message| {
-            message.to == to
-                && match message.fields.kind {
-                    MessageKind::Append => message.fields.entries != Some(0),
-                    kind => kind == MessageKind::Snapshot || kind == MessageKind::Other,
-                }
-        });
+        let previous = trace
+            .sent(leader, 0..end)
+            .rfind(|message| message.to == to && message.may_carry_entries());
         let claim = Claim::NotReplicating { to, own, theirs, since: self.since };
         let step = previous.map_or(appended, |message| message.sent);
         let reply =

@@ -3,8 +3,8 @@
 use squall_history::{OpId, Outcome};
 use squall_report::why::{Claim, ExplainTarget, Explanation, Fact, explain_failure};
 use squall_system::{
-    EffectKind, EntryKind, HaltReason, MessageKind, MessageSummary, NodeSet, Op, RaftEvent,
-    ReadPath, Role,
+    AdminRequest, ConfChange, ConfTransition, EffectKind, EntryKind, HaltReason, MessageKind,
+    MessageSummary, NodeSet, Op, RaftEvent, ReadPath, Role,
 };
 use squall_trace::{CrashKind, EventKind, MessageId, PanicInfo, Phase};
 
@@ -219,6 +219,20 @@ fn candidate_that_votes_for_a_rival_has_voted_twice() {
 }
 
 #[test]
+fn candidate_may_vote_for_a_rival_only_if_it_gives_up() {
+    for (has_won, expected) in [(true, &["VotedAndWon"][..]), (false, &[])] {
+        let mut trace = TraceBuilder::cluster(3);
+        trace.send((2, 3), MessageKind::Vote, 1, 0);
+        trace.deliver((2, 1), MessageKind::VoteResponse, 1, 0);
+        if has_won {
+            trace.role(2, Role::Leader, 1);
+        }
+        trace.role(1, Role::Leader, 1);
+        assert_eq!(claims(&trace.explain(&[])), expected);
+    }
+}
+
+#[test]
 fn vote_must_survive_a_restart() {
     for (vote, expected) in [(0, &["LostVote"][..]), (1, &[])] {
         let mut trace = TraceBuilder::cluster(3);
@@ -250,13 +264,19 @@ fn immediate_answer_to_a_retry_is_blamed_only_if_nothing_was_proposed_before() {
 #[test]
 fn failure_of_a_proposed_write_is_traced_to_the_proposer() {
     let id = OpId { client: 1, number: 1 };
-    let mut trace = TraceBuilder::cluster(3);
-    trace.invoke(id, Op::Put { key: "x".into(), value: "1".into() }, 2);
-    trace.raft_event(2, RaftEvent::Proposed { request: request(id, 1), forwarded: true });
-    let outcome = Box::new(Outcome::Failed("dropped".into()));
-    trace.add(EventKind::Return { node: 2, id, outcome });
-    let expected = "n2 proposed op c1.1, but the client was told that the operation had failed.";
-    assert_eq!(findings(&trace.explain(&[id])), [expected]);
+    for (forwarded, action, responder) in [(true, "forwarded", 2), (false, "proposed", 3)] {
+        let mut trace = TraceBuilder::cluster(3);
+        trace.invoke(id, Op::Put { key: "x".into(), value: "1".into() }, 2);
+        let proposal =
+            trace.raft_event(2, RaftEvent::Proposed { request: request(id, 1), forwarded });
+        let outcome = Box::new(Outcome::Failed("dropped".into()));
+        let failure = trace.add(EventKind::Return { node: responder, id, outcome });
+        let explanation = trace.explain(&[id]);
+        let expected =
+            format!("n2 {action} op c1.1, but the client was told that the operation had failed.");
+        assert_eq!(findings(&explanation), [expected]);
+        assert_eq!(explanation.findings[0].step, if responder == 2 { failure } else { proposal });
+    }
 }
 
 #[test]
@@ -289,6 +309,10 @@ fn stalled_election_is_blamed_on_a_candidate_that_had_a_quorum() {
             trace.role(1, Role::Follower, term);
             trace.deliver((1, 2), request, term, 0);
             trace.deliver((2, 1), response, term, 0);
+            for peer in 3..=size {
+                let lost = trace.send((1, peer), request, term, 0);
+                trace.lose(lost, request);
+            }
         }
         trace.violation("liveness", "no-leader", &[], &[]);
         let explanation = explain_failure(&trace.events, &ExplainTarget::Violation(None)).unwrap();
@@ -513,6 +537,7 @@ fn default_violation_is_the_one_that_was_established_first() {
     let [written, panicked, lost] = [1, 2, 3].map(|index| trace.append(1, index));
     // The evidence for a lost write starts at its acknowledgment, but ends after the panic.
     trace.violation("durability", "unreadable", &[written, lost], &[]);
+    trace.violation("liveness", "not-converged", &[written], &[]);
     let explanation = explain_as(trace, ("sut", "panic"), &[panicked]);
     assert!(explanation.about.starts_with("sut/panic"), "{}", explanation.about);
 }
@@ -678,6 +703,136 @@ fn entries_read_from_disk_are_not_described_as_new() {
     let text = explain_as(trace, ("log-matching", "gap"), &[recovered, new]).render(8);
     assert!(text.contains("recovers entry 2") && text.contains("appends entry 3"), "{text}");
     assert!(!text.contains("appends entry 2"), "{text}");
+}
+
+#[test]
+fn successful_change_is_compared_with_the_configuration() {
+    let id = OpId { client: 0, number: 1 };
+    for (learners, expected) in [(NodeSet::EMPTY, 1), ([3].into_iter().collect(), 0)] {
+        let mut trace = TraceBuilder::cluster(3);
+        let changes = vec![ConfChange::AddLearner(3)];
+        let admin = AdminRequest::Reconfigure { changes, transition: ConfTransition::Auto };
+        trace.add(EventKind::AdminInvoke { id, admin: Box::new(admin) });
+        trace.attempt(id, 1, 1);
+        let [voters, outgoing] = [2, 0].map(NodeSet::first_n);
+        trace.raft_event(1, RaftEvent::Conf { index: 1, voters, outgoing, learners });
+        trace.add(EventKind::AdminDone { id });
+        assert_eq!(claims(&trace.explain(&[])), ["AnsweredWithoutChange"][..expected]);
+    }
+}
+
+#[test]
+fn rewriting_an_acknowledged_entry_is_blamed_unless_it_stays_durable() {
+    for (is_persisted, expected) in [(false, &["DiscardedAcknowledged"][..]), (true, &[])] {
+        let mut trace = TraceBuilder::cluster(3);
+        trace.role(2, Role::Follower, 1);
+        trace.append(2, 1);
+        trace.persisted(2, 1, 1);
+        trace.send((2, 1), MessageKind::AppendResponse, 1, 1);
+        handle(&mut trace, (1, 2), MessageSummary::new(MessageKind::Append).with_term(1));
+        let truncated = trace.raft_event(2, RaftEvent::Truncate { from: 1 });
+        trace.append(2, 1);
+        if !is_persisted {
+            trace.disk(2, EffectKind::Append, "wal");
+        }
+        trace.persisted(2, 1, 1);
+        assert_eq!(claims(&explain_as(trace, ("spec", "ack-revoked"), &[truncated])), expected);
+    }
+}
+
+#[test]
+fn stalled_replication_is_traced_to_the_first_response_without_an_append() {
+    let mut trace = TraceBuilder::cluster(2);
+    trace.role(1, Role::Leader, 1);
+    let appended = trace.append(1, 1);
+    let append = trace.send((1, 2), MessageKind::Append, 1, 0);
+    let lost = trace.lose(append, MessageKind::Append);
+    let responses = [(); 3].map(|()| trace.deliver((2, 1), MessageKind::HeartbeatResponse, 1, 0));
+    let heartbeat = trace.deliver((1, 2), MessageKind::Heartbeat, 1, 0) - 1;
+    let explanation = explain_as(trace, ("spec", "replication-stalled"), &[appended, heartbeat]);
+    let finding = &explanation.findings[0];
+    assert_eq!((finding.step, finding.claim.name()), (responses[0], "NotRetransmitted"));
+    assert!(finding.evidence.contains(&lost));
+}
+
+#[test]
+fn unconfirmed_read_index_is_blamed_on_the_leader_that_sent_it() {
+    use MessageKind::{HeartbeatResponse, ReadIndex, ReadIndexResponse};
+    let id = OpId { client: 1, number: 1 };
+    for (has_older_request, is_confirmed) in [(false, false), (true, false), (false, true)] {
+        let mut trace = TraceBuilder::cluster(3);
+        trace.role(1, Role::Leader, 1);
+        if has_older_request {
+            trace.deliver((2, 1), ReadIndex, 1, 0);
+        }
+        trace.invoke(id, Op::Get { key: "x".into() }, 2);
+        trace.deliver((2, 1), ReadIndex, 1, 0);
+        if is_confirmed {
+            trace.deliver((3, 1), HeartbeatResponse, 1, 0);
+        }
+        trace.deliver((1, 2), ReadIndexResponse, 1, 0);
+        let path = ReadPath::FollowerReadIndex;
+        trace.raft_event(2, RaftEvent::Read { request: request(id, 1), path, index: 0 });
+        let is_blamed = claims(&trace.explain(&[id])) == ["ReadIndexUnconfirmed"];
+        assert_eq!(is_blamed, !has_older_request && !is_confirmed);
+    }
+}
+
+#[test]
+fn leader_that_cannot_commit_is_not_blamed_first_for_staying_joint() {
+    let mut trace = TraceBuilder::cluster(2);
+    trace.role(1, Role::Leader, 1);
+    let [voters, outgoing, learners] = [2, 1, 0].map(NodeSet::first_n);
+    trace.append(1, 1);
+    trace.raft_event(1, RaftEvent::Commit { index: 1 });
+    trace.raft_event(1, RaftEvent::Conf { index: 1, voters, outgoing, learners });
+    trace.append(1, 2);
+    trace.role(2, Role::Follower, 1);
+    for _ in 0..20 {
+        trace.deliver((1, 2), MessageKind::Heartbeat, 1, 0);
+    }
+    let explanation = explain_as(trace, ("liveness", "no-commit"), &[]);
+    assert_eq!(claims(&explanation), ["Ignored", "StayedJoint"]);
+}
+
+/// Returns the claims about a leaderless cluster of three nodes, in which n1 keeps requesting
+/// pre-votes from `asked`, and `refusing` reject them.
+fn leaderless(mut trace: TraceBuilder, asked: &[u64], refusing: &[u64]) -> Vec<&'static str> {
+    for _ in 0..20 {
+        for peer in asked {
+            trace.deliver((1, *peer), MessageKind::PreVote, 1, 0);
+            trace.deliver((*peer, 1), MessageKind::Propose, 0, 0);
+        }
+        for peer in refusing {
+            let refusal = MessageSummary::new(MessageKind::PreVoteResponse).with_reject(true);
+            handle(&mut trace, (*peer, 1), refusal.with_term(0));
+        }
+    }
+    claims(&explain_as(trace, ("liveness", "no-leader"), &[]))
+}
+
+#[test]
+fn election_stalls_if_a_voter_is_not_asked_or_does_not_respond() {
+    let first = |asked, refusing| leaderless(TraceBuilder::cluster(3), asked, refusing)[0];
+    assert_eq!(first(&[2], &[2]), "VoterNotAsked");
+    assert_eq!(first(&[2, 3], &[2]), "IgnoredVoteRequests");
+    assert_eq!(first(&[2, 3], &[2, 3]), "Refused");
+}
+
+#[test]
+fn election_stalls_if_a_node_misses_the_commit_of_a_membership_change() {
+    for committed in [&[2][..], &[1, 2], &[]] {
+        let mut trace = TraceBuilder::cluster(3);
+        let change = RaftEvent::Append { index: 1, term: 1, kind: EntryKind::Conf, digest: 1 };
+        for node in [1, 2] {
+            trace.raft_event(node, change);
+        }
+        for node in committed {
+            trace.raft_event(*node, RaftEvent::Commit { index: 1 });
+        }
+        let claims = leaderless(trace, &[2, 3], &[2, 3]);
+        assert_eq!(claims.contains(&"UnawareOfChange"), committed == [2], "{claims:?}");
+    }
 }
 
 #[test]
