@@ -384,7 +384,7 @@ impl<'a, S: System> Simulator<'a, S> {
             HealScope::All => "all faults were healed".to_owned(),
             HealScope::Quorum => format!("{} were healed", self.world.phases.healed),
         };
-        missing.message = format!("{} ({after} after {healed})", missing.message);
+        missing.message = format!("{} (checked {after} after {healed})", missing.message);
         self.world.fail_liveness(missing);
     }
 

@@ -255,9 +255,8 @@ fn report_change_not_applied(
         false => (Kind::StillJoint, "is still joint"),
     };
     let message = format!(
-        "{prefix}, but the newest committed configuration {problem}: n{} adopted \
-         ({configuration}) at index {}",
-        adopted.0, configuration.index
+        "{prefix}, but the newest committed configuration {problem} (index {}; {configuration})",
+        configuration.index
     );
     findings.report_for_op(open.id, kind, &[requested, adopted, done], message);
 }

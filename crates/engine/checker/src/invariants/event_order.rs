@@ -201,7 +201,7 @@ impl EventOrder {
         } else if event.node == suspect.node
             && matches!(event.raft_event, RaftEvent::SnapshotInstalled { .. })
         {
-            // The node has replaced its state, so its later events can't belong before the suspect.
+            // Later events describe the restored state, so they aren't delayed reports.
             self.suspect = None;
         }
     }

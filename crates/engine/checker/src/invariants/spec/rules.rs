@@ -353,8 +353,8 @@ impl Step<'_> {
                 self,
                 PreVoteSkipped,
                 [state.since.role, state.since.configuration],
-                "started an election for term {term} without a quorum of pre-votes: it had none \
-                 for that term from {missing}"
+                "started an election for term {term} without a quorum of pre-votes: it had \
+                 received no pre-vote for that term from {missing}"
             );
         }
     }
@@ -586,8 +586,8 @@ impl Step<'_> {
                 self,
                 ElectedWithoutQuorum,
                 [state.since.role, state.since.configuration],
-                "became leader in term {term} without a quorum of votes: it had none for that term \
-                 from {missing}"
+                "became leader in term {term} without a quorum of votes: it had received no vote \
+                 for that term from {missing}"
             );
         }
         self.knowledge.old_configuration = None;
@@ -669,8 +669,8 @@ impl Step<'_> {
                 self,
                 HeartbeatOvercommits,
                 [state.since.role],
-                "sent n{to} a heartbeat with commit index {commit}, but n{to} had acknowledged \
-                 only index {matched} in term {}",
+                "sent n{to} a heartbeat with commit index {commit}, but had received no \
+                 acknowledgment from n{to} beyond index {matched} in term {}",
                 state.term
             );
         }
@@ -688,7 +688,7 @@ impl Step<'_> {
                 ReplicationStalled,
                 [state.log.seq_at(matched + 1), last_heard.1],
                 "sent n{to} no entries during {idle_rounds} rounds of heartbeats that n{to} \
-                 answered, although it knew n{to} to have only index {matched} of {}",
+                 answered, although it had received no acknowledgment beyond index {matched} of {}",
                 state.log.last_index()
             );
         }
@@ -848,19 +848,20 @@ impl Step<'_> {
             || knowledge.has_opaque;
         let term = knowledge.leadership.term;
         let has_matched = |_, peer: &Peer| peer.matched.index_in(term) >= index;
-        let shortfall = if is_justified { None } else { self.missing_quorum(has_matched) };
-        if !is_justified && shortfall.is_none() && index > state.durable {
+        let missing = if is_justified { None } else { self.missing_voters(has_matched) };
+        if !is_justified && missing.is_none() && index > state.durable {
             self.check_follower_quorum(index, has_matched);
         }
         self.knowledge.old_configuration.take_if(|(_, turn)| *turn != self.turn);
-        let Some(shortfall) = shortfall else { return };
+        let Some(missing) = missing else { return };
         let entry = state.log.seq_at(index);
         if state.role == Role::Leader {
             violation!(
                 self,
                 CommitUnjustified,
                 [state.since.role, state.since.configuration, entry],
-                "committed index {index} with acknowledgments from only {shortfall}"
+                "committed index {index} without a quorum: it had received no acknowledgment of \
+                 that index from {missing}"
             );
         } else if index > declared_commit {
             violation!(
@@ -985,7 +986,8 @@ impl Step<'_> {
                 self,
                 TransferPremature,
                 [seq],
-                "told n{to} to take over as leader before n{to} had acknowledged index {end}"
+                "told n{to} to take over as leader before it had received n{to}'s acknowledgment \
+                 of index {end}"
             );
         }
     }
@@ -1169,7 +1171,7 @@ impl Step<'_> {
     }
 
     /// Like [`Self::missing_quorum`], but describes the voters that don't satisfy `supports`. Use
-    /// this if `supports` is an overestimate, because only those voters are then certain.
+    /// this if `supports` may also hold for a peer that isn't a supporter.
     fn missing_voters(&self, supports: impl Fn(NodeId, &Peer) -> bool) -> Option<String> {
         let configuration = self.state.configuration.filter(|_| !self.has_quorum(&supports))?;
         let missing = configuration.all_voters().difference(self.supporters(supports));

@@ -120,7 +120,7 @@ fn election_follows_a_successful_pre_vote() {
     let message_of = |cluster: &Cluster| cluster.checker.violations()[0].message.to_string();
     let mut cluster = fresh();
     cluster.role(1, Candidate, 1).breaks("pre-vote-skipped");
-    assert!(message_of(&cluster).contains("it had none for that term from n2, n3 (voters"));
+    assert!(message_of(&cluster).contains("no pre-vote for that term from n2, n3 (voters"));
     Cluster::new(&allowing(&[RaftVariation::EarlyElections])).role(1, Candidate, 1).conforms();
     let mut cluster = fresh();
     cluster.role(1, PreCandidate, 0).deliver(1, 2, request(PreVote, 1, (0, 0)));
