@@ -1216,6 +1216,18 @@ impl<'a> Check<'a> {
                                 .contains(&fields.kind)
                     })
             }
+            Claim::NotBackingOff { to, index, count, since } => {
+                let append = self.message(self.step)?;
+                let theirs = self.model(*to, *self.fact.evidence.last()?);
+                let rejections = self.sent(*to, end).filter(|reply| {
+                    reply.to == node
+                        && reply.at >= since.0
+                        && reply.is(MessageKind::AppendResponse, true)
+                });
+                (append.to, append.fields.index?) == (*to, *index)
+                    && theirs.log.get(index).is_none_or(|own| Some(own.0) != append.fields.log_term)
+                    && rejections.count() == *count
+            }
             Claim::VoterNotAsked { voter, since } => {
                 let used = self.model(node, end).configuration?;
                 let sent = self.sent(node, end).filter(|m| m.at >= since.0 && m.is_vote_request());

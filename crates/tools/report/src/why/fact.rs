@@ -136,8 +136,8 @@ claims! {
         "truncated its log to index {last} in term {term}, after it had acknowledged index {index} \
          to n{to} in the same term.",
     NotRetransmitted { to: NodeId, count: usize }
-        "received {count} heartbeat responses from n{to}, starting at the marked event, without \
-         sending it any entries.",
+        "sent n{to} no entries although n{to} responded to {count} heartbeats. The first response \
+         is marked.",
     InstalledOldSnapshot { index: u64, applied: u64 }
         "installed a snapshot at index {index}, although it had already applied index {applied}.",
     CompactedBeyondSnapshot { index: u64, snapshot: u64 }
@@ -263,7 +263,7 @@ claims! {
         "gave n{to} the read index {index}, the last that n{to} received before serving op {op}. \
          Index {committed} was committed before that request arrived.",
     ReadIndexUnconfirmed { to: NodeId, op: OpId, heard: NodeSet, configuration: ReportedConfiguration }
-        "gave n{to} a read index without confirmation from a quorum. Since n{to} requested one \
+        "gave n{to} a read index without confirmation from a quorum. After n{to} requested one \
          for op {op}, only {heard} could have confirmed its leadership ({configuration}).",
     RequestInterrupted { op: OpId }
         "changed its role or replaced its log after it had received op {op}, and the client got \
@@ -307,8 +307,8 @@ claims! {
         "has been campaigning, but has not requested a vote or pre-vote from n{voter} since \
          {since}, although n{voter} is a voter in its configuration.",
     UnawareOfChange { index: u64, peer: NodeId }
-        "has the membership change at index {index} in its log, but has neither committed nor \
-         adopted it, although n{peer} has committed it.",
+        "has the membership change at index {index} in its log, but doesn't treat it as \
+         committed, unlike n{peer}.",
     NeverCampaigned { last: EntryPosition, since: DisplayTime }
         "has requested no votes since {since}, although no reachable node has a more \
              up-to-date log. Its log ends at {last}.",
@@ -316,6 +316,9 @@ claims! {
         "is a voter, but has sent no message since {since}, not even a vote request.",
     RejectionLoop { leader: NodeId, count: usize, since: DisplayTime }
         "rejected entries from n{leader} {count} times since {since}.",
+    NotBackingOff { to: NodeId, index: u64, count: usize, since: DisplayTime }
+        "is still sending n{to} appends that follow index {index}, where their logs don't match. \
+         n{to} has rejected {count} appends since {since}.",
     SnapshotLoop { to: NodeId, count: usize, since: DisplayTime }
         "sent n{to} {count} snapshot messages since {since}.",
     SnapshotIgnored { from: NodeId, count: usize, since: DisplayTime }

@@ -77,8 +77,7 @@ pub(super) fn node_of(event: &Event) -> Option<NodeId> {
     event.kind.subject().node
 }
 
-/// Returns the node that took the step `event`. For a response to a client, this is the node that
-/// responded.
+/// Returns the node at which `event` occurred or, for a response to a client, the node that sent it.
 pub(super) fn actor_of(event: &Event) -> Option<NodeId> {
     match event.kind {
         EventKind::Return { node, .. } => Some(node).filter(|node| *node != 0),

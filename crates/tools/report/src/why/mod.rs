@@ -78,14 +78,14 @@ pub fn explain_failure(events: &[Event], target: &ExplainTarget) -> Result<Expla
 
 /// Returns the violation with the given signature, and the event that reported it.
 ///
-/// If `signature` is `None`, returns the violation that was established first.
+/// If `signature` is `None`, returns the violation that occurred first.
 fn find_violation<'a>(
     events: &'a [Event],
     signature: Option<&str>,
 ) -> Result<(&'a Event, &'a Violation), String> {
     let all = || events.iter().filter_map(|event| Some((event, event.kind.violation()?)));
     let Some(signature) = signature else {
-        // A stall cites the events at its start, but is only established when it is reported.
+        // The evidence for a stall is from its start, so use the time of the report instead.
         let first = all().min_by_key(|(event, found)| match found.core.last() {
             Some(last) if !is_stall(found) => *last,
             _ => event.seq,
@@ -101,7 +101,7 @@ fn find_violation<'a>(
     })
 }
 
-/// Returns `true` if `violation` is a lack of progress.
+/// Returns `true` if `violation` is a liveness failure.
 fn is_stall(violation: &Violation) -> bool {
     ["liveness", "availability", "recovery"].contains(&&*violation.check)
 }
@@ -430,10 +430,7 @@ impl<'a> Builder<'_, 'a> {
         let damage = nodes
             .iter()
             .filter_map(|node| Some(storage::last_data_loss_fault(trace, node, last.seq)?.1));
-        self.list(
-            "Latest faults that involve these nodes",
-            sorted(faults.into_iter().chain(ends).chain(damage)),
-        );
+        self.list("Recent faults", sorted(faults.into_iter().chain(ends).chain(damage)));
         self.section(
             ExplanationSection::STATES,
             trace.nodes.iter().filter_map(|node| trace.state(node, last.seq)).collect(),

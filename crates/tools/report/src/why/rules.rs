@@ -11,6 +11,9 @@ use super::fact::{Claim, EntryPosition, Fact};
 use super::index::{SentMessage, Topic, TraceIndex, is_append, log_end, node_of, node_set, raft};
 use super::stall::MIN_REPEATS;
 
+/// The number of recent requests among which to look for the one that a response answers.
+const MAX_BATCH: usize = 16;
+
 /// Returns the earlier events that justify `event`, such as the votes that elected a leader.
 pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<&'a Event> {
     let Some(node) = node_of(event) else { return Vec::new() };
@@ -72,7 +75,7 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
             (_, Some(message)) if message.accepts(MessageKind::AppendResponse) => {
                 let index = message.fields.index;
                 let commit = trace.commit(node, seq).map(|(_, event)| event);
-                vec![index.and_then(entry), triggering_message(trace, event), commit]
+                vec![index.and_then(entry), answered_request(trace, event), commit]
             }
             (_, Some(message)) if message.fields.kind == MessageKind::TimeoutNow => {
                 let events = trace.current(node, Topic::Other, seq).rev();
@@ -156,6 +159,11 @@ pub(super) fn triggering_message<'a>(trace: &TraceIndex<'a>, event: &Event) -> O
     trace.cause(input?)
 }
 
+/// Returns the send event of the request that `response` answers.
+pub(super) fn answered_request<'a>(trace: &TraceIndex<'a>, response: &Event) -> Option<&'a Event> {
+    trace.cause(direct_cause(trace, response)?).filter(|sent| SentMessage::of(sent).is_some())
+}
+
 /// Returns the event that directly caused `event`, such as the request that a response answers.
 ///
 /// A node handles all of its waiting inputs in one batch, and the trace records the last input as
@@ -169,6 +177,10 @@ pub(super) fn direct_cause<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<
         (EventKind::Crash { fault, .. }, _) => earlier.find(|start| {
             matches!(start.kind, EventKind::FaultStart { fault: started, .. } if started == *fault)
         }),
+        (EventKind::Raft { raft_event: RaftEvent::Role { role: Role::Leader, term, .. }, .. }, Some(node)) => {
+            let mut received = trace.received(node, 0..event.seq);
+            received.rfind(|(vote, _)| vote.may_accept(Kind::VoteResponse, *term)).map(|vote| vote.1)
+        }
         (EventKind::Raft { .. }, Some(node)) => subject.op.and_then(|op| {
             earlier.find(|request| request.kind == EventKind::Request { node, id: op })
         }),
@@ -188,8 +200,17 @@ pub(super) fn direct_cause<'a>(trace: &TraceIndex<'a>, event: &Event) -> Option<
                 _ => return cause,
             };
             let received = trace.received(node, 0..cause?.seq.saturating_add(1));
-            let mut received = received.filter(|(sent, _)| sent.from == message.to);
-            received.rfind(|(sent, _)| requests.contains(&sent.fields.kind)).map(|found| found.1)
+            let received = received.rev().filter(|(sent, _)| {
+                sent.from == message.to && requests.contains(&sent.fields.kind)
+            });
+            let recent: Vec<_> = received.take(MAX_BATCH).collect();
+            let is_answered = |request: &SentMessage<'_>| {
+                let count = u64::from(request.fields.entries.unwrap_or(0));
+                let count = if summary.reject == Some(true) { 0 } else { count };
+                let end = request.fields.index.map(|index| index.saturating_add(count));
+                summary.kind == Kind::AppendResponse && end.is_some() && end == summary.index
+            };
+            recent.iter().find(|(sent, _)| is_answered(sent)).or(recent.first()).map(|found| found.1)
         }
         _ => None,
     };
@@ -527,7 +548,7 @@ fn bad_ack(trace: &TraceIndex<'_>, ack: SentMessage<'_>) -> Option<Fact> {
     let own_term = trace.term(node, sent.seq).map(|(term, _)| term);
     let term =
         ack.fields.term.or(own_term).filter(|term| own_term.is_none_or(|own| own == *term))?;
-    let request = triggering_message(trace, sent);
+    let request = answered_request(trace, sent);
     let (last, ended) = trace.last_entry(node, sent.seq)?;
     if index > last.index {
         let claim = Claim::AckBeyondLog { to, index, last: last.index };
@@ -562,7 +583,7 @@ fn discarded_acknowledged(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -
         .filter(|ack| ack.accepts(MessageKind::AppendResponse) && ack.fields.term == Some(term));
     let ack = acks.max_by_key(|ack| ack.fields.index)?;
     let (index, (before, _)) = (ack.fields.index?, trace.last_entry(node, event.seq)?);
-    // Appending the entries again only makes up for the truncation if they remain durable.
+    // Ignore a truncation if the node appends the same entries again without any disk I/O.
     let saved = trace.history(node, Topic::Persisted, event.seq..u64::MAX).next();
     let has_no_io =
         |saved: &Event| trace.history(node, Topic::Disk, event.seq..saved.seq).count() == 0;

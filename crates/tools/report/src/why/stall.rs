@@ -202,7 +202,7 @@ impl<'t, 'a> Stall<'t, 'a> {
         facts
     }
 
-    /// Returns every ordered pair of different reachable nodes.
+    /// Returns every ordered pair of distinct reachable nodes.
     fn pairs(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
         let nodes = self.reachable;
         let pairs = nodes.iter().flat_map(move |node| nodes.iter().map(move |peer| (node, peer)));
@@ -415,6 +415,9 @@ impl<'t, 'a> Stall<'t, 'a> {
         let claim = match fields.kind {
             MessageKind::Snapshot => Claim::SnapshotLoop { to, count, since },
             MessageKind::AppendResponse if fields.reject == Some(true) && is_stuck => {
+                if let Some(fact) = self.not_backing_off(last, count) {
+                    return Some(fact);
+                }
                 Claim::RejectionLoop { leader: to, count, since }
             }
             _ => return None,
@@ -422,6 +425,24 @@ impl<'t, 'a> Stall<'t, 'a> {
         let (request, outcome) =
             (rules::triggering_message(self.trace, last), self.trace.transit(last).last());
         Some(Fact::new(last, claim).citing(request).citing(outcome))
+    }
+
+    /// Returns a fact that blames the leader for a rejection loop, if the last `rejection` was
+    /// correct and the leader has not fallen back on a snapshot.
+    fn not_backing_off(&self, rejection: &Event, count: usize) -> Option<Fact> {
+        let trace = self.trace;
+        let append = SentMessage::of(rules::answered_request(trace, rejection)?)?;
+        let (to, index) = (append.to, append.fields.index?);
+        let (last, ended) = trace.last_entry(to, rejection.seq)?;
+        let own = trace.entry(to, index, rejection.seq);
+        let conflicts =
+            own.zip(append.fields.log_term).is_some_and(|((own, _), term)| own.term != term);
+        let has_sent_snapshot = trace
+            .sent(append.from, self.window.clone())
+            .any(|message| (message.to, message.fields.kind) == (to, MessageKind::Snapshot));
+        let claim = Claim::NotBackingOff { to, index, count, since: self.since };
+        ((index > last.index || conflicts) && !has_sent_snapshot)
+            .then(|| Fact::new(append.sent, claim).citing([ended, rejection]))
     }
 
     /// Returns a fact if a group of repeating events consists of vote requests from a candidate

@@ -836,6 +836,43 @@ fn election_stalls_if_a_node_misses_the_commit_of_a_membership_change() {
 }
 
 #[test]
+fn rejection_loop_is_blamed_on_the_leader_if_the_rejections_are_correct() {
+    for (previous, expected) in [(2, "NotBackingOff"), (1, "RejectionLoop")] {
+        let mut trace = TraceBuilder::cluster(2);
+        trace.role(1, Role::Leader, 1);
+        trace.role(2, Role::Follower, 1);
+        trace.append(2, 1);
+        for _ in 0..20 {
+            let summary = |kind| MessageSummary::new(kind).with_term(1).with_index(previous);
+            handle(&mut trace, (1, 2), summary(MessageKind::Append).with_log_term(1));
+            handle(&mut trace, (2, 1), summary(MessageKind::AppendResponse).with_reject(true));
+        }
+        assert_eq!(claims(&explain_as(trace, ("liveness", "not-converged"), &[]))[0], expected);
+    }
+}
+
+#[test]
+fn step_is_traced_to_the_matching_input_of_a_batch() {
+    let cites = |trace: &mut TraceBuilder, seq| {
+        let explanation = trace.explain(&[]);
+        let chain = explanation.sections.iter().find(|section| section.title == "Causal chain");
+        chain.unwrap().facts.iter().any(|fact| fact.step == seq)
+    };
+    let mut trace = TraceBuilder::cluster(3);
+    let [answered, last] = [4, 2].map(|index| trace.deliver((1, 2), MessageKind::Append, 1, index));
+    trace.because(last);
+    trace.send((2, 1), MessageKind::AppendResponse, 1, 5);
+    assert!(cites(&mut trace, answered));
+
+    let mut trace = TraceBuilder::cluster(3);
+    let vote = trace.deliver((2, 1), MessageKind::VoteResponse, 1, 0);
+    let last = trace.deliver((3, 1), MessageKind::PreVoteResponse, 1, 0);
+    trace.because(last);
+    trace.role(1, Role::Leader, 1);
+    assert!(cites(&mut trace, vote));
+}
+
+#[test]
 fn targets_round_trip_through_text() {
     for text in ["violation", "sut/halt#x", "17", "f3", "n2", "n1>n3#42", "n3@17", "c2.5"] {
         assert_eq!(
