@@ -156,7 +156,7 @@ pub fn describe_event(kind: &EventKind) -> String {
             format!("disk fault: {}{file}{size}{fault}", what.name())
         }
         EventKind::FaultStart { fault, name, detail } => active_fault(*fault, name, detail),
-        EventKind::FaultEnd { fault, name } => format!("fault f{fault} ({name}) ends"),
+        EventKind::FaultEnd { fault, name } => format!("{} ends", fault_label(*fault, name)),
         EventKind::Invoke { id, op } => format!("invokes op {id}: {}", format_operation(op)),
         EventKind::Attempt { id, to, attempt: 1 } => format!("sends op {id} to n{to}"),
         EventKind::Attempt { id, to, attempt } => {
@@ -187,7 +187,12 @@ fn quantity(number: u64, singular: &str, plural: &str) -> String {
 pub(crate) fn active_fault(id: FaultId, name: &str, detail: &FaultDetail) -> String {
     let detail = detail.to_string();
     let separator = if detail.is_empty() { "" } else { ": " };
-    format!("fault f{id} ({name}){separator}{detail}")
+    format!("{}{separator}{detail}", fault_label(id, name))
+}
+
+/// Formats a fault's ID and name. Faults that aren't part of the plan have no ID.
+fn fault_label(id: FaultId, name: &str) -> String {
+    if id == 0 { format!("fault ({name})") } else { format!("fault f{id} ({name})") }
 }
 
 fn fault_suffix(fault: FaultId) -> String {
@@ -330,9 +335,14 @@ fn message_fields(summary: &MessageSummary) -> String {
         ) => Some("outcome not reported"),
         _ => None,
     };
+    // In a rejection, raft-rs and etcd send the term of their hint, not of the rejected index.
+    let log_term = match (summary.kind, log_term) {
+        (MessageKind::AppendResponse, Some(term)) => format!(", log term {term}"),
+        _ => term_suffix(log_term),
+    };
     let fields = [
         summary.term.map(|term| format!("term {term}")),
-        index.map(|index| format!("index {index}{}", term_suffix(log_term))),
+        index.map(|index| format!("index {index}{log_term}")),
         entries.map(|entries| quantity(entries, "entry", "entries")),
         commit.map(|commit| format!("commit {commit}")),
         outcome.map(str::to_owned),
@@ -436,6 +446,20 @@ pub fn format_time(nanos: Nanos) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rejected_index_is_not_paired_with_the_term_of_the_hint() {
+        let summary = |kind| MessageSummary::new(kind).with_index(9).with_log_term(2);
+        assert_eq!(message_fields(&summary(MessageKind::Append)), "index 9 (term 2)");
+        let rejection = summary(MessageKind::AppendResponse).with_reject(true);
+        assert_eq!(message_fields(&rejection), "index 9, log term 2, rejected");
+    }
+
+    #[test]
+    fn unplanned_fault_has_no_id() {
+        let end = |fault| describe_event(&EventKind::FaultEnd { fault, name: "unhealed".into() });
+        assert_eq!([end(0), end(1)], ["fault (unhealed) ends", "fault f1 (unhealed) ends"]);
+    }
 
     #[test]
     fn padding_of_a_mixed_value_is_shortened() {
