@@ -291,8 +291,14 @@ impl Thread {
             other.number != self.number
                 && matches!(other.wait.get(), None | Some(Wait::Disk | Wait::Sleep))
         };
-        if process.has_thread(may_hold_lock) || process.node.has_exited() {
+        if process.has_thread(may_hold_lock) {
             return None;
+        }
+        if process.node.has_exited() {
+            // A destructor may need a lock that a background thread holds. If this thread were
+            // abandoned while waiting, the lock could be handed to it and never be released.
+            let runs_destructors = self.is_runtime() && process.real_dir.is_some();
+            return runs_destructors.then(|| process.timeouts.lock.duration(LONG_WAIT));
         }
         // This may also be a condition variable, on which worker threads wait all the time.
         let is_mutex = !is_parking_lot && futex.expected == CONTENDED_MUTEX;

@@ -255,3 +255,37 @@ fn background_timeouts_expire_only_while_the_node_is_waiting() {
     });
     assert_eq!(watches.storage(Storage::RealDirectory).log(), ["0"]);
 }
+
+#[test]
+fn crash_waits_for_a_lock_that_a_background_thread_holds() {
+    use std::sync::{Arc, Mutex, mpsc};
+
+    /// Takes the lock when it is dropped, after asking the background thread to take it first.
+    struct Contender(Arc<Mutex<bool>>, mpsc::Sender<mpsc::Sender<()>>);
+    impl Drop for Contender {
+        fn drop(&mut self) {
+            let (locked, is_locked) = mpsc::channel();
+            self.1.send(locked).unwrap();
+            is_locked.recv().unwrap();
+            *self.0.lock().unwrap() = true;
+        }
+    }
+    let has_locked = Arc::new(Mutex::new(false));
+    let shared = Arc::clone(&has_locked);
+    let contends = script(move |_, _| {
+        let (lock, (requests, queue)) = (Arc::clone(&shared), mpsc::channel());
+        async move {
+            let contender = Contender(Arc::clone(&lock), requests);
+            std::thread::spawn(move || {
+                let locked = queue.recv().unwrap();
+                let _guard = lock.lock().unwrap();
+                locked.send(()).unwrap();
+                let _ = queue.recv_timeout(millis(200));
+            });
+            tokio::spawn(async move { (std::future::pending::<()>().await, contender) });
+            Ok(())
+        }
+    });
+    contends.storage(Storage::RealDirectory).run();
+    assert!(*has_locked.lock().unwrap());
+}

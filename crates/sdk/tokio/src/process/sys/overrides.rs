@@ -359,6 +359,9 @@ unsafe fn futex(thread: &Thread, [word, operation, value, time, ..]: [usize; 6])
 /// Performs a futex operation of a background thread, which has afterwards either been woken, or has
 /// woken another.
 unsafe fn background_futex(arguments @ [word, _, value, ..]: [usize; 6]) -> c_long {
+    // The thread may have woken another one through a lock inside glibc, which isn't intercepted.
+    // Noting that before it sleeps makes a concurrent `settle` check all threads again.
+    background::note_activity();
     // SAFETY: These are the caller's own arguments, and `errno` is a thread-local integer.
     unsafe {
         let result = real_syscall(libc::SYS_futex, arguments);
