@@ -59,3 +59,21 @@ pub enum Input<M> {
     /// [`crate::Effect::Halt`].
     Stop,
 }
+
+impl<M> Input<M> {
+    /// Returns how many of the queued `inputs` a host may deliver in its next batch, or `None` if
+    /// it may deliver all of them.
+    ///
+    /// A batch ends just before the input that first reports a failed submission. The node handles
+    /// the earlier inputs without knowing about the failure, so the host must reject their file
+    /// effects. Otherwise, the node could append to a log that ends in a partial write.
+    pub fn batch_limit<'a>(inputs: impl IntoIterator<Item = &'a Self>) -> Option<usize>
+    where
+        M: 'a,
+    {
+        let is_failure = |input: &Self| {
+            matches!(input, Input::DiskFailed(_) | Input::Completed { failure: Some(_), .. })
+        };
+        inputs.into_iter().position(is_failure).filter(|&position| position > 0)
+    }
+}

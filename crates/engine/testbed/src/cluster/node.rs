@@ -496,11 +496,15 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    /// Delivers all queued inputs as one batch, followed by a single `flush`.
+    /// Delivers the queued inputs as one batch, followed by a single `flush`. See
+    /// [`Input::batch_limit`] for the only case in which some inputs stay in the mailbox.
     fn drain_mailbox(&mut self, world: &mut World<'_, S::Message>) {
         let now = self.clock.read(world.now());
         let mut only_timers = true;
         let mut last_timer = None;
+        let limit = (self.submissions.failure.as_ref())
+            .and_then(|_| Input::batch_limit(self.mailbox.iter().map(|queued| &queued.input)));
+        let postponed = limit.map(|limit| self.mailbox.split_off(limit));
         for QueuedInput { input, cause } in &self.mailbox {
             only_timers &= matches!(input, Input::Timer(_));
             match input {
@@ -513,11 +517,13 @@ impl<S: System> SimNode<S> {
                     let needs = ResponseKind::needed_by(request);
                     self.unanswered.push(OpenRequest { id: *id, accepted_at: world.now(), needs });
                 }
-                Input::Completed { .. } => self.submissions.failure = None,
+                Input::Completed { failure: Some(_), .. } => self.submissions.failure = None,
                 _ => {}
             }
         }
-        self.timers.mailbox_drained();
+        if postponed.is_none() {
+            self.timers.mailbox_drained();
+        }
         let system = self.system.as_mut().expect("a running node has a system instance");
         let effects = &self.effects;
         world.begin_turn(self.id);
@@ -528,6 +534,9 @@ impl<S: System> SimNode<S> {
             }
             system.flush(now, effects);
         });
+        if let Some(postponed) = postponed {
+            self.mailbox = postponed;
+        }
         world.end_turn(self.cause);
         self.refresh_role(world);
         let is_idle = self.effects.is_empty();

@@ -196,6 +196,13 @@ impl Driver {
 
     /// Passes a batch of pending events and expired timers to the node, then flushes it.
     fn process_batch(&mut self, first: Option<DriverEvent>, mailbox: &Receiver<DriverEvent>) {
+        if let Some(limit) = Input::batch_limit(&self.inputs) {
+            assert!(first.is_none(), "events are only received when no inputs are queued");
+            for input in self.inputs.drain(..limit).collect::<Vec<_>>() {
+                self.deliver(input);
+            }
+            return self.flush(limit as u64);
+        }
         let mut count = self.inputs.len() as u64;
         while let Some(input) = self.inputs.pop_front() {
             self.deliver(input);
@@ -216,6 +223,11 @@ impl Driver {
             self.compare_states();
             self.requesters.remove_abandoned();
         }
+        self.flush(count);
+    }
+
+    /// Ends a batch of `count` inputs.
+    fn flush(&mut self, count: u64) {
         self.node.flush(self.now(), &self.effects);
         self.shared.metrics.rounds.add(1);
         self.shared.metrics.inputs.add(count);

@@ -3,8 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use squall::{Simulation, Sut};
 use squall_scenario::Scenario;
-use squall_system::EffectKind;
+use squall_system::{
+    BootContext, Contract, Effect, EffectKind, Effects, Halt, Input, MessageKind, MessageSummary,
+    Nanos, RestartContract, System,
+};
 use squall_trace::{Event, EventKind, Verdict};
 
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
@@ -96,4 +100,51 @@ fn async_leader_survives_disk_stall() {
             elections
         });
     assert_eq!(leads_on, [2, 1]);
+}
+
+/// Submits an empty batch and a write to `first`. Writes to `second` when the empty batch completes,
+/// and to `third` once it learns that the write to `first` failed.
+struct PipelinedWriter;
+
+fn append<M>(path: &str) -> Effect<M> {
+    Effect::Append { path: path.into(), data: vec![0] }
+}
+
+impl System for PipelinedWriter {
+    type Config = ();
+    type Message = u8;
+
+    fn contract((): &()) -> Contract {
+        Contract { restart: RestartContract::Durable, ..Contract::MINIMAL }
+    }
+
+    fn boot((): &(), _: BootContext, effects: &Effects<u8>) -> Result<Self, Halt> {
+        effects.submit(1, Vec::new());
+        effects.submit(2, vec![append("first")]);
+        Ok(PipelinedWriter)
+    }
+
+    fn handle(&mut self, _: Nanos, input: Input<u8>, effects: &Effects<u8>) {
+        match input {
+            Input::Completed { token: 1, failure: None } => effects.push(append("second")),
+            Input::Completed { token: 2, failure: Some(_) } => effects.push(append("third")),
+            _ => {}
+        }
+    }
+
+    fn summary(_: &u8) -> MessageSummary {
+        MessageSummary::new(MessageKind::Other)
+    }
+}
+
+#[test]
+fn writes_are_rejected_until_the_node_learns_of_a_failed_submission() {
+    let sut = Sut::new::<PipelinedWriter>("pipelined", "1", |_| ());
+    let simulation = Simulation::new(sut, "steady").set("limits.duration", "100ms");
+    let report = simulation.set("disk.io-error", "1.0").run(1).unwrap();
+    let written = report.events().iter().filter_map(|event| match &event.kind {
+        EventKind::Disk { node: 1, path, .. } => Some(&**path),
+        _ => None,
+    });
+    assert_eq!(written.take(2).collect::<Vec<_>>(), ["first", "third"]);
 }
