@@ -256,14 +256,18 @@ impl Checker {
         if fault == DiskFault::Quarantined {
             self.replicas[node].stop();
         }
-        // Wiping a removed node is how an operator prepares its ID for reuse.
-        if fault == DiskFault::Wipe && self.removed.contains(node) {
+        // Wiping a removed node is how an operator prepares its ID for reuse. The node may have been
+        // down, and never have learned of its removal.
+        let membership = self.membership.membership();
+        let is_member = membership.possible_voters().union(membership.learners).contains(node);
+        if fault == DiskFault::Wipe && (self.removed.contains(node) || !is_member) {
             self.term_monotonic.replace(node);
             self.vote_durability.replace(node);
         }
         if fault.destroys_durable_data() {
             self.sut.damaged(node);
             self.log_durability.damaged(node);
+            self.durability.damaged(node);
         }
     }
 

@@ -88,6 +88,11 @@ pub(crate) fn node_list(nodes: NodeSet) -> String {
     nodes.iter().map(|node| format!("n{node}")).collect::<Vec<_>>().join(", ")
 }
 
+/// Like [`node_list`], for a set that was selected from the voters only.
+pub(crate) fn voter_list(voters: NodeSet) -> String {
+    if voters.is_empty() { "no voter".to_owned() } else { node_list(voters) }
+}
+
 /// Holds back reported configurations until they are committed.
 ///
 /// A node may adopt a configuration as soon as it appends the entry, as in the paper (Raft §6).

@@ -337,8 +337,11 @@ impl LivenessMonitor {
         };
         let states = running.map(describe).collect::<Vec<_>>().join("; ");
         let (stall, bound) = (&failure.message, format_time(bound));
-        let message =
-            format!("{stall}, although {quorum} had been up and connected for {bound}: {states}");
+        // A node that is blocked on its disk may be ahead of the events that it has reported.
+        let message = format!(
+            "{stall}, although {quorum} had been up and connected for {bound}; in-memory state: \
+             {states}"
+        );
         LivenessFailure { message, ..failure }.with_nodes(quorum.iter())
     }
 

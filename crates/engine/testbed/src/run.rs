@@ -296,14 +296,13 @@ impl<'a, S: System> Simulator<'a, S> {
             let ProgressTracker { last_progress_at: at, stalled_since, .. } =
                 self.world.monitor().node_progress(leader).commit;
             let since = squall_trace::text::format_time(at);
-            let message = if let Some((commit, last)) = uncommitted {
-                format!(
-                    "leader n{leader} has committed {commit} of {last} entries, with no \
-                     progress since {since}"
-                )
-            } else {
-                format!("leader n{leader} is still in a joint configuration")
-            };
+            let joint = (!status.outgoing.is_empty())
+                .then(|| "is still in a joint configuration".to_owned());
+            let behind = uncommitted.map(|(commit, last)| {
+                format!("has committed {commit} of {last} entries (last progress at {since})")
+            });
+            let problems: Vec<String> = joint.into_iter().chain(behind).collect();
+            let message = format!("leader n{leader} {}", problems.join(" and "));
             return Some(
                 LivenessFailure::new(Liveness::NoCommit, message)
                     .with_stall_event(stalled_since)
@@ -450,7 +449,8 @@ impl<'a, S: System> Simulator<'a, S> {
         let (id, accepted_at) = (OpId::from_request_id(request.id), request.accepted_at);
         let at = squall_trace::text::format_time(accepted_at);
         let message = format!(
-            "n{node} accepted request {id} at {at} and is still running, but never responded"
+            "n{node} accepted an attempt of op {id} at {at} and is still running, but never \
+             responded to that attempt"
         );
         Some((
             accepted_at,

@@ -16,7 +16,7 @@
 
 use squall_system::{NodeId, NodeSet, RaftEvent, Role};
 
-use crate::configuration::node_list;
+use crate::configuration::voter_list;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
 use crate::violation_log::{NodeEvent, ViolationLog};
@@ -106,7 +106,7 @@ impl CommitQuorum {
                     "n{} committed index {index} without a quorum: the entry is durable on {} \
                      ({configuration})",
                     event.node,
-                    node_list(holders)
+                    voter_list(holders)
                 ),
             );
         }

@@ -6,6 +6,11 @@
 //! write's index. A disk holds that entry if its log has the same term and digest at the index, or
 //! if it has a snapshot with the expected digest that covers the index.
 //!
+//! Concurrent membership changes can remove every intact holder of an entry from the voters, and
+//! leave only one that refuses to start because a fault corrupted its disk. That is not a violation
+//! if another node still has the entry. The corrupted node never votes again, so it cannot help to
+//! elect a leader that lacks the entry.
+//!
 //! The disks can't show whether a write that was acknowledged without a log index is durable. If
 //! there is such a write, clients also read every key after a power failure, so that
 //! [`super::lost_writes`] and the linearizability check detect its loss.
@@ -17,7 +22,7 @@ use squall_system::{ClientId, NodeId, NodeSet, Op, Output};
 use squall_trace::DiskContents;
 
 use crate::committed::{Committed, CommittedEntry};
-use crate::configuration::{Configuration, node_list};
+use crate::configuration::{Configuration, voter_list};
 use crate::membership::MembershipTracker;
 use crate::state_digests::StateDigests;
 use crate::violation_log::ViolationLog;
@@ -42,6 +47,8 @@ const MAX_LISTED_OPS: usize = 8;
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
     disks: BTreeMap<NodeId, (u64, DiskContents)>,
+    /// The nodes whose durable data a fault may have destroyed.
+    damaged: NodeSet,
     /// The sequence number at which the cluster converged after the fault phase, before the final
     /// writes. A write that was acknowledged before this point can't be at an index that was first
     /// committed after it.
@@ -76,6 +83,11 @@ impl Durability {
     /// Records the state recovered from a node's disk.
     pub(crate) fn observe(&mut self, seq: u64, node: NodeId, found: &DiskContents) {
         self.disks.insert(node, (seq, found.clone()));
+    }
+
+    /// Records that a fault may have destroyed durable data on the node's disk.
+    pub(crate) fn damaged(&mut self, node: NodeId) {
+        self.damaged.insert(node);
     }
 
     /// Records the sequence number of the event at which the cluster converged after the fault
@@ -212,17 +224,23 @@ impl Durability {
             return None;
         }
         let refused: NodeSet = voters.iter().filter(|&node| self.failed_recovery(node)).collect();
+        let is_excused = index < configuration.index
+            && configuration.is_durable_on(holders.union(refused.intersection(self.damaged)))
+            && self.disks.keys().any(|&node| self.holds(node, entry, states));
+        if is_excused {
+            return None;
+        }
         let place = format!("index {index} (term {})", entry.term);
         if configuration.is_durable_on(holders.union(refused)) {
             let message = format!(
                 "{place}, but at the end it can be recovered on {}; recovery fails on {} \
                  ({configuration})",
-                node_list(holders),
-                node_list(refused)
+                voter_list(holders),
+                voter_list(refused)
             );
             return Some((Kind::Unreadable, message));
         }
-        let holders = node_list(holders);
+        let holders = voter_list(holders);
         let message =
             format!("{place}, but at the end it is durable on {holders} ({configuration})");
         Some((Kind::AckedWriteLost, message))

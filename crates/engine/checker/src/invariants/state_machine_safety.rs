@@ -22,6 +22,8 @@ pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
             "n{} applied an entry from term {old_term}, and n{} an entry from term {new_term}",
             old.node, new.node
         )
+    } else if old.node == new.node {
+        format!("n{} applied the same entry again and reached a different state", new.node)
     } else {
         format!(
             "n{} and n{} have different states after applying the same entry",

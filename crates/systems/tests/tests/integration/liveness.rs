@@ -272,7 +272,10 @@ fn detects_unanswered_request() {
     assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_HINTS, &silent, 1));
     assert_eq!(signature, "liveness/no-answer");
-    assert!(message.ends_with("is still running, but never responded"), "{message}");
+    assert!(
+        message.ends_with("is still running, but never responded to that attempt"),
+        "{message}"
+    );
 }
 
 #[test]

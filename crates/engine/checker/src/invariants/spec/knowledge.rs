@@ -169,6 +169,9 @@ pub(super) struct Knowledge {
     /// The highest index that the node has acknowledged, paired with the term of the
     /// acknowledgment, and the acknowledgment's send event.
     pub(super) acknowledged: (Position, u64),
+    /// Whether the node has acknowledged an entry that it didn't have. If so, a log that ends before
+    /// `acknowledged` is no evidence of a truncation.
+    pub(super) has_acknowledged_beyond_log: bool,
     /// The highest term in which the node received `TimeoutNow`.
     pub(super) timeout_now_term: Option<u64>,
     /// The send event of the node's latest ReadIndex request for which it may have received a valid

@@ -97,6 +97,9 @@ impl Step<'_> {
             }
             ReadIndexResponse => self.issue_read_index(to, message),
             // ANCHOR_END: messages
+            MessageKind::ReadIndex if self.knowledge.has_opaque => {
+                message.origins = NodeSet::first_n(NodeSet::MAX);
+            }
             MessageKind::ReadIndex => message.origins = self.knowledge.read_requesters,
             _ => {}
         }
@@ -732,6 +735,7 @@ impl Step<'_> {
         }
         let acknowledged = (Position { term, index }, self.now.seq);
         self.knowledge.acknowledged = self.knowledge.acknowledged.max(acknowledged);
+        self.knowledge.has_acknowledged_beyond_log |= index > log.last_index();
         let leads = (leader.role, leader.term) == (Role::Leader, term);
         let (ours, theirs) = (log.term_at(index), leader.log.term_at(index).filter(|_| leads));
         let Peer { verified, is_opaque, .. } = *self.knowledge.peer(to);
@@ -784,6 +788,7 @@ impl Step<'_> {
         let ((acknowledged, seq), last) =
             (self.knowledge.acknowledged, self.state.log.last_index());
         if last < acknowledged.index
+            && !self.knowledge.has_acknowledged_beyond_log
             && self.state.term.max(self.knowledge.leader_term) == acknowledged.term
         {
             violation!(
@@ -1013,10 +1018,9 @@ impl Step<'_> {
             };
             !is_checked || state.since.configuration > delivered || self.has_quorum(confirms)
         });
-        // Any opaque message from the follower may have been a request. A later request may also
-        // have arrived through a third node, so use whichever is more recent.
-        let direct = if peer.is_opaque { response.responds_to.seq } else { 0 };
-        response.responds_to.seq = direct.max(peer.read_confirmed);
+        // Any opaque message may have been a request, sent by the follower or forwarded for it.
+        response.responds_to.seq =
+            if self.knowledge.has_opaque { self.now.seq } else { peer.read_confirmed };
         *self.knowledge.peer(to) = peer;
     }
 

@@ -244,3 +244,41 @@ fn unreadable_disk_is_distinguished_from_lost_write() {
         .event(EventKind::DiskContents { node: 2, found });
     assert_eq!(signature(run, 1), Some("durability/unreadable".to_owned()));
 }
+
+#[test]
+fn write_may_survive_only_on_a_removed_node_if_a_fault_corrupted_a_voter() {
+    let verdict = |what, removed_disk: &[(u64, u64)]| {
+        let mut run = committed_run();
+        for node in [1, 2] {
+            run.append(node, 2, 1).sync(node, 2);
+        }
+        run.commit(1, 2).conf(1, 2, &[2, 3], &[]);
+        run.event(EventKind::DiskFault { node: 2, fault: 1, what, path: "wal".into(), bytes: 0 });
+        let found = DiskContents { refused: Some("damaged".into()), ..DiskContents::default() };
+        run.final_disk(1, removed_disk).final_disk(3, &[]);
+        run.event(EventKind::DiskContents { node: 2, found: Box::new(found) });
+        run.checker.finish(&acknowledged(1), SearchLimits::new(1000))
+    };
+    assert_eq!(verdict(DiskFault::Misdirect, &[(1, 101)]), Verdict::Pass);
+    for failed in [verdict(DiskFault::Stall, &[(1, 101)]), verdict(DiskFault::Misdirect, &[])] {
+        let Verdict::Fail(found) = failed else { panic!("{failed:?}") };
+        assert_eq!(found[0].signature(), "durability/unreadable");
+        assert!(found[0].message.contains("recovered on no voter"), "{}", found[0].message);
+    }
+}
+
+#[test]
+fn wiped_node_is_a_new_node_if_it_was_removed_while_it_was_down() {
+    let wiped = |voters: &[u64]| {
+        let mut run = Run::new();
+        run.follow(3, 1).vote(3, 1, 1).persist(3, 1, 1).send_vote(3, 1, 1).crash(3);
+        run.append(1, 1, 1).sync(1, 1).append(2, 1, 1).sync(2, 1);
+        run.commit(1, 1).conf(1, 1, voters, &[]);
+        let what = DiskFault::Wipe;
+        run.event(EventKind::DiskFault { node: 3, fault: 1, what, path: "".into(), bytes: 0 });
+        run.start(3).recover(3, 0, 0);
+        run.checker.violations().iter().map(|found| found.signature()).collect::<Vec<_>>()
+    };
+    assert_eq!(wiped(&[1, 2]), [""; 0]);
+    assert!(wiped(&[1, 2, 3]).contains(&"vote-persistence/forgotten".to_owned()));
+}

@@ -311,6 +311,12 @@ fn acknowledged_entries_stay_until_the_next_leader() {
 }
 
 #[test]
+fn acknowledging_a_missing_entry_is_not_a_truncation() {
+    let mut cluster = led();
+    cluster.send(2, 1, ack(1, 9)).send(2, 1, message(HeartbeatResponse, 1)).breaks("ack-mismatch");
+}
+
+#[test]
 fn snapshot_does_not_replace_a_longer_log() {
     let install = |index| RaftEvent::SnapshotInstalled { index, term: Some(1), digest: None };
     led().offer(2, 2).report(2, install(1)).breaks("snapshot-redundant");
@@ -505,6 +511,17 @@ fn read_request_may_be_forwarded_by_a_third_node() {
         let read = MessageSummary::new(ReadIndex);
         cluster.deliver(2, 1, message(earlier, 1));
         cluster.request_read(2).deliver(2, 3, read).deliver(3, 1, read).ping(3);
+        cluster.deliver(1, 2, message(ReadIndexResponse, 1).with_index(1));
+        cluster.serve_read(2, ReadPath::FollowerReadIndex, 1).conforms();
+    }
+}
+
+#[test]
+fn forwarded_read_request_may_be_opaque_on_either_hop() {
+    let (read, opaque) = (MessageSummary::new(ReadIndex), MessageSummary::new(Other));
+    for (first, second) in [(read, opaque), (opaque, read)] {
+        let mut cluster = led_with(&allowing(&[RaftVariation::UnclassifiedMessages]));
+        cluster.request_read(2).deliver(2, 3, first).deliver(3, 1, second).ping(3);
         cluster.deliver(1, 2, message(ReadIndexResponse, 1).with_index(1));
         cluster.serve_read(2, ReadPath::FollowerReadIndex, 1).conforms();
     }
