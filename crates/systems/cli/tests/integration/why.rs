@@ -31,6 +31,9 @@ fn suggested_inspect_command_explains_the_failure() {
         let asked = dir.run(&["inspect", "t.jsonl", "--why", target]);
         assert!(asked.code == 0 && asked.stdout.contains("seq "), "{target}: {asked:?}");
     }
+    let flag_first = dir.run(&["inspect", "--why", "t.jsonl"]);
+    assert_eq!(flag_first.stdout, dir.run(&["inspect", "t.jsonl", "--why"]).stdout);
+    assert!(dir.run(&["inspect", "--why"]).stderr.contains("missing <TARGET>"));
     let unknown = dir.run(&["inspect", "t.jsonl", "--why", "nothing"]);
     assert!(unknown.code == 2 && unknown.stderr.contains("an entry (n3@17)"), "{unknown:?}");
 }

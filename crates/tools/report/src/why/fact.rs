@@ -81,7 +81,7 @@ macro_rules! claims {
 claims! {
     // Context.
     Happened {} "took this step.",
-    Repeated { count: usize, since: DisplayTime } "last of {count} since {since}",
+    Repeated { count: usize, since: DisplayTime } "last of {count} similar since {since}",
     State { state: NodeView } "{state}",
     FirstSign {}
         "showed the first sign of the violation at the marked event. No earlier cause was found.",
@@ -116,7 +116,8 @@ claims! {
         "sent n{to} entries as the leader of term {message_term}, after it had moved to term \
          {term}.",
     SentBeyondLog { to: NodeId, end: u64, last: u64 }
-        "sent n{to} entries that extend to index {end}, but its own log ended at index {last}.",
+        "sent n{to} an append that implies a last index of {end} (the previous index plus the \
+         number of entries), but its own log ended at index {last}.",
     SentWrongTerm { to: NodeId, claimed: EntryPosition, own: EntryPosition }
         "sent n{to} a message that refers to {claimed}, but its own log had {own}.",
     AcceptedOldTerm { from: NodeId, message_term: u64, term: u64 }
@@ -232,8 +233,8 @@ claims! {
         "served op {op} from its state at index {index}, although op {write} had already \
          completed at index {written}.",
     ReadCoveredWrite { op: OpId, index: u64, write: OpId, written: u64 }
-        "served op {op} from its state at index {index}, so that state should include op {write} \
-         at index {written}.",
+        "served op {op} from its state at index {index}. Op {write} had completed at index \
+         {written}, so that state was recent enough to include it.",
     RestartedAfterWrite { op: OpId, write: OpId }
         "restarted between the completion of op {write} and its response to op {op}.",
     ReadBeforeApply { op: OpId, index: u64, commit: u64 }

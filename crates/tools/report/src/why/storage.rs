@@ -181,7 +181,10 @@ pub(super) fn explain_data_loss(
         |path: &str| named_files.is_empty() || path.is_empty() || named_files.contains(path);
 
     let started = trace.start(node, stop.seq).map_or(0, |start| start.seq);
-    if let Some((fault, event)) = last_data_loss_fault(trace, node, recovery.seq)
+    // A lying sync during the recovery can't explain what the preceding crash lost.
+    let fault = last_data_loss_fault(trace, node, recovery.seq)
+        .filter(|(fault, event)| event.seq < stop.seq || *fault != DiskFault::LyingSync.name());
+    if let Some((fault, event)) = fault.or_else(|| last_data_loss_fault(trace, node, stop.seq))
         && let EventKind::DiskFault { what, path, .. } = &event.kind
         && (is_relevant(path) && event.seq > started || *what == DiskFault::LyingSync)
     {
@@ -194,7 +197,10 @@ pub(super) fn explain_data_loss(
     let failures: Vec<(&str, &Event)> = failures.collect();
     let ignored =
         |(path, failed): &(&str, &Event)| persisted_after_error(trace, path, failed, stop.seq);
-    let mut facts = Vec::from_iter(failures.iter().rev().find_map(ignored));
+    // Recovery stops at the first damage in the file that it names.
+    let mut ignored = failures.iter().filter_map(ignored);
+    let mut facts =
+        Vec::from_iter(if named_files.is_empty() { ignored.next_back() } else { ignored.next() });
     let lost_data = !matches!(stop.kind, EventKind::Crash { lost_bytes: 0, .. });
     for (&path, &(write, rename)) in unsynced.writes.iter().filter(|(path, _)| is_relevant(path)) {
         // A failed sync discards unsynced data, just like a power failure.

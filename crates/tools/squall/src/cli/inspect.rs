@@ -19,8 +19,8 @@ use crate::cli::{case, exit, find, logs, registry, saved_runs};
 #[derive(Debug, ClapArgs)]
 pub(crate) struct InspectArgs {
     /// A trace or case file, a run directory, a run ID prefix, or `latest`.
-    #[arg(value_name = "TARGET")]
-    pub(crate) target: String,
+    #[arg(value_name = "TARGET", required_unless_present = "why")]
+    pub(crate) target: Option<String>,
     /// An event filter, such as 'k:raft node:n1 t:1s..2s'. Defaults to all events.
     #[arg(value_name = "QUERY")]
     pub(crate) query: Option<String>,
@@ -34,7 +34,7 @@ pub(crate) struct InspectArgs {
         long,
         value_name = "WHAT",
         num_args = 0..=1,
-        default_missing_value = "violation",
+        default_missing_value = FIRST_VIOLATION,
         conflicts_with_all = ["query", "at"]
     )]
     pub(crate) why: Option<String>,
@@ -61,6 +61,9 @@ pub(crate) struct InspectArgs {
     pub(crate) limit: Option<usize>,
 }
 
+/// The value of `--why` if none is given.
+const FIRST_VIOLATION: &str = "violation";
+
 /// Size of the output buffer.
 const CHUNK_BYTES: usize = 1 << 16;
 
@@ -73,13 +76,16 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
     let query =
         Query::parse(args.query.as_deref().unwrap_or("")).map_err(CommandError::bad_input)?;
     let at = args.at.as_deref().map(parse_time).transpose()?;
-    let target = args
-        .why
-        .as_deref()
-        .map(ExplainTarget::parse)
-        .transpose()
-        .map_err(CommandError::bad_input)?;
-    let path = saved_runs::resolve(&args.target)?;
+    let (run, why) = match (args.target.as_deref(), args.why.as_deref()) {
+        (Some(run), why) => (run, why),
+        // In `inspect --why TARGET`, the flag has taken the target as its value.
+        (None, Some(run)) if run != FIRST_VIOLATION => (run, Some(FIRST_VIOLATION)),
+        (None, _) => {
+            return Err(CommandError::bad_input("missing <TARGET>: pass a trace, or `latest`"));
+        }
+    };
+    let target = why.map(ExplainTarget::parse).transpose().map_err(CommandError::bad_input)?;
+    let path = saved_runs::resolve(run)?;
     let (events, records) = read_with_logs(&path, args.log.as_ref(), color)?;
     let limit = args.limit.unwrap_or(usize::MAX);
     match (at, target) {

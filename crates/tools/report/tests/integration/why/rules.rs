@@ -3,8 +3,8 @@
 use squall_history::{OpId, Outcome};
 use squall_report::why::{Claim, ExplainTarget, Explanation, Fact, explain_failure};
 use squall_system::{
-    AdminRequest, ConfChange, ConfTransition, EffectKind, EntryKind, HaltReason, MessageKind,
-    MessageSummary, NodeSet, Op, RaftEvent, ReadPath, Role,
+    AdminRequest, ConfChange, ConfTransition, DiskFault, EffectKind, EntryKind, HaltReason,
+    MessageKind, MessageSummary, NodeSet, Op, RaftEvent, ReadPath, Role,
 };
 use squall_trace::{CrashKind, EventKind, MessageId, PanicInfo, Phase};
 
@@ -557,6 +557,35 @@ fn panic_that_recurs_during_recovery_is_not_blamed_on_storage() {
     trace.because(start);
     trace.add(panic(1));
     assert_eq!(claims(&trace.explain(&[])), ["FailedToRecover"]);
+}
+
+#[test]
+fn corrupt_file_is_traced_to_its_first_ignored_error() {
+    let mut trace = TraceBuilder::cluster(1);
+    trace.disk(1, EffectKind::Append, "wal/1");
+    let first = trace.failed(1, EffectKind::Sync, "wal/1");
+    trace.persisted(1, 1, 0);
+    trace.failed(1, EffectKind::Sync, "wal/1");
+    trace.persisted(1, 2, 0);
+    trace.crash(1, CrashKind::Kill);
+    let start = trace.start(1, 1);
+    trace.because(start);
+    trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail: "wal/1".into() });
+    let evidence = &trace.explain(&[]).findings[0].evidence;
+    assert!(evidence.contains(&first), "{evidence:?}");
+}
+
+#[test]
+fn data_loss_is_traced_to_a_lying_sync_before_the_crash() {
+    let mut trace = TraceBuilder::cluster(1);
+    let before = trace.disk_fault(1, DiskFault::LyingSync);
+    trace.crash(1, CrashKind::Power);
+    let start = trace.start(1, 1);
+    trace.because(start);
+    trace.disk_fault(1, DiskFault::LyingSync);
+    trace.add(EventKind::Halt { node: 1, reason: HaltReason::Corrupt, detail: "".into() });
+    let evidence = &trace.explain(&[]).findings[0].evidence;
+    assert!(evidence.contains(&before), "{evidence:?}");
 }
 
 #[test]
