@@ -10,9 +10,12 @@
 //! result. A [`Turn`] rules out the two usual reasons: an expired timeout, and another test that
 //! uses the same thread pool.
 //!
+//! A worker often waits briefly for more jobs before it flushes a batch. Such a wait is part of the
+//! work, so the first short wait after a wakeup doesn't count as being asleep.
+//!
 //! The state is process-wide, because engines share their thread pools between instances.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::c_long;
 use std::sync::atomic::Ordering::SeqCst;
@@ -20,17 +23,25 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use squall_system::panics;
+
 use super::sys::{self, Errno, Futex, NewThread};
+use crate::Node;
+use crate::node::Exit;
 
 /// A thread whose timeout is deferred checks at this interval whether the turn has ended. It gives
 /// up after [`MAX_DEFERRALS`] checks, in case the turn is waiting for it.
 const DEFERRAL: Duration = Duration::from_millis(10);
 const MAX_DEFERRALS: u32 = 500;
 
+/// The longest wait after a wakeup that counts as work.
+const MAX_BATCHING_DELAY: Duration = Duration::from_millis(10);
+
 /// The kernel thread IDs of the running background threads.
 static THREADS: Mutex<BTreeSet<c_long>> = Mutex::new(BTreeSet::new());
-/// The number of threads that have been created, but are not in [`THREADS`] yet.
-static STARTING: AtomicUsize = AtomicUsize::new(0);
+/// The number of threads that are busy although a scan of [`THREADS`] wouldn't show it, because they
+/// are still starting or are waiting out a batching delay.
+static BUSY: AtomicUsize = AtomicUsize::new(0);
 /// A counter that is incremented by every event that may have woken a background thread.
 static ACTIVITY: AtomicU64 = AtomicU64::new(0);
 /// The value of [`ACTIVITY`] when all background threads were last observed to be asleep.
@@ -40,6 +51,10 @@ static DEFERS_TIMEOUTS: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
+    /// Whether the thread has been started or woken since its last timeout.
+    static WAS_WOKEN: Cell<bool> = const { Cell::new(true) };
+    /// The node that started this thread, directly or through another background thread.
+    static OWNER: RefCell<Option<Node>> = const { RefCell::new(None) };
 }
 
 /// Returns whether the calling thread is a background thread.
@@ -76,9 +91,32 @@ pub(super) fn allow_timeouts() {
     DEFERS_TIMEOUTS.store(false, SeqCst);
 }
 
+/// Lets timeouts expire, for long enough that every deferred thread notices.
+pub(super) fn run_periodic_work() {
+    allow_timeouts();
+    std::thread::sleep(2 * DEFERRAL);
+}
+
+/// Calls `block`, which waits on `futex` for up to `timeout` and returns `true` if it timed out.
+///
+/// Returns `true` if the thread was woken after that, while its timeout was deferred.
+pub(super) fn wait(futex: Futex, timeout: Option<Duration>, block: impl FnOnce() -> bool) -> bool {
+    let is_batching = WAS_WOKEN.get() && timeout.is_some_and(|time| time <= MAX_BATCHING_DELAY);
+    BUSY.fetch_add(is_batching.into(), SeqCst);
+    // The thread may have woken another one through a lock inside glibc, which isn't intercepted.
+    // Noting that before it sleeps makes a concurrent `settle` check all threads again.
+    note_activity();
+    let timed_out = block();
+    BUSY.fetch_sub(is_batching.into(), SeqCst);
+    let is_woken_late = timed_out && !is_batching && defer_timeout(futex);
+    WAS_WOKEN.set(!timed_out || is_woken_late);
+    note_activity();
+    is_woken_late
+}
+
 /// Extends a background thread's wait, which has timed out, to the end of the current turn. Returns
 /// `true` if the thread is woken in the meantime.
-pub(super) fn defer_timeout(futex: Futex) -> bool {
+fn defer_timeout(futex: Futex) -> bool {
     let may_expire = || {
         // A turn that begins after the second check sees the activity, and waits for this thread.
         !DEFERS_TIMEOUTS.load(SeqCst) && {
@@ -89,11 +127,24 @@ pub(super) fn defer_timeout(futex: Futex) -> bool {
     (0..MAX_DEFERRALS).take_while(|_| !may_expire()).any(|_| futex.wait(Some(DEFERRAL)))
 }
 
-pub(super) fn spawn(thread: &NewThread) -> Result<(), Errno> {
-    STARTING.fetch_add(1, SeqCst);
+/// Starts a background thread. If it panics while `owner` is running, the run fails. Without an
+/// `owner`, the thread inherits that of the calling thread.
+pub(super) fn spawn(thread: &NewThread, owner: Option<Node>) -> Result<(), Errno> {
+    let owner = owner.or_else(|| OWNER.try_with(|owner| owner.borrow().clone()).ok()?);
+    let main = move |routine: &mut dyn FnMut()| {
+        let _registration = Registration::new();
+        OWNER.set(owner);
+        let _ = panics::catch_panic(|| {
+            routine();
+            if let Some((owner, panic)) = OWNER.take().zip(panics::take_first_panic()) {
+                owner.exit(Exit::Panic(panic));
+            }
+        });
+    };
+    BUSY.fetch_add(1, SeqCst);
     note_activity();
-    thread.create_guarded(Registration::new).inspect_err(|_| {
-        STARTING.fetch_sub(1, SeqCst);
+    thread.create_wrapped(main).inspect_err(|_| {
+        BUSY.fetch_sub(1, SeqCst);
     })
 }
 
@@ -106,9 +157,9 @@ pub(super) fn settle(timeout: Duration) -> bool {
         if activity == SETTLED.load(SeqCst) {
             return true;
         }
-        let is_starting = STARTING.load(SeqCst) > 0;
+        let is_busy = BUSY.load(SeqCst) > 0;
         let ids = threads().clone();
-        if !is_starting && ids.into_iter().all(is_asleep) {
+        if !is_busy && ids.into_iter().all(is_asleep) {
             // If there was activity during the scan, the next iteration repeats it.
             SETTLED.store(activity, SeqCst);
         } else {
@@ -139,7 +190,7 @@ impl Registration {
         threads().insert(id);
         IS_BACKGROUND.set(true);
         note_activity();
-        STARTING.fetch_sub(1, SeqCst);
+        BUSY.fetch_sub(1, SeqCst);
         Registration(id)
     }
 }

@@ -38,7 +38,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use squall_system::diagnostics::DiagnosticsContext;
 use squall_system::{BootContext, DiskError, Effects, Halt, HaltReason, Nanos, panics};
@@ -70,6 +70,9 @@ const MAX_TIMEOUTS_AFTER_EXIT: usize = 100;
 
 /// How long a background thread of a real storage engine may run without waiting.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long the destructors of a crashed node may wait for background threads.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The simulated process of a node, from one start until it crashes or exits. Call
 /// [`Process::kill`] to release its resources.
@@ -307,6 +310,27 @@ impl Process {
         self.real_dir.iter().for_each(RealDir::save);
         drop(self.shutdown.take());
         self.sync_completed(Ok(()));
+        self.run_after_exit();
+        // A destructor may be waiting for a background thread, which runs in real time. Abandoning
+        // it would leak the engine, along with any global lock that it holds.
+        let (start, timeout) = (Instant::now(), self.timeouts.exit.duration(EXIT_TIMEOUT));
+        while self.real_dir.is_some() && self.has_thread(|_| true) {
+            if start.elapsed() > timeout {
+                self.timeouts.exit.record_failure();
+                break;
+            }
+            background::run_periodic_work();
+            self.run_after_exit();
+        }
+        self.runnable.take();
+        self.threads.take().iter().for_each(|thread| thread.coroutine.abandon());
+        self.node.clear();
+        self.settle();
+        self.real_dir.iter().for_each(RealDir::remove);
+    }
+
+    /// Runs the threads of a crashed process, firing their timeouts without delay.
+    fn run_after_exit(&self) {
         for _ in 0..MAX_TIMEOUTS_AFTER_EXIT {
             self.run_threads(|| false);
             let Some(deadline) = self.next_deadline() else { break };
@@ -315,11 +339,6 @@ impl Process {
             }
             self.clock.advance_to(deadline);
         }
-        self.runnable.take();
-        self.threads.take().iter().for_each(|thread| thread.coroutine.abandon());
-        self.node.clear();
-        self.settle();
-        self.real_dir.iter().for_each(RealDir::remove);
     }
 }
 
@@ -402,7 +421,10 @@ impl Process {
         let timeout = &self.timeouts.background;
         if self.real_dir.is_some() && !background::settle(timeout.duration(SETTLE_TIMEOUT)) {
             timeout.record_failure();
-            self.unsupported("a background thread keeps running without ever waiting");
+            self.unsupported(
+                "a background thread keeps running without ever waiting (an earlier run in this \
+                 process may have started it)",
+            );
         }
     }
 

@@ -45,6 +45,7 @@ impl BlockedTime {
 pub(super) struct Timeouts {
     pub(super) lock: Timeout,
     pub(super) background: Timeout,
+    pub(super) exit: Timeout,
 }
 
 impl Timeouts {
@@ -58,7 +59,7 @@ impl Timeouts {
     }
 }
 
-/// A real-time timeout that drops to [`SHORT_WAIT`] once its expiry has caused the run to fail.
+/// A real-time timeout that drops to [`SHORT_WAIT`] once a wait has failed.
 #[derive(Default)]
 pub(super) struct Timeout {
     has_failed: Cell<bool>,

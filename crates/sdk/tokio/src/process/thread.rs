@@ -13,7 +13,7 @@ use squall_system::{DiskError, Effect, FileEffect, Nanos, panics};
 use super::fs::{File, Files};
 use super::stall::{MAX_BLOCKED_SECONDS, SHORT_WAIT};
 use super::sys::{self, Coroutine, Errno, Futex, NewThread};
-use super::{Process, background};
+use super::{EXIT_TIMEOUT, Process, SETTLE_TIMEOUT, background};
 use crate::node::Exit;
 
 /// How long to wait in real time for a lock that a thread outside the simulation may be holding.
@@ -152,7 +152,7 @@ impl Thread {
     pub(super) fn spawn(&self, new: &NewThread) -> Result<(), Errno> {
         let process = &self.process;
         if process.runs_next_thread_outside() {
-            return background::spawn(new);
+            return background::spawn(new, Some(process.node.clone()));
         }
         let number = process.threads_started.replace(process.threads_started.get() + 1);
         let thread = Rc::new(Thread::new(process, number));
@@ -200,13 +200,33 @@ impl Thread {
         self.suspend(Some(Wait::Sleep), Some(deadline));
     }
 
-    /// Waits until the thread `id` has finished, if it is a simulated thread.
-    pub(super) fn join(&self, id: libc::pthread_t) {
-        if self.process.has_thread(|thread| thread.id.get() == id) {
+    /// Waits until the thread `id` has finished, if it is a simulated thread. If it may be a
+    /// background thread, returns how long to wait for it in real time instead.
+    pub(super) fn join(&self, id: libc::pthread_t) -> Option<Duration> {
+        let process = &self.process;
+        if process.has_thread(|thread| thread.id.get() == id) {
             self.suspend(Some(Wait::Join(id)), None);
-        } else {
-            self.process.prepare_to_block();
+            return None;
         }
+        process.real_dir.as_ref()?;
+        process.prepare_to_block();
+        Some(match process.node.has_exited() {
+            true => process.timeouts.exit.duration(EXIT_TIMEOUT),
+            false => process.timeouts.background.duration(SETTLE_TIMEOUT),
+        })
+    }
+
+    /// Gives up on joining a background thread. That fails the run unless the node has already
+    /// exited, because destructors wouldn't have run in a real crash.
+    pub(super) fn join_timed_out(&self) -> ! {
+        let process = &self.process;
+        if process.node.has_exited() {
+            process.timeouts.exit.record_failure();
+        } else {
+            process.timeouts.background.record_failure();
+            process.unsupported("the node is joining a background thread that doesn't exit");
+        }
+        self.freeze()
     }
 
     /// Lets time pass if the thread is spinning. Returns `false` if it should yield for real.
@@ -291,14 +311,8 @@ impl Thread {
             other.number != self.number
                 && matches!(other.wait.get(), None | Some(Wait::Disk | Wait::Sleep))
         };
-        if process.has_thread(may_hold_lock) {
+        if process.has_thread(may_hold_lock) || process.node.has_exited() {
             return None;
-        }
-        if process.node.has_exited() {
-            // A destructor may need a lock that a background thread holds. If this thread were
-            // abandoned while waiting, the lock could be handed to it and never be released.
-            let runs_destructors = self.is_runtime() && process.real_dir.is_some();
-            return runs_destructors.then(|| process.timeouts.lock.duration(LONG_WAIT));
         }
         // This may also be a condition variable, on which worker threads wait all the time.
         let is_mutex = !is_parking_lot && futex.expected == CONTENDED_MUTEX;

@@ -4,7 +4,9 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::Instant;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::{Duration, Instant};
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -238,28 +240,31 @@ fn work_on_a_background_thread_takes_no_virtual_time() {
 
 #[test]
 fn background_timeouts_expire_only_while_the_node_is_waiting() {
-    let watches = script(|node, log| async move {
-        let (_alive, stopped) = std::sync::mpsc::channel::<()>();
-        let (tick, ticks) = std::sync::mpsc::channel();
-        std::thread::spawn(move || {
-            while stopped.recv_timeout(millis(1)).is_err() && tick.send(()).is_ok() {}
-        });
-        // A blocking wait for periodic work succeeds.
-        ticks.recv()?;
-        sleep(millis(1)).await;
-        ticks.try_iter().for_each(drop);
-        // This takes several milliseconds of real time.
-        (0..1000).try_for_each(|_| fs::write(node.data_dir().join("a"), ""))?;
-        log.push(ticks.try_iter().count());
-        Ok(())
-    });
-    assert_eq!(watches.storage(Storage::RealDirectory).log(), ["0"]);
+    let watches = |wait: fn(Duration)| {
+        script(move |node, log| async move {
+            let (tick, ticks) = std::sync::mpsc::channel();
+            std::thread::spawn(move || {
+                while tick.send(()).is_ok() {
+                    wait(millis(1));
+                }
+            });
+            // A blocking wait for periodic work succeeds.
+            assert_eq!(ticks.iter().take(5).count(), 5);
+            sleep(millis(1)).await;
+            ticks.try_iter().for_each(drop);
+            // This takes several milliseconds of real time.
+            (0..1000).try_for_each(|_| fs::write(node.data_dir().join("a"), ""))?;
+            log.push(ticks.try_iter().count());
+            Ok(())
+        })
+    };
+    for wait in [std::thread::park_timeout, std::thread::sleep] {
+        assert_eq!(watches(wait).storage(Storage::RealDirectory).log(), ["0"]);
+    }
 }
 
 #[test]
 fn crash_waits_for_a_lock_that_a_background_thread_holds() {
-    use std::sync::{Arc, Mutex, mpsc};
-
     /// Takes the lock when it is dropped, after asking the background thread to take it first.
     struct Contender(Arc<Mutex<bool>>, mpsc::Sender<mpsc::Sender<()>>);
     impl Drop for Contender {
@@ -288,4 +293,78 @@ fn crash_waits_for_a_lock_that_a_background_thread_holds() {
     });
     contends.storage(Storage::RealDirectory).run();
     assert!(*has_locked.lock().unwrap());
+}
+
+#[test]
+fn batching_delay_on_a_background_thread_takes_no_virtual_time() {
+    let commits = script(|_, log| async move {
+        let (jobs, queue) = mpsc::channel::<tokio::sync::oneshot::Sender<()>>();
+        std::thread::spawn(move || {
+            while let Ok(job) = queue.recv() {
+                assert!(queue.recv_timeout(millis(2)).is_err());
+                job.send(()).unwrap();
+            }
+        });
+        let start = Instant::now();
+        for _ in 0..10 {
+            let (job, done) = tokio::sync::oneshot::channel();
+            jobs.send(job)?;
+            done.await?;
+        }
+        log.push(start.elapsed().as_millis());
+        Ok(())
+    });
+    assert_eq!(commits.storage(Storage::RealDirectory).log(), ["0"]);
+}
+
+/// Calls a function when it is dropped.
+struct OnDrop(Option<Box<dyn FnOnce() + Send>>);
+
+impl Drop for OnDrop {
+    fn drop(&mut self) {
+        self.0.take().unwrap()();
+    }
+}
+
+#[test]
+fn crash_lets_destructors_wait_for_a_sleeping_background_thread() {
+    let has_closed = Arc::new(AtomicBool::new(false));
+    let shared = Arc::clone(&has_closed);
+    let closes = script(move |_, _| {
+        let has_closed = Arc::clone(&shared);
+        let engine = OnDrop(Some(Box::new(move || {
+            let worker = std::thread::spawn(|| std::thread::sleep(millis(100)));
+            while !worker.is_finished() {
+                std::thread::sleep(millis(1));
+            }
+            has_closed.store(true, Ordering::SeqCst);
+        })));
+        async move {
+            tokio::spawn(async move { (std::future::pending::<()>().await, engine) });
+            Ok(())
+        }
+    });
+    closes.storage(Storage::RealDirectory).run();
+    assert!(has_closed.load(Ordering::SeqCst));
+}
+
+#[test]
+fn crash_gives_up_on_joining_a_background_thread() {
+    let joins = script(|_, _| async move {
+        let (jobs, queue) = mpsc::channel::<()>();
+        let worker = std::thread::spawn(move || queue.recv());
+        let engine = OnDrop(Some(Box::new(move || drop((worker.join(), jobs)))));
+        tokio::spawn(async move { (std::future::pending::<()>().await, engine) });
+        Ok(())
+    });
+    assert_eq!(joins.storage(Storage::RealDirectory).run().exits, [""; 0]);
+}
+
+#[test]
+fn panic_on_a_background_thread_fails_the_run() {
+    let panics = script(|_, _| async move {
+        std::thread::spawn(|| std::thread::spawn(|| panic!("compaction failed")));
+        Ok(())
+    });
+    panics.storage(Storage::RealDirectory).assert_fails_with("compaction failed");
 }

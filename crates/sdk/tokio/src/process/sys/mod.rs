@@ -180,19 +180,23 @@ impl NewThread {
         move || start(argument)
     }
 
-    /// Creates a real, unsimulated thread. The thread calls `guard` first, and keeps the result
-    /// alive while it runs.
-    pub(super) fn create_guarded<G>(&self, guard: fn() -> G) -> Result<(), Errno> {
-        type Start<G> = (fn() -> G, StartRoutine, *mut c_void);
-        extern "C" fn run<G>(start: *mut c_void) -> *mut c_void {
+    /// Creates a real, unsimulated thread that runs `main`. The argument of `main` runs the thread's
+    /// own code, and can be called once.
+    pub(super) fn create_wrapped<F>(&self, main: F) -> Result<(), Errno>
+    where
+        F: FnOnce(&mut dyn FnMut()) + Send + 'static,
+    {
+        type Start<F> = (F, StartRoutine, *mut c_void);
+        extern "C" fn run<F: FnOnce(&mut dyn FnMut())>(start: *mut c_void) -> *mut c_void {
             // SAFETY: The pointer comes from `Box::into_raw` below.
-            let (guard, start, argument) = *unsafe { Box::from_raw(start.cast::<Start<G>>()) };
-            let _guard = guard();
-            start(argument)
+            let (main, start, argument) = *unsafe { Box::from_raw(start.cast::<Start<F>>()) };
+            let (mut argument, mut result) = (Some(argument), ptr::null_mut());
+            main(&mut || result = start(argument.take().expect("a thread starts only once")));
+            result
         }
-        let start: Box<Start<G>> = Box::new((guard, self.start, self.argument));
+        let start: Box<Start<F>> = Box::new((main, self.start, self.argument));
         // SAFETY: The argument has the type that `run` expects.
-        unsafe { self.create(run::<G>, Box::into_raw(start).cast()) }.map(drop)
+        unsafe { self.create(run::<F>, Box::into_raw(start).cast()) }.map(drop)
     }
 
     /// Calls the real `pthread_create` with these arguments, substituting a different start

@@ -12,6 +12,7 @@
 
 use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::AtomicU32;
 use std::time::{Duration, UNIX_EPOCH};
 use std::{mem, slice};
 
@@ -88,13 +89,16 @@ overrides! {
         Some(Ok(seconds as usize))
     };
     fn nanosleep(time: *const timespec, rest: *mut timespec) -> c_int =
-        |thread| sleep_until(thread, thread.process().clock.after(nanos(time)?));
+        |thread| sleep_until(thread, thread.process().clock.after(nanos(time)?)),
+        else real_sleep(time, None, || real!(nanosleep as unsafe extern "C" fn(_, _) -> c_int)(time, rest));
     fn clock_nanosleep(clock: c_int, flags: c_int, time: *const timespec, rest: *mut timespec)
         -> c_int = |thread| {
         let (time, clocks) = (nanos(time)?, &thread.process().clock);
         let is_absolute = flags & libc::TIMER_ABSTIME != 0;
         sleep_until(thread, if is_absolute { clocks.at(clock, time) } else { clocks.after(time) })
-    };
+    }, else real_sleep(time, (flags & libc::TIMER_ABSTIME != 0).then_some(clock), || {
+        real!(clock_nanosleep as unsafe extern "C" fn(_, _, _, _) -> c_int)(clock, flags, time, rest)
+    });
     fn sleep(seconds: c_uint) -> c_uint =
         |thread| sleep_until(thread, thread.process().clock.after(u64::from(seconds) * SECOND));
     fn usleep(micros: c_uint) -> c_int =
@@ -110,8 +114,11 @@ overrides! {
         |thread| Some(Ok(error_number(thread.spawn(&NewThread { id, attributes, start, argument })))),
         else create_real_thread(&NewThread { id, attributes, start, argument });
     fn pthread_join(id: pthread_t, result: *mut *mut c_void) -> c_int = |thread| {
-        thread.join(id);
-        None
+        let timeout = thread.join(id)?;
+        match libc::pthread_timedjoin_np(id, result, &real_deadline(timeout)) {
+            libc::ETIMEDOUT => thread.join_timed_out(),
+            code => Some(Ok(code as usize)),
+        }
     };
     // The kernel would rename the host's thread.
     fn pthread_setname_np(id: pthread_t, name: *const c_char) -> c_int = |_| Some(Ok(0));
@@ -356,22 +363,74 @@ unsafe fn futex(thread: &Thread, [word, operation, value, time, ..]: [usize; 6])
     Some(result.map(|()| 0))
 }
 
-/// Performs a futex operation of a background thread, which has afterwards either been woken, or has
-/// woken another.
-unsafe fn background_futex(arguments @ [word, _, value, ..]: [usize; 6]) -> c_long {
-    // The thread may have woken another one through a lock inside glibc, which isn't intercepted.
-    // Noting that before it sleeps makes a concurrent `settle` check all threads again.
-    background::note_activity();
+/// Performs a futex operation of a background thread.
+unsafe fn background_futex(arguments @ [word, operation, value, time, ..]: [usize; 6]) -> c_long {
+    let operation = operation as c_int;
+    let is_realtime = operation & libc::FUTEX_CLOCK_REALTIME != 0;
+    let clock = if is_realtime { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
     // SAFETY: These are the caller's own arguments, and `errno` is a thread-local integer.
     unsafe {
-        let result = real_syscall(libc::SYS_futex, arguments);
-        let errno = *libc::__errno_location();
-        let is_woken = (result, errno) == (-1, libc::ETIMEDOUT)
-            && background::defer_timeout(Futex { word: word as _, expected: value as u32 });
-        background::note_activity();
+        let timeout = match operation & libc::FUTEX_CMD_MASK {
+            libc::FUTEX_WAIT => real_timeout(time as _, None),
+            libc::FUTEX_WAIT_BITSET => real_timeout(time as _, Some(clock)),
+            _ => {
+                background::note_activity();
+                let result = real_syscall(libc::SYS_futex, arguments);
+                background::note_activity();
+                return result;
+            }
+        };
+        let (futex, mut result, mut errno) =
+            (Futex { word: word as _, expected: value as u32 }, 0, 0);
+        let is_woken_late = background::wait(futex, timeout, || {
+            (result, errno) = (real_syscall(libc::SYS_futex, arguments), *libc::__errno_location());
+            (result, errno) == (-1, libc::ETIMEDOUT)
+        });
         *libc::__errno_location() = errno;
-        if is_woken { 0 } else { result }
+        if is_woken_late { 0 } else { result }
     }
+}
+
+/// Calls `sleep` on a thread outside the simulation. For a background thread, the end of the sleep
+/// is deferred like any other timeout. See [`real_timeout`] for the other arguments.
+unsafe fn real_sleep(
+    time: *const timespec,
+    clock: Option<c_int>,
+    sleep: impl FnOnce() -> c_int,
+) -> c_int {
+    if !background::is_current() {
+        return sleep();
+    }
+    let (never_woken, mut result, mut errno) = (AtomicU32::new(0), 0, 0);
+    // SAFETY: `time` is the caller's own argument, and `errno` is a thread-local integer.
+    unsafe {
+        background::wait(Futex::of(&never_woken, 0), real_timeout(time, clock), || {
+            (result, errno) = (sleep(), *libc::__errno_location());
+            result == 0
+        });
+        *libc::__errno_location() = errno;
+    }
+    result
+}
+
+/// Returns the length of a timeout, or `None` if `time` is null. If `clock` is set, `time` is a
+/// deadline on that clock. The caller must be outside the simulation.
+unsafe fn real_timeout(time: *const timespec, clock: Option<c_int>) -> Option<Duration> {
+    let mut now = timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: `time` is null or valid, and `now` is a local variable.
+    unsafe {
+        let time = nanos(time)?;
+        if let Some(clock) = clock {
+            libc::clock_gettime(clock, &raw mut now);
+        }
+        Some(Duration::from_nanos(time.saturating_sub(nanos(&raw const now)?)))
+    }
+}
+
+/// Returns the real wall-clock time after `timeout`.
+fn real_deadline(timeout: Duration) -> timespec {
+    let at = UNIX_EPOCH.elapsed().unwrap_or_default() + timeout;
+    timespec { tv_sec: at.as_secs() as _, tv_nsec: at.subsec_nanos().into() }
 }
 
 /// Locks a pthread mutex, waiting up to three seconds in real time.
@@ -386,9 +445,7 @@ unsafe fn lock(thread: &Thread, mutex: *mut libc::pthread_mutex_t) -> Outcome {
             return Some(Ok(result as usize));
         }
         let timeout = &thread.process().timeouts.lock;
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-        let at = now + timeout.duration(Duration::from_secs(3));
-        let deadline = timespec { tv_sec: at.as_secs() as _, tv_nsec: at.subsec_nanos().into() };
+        let deadline = real_deadline(timeout.duration(Duration::from_secs(3)));
         match libc::pthread_mutex_timedlock(mutex, &raw const deadline) {
             libc::ETIMEDOUT => {
                 // Record a failure only on the simulated disk. With a real directory, a background
@@ -413,7 +470,7 @@ fn would_block(fd: c_int) -> bool {
 
 unsafe fn create_real_thread(thread: &NewThread) -> c_int {
     let result = match background::is_current() {
-        true => background::spawn(thread),
+        true => background::spawn(thread, None),
         // SAFETY: These are the caller's own arguments.
         false => unsafe { thread.create(thread.start, thread.argument) }.map(drop),
     };
