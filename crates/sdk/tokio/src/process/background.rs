@@ -16,7 +16,7 @@
 //! The state is process-wide, because engines share their thread pools between instances.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ffi::c_long;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -37,8 +37,12 @@ const MAX_DEFERRALS: u32 = 500;
 /// The longest wait after a wakeup that counts as work.
 const MAX_BATCHING_DELAY: Duration = Duration::from_millis(10);
 
-/// The kernel thread IDs of the running background threads.
-static THREADS: Mutex<BTreeSet<c_long>> = Mutex::new(BTreeSet::new());
+/// How long a thread may take to exit after its code has returned. After that, its ID may have been
+/// reused.
+const MAX_EXIT_TIME: Duration = Duration::from_secs(1);
+
+/// The kernel thread IDs of the background threads, each with the time at which it began to exit.
+static THREADS: Mutex<BTreeMap<c_long, Option<Instant>>> = Mutex::new(BTreeMap::new());
 /// The number of threads that are busy although a scan of [`THREADS`] wouldn't show it, because they
 /// are still starting or are waiting out a batching delay.
 static BUSY: AtomicUsize = AtomicUsize::new(0);
@@ -158,8 +162,8 @@ pub(super) fn settle(timeout: Duration) -> bool {
             return true;
         }
         let is_busy = BUSY.load(SeqCst) > 0;
-        let ids = threads().clone();
-        if !is_busy && ids.into_iter().all(is_asleep) {
+        let threads = threads().clone();
+        if !is_busy && threads.into_iter().all(|(id, exiting)| is_asleep(id, exiting)) {
             // If there was activity during the scan, the next iteration repeats it.
             SETTLED.store(activity, SeqCst);
         } else {
@@ -170,14 +174,21 @@ pub(super) fn settle(timeout: Duration) -> bool {
 }
 
 /// Returns whether a thread is neither runnable (`R`) nor waiting for the disk (`D`).
-fn is_asleep(id: c_long) -> bool {
+///
+/// A thread that has exited is unregistered, and doesn't count as asleep. The kernel has just woken
+/// any thread that was joining it, so the caller must check all threads again.
+fn is_asleep(id: c_long, exiting_since: Option<Instant>) -> bool {
     let status = std::fs::read(format!("/proc/self/task/{id}/stat")).unwrap_or_default();
+    if status.is_empty() || exiting_since.is_some_and(|since| since.elapsed() > MAX_EXIT_TIME) {
+        threads().retain(|other, exiting| *other != id || *exiting != exiting_since);
+        return false;
+    }
     // The state follows the thread's name, which is in parentheses.
     let after_name = status.rsplit(|&byte| byte == b')').next().unwrap_or_default();
-    !matches!(after_name.get(1), Some(b'R' | b'D'))
+    exiting_since.is_none() && !matches!(after_name.get(1), Some(b'R' | b'D'))
 }
 
-fn threads() -> MutexGuard<'static, BTreeSet<c_long>> {
+fn threads() -> MutexGuard<'static, BTreeMap<c_long, Option<Instant>>> {
     THREADS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -187,7 +198,7 @@ struct Registration(c_long);
 impl Registration {
     fn new() -> Registration {
         let id = sys::thread_id();
-        threads().insert(id);
+        threads().insert(id, None);
         IS_BACKGROUND.set(true);
         note_activity();
         BUSY.fetch_sub(1, SeqCst);
@@ -197,6 +208,6 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        threads().remove(&self.0);
+        threads().insert(self.0, Some(Instant::now()));
     }
 }

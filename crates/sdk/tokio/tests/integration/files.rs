@@ -317,6 +317,31 @@ fn batching_delay_on_a_background_thread_takes_no_virtual_time() {
     assert_eq!(commits.storage(Storage::RealDirectory).log(), ["0"]);
 }
 
+#[test]
+fn work_after_joining_another_background_thread_takes_no_virtual_time() {
+    /// Delays the exit of a thread after its code has returned.
+    struct SlowExit;
+    impl Drop for SlowExit {
+        fn drop(&mut self) {
+            let start = Instant::now();
+            while start.elapsed() < millis(5) {}
+        }
+    }
+    thread_local!(static SLOW_EXIT: SlowExit = const { SlowExit });
+
+    let flushes = script(|_, log| async move {
+        let start = Instant::now();
+        for _ in 0..10 {
+            let (job, done) = tokio::sync::oneshot::channel();
+            std::thread::spawn(|| job.send(std::thread::spawn(|| SLOW_EXIT.with(|_| ())).join()));
+            done.await?.unwrap();
+        }
+        log.push(start.elapsed().as_millis());
+        Ok(())
+    });
+    assert_eq!(flushes.storage(Storage::RealDirectory).log(), ["0"]);
+}
+
 /// Calls a function when it is dropped.
 struct OnDrop(Option<Box<dyn FnOnce() + Send>>);
 
