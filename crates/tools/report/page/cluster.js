@@ -52,9 +52,11 @@ const LOG_COLUMNS = 11;
  * the longest log otherwise.
  */
 function logWindow(last, focus) {
-  const end = focus && focus <= last + LOG_COLUMNS / 2 ? focus + Math.floor(LOG_COLUMNS / 2) : last;
-  const first = Math.max(1, end - LOG_COLUMNS + 1);
-  return Array.from({ length: LOG_COLUMNS }, (_, at) => first + at);
+  // Indexes with more than three digits need wider columns.
+  const columns = Math.min(LOG_COLUMNS, Math.floor(36 / String(last + LOG_COLUMNS).length));
+  const end = focus && focus <= last + columns / 2 ? focus + Math.floor(columns / 2) : last;
+  const first = Math.max(1, end - columns + 1);
+  return Array.from({ length: columns }, (_, at) => first + at);
 }
 
 /** Renders the logs, aligned by index, with each entry's term and durability. */

@@ -81,7 +81,7 @@ macro_rules! claims {
 claims! {
     // Context.
     Happened {} "took this step.",
-    Repeated { count: usize, since: DisplayTime } "last of {count} similar since {since}",
+    Repeated { count: usize, since: DisplayTime } "last of {count} similar events since {since}",
     State { state: NodeView } "{state}",
     FirstSign {}
         "showed the first sign of the violation at the marked event. No earlier cause was found.",
@@ -234,7 +234,7 @@ claims! {
          completed at index {written}.",
     ReadCoveredWrite { op: OpId, index: u64, write: OpId, written: u64 }
         "served op {op} from its state at index {index}. Op {write} had completed at index \
-         {written}, so that state was recent enough to include it.",
+         {written}, so the state was recent enough to include it.",
     RestartedAfterWrite { op: OpId, write: OpId }
         "restarted between the completion of op {write} and its response to op {op}.",
     ReadBeforeApply { op: OpId, index: u64, commit: u64 }

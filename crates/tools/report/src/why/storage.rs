@@ -197,7 +197,8 @@ pub(super) fn explain_data_loss(
     let failures: Vec<(&str, &Event)> = failures.collect();
     let ignored =
         |(path, failed): &(&str, &Event)| persisted_after_error(trace, path, failed, stop.seq);
-    // Recovery stops at the first damage in the file that it names.
+    // Recovery stops at the first corrupt record, so if the error names a file, report the first
+    // ignored failure on that file.
     let mut ignored = failures.iter().filter_map(ignored);
     let mut facts =
         Vec::from_iter(if named_files.is_empty() { ignored.next_back() } else { ignored.next() });
