@@ -88,7 +88,7 @@ pub(crate) fn node_list(nodes: NodeSet) -> String {
     nodes.iter().map(|node| format!("n{node}")).collect::<Vec<_>>().join(", ")
 }
 
-/// Like [`node_list`], for a set that was selected from the voters only.
+/// Formats a set of voters like [`node_list`], but returns "no voter" if the set is empty.
 pub(crate) fn voter_list(voters: NodeSet) -> String {
     if voters.is_empty() { "no voter".to_owned() } else { node_list(voters) }
 }

@@ -337,7 +337,8 @@ impl LivenessMonitor {
         };
         let states = running.map(describe).collect::<Vec<_>>().join("; ");
         let (stall, bound) = (&failure.message, format_time(bound));
-        // A node that is blocked on its disk may be ahead of the events that it has reported.
+        // Label the states as in-memory: a node that is blocked on disk I/O may have changes that
+        // are not in the trace yet.
         let message = format!(
             "{stall}, although {quorum} had been up and connected for {bound}; in-memory state: \
              {states}"

@@ -37,8 +37,8 @@ const MAX_DEFERRALS: u32 = 500;
 /// The longest wait after a wakeup that counts as work.
 const MAX_BATCHING_DELAY: Duration = Duration::from_millis(10);
 
-/// How long a thread may take to exit after its code has returned. After that, its ID may have been
-/// reused.
+/// How long a thread may take to exit after its start routine returns. It is then assumed to have
+/// exited, because the kernel may have reused its ID.
 const MAX_EXIT_TIME: Duration = Duration::from_secs(1);
 
 /// The kernel thread IDs of the background threads, each with the time at which it began to exit.
@@ -95,7 +95,8 @@ pub(super) fn allow_timeouts() {
     DEFERS_TIMEOUTS.store(false, SeqCst);
 }
 
-/// Lets timeouts expire, for long enough that every deferred thread notices.
+/// Stops deferring timeouts, then sleeps long enough for every thread with a deferred timeout to
+/// notice.
 pub(super) fn run_periodic_work() {
     allow_timeouts();
     std::thread::sleep(2 * DEFERRAL);
@@ -103,12 +104,13 @@ pub(super) fn run_periodic_work() {
 
 /// Calls `block`, which waits on `futex` for up to `timeout` and returns `true` if it timed out.
 ///
-/// Returns `true` if the thread was woken after that, while its timeout was deferred.
+/// The timeout may then be deferred until the current [`Turn`] ends. Returns `true` if the thread
+/// was woken during that extra wait.
 pub(super) fn wait(futex: Futex, timeout: Option<Duration>, block: impl FnOnce() -> bool) -> bool {
     let is_batching = WAS_WOKEN.get() && timeout.is_some_and(|time| time <= MAX_BATCHING_DELAY);
     BUSY.fetch_add(is_batching.into(), SeqCst);
     // The thread may have woken another one through a lock inside glibc, which isn't intercepted.
-    // Noting that before it sleeps makes a concurrent `settle` check all threads again.
+    // Record the activity before sleeping, so that a concurrent `settle` checks all threads again.
     note_activity();
     let timed_out = block();
     BUSY.fetch_sub(is_batching.into(), SeqCst);
@@ -131,8 +133,8 @@ fn defer_timeout(futex: Futex) -> bool {
     (0..MAX_DEFERRALS).take_while(|_| !may_expire()).any(|_| futex.wait(Some(DEFERRAL)))
 }
 
-/// Starts a background thread. If it panics while `owner` is running, the run fails. Without an
-/// `owner`, the thread inherits that of the calling thread.
+/// Starts a background thread. A panic on the thread fails the run if the thread ends while `owner`
+/// is still running. If `owner` is `None`, the calling thread's owner is used.
 pub(super) fn spawn(thread: &NewThread, owner: Option<Node>) -> Result<(), Errno> {
     let owner = owner.or_else(|| OWNER.try_with(|owner| owner.borrow().clone()).ok()?);
     let main = move |routine: &mut dyn FnMut()| {
@@ -175,8 +177,9 @@ pub(super) fn settle(timeout: Duration) -> bool {
 
 /// Returns whether a thread is neither runnable (`R`) nor waiting for the disk (`D`).
 ///
-/// A thread that has exited is unregistered, and doesn't count as asleep. The kernel has just woken
-/// any thread that was joining it, so the caller must check all threads again.
+/// Returns `false` for a thread that is exiting or has exited, and unregisters it in the latter
+/// case. Its exit may have woken a thread that was joining it, so the caller must check all threads
+/// again.
 fn is_asleep(id: c_long, exiting_since: Option<Instant>) -> bool {
     let status = std::fs::read(format!("/proc/self/task/{id}/stat")).unwrap_or_default();
     if status.is_empty() || exiting_since.is_some_and(|since| since.elapsed() > MAX_EXIT_TIME) {

@@ -312,7 +312,7 @@ impl Process {
         self.sync_completed(Ok(()));
         self.run_after_exit();
         // A destructor may be waiting for a background thread, which runs in real time. Abandoning
-        // it would leak the engine, along with any global lock that it holds.
+        // the destructor would leak the engine, along with any global lock that the engine holds.
         let (start, timeout) = (Instant::now(), self.timeouts.exit.duration(EXIT_TIMEOUT));
         while self.real_dir.is_some() && self.has_thread(|_| true) {
             if start.elapsed() > timeout {

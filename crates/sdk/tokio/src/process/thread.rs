@@ -216,8 +216,9 @@ impl Thread {
         })
     }
 
-    /// Gives up on joining a background thread. That fails the run unless the node has already
-    /// exited, because destructors wouldn't have run in a real crash.
+    /// Gives up on joining a background thread. This fails the run if the node is still running.
+    /// After a crash, the join comes from a destructor that a real crash would not have run, so it
+    /// is not an error.
     pub(super) fn join_timed_out(&self) -> ! {
         let process = &self.process;
         if process.node.has_exited() {

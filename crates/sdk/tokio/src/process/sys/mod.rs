@@ -180,8 +180,8 @@ impl NewThread {
         move || start(argument)
     }
 
-    /// Creates a real, unsimulated thread that runs `main`. The argument of `main` runs the thread's
-    /// own code, and can be called once.
+    /// Creates a real, unsimulated thread that runs `main`. `main` receives a callback that runs
+    /// the thread's original start routine, and must call it at most once.
     pub(super) fn create_wrapped<F>(&self, main: F) -> Result<(), Errno>
     where
         F: FnOnce(&mut dyn FnMut()) + Send + 'static,
