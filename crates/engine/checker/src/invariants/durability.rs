@@ -224,7 +224,7 @@ impl Durability {
             return None;
         }
         let refused: NodeSet = voters.iter().filter(|&node| self.failed_recovery(node)).collect();
-        let is_excused = index < configuration.index
+        let is_excused = configuration.index > 0
             && configuration.is_durable_on(holders.union(refused.intersection(self.damaged)))
             && self.disks.keys().any(|&node| self.holds(node, entry, states));
         if is_excused {

@@ -267,6 +267,23 @@ fn write_may_survive_only_on_a_removed_node_if_a_fault_corrupted_a_voter() {
     }
 }
 
+/// A node that changes its configuration when it applies the entry can commit later entries with
+/// the old quorum.
+#[test]
+fn write_after_a_configuration_entry_may_survive_only_on_a_removed_node() {
+    let mut run = committed_run();
+    for node in [1, 2] {
+        run.append(node, 2, 1).append(node, 3, 1).sync(node, 3);
+    }
+    run.commit(1, 3).conf(1, 2, &[2, 3], &[]);
+    let what = DiskFault::Misdirect;
+    run.event(EventKind::DiskFault { node: 2, fault: 1, what, path: "wal".into(), bytes: 0 });
+    let found = DiskContents { refused: Some("damaged".into()), ..DiskContents::default() };
+    run.final_disk(1, &[(1, 101), (1, 201), (1, 301)]).final_disk(3, &[]);
+    run.event(EventKind::DiskContents { node: 2, found: Box::new(found) });
+    assert_eq!(signature(run, 3), None);
+}
+
 #[test]
 fn wiped_node_is_a_new_node_if_it_was_removed_while_it_was_down() {
     let wiped = |voters: &[u64]| {
