@@ -4,6 +4,8 @@
 const FAULT_ICONS = { partition: '✂', flap: '✂', clog: '✂', crash: '✖', 'crash-loop': '✖', restart: '↻',
   pause: '‖', disk: '▲', links: '≈', jump: '◷', drift: '◷', 'tick-stall': '◷' };
 
+const DISK_FAULT_SPACING = 120;
+
 /** Returns the label of a fault: an icon followed by the description of its start event. */
 const faultText = (run, { kind, begin }) => `${FAULT_ICONS[kind] ?? '•'} ${describe(run, begin)}`;
 
@@ -70,13 +72,21 @@ function drawPartitionLines(pen, nodes) {
   }
 }
 
-/** Draws a marker below a node's lane for each disk fault. */
+/**
+ * Draws a marker below a node's lane for each disk fault. A burst of identical faults gets a single
+ * marker and label for every `DISK_FAULT_SPACING` pixels, so that they stay readable.
+ */
 function drawDiskFaults(pen, lanes) {
   const { run } = pen.axis;
+  const previous = new Map();
   for (const pos of run.diskFaults) {
     const x = pen.xOf(pos);
     const lane = lanes.get(run.events[pos].node);
     if (!lane || x < pen.left || x > pen.right) continue;
+    const text = diskText(run.events[pos]);
+    const last = previous.get(lane);
+    if (last?.text === text && x - last.x < DISK_FAULT_SPACING) continue;
+    previous.set(lane, { text, x });
     const { c, ink } = pen;
     const y = lane.y + 17;
     c.fillStyle = ink.fault;
@@ -86,7 +96,7 @@ function drawDiskFaults(pen, lanes) {
     c.lineTo(x - 6, y + 4);
     c.fill();
     const offsets = [[9, 0], [-9, 0]];
-    pen.label(diskText(run.events[pos]), x, y, { color: ink.fault, rank: 25, offsets });
+    pen.label(text, x, y, { color: ink.fault, rank: 25, offsets });
   }
 }
 
