@@ -67,12 +67,15 @@ impl<A> TokioNode<A> {
                 process.redact(&mut panic.message);
                 panic.resume()
             }
-            Exit::Failure(message) => {
-                Panic { place: String::new(), message, backtrace: None }.resume()
-            }
+            Exit::Failure(message) => fail(message),
             Exit::Killed => None,
         }
     }
+}
+
+/// Fails the run with a panic that has no source location.
+fn fail(message: String) -> ! {
+    Panic { place: String::new(), message, backtrace: None }.resume()
 }
 
 impl<A: Application> System for TokioNode<A> {
@@ -96,7 +99,15 @@ impl<A: Application> System for TokioNode<A> {
         let now = boot.now;
         let process = Process::start::<A>(config, boot, effects);
         let mut node = TokioNode { process, timer: None, application: PhantomData };
-        node.run(now, effects).map_or(Ok(node), Err)
+        match node.run(now, effects) {
+            None => Ok(node),
+            Some(Halt { detail, .. }) if node.process.has_abandoned_engine() => fail(format!(
+                "unsupported in a simulation: a destructor was still waiting for a background \
+                 thread long after a crash, so the storage engine may still be open; the node \
+                 then failed to start: {detail}"
+            )),
+            Some(halt) => Err(halt),
+        }
     }
 
     fn handle(&mut self, now: Nanos, input: Input<Packet>, _: &Effects<Packet>) {

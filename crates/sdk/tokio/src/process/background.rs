@@ -18,8 +18,9 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::c_long;
+use std::path::Path;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -33,6 +34,8 @@ use crate::node::Exit;
 /// up after [`MAX_DEFERRALS`] checks, in case the turn is waiting for it.
 const DEFERRAL: Duration = Duration::from_millis(10);
 const MAX_DEFERRALS: u32 = 500;
+
+const POLL_INTERVAL: Duration = Duration::from_micros(20);
 
 /// The longest wait after a wakeup that counts as work.
 const MAX_BATCHING_DELAY: Duration = Duration::from_millis(10);
@@ -52,6 +55,8 @@ static ACTIVITY: AtomicU64 = AtomicU64::new(0);
 static SETTLED: AtomicU64 = AtomicU64::new(0);
 /// Whether a [`Turn`] is in progress, and is not blocked in real time.
 static DEFERS_TIMEOUTS: AtomicBool = AtomicBool::new(false);
+/// The futex on which background threads sleep. [`interrupt_sleeps`] increments it.
+static INTERRUPTS: AtomicU32 = AtomicU32::new(0);
 
 thread_local! {
     static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
@@ -95,10 +100,11 @@ pub(super) fn allow_timeouts() {
     DEFERS_TIMEOUTS.store(false, SeqCst);
 }
 
-/// Stops deferring timeouts, then sleeps long enough for every thread with a deferred timeout to
-/// notice.
+/// Stops deferring timeouts and interrupts sleeps, then waits long enough for every thread with a
+/// deferred timeout to notice.
 pub(super) fn run_periodic_work() {
     allow_timeouts();
+    interrupt_sleeps();
     std::thread::sleep(2 * DEFERRAL);
 }
 
@@ -118,6 +124,31 @@ pub(super) fn wait(futex: Futex, timeout: Option<Duration>, block: impl FnOnce()
     WAS_WOKEN.set(!timed_out || is_woken_late);
     note_activity();
     is_woken_late
+}
+
+/// Puts the calling background thread to sleep. The sleep ends early if the thread's node has exited
+/// and [`interrupt_sleeps`] is called.
+pub(super) fn sleep(duration: Duration) {
+    let start = Instant::now();
+    let is_orphaned =
+        || OWNER.try_with(|owner| owner.borrow().as_ref().is_some_and(Node::has_exited));
+    loop {
+        let futex = Futex::of(&INTERRUPTS, INTERRUPTS.load(SeqCst));
+        let remaining = Some(duration.saturating_sub(start.elapsed()));
+        wait(futex, remaining, || !futex.wait(remaining));
+        if start.elapsed() >= duration || is_orphaned() == Ok(true) {
+            return;
+        }
+    }
+}
+
+/// Wakes the sleeping threads of nodes that have exited.
+///
+/// An engine's maintenance thread often checks a stop flag between sleeps. It keeps the engine open
+/// until then, so the restarted node would fail to open the same directory.
+pub(super) fn interrupt_sleeps() {
+    Futex::of(&INTERRUPTS, INTERRUPTS.fetch_add(1, SeqCst)).wake(i32::MAX);
+    note_activity();
 }
 
 /// Extends a background thread's wait, which has timed out, to the end of the current turn. Returns
@@ -169,10 +200,21 @@ pub(super) fn settle(timeout: Duration) -> bool {
             // If there was activity during the scan, the next iteration repeats it.
             SETTLED.store(activity, SeqCst);
         } else {
-            std::thread::sleep(Duration::from_micros(20));
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
     false
+}
+
+/// Waits for the kernel thread behind a finished simulated thread to exit.
+///
+/// glibc runs the destructors of `pthread_key_create` at that point, outside the simulation. LMDB's
+/// destructor writes to the database's memory map, so it must not race with closing the database.
+pub(super) fn wait_for_exit(id: c_long) {
+    let (start, task) = (Instant::now(), format!("/proc/self/task/{id}"));
+    while Path::new(&task).exists() && start.elapsed() < MAX_EXIT_TIME {
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
 
 /// Returns whether a thread is neither runnable (`R`) nor waiting for the disk (`D`).

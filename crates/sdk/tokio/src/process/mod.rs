@@ -123,7 +123,7 @@ impl Process {
         let process = Rc::new(Process {
             file_system: real_dir.is_none().then(|| FileSystem::new(effects, &data_dir, storage)),
             real_dir,
-            clock: Clock::new(boot.now),
+            clock: Clock::new(boot.now, storage),
             seed: boot.random.next_u64(),
             node: Node::new(&boot, data_dir),
             diagnostics: DiagnosticsContext::current(),
@@ -224,7 +224,7 @@ impl Process {
     /// Fails the run if the runtime's thread is stuck. `deadline` is the next time at which any
     /// thread wakes up.
     fn check_blocked_runtime(&self, deadline: Option<Nanos>) {
-        let message = if let Some(deadline) = deadline {
+        let mut message = if let Some(deadline) = deadline {
             self.blocked.set(self.blocked.get().with_wait(self.clock.uptime(), deadline));
             if !self.blocked.get().is_too_long() {
                 return;
@@ -238,6 +238,12 @@ impl Process {
              thread, and no other thread can run"
                 .to_owned()
         };
+        if self.real_dir.is_some() {
+            message.push_str(
+                "; note that a storage engine's threads run in real time, and never reach a \
+                 deadline that the node computed from `Instant::now()`",
+            );
+        }
         self.timeouts.lock.record_failure();
         self.node.exit(Exit::Failure(message));
     }
@@ -256,6 +262,9 @@ impl Process {
             self.clock.tick();
             thread.coroutine.resume();
             if thread.coroutine.is_finished() {
+                if self.real_dir.is_some() {
+                    background::wait_for_exit(thread.coroutine.thread_id());
+                }
                 self.threads.borrow_mut().retain(|other| !Rc::ptr_eq(other, &thread));
                 self.wake_all(|wait| matches!(wait, Wait::Join(id) if id == thread.id.get()));
             }
@@ -325,8 +334,16 @@ impl Process {
         self.runnable.take();
         self.threads.take().iter().for_each(|thread| thread.coroutine.abandon());
         self.node.clear();
+        if self.real_dir.is_some() {
+            background::interrupt_sleeps();
+        }
         self.settle();
         self.real_dir.iter().for_each(RealDir::remove);
+    }
+
+    /// Returns whether [`Process::kill`] has given up on a storage engine's destructor in this run.
+    pub(crate) fn has_abandoned_engine(&self) -> bool {
+        self.timeouts.exit.has_failed()
     }
 
     /// Runs the threads of a crashed process, firing their timeouts without delay.
@@ -413,6 +430,9 @@ impl Process {
     fn prepare_to_block(&self) {
         if self.real_dir.is_some() {
             background::allow_timeouts();
+            if self.node.has_exited() {
+                background::interrupt_sleeps();
+            }
         }
     }
 

@@ -7,12 +7,14 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use squall_system::{BootContext, NodeId};
+
+use super::sys;
 
 const BLOCK_BYTES: usize = 64 << 10;
 
@@ -125,15 +127,21 @@ fn read_tree(
 
 fn read_file(path: &Path) -> io::Result<Entry> {
     static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
-    let (file, mut len, mut blocks) = (File::open(path)?, 0, Vec::new());
+    let (mut file, mut offset, mut blocks) = (File::open(path)?, 0, Vec::new());
     let mut block = Vec::with_capacity(BLOCK_BYTES);
-    while (&file).take(BLOCK_BYTES as u64).read_to_end(&mut block)? > 0 {
-        if block != ZEROS[..block.len()] {
-            blocks.push((len, block.clone()));
-        }
-        len += block.len() as u64;
+    // A memory-mapped database can be a sparse file of many gigabytes.
+    while let Some(start) = sys::next_data(&file, offset) {
+        file.seek(SeekFrom::Start(start))?;
         block.clear();
+        if (&file).take(BLOCK_BYTES as u64).read_to_end(&mut block)? == 0 {
+            break;
+        }
+        if block != ZEROS[..block.len()] {
+            blocks.push((start, block.clone()));
+        }
+        offset = start + block.len() as u64;
     }
+    let len = file.metadata()?.len();
     Ok(Entry::File(len, blocks))
 }
 

@@ -70,6 +70,10 @@ impl Timeout {
         if self.has_failed.get() { SHORT_WAIT } else { initial }
     }
 
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed.get()
+    }
+
     pub(super) fn record_failure(&self) {
         self.has_failed.set(true);
     }

@@ -152,7 +152,9 @@ impl Thread {
     pub(super) fn spawn(&self, new: &NewThread) -> Result<(), Errno> {
         let process = &self.process;
         if process.runs_next_thread_outside() {
-            return background::spawn(new, Some(process.node.clone()));
+            let result = background::spawn(new, Some(process.node.clone()));
+            process.settle();
+            return result;
         }
         let number = process.threads_started.replace(process.threads_started.get() + 1);
         let thread = Rc::new(Thread::new(process, number));

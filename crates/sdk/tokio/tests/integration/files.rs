@@ -393,3 +393,144 @@ fn panic_on_a_background_thread_fails_the_run() {
     });
     panics.storage(Storage::RealDirectory).assert_fails_with("compaction failed");
 }
+
+#[test]
+fn new_background_thread_runs_before_the_node_continues() {
+    let spawns = script(|_, log| async move {
+        let is_finished = |_: &u32| {
+            let (job, done) = mpsc::channel();
+            std::thread::spawn(move || job.send(()));
+            done.try_recv().is_ok()
+        };
+        log.push((0..50).filter(is_finished).count());
+        Ok(())
+    });
+    assert_eq!(spawns.storage(Storage::RealDirectory).log(), ["50"]);
+}
+
+/// Returns a script whose engine can only be opened once at a time. A background thread keeps the
+/// engine open, and calls `wait` until the engine is dropped.
+fn exclusive_engine(wait: fn(), joins: bool) -> Script {
+    let lock = Arc::new(());
+    let opens = script(move |node, log| {
+        let is_open = Arc::strong_count(&lock) > 1;
+        let lock = Arc::clone(&lock);
+        async move {
+            if is_open {
+                return Err("the engine is already open".into());
+            }
+            log.push(node.incarnation());
+            let stop = Arc::new(AtomicBool::new(false));
+            let is_stopped = Arc::clone(&stop);
+            let worker = std::thread::spawn(move || {
+                while !is_stopped.load(Ordering::SeqCst) {
+                    wait();
+                }
+                drop(lock);
+            });
+            let engine = OnDrop(Some(Box::new(move || {
+                stop.store(true, Ordering::SeqCst);
+                if joins {
+                    worker.join().unwrap();
+                }
+            })));
+            tokio::spawn(async move { (std::future::pending::<()>().await, engine) });
+            Ok(())
+        }
+    });
+    opens.storage(Storage::RealDirectory).fault(POWER_FAILURE)
+}
+
+#[test]
+fn crash_wakes_a_sleeping_background_thread_so_that_it_can_exit() {
+    for joins in [true, false] {
+        let sleeps = exclusive_engine(|| std::thread::sleep(millis(60_000)), joins);
+        assert_eq!(sleeps.log(), ["0", "1"]);
+    }
+}
+
+#[test]
+fn failed_restart_is_attributed_to_a_destructor_that_timed_out() {
+    exclusive_engine(std::thread::park, true).assert_fails_with("a destructor was still waiting");
+}
+
+#[test]
+fn crash_does_not_shorten_the_sleeps_of_other_nodes() {
+    let has_woken = Arc::new(AtomicBool::new(false));
+    let shared = Arc::clone(&has_woken);
+    let sleeps = script(move |node, log| {
+        let has_woken = Arc::clone(&shared);
+        async move {
+            if node.id() == 2 {
+                let flag = Arc::clone(&has_woken);
+                std::thread::spawn(move || {
+                    std::thread::sleep(millis(600_000));
+                    flag.store(true, Ordering::SeqCst);
+                });
+                sleep(millis(1000)).await;
+                log.push(has_woken.load(Ordering::SeqCst));
+            }
+            Ok(())
+        }
+    });
+    let log = sleeps.nodes(2).storage(Storage::RealDirectory).fault(POWER_FAILURE).log();
+    assert_eq!(log, ["false"]);
+    assert!(has_woken.load(Ordering::SeqCst));
+}
+
+#[test]
+fn deadline_from_the_node_is_never_reached_by_a_background_thread() {
+    let schedules = script(|_, log| async move {
+        let (due, (job, done)) = (Instant::now(), mpsc::channel());
+        let wait = std::thread::spawn(move || due.duration_since(Instant::now())).join().unwrap();
+        log.push(wait > Duration::from_secs(10 * 365 * 86_400));
+        let _job: mpsc::Sender<()> = job;
+        Ok(done.recv_timeout(millis(30_000))?)
+    });
+    let run = schedules.storage(Storage::RealDirectory).run();
+    assert_eq!(run.log[0], "true");
+    assert!(run.exits[0].contains("never reach a deadline"), "{:?}", run.exits);
+}
+
+#[test]
+fn crash_preserves_a_huge_sparse_file() {
+    const TERABYTE: u64 = 1 << 40;
+    let writes = script(|node, log| async move {
+        let path = node.data_dir().join("map");
+        if node.incarnation() == 0 {
+            let file = File::create(path)?;
+            file.set_len(TERABYTE)?;
+            return Ok(file.write_all_at(b"ab", TERABYTE / 2 - 1)?);
+        }
+        let (file, mut bytes) = (File::open(path)?, [1; 4]);
+        file.read_exact_at(&mut bytes, TERABYTE / 2 - 2)?;
+        log.push((bytes, file.metadata()?.len() == TERABYTE));
+        Ok(())
+    });
+    let log = writes.storage(Storage::RealDirectory).fault(POWER_FAILURE).log();
+    assert_eq!(log, ["([0, 97, 98, 0], true)"]);
+}
+
+#[test]
+#[expect(unsafe_code)]
+fn c_thread_local_destructors_finish_before_the_node_restarts() {
+    static HAS_FINISHED: AtomicBool = AtomicBool::new(false);
+    extern "C" fn destroy(_: *mut libc::c_void) {
+        std::thread::sleep(millis(100));
+        HAS_FINISHED.store(true, Ordering::SeqCst);
+    }
+    let registers = script(|node, log| async move {
+        log.push(HAS_FINISHED.load(Ordering::SeqCst));
+        if node.incarnation() == 0 {
+            let mut key = 0;
+            // SAFETY: `key` is a local variable, and the destructor ignores the value.
+            unsafe {
+                assert_eq!(libc::pthread_key_create(&raw mut key, Some(destroy)), 0);
+                assert_eq!(libc::pthread_setspecific(key, std::ptr::dangling()), 0);
+            }
+        }
+        Ok(())
+    });
+    let log = registers.storage(Storage::RealDirectory).fault(POWER_FAILURE).log();
+    assert_eq!(log, ["false", "true"]);
+}

@@ -17,7 +17,7 @@ mod overrides;
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_long, c_void};
-use std::os::fd::{IntoRawFd, RawFd};
+use std::os::fd::{AsRawFd, IntoRawFd, RawFd};
 use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -117,7 +117,7 @@ pub(super) struct Futex {
 }
 
 impl Futex {
-    fn of(word: &AtomicU32, expected: u32) -> Futex {
+    pub(super) fn of(word: &AtomicU32, expected: u32) -> Futex {
         Futex { word, expected }
     }
 
@@ -151,7 +151,7 @@ impl Futex {
             || io::Error::last_os_error().kind() != io::ErrorKind::TimedOut
     }
 
-    fn wake(self, count: i32) {
+    pub(super) fn wake(self, count: i32) {
         self.call(libc::FUTEX_WAKE, count as usize, ptr::null());
     }
 
@@ -243,6 +243,16 @@ pub(super) fn raise_descriptor_limit() {
             libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit);
         }
     }
+}
+
+/// Returns the first offset at or after `offset` that is not in a hole of a real file, or `None` if
+/// only holes remain.
+pub(super) fn next_data(file: &std::fs::File, offset: u64) -> Option<u64> {
+    // SAFETY: `lseek` takes no pointers.
+    let found = unsafe { libc::lseek(file.as_raw_fd(), offset as libc::off_t, libc::SEEK_DATA) };
+    let is_at_end = || io::Error::last_os_error().raw_os_error() == Some(libc::ENXIO);
+    // Any other error means that the file system doesn't report holes.
+    u64::try_from(found).ok().or_else(|| (!is_at_end()).then_some(offset))
 }
 
 /// Returns the kernel's ID for the calling thread.

@@ -12,7 +12,6 @@
 
 use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::AtomicU32;
 use std::time::{Duration, UNIX_EPOCH};
 use std::{mem, slice};
 
@@ -391,26 +390,21 @@ unsafe fn background_futex(arguments @ [word, operation, value, time, ..]: [usiz
     }
 }
 
-/// Calls `sleep` on a thread outside the simulation. For a background thread, the end of the sleep
-/// is deferred like any other timeout. See [`real_timeout`] for the other arguments.
+/// Sleeps on a thread outside the simulation, by calling `sleep` unless it is a background thread.
+/// See [`real_timeout`] for the other arguments.
 unsafe fn real_sleep(
     time: *const timespec,
     clock: Option<c_int>,
     sleep: impl FnOnce() -> c_int,
 ) -> c_int {
-    if !background::is_current() {
-        return sleep();
+    // SAFETY: `time` is the caller's own argument.
+    match background::is_current().then(|| unsafe { real_timeout(time, clock) }).flatten() {
+        Some(duration) => {
+            background::sleep(duration);
+            0
+        }
+        None => sleep(),
     }
-    let (never_woken, mut result, mut errno) = (AtomicU32::new(0), 0, 0);
-    // SAFETY: `time` is the caller's own argument, and `errno` is a thread-local integer.
-    unsafe {
-        background::wait(Futex::of(&never_woken, 0), real_timeout(time, clock), || {
-            (result, errno) = (sleep(), *libc::__errno_location());
-            result == 0
-        });
-        *libc::__errno_location() = errno;
-    }
-    result
 }
 
 /// Returns the length of a timeout, or `None` if `time` is null. If `clock` is set, `time` is a
