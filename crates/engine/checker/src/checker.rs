@@ -62,7 +62,7 @@ use crate::per_node::PerNode;
 use crate::replica::LogEntry;
 use crate::replica::Replica;
 use crate::requests::Requests;
-use crate::state_digests::StateDigests;
+use crate::state_digests::{Source, StateDigests};
 use crate::violation_log::{NodeEvent, ViolationLog};
 
 /// The number of most recent client operations that are never pruned. They are needed to confirm
@@ -575,7 +575,7 @@ impl Checker {
     /// Compares a reported state digest with the first one reported for the same index.
     fn check_state(&mut self, event: NodeEvent<'_>) {
         let Some(mismatch) = self.states.observe(event) else { return };
-        if mismatch.old.is_snapshot || mismatch.new.is_snapshot {
+        if mismatch.old.source != Source::Applied || mismatch.new.source != Source::Applied {
             snapshot_prefix::report(&mismatch, &mut self.violation_log);
         } else {
             state_machine_safety::report(&mismatch, &mut self.violation_log);

@@ -9,6 +9,15 @@ use squall_system::{NodeId, RaftEvent};
 use crate::index_table::IndexTable;
 use crate::violation_log::NodeEvent;
 
+/// The way in which a node arrived at a state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    Applied,
+    Snapshot,
+    /// Recovery after a restart, from a snapshot or from a persistent state machine.
+    Recovered,
+}
+
 /// One node's report of its state at some index.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReportedState {
@@ -16,8 +25,7 @@ pub(crate) struct ReportedState {
     pub(crate) term: Option<u64>,
     /// The digest of the state after applying the entry, if it was reported.
     pub(crate) digest: Option<u64>,
-    /// Whether the state comes from a snapshot, as opposed to applying an entry.
-    pub(crate) is_snapshot: bool,
+    pub(crate) source: Source,
     pub(crate) node: NodeId,
     pub(crate) seq: u64,
 }
@@ -70,18 +78,20 @@ impl StateDigests {
     /// Records the state that `event` reports, if any. Returns the mismatch if it conflicts with an
     /// earlier report.
     pub(crate) fn observe(&mut self, event: NodeEvent<'_>) -> Option<Mismatch> {
-        let (index, term, digest, is_snapshot) = match *event.raft_event {
-            RaftEvent::Apply { index, term, digest } => (index, term, digest, false),
+        let (index, term, digest, source) = match *event.raft_event {
+            RaftEvent::Apply { index, term, digest } => (index, term, digest, Source::Applied),
             RaftEvent::SnapshotTaken { index, term, digest }
-            | RaftEvent::SnapshotInstalled { index, term, digest } => (index, term, digest, true),
+            | RaftEvent::SnapshotInstalled { index, term, digest } => {
+                (index, term, digest, Source::Snapshot)
+            }
             RaftEvent::Recovered { snapshot_index, snapshot_digest, .. }
                 if snapshot_digest.is_some() =>
             {
-                (snapshot_index, None, snapshot_digest, true)
+                (snapshot_index, None, snapshot_digest, Source::Recovered)
             }
             _ => return None,
         };
-        let new = ReportedState { term, digest, is_snapshot, node: event.node, seq: event.seq };
+        let new = ReportedState { term, digest, source, node: event.node, seq: event.seq };
         let old = self.reports.slot(index)?.get_or_insert(new);
         let mismatch = Mismatch { index, old: *old, new };
         (old.term, old.digest) = (old.term.or(term), old.digest.or(digest));

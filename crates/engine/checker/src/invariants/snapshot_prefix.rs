@@ -6,7 +6,7 @@
 use squall_system::RaftEvent;
 
 use crate::replica::Replica;
-use crate::state_digests::Mismatch;
+use crate::state_digests::{Mismatch, Source};
 use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
@@ -22,15 +22,21 @@ invariant! {
 }
 
 /// Reports that two state digests for the same index differ, where at least one of them comes from
-/// a snapshot.
+/// a snapshot or from recovery.
 pub(crate) fn report(mismatch: &Mismatch, findings: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
-    let holder = if new.is_snapshot { new } else { old };
-    let other = if new.is_snapshot { old } else { new };
-    let whose = if other.is_snapshot { "the snapshot" } else { "the applied state" };
+    let (holder, other) = if new.source == Source::Applied { (old, new) } else { (new, old) };
+    let name = |source| match source {
+        Source::Applied => "the applied state",
+        Source::Snapshot => "the snapshot",
+        Source::Recovered => "the recovered state",
+    };
     let message = format!(
-        "the snapshot at index {index} on n{} differs from {whose} at that index on n{}",
-        holder.node, other.node
+        "{} at index {index} on n{} differs from {} at that index on n{}",
+        name(holder.source),
+        holder.node,
+        name(other.source),
+        other.node
     );
     findings.report(Kind::Differs, &mismatch.evidence(), message);
 }

@@ -70,7 +70,12 @@ fn snapshot_matches_applied_state() {
         snapshot_digest: Some(snapshot_digest),
     };
     applied().crash(2).start(2).report(2, recovered(10)).assert_ok();
-    applied().crash(2).start(2).report(2, recovered(11)).assert_violation(differs);
+    let mut run = applied();
+    run.crash(2).start(2).report(2, recovered(11)).assert_violation(differs);
+    assert_eq!(
+        run.checker.violations()[0].message,
+        "the recovered state at index 1 on n2 differs from the applied state at that index on n1"
+    );
 }
 
 #[test]
