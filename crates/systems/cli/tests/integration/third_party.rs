@@ -160,6 +160,19 @@ fn unrepeatable_failure_is_nondeterminism() {
 }
 
 #[test]
+fn sweep_summary_counts_a_failure_that_changes_when_it_is_recorded() {
+    let tmp = TestDir::empty("leak-sweep");
+    tmp.write("s.toml", SCENARIO);
+    let arguments = ["sweep", "s.toml", "--seeds", "1..2", "--verify", "none", "--format", "json"];
+    let result = run(&tmp, "forget,leak", &arguments);
+    assert_eq!(result.code, 8, "{result:?}");
+    let summary: serde_json::Value =
+        serde_json::from_str(result.stdout.lines().last().unwrap()).unwrap();
+    assert_eq!((&summary["repeated"], &summary["differed"]), (&1.into(), &1.into()), "{summary}");
+    assert_eq!(summary["conclusion"], "nondeterminism");
+}
+
+#[test]
 fn unrepeatable_trace_is_nondeterminism() {
     let tmp = TestDir::empty("leak-replay");
     tmp.write("s.toml", SCENARIO);

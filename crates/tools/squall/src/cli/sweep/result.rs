@@ -97,15 +97,18 @@ pub(crate) fn finish_sweep(
     if stop.was_interrupted() && !summary.chunks.missing.is_empty() {
         output::eprint_line(" stopped  by a signal; completed chunks have been saved");
     }
-    let text = format_sweep_summary(&summary, args.result.format);
     match sink {
-        RecordSink::Stdout => output::eprint_line(text.trim_end()),
+        RecordSink::Stdout => {
+            output::eprint_line(format_sweep_summary(&summary, args.result.format).trim_end());
+        }
         RecordSink::Store(store) => {
             let shrink = args.shrink.then_some(color);
             if !args.worker {
                 let saved = traces::save(store, set, &summary, shrink)?;
                 if saved.hash_mismatches > 0 {
                     summary.conclusion = SweepVerdict::Nondeterminism;
+                    summary.repeated += saved.hash_mismatches;
+                    summary.differed += saved.hash_mismatches;
                 }
                 let page = store.directory().join(report::PAGE);
                 reports::write_report(
@@ -116,7 +119,7 @@ pub(crate) fn finish_sweep(
                     output::eprint_line(&format!("  report  {}", format::quote_path(&page)));
                 }
             }
-            output::print_result(&text)?;
+            output::print_result(&format_sweep_summary(&summary, args.result.format))?;
         }
     }
     // In a distributed sweep, only the merge step reports to GitHub.
