@@ -9,7 +9,7 @@ use squall_system::{NodeId, RaftEvent};
 use crate::index_table::IndexTable;
 use crate::violation_log::NodeEvent;
 
-/// The way in which a node arrived at a state.
+/// The origin of a reported state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     Applied,

@@ -6,10 +6,11 @@
 //! write's index. A disk holds that entry if its log has the same term and digest at the index, or
 //! if it has a snapshot with the expected digest that covers the index.
 //!
-//! Concurrent membership changes can remove every voter that has an intact copy of an entry. The
-//! only remaining voter that stored it may then refuse to start because a fault corrupted its disk.
-//! That is not a violation if another node still has the entry. The corrupted node never votes
-//! again, so it cannot help to elect a leader that lacks the entry.
+//! A membership change can remove the voters that have an intact copy of an entry. A remaining voter
+//! that stored it may then refuse to start because a fault corrupted its disk. Once the membership
+//! has changed, such a voter counts as holding the entry, provided that some node still has a copy.
+//! This is safe because the corrupted node never votes again, so it cannot help to elect a leader
+//! that lacks the entry.
 //!
 //! The disks can't show whether a write that was acknowledged without a log index is durable. If
 //! there is such a write, clients also read every key after a power failure, so that

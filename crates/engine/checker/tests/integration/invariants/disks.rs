@@ -267,8 +267,8 @@ fn write_may_survive_only_on_a_removed_node_if_a_fault_corrupted_a_voter() {
     }
 }
 
-/// A node that changes its configuration when it applies the entry can commit later entries with
-/// the old quorum.
+/// A node that switches configuration only when it applies the configuration entry can commit later
+/// entries with the old quorum.
 #[test]
 fn write_after_a_configuration_entry_may_survive_only_on_a_removed_node() {
     let mut run = committed_run();
