@@ -101,10 +101,9 @@ impl<A: Application> System for TokioNode<A> {
         let mut node = TokioNode { process, timer: None, application: PhantomData };
         match node.run(now, effects) {
             None => Ok(node),
-            Some(Halt { detail, .. }) if node.process.has_abandoned_engine() => fail(format!(
-                "unsupported in a simulation: a destructor was still waiting for a background \
-                 thread long after a crash, so the storage engine may still be open; the node \
-                 then failed to start: {detail}"
+            Some(Halt { detail, .. }) if node.process.may_have_open_engine() => fail(format!(
+                "the node failed to start: {detail}; its storage engine may still be open, because \
+                 Squall timed out waiting for the node's threads to exit after an earlier crash"
             )),
             Some(halt) => Err(halt),
         }

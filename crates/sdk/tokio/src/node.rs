@@ -299,6 +299,12 @@ impl Node {
         }
     }
 
+    /// Returns a number that identifies this incarnation within the process, for as long as a handle
+    /// to it exists.
+    pub(crate) fn address(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
     pub(crate) fn has_exited(&self) -> bool {
         self.0.has_exited.load(Ordering::Relaxed)
     }

@@ -57,6 +57,8 @@ static SETTLED: AtomicU64 = AtomicU64::new(0);
 static DEFERS_TIMEOUTS: AtomicBool = AtomicBool::new(false);
 /// The futex on which background threads sleep. [`interrupt_sleeps`] increments it.
 static INTERRUPTS: AtomicU32 = AtomicU32::new(0);
+/// The address of the node that was last passed to [`interrupt_sleeps`].
+static INTERRUPTED_NODE: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static IS_BACKGROUND: Cell<bool> = const { Cell::new(false) };
@@ -100,11 +102,10 @@ pub(super) fn allow_timeouts() {
     DEFERS_TIMEOUTS.store(false, SeqCst);
 }
 
-/// Stops deferring timeouts and interrupts sleeps, then waits long enough for every thread with a
-/// deferred timeout to notice.
+/// Stops deferring timeouts, then sleeps long enough for every thread with a deferred timeout to
+/// notice.
 pub(super) fn run_periodic_work() {
     allow_timeouts();
-    interrupt_sleeps();
     std::thread::sleep(2 * DEFERRAL);
 }
 
@@ -126,27 +127,28 @@ pub(super) fn wait(futex: Futex, timeout: Option<Duration>, block: impl FnOnce()
     is_woken_late
 }
 
-/// Puts the calling background thread to sleep. The sleep ends early if the thread's node has exited
-/// and [`interrupt_sleeps`] is called.
+/// Puts the calling background thread to sleep. The sleep ends early if [`interrupt_sleeps`] is
+/// called for the node that started the thread.
 pub(super) fn sleep(duration: Duration) {
     let start = Instant::now();
-    let is_orphaned =
-        || OWNER.try_with(|owner| owner.borrow().as_ref().is_some_and(Node::has_exited));
+    let owner = OWNER.try_with(|owner| owner.borrow().as_ref().map(Node::address)).ok().flatten();
     loop {
         let futex = Futex::of(&INTERRUPTS, INTERRUPTS.load(SeqCst));
         let remaining = Some(duration.saturating_sub(start.elapsed()));
         wait(futex, remaining, || !futex.wait(remaining));
-        if start.elapsed() >= duration || is_orphaned() == Ok(true) {
+        if start.elapsed() >= duration || owner == Some(INTERRUPTED_NODE.load(SeqCst)) {
             return;
         }
     }
 }
 
-/// Wakes the sleeping threads of nodes that have exited.
+/// Ends the sleeps of the threads that `node` started. Other threads wake up too, but go back to
+/// sleep.
 ///
 /// An engine's maintenance thread often checks a stop flag between sleeps. It keeps the engine open
-/// until then, so the restarted node would fail to open the same directory.
-pub(super) fn interrupt_sleeps() {
+/// until it sees the flag, so the restarted node would fail to open the same directory.
+pub(super) fn interrupt_sleeps(node: &Node) {
+    INTERRUPTED_NODE.store(node.address(), SeqCst);
     Futex::of(&INTERRUPTS, INTERRUPTS.fetch_add(1, SeqCst)).wake(i32::MAX);
     note_activity();
 }
@@ -208,8 +210,9 @@ pub(super) fn settle(timeout: Duration) -> bool {
 
 /// Waits for the kernel thread behind a finished simulated thread to exit.
 ///
-/// glibc runs the destructors of `pthread_key_create` at that point, outside the simulation. LMDB's
-/// destructor writes to the database's memory map, so it must not race with closing the database.
+/// glibc runs destructors registered with `pthread_key_create` during thread exit, outside the
+/// simulation. LMDB's destructor writes to the database's memory map, so it must not race with
+/// closing the database.
 pub(super) fn wait_for_exit(id: c_long) {
     let (start, task) = (Instant::now(), format!("/proc/self/task/{id}"));
     while Path::new(&task).exists() && start.elapsed() < MAX_EXIT_TIME {

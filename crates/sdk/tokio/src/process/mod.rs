@@ -326,24 +326,28 @@ impl Process {
         while self.real_dir.is_some() && self.has_thread(|_| true) {
             if start.elapsed() > timeout {
                 self.timeouts.exit.record_failure();
+                self.timeouts.abandoned.borrow_mut().insert(self.node.id());
                 break;
             }
+            background::interrupt_sleeps(&self.node);
             background::run_periodic_work();
             self.run_after_exit();
         }
         self.runnable.take();
         self.threads.take().iter().for_each(|thread| thread.coroutine.abandon());
         self.node.clear();
-        if self.real_dir.is_some() {
-            background::interrupt_sleeps();
-        }
         self.settle();
+        if self.real_dir.is_some() {
+            background::interrupt_sleeps(&self.node);
+            self.settle();
+        }
         self.real_dir.iter().for_each(RealDir::remove);
     }
 
-    /// Returns whether [`Process::kill`] has given up on a storage engine's destructor in this run.
-    pub(crate) fn has_abandoned_engine(&self) -> bool {
-        self.timeouts.exit.has_failed()
+    /// Returns whether [`Process::kill`] timed out for an earlier incarnation of this node, which
+    /// may have left its storage engine open.
+    pub(crate) fn may_have_open_engine(&self) -> bool {
+        self.timeouts.abandoned.borrow().contains(self.node.id())
     }
 
     /// Runs the threads of a crashed process, firing their timeouts without delay.
@@ -431,7 +435,7 @@ impl Process {
         if self.real_dir.is_some() {
             background::allow_timeouts();
             if self.node.has_exited() {
-                background::interrupt_sleeps();
+                background::interrupt_sleeps(&self.node);
             }
         }
     }

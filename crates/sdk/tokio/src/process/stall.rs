@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use squall_system::options::SECOND;
-use squall_system::{BootContext, Nanos};
+use squall_system::{BootContext, Nanos, NodeSet};
 
 /// The simulated time for which a node may block its runtime, or busy-wait on the clock.
 pub(super) const MAX_BLOCKED_SECONDS: u64 = 5;
@@ -46,6 +46,8 @@ pub(super) struct Timeouts {
     pub(super) lock: Timeout,
     pub(super) background: Timeout,
     pub(super) exit: Timeout,
+    /// The nodes that had threads left when the `exit` timeout expired.
+    pub(super) abandoned: RefCell<NodeSet>,
 }
 
 impl Timeouts {
@@ -68,10 +70,6 @@ pub(super) struct Timeout {
 impl Timeout {
     pub(super) fn duration(&self, initial: Duration) -> Duration {
         if self.has_failed.get() { SHORT_WAIT } else { initial }
-    }
-
-    pub(super) fn has_failed(&self) -> bool {
-        self.has_failed.get()
     }
 
     pub(super) fn record_failure(&self) {

@@ -202,26 +202,39 @@ impl Thread {
         self.suspend(Some(Wait::Sleep), Some(deadline));
     }
 
-    /// Waits until the thread `id` has finished, if it is a simulated thread. If it may be a
-    /// background thread, returns how long to wait for it in real time instead.
-    pub(super) fn join(&self, id: libc::pthread_t) -> Option<Duration> {
+    /// Waits until the thread `id` has finished, if it is a simulated thread, and returns `None`.
+    ///
+    /// If it may be a background thread, calls `join_for` until that returns the result of the real
+    /// join. `join_for` returns `None` if the given timeout expires.
+    pub(super) fn join<T>(
+        &self,
+        id: libc::pthread_t,
+        join_for: impl Fn(Duration) -> Option<T>,
+    ) -> Option<T> {
         let process = &self.process;
         if process.has_thread(|thread| thread.id.get() == id) {
             self.suspend(Some(Wait::Join(id)), None);
             return None;
         }
         process.real_dir.as_ref()?;
-        process.prepare_to_block();
-        Some(match process.node.has_exited() {
+        let timeout = match process.node.has_exited() {
             true => process.timeouts.exit.duration(EXIT_TIMEOUT),
             false => process.timeouts.background.duration(SETTLE_TIMEOUT),
-        })
+        };
+        // Wait in slices, because the thread may need to be woken from more than one sleep.
+        for _ in 0..timeout.as_millis().div_ceil(SHORT_WAIT.as_millis()) {
+            process.prepare_to_block();
+            if let Some(result) = join_for(SHORT_WAIT) {
+                return Some(result);
+            }
+        }
+        self.join_timed_out()
     }
 
     /// Gives up on joining a background thread. This fails the run if the node is still running.
     /// After a crash, the join comes from a destructor that a real crash would not have run, so it
     /// is not an error.
-    pub(super) fn join_timed_out(&self) -> ! {
+    fn join_timed_out(&self) -> ! {
         let process = &self.process;
         if process.node.has_exited() {
             process.timeouts.exit.record_failure();

@@ -408,8 +408,8 @@ fn new_background_thread_runs_before_the_node_continues() {
     assert_eq!(spawns.storage(Storage::RealDirectory).log(), ["50"]);
 }
 
-/// Returns a script whose engine can only be opened once at a time. A background thread keeps the
-/// engine open, and calls `wait` until the engine is dropped.
+/// Returns a script whose engine allows only one open instance at a time. A background thread keeps
+/// the engine open, and calls `wait` until the engine is dropped.
 fn exclusive_engine(wait: fn(), joins: bool) -> Script {
     let lock = Arc::new(());
     let opens = script(move |node, log| {
@@ -450,8 +450,14 @@ fn crash_wakes_a_sleeping_background_thread_so_that_it_can_exit() {
 }
 
 #[test]
+fn joining_after_a_crash_wakes_a_thread_that_sleeps_repeatedly() {
+    let sleeps = exclusive_engine(|| (0..9).for_each(|_| std::thread::sleep(millis(60_000))), true);
+    assert_eq!(sleeps.log(), ["0", "1"]);
+}
+
+#[test]
 fn failed_restart_is_attributed_to_a_destructor_that_timed_out() {
-    exclusive_engine(std::thread::park, true).assert_fails_with("a destructor was still waiting");
+    exclusive_engine(std::thread::park, true).assert_fails_with("may still be open, because");
 }
 
 #[test]

@@ -245,8 +245,8 @@ pub(super) fn raise_descriptor_limit() {
     }
 }
 
-/// Returns the first offset at or after `offset` that is not in a hole of a real file, or `None` if
-/// only holes remain.
+/// Returns the offset of the next data in `file` at or after `offset`, skipping holes, or `None` if
+/// there is no more data.
 pub(super) fn next_data(file: &std::fs::File, offset: u64) -> Option<u64> {
     // SAFETY: `lseek` takes no pointers.
     let found = unsafe { libc::lseek(file.as_raw_fd(), offset as libc::off_t, libc::SEEK_DATA) };

@@ -113,11 +113,10 @@ overrides! {
         |thread| Some(Ok(error_number(thread.spawn(&NewThread { id, attributes, start, argument })))),
         else create_real_thread(&NewThread { id, attributes, start, argument });
     fn pthread_join(id: pthread_t, result: *mut *mut c_void) -> c_int = |thread| {
-        let timeout = thread.join(id)?;
-        match libc::pthread_timedjoin_np(id, result, &real_deadline(timeout)) {
-            libc::ETIMEDOUT => thread.join_timed_out(),
-            code => Some(Ok(code as usize)),
-        }
+        thread.join(id, |timeout| {
+            let code = libc::pthread_timedjoin_np(id, result, &real_deadline(timeout));
+            (code != libc::ETIMEDOUT).then_some(Ok(code as usize))
+        })
     };
     // The kernel would rename the host's thread.
     fn pthread_setname_np(id: pthread_t, name: *const c_char) -> c_int = |_| Some(Ok(0));
@@ -390,8 +389,8 @@ unsafe fn background_futex(arguments @ [word, operation, value, time, ..]: [usiz
     }
 }
 
-/// Sleeps on a thread outside the simulation, by calling `sleep` unless it is a background thread.
-/// See [`real_timeout`] for the other arguments.
+/// Sleeps on a thread outside the simulation. Background threads use [`background::sleep`], and
+/// other threads call `sleep`. See [`real_timeout`] for the other arguments.
 unsafe fn real_sleep(
     time: *const timespec,
     clock: Option<c_int>,
