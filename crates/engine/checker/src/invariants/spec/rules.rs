@@ -110,7 +110,13 @@ impl Step<'_> {
     pub(super) fn transition(&mut self, event: &RaftEvent, requests: &Requests) {
         match *event {
             RaftEvent::Role { role, term, .. } => self.change_role(role, term),
-            RaftEvent::Vote { .. } => self.knowledge.vote_changed = self.now.seq,
+            RaftEvent::Vote { term, candidate } => {
+                self.knowledge.vote_changed = self.now.seq;
+                // A candidate that starts another election changes its term but not its role.
+                if candidate == self.node && term > self.state.term {
+                    self.forget_vote_requests();
+                }
+            }
             RaftEvent::Recovered { term, vote, .. } => {
                 self.knowledge.durable_vote = term.map(|term| (term, vote, self.now.seq));
             }
@@ -156,10 +162,7 @@ impl Step<'_> {
         }
         self.knowledge.ineligible = None;
         if matches!(role, Role::Candidate | Role::Leader) {
-            // A vote request that is still in the mailbox may now be stale or disruptive.
-            for peer in &mut self.knowledge.peers {
-                peer.open_requests[..request_slot(Append)].fill(None);
-            }
+            self.forget_vote_requests();
         }
         match role {
             Role::Follower | Role::Learner => self.follow(term),
@@ -167,6 +170,14 @@ impl Step<'_> {
             Role::Leader => self.lead(term),
         }
         self.knowledge.timer_reset = None;
+    }
+
+    /// Stops expecting responses to vote and pre-vote requests. Once a node campaigns or leads, the
+    /// requests that are still in its mailbox may be stale or disruptive.
+    fn forget_vote_requests(&mut self) {
+        for peer in &mut self.knowledge.peers {
+            peer.open_requests[..request_slot(Append)].fill(None);
+        }
     }
 
     /// Checks that a follower's term is one that it already knew or learned from a message. A term

@@ -481,6 +481,26 @@ fn requests_are_answered_once_the_disk_is_idle() {
 }
 
 #[test]
+fn candidate_may_ignore_a_vote_request_after_starting_another_election() {
+    let asked = |campaigns_again: bool| {
+        let mut cluster = fresh();
+        cluster.campaign(2, 1, 3).sync(2).campaign(1, 1, 3).sync(1);
+        cluster.deliver(2, 1, request(Vote, 1, (0, 0)));
+        if campaigns_again {
+            cluster.wait(200).tick(1).vote(1, 2, 1).role(1, Candidate, 2).sync(1);
+        }
+        let term = 1 + u64::from(campaigns_again);
+        for _ in 0..8 {
+            cluster.deliver(3, 1, request(PreVote, 1, (0, 0)));
+            cluster.send(1, 3, message(PreVoteResponse, term).with_reject(true));
+        }
+        cluster
+    };
+    asked(false).breaks("request-ignored");
+    asked(true).conforms();
+}
+
+#[test]
 fn granted_pre_vote_repeats_the_proposed_term() {
     let mut cluster = led();
     cluster.wait(200).deliver(3, 2, request(PreVote, 2, (1, 1)));
