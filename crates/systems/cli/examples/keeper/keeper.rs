@@ -15,6 +15,8 @@ use squall_system::{
 pub(crate) struct Options {
     /// Include unseeded randomness in messages, which makes runs nondeterministic.
     pub(crate) leak: bool,
+    /// Send different messages in the `sweep` command's own process than in its workers.
+    pub(crate) args: bool,
     /// Acknowledge writes without storing them.
     pub(crate) forget: bool,
 }
@@ -57,7 +59,9 @@ impl System for Keeper {
         match input {
             Input::Timer(_) if self.id == 1 => {
                 let random = std::hash::RandomState::new().build_hasher().finish();
-                effects.send(2, if self.options.leak { random } else { 7 });
+                let differs = self.options.leak
+                    || self.options.args && std::env::args().any(|arg| arg == "sweep");
+                effects.send(2, if differs { random } else { 7 });
             }
             Input::Request { id, request: Request::Op { op, .. } } => {
                 if self.id != 1 {

@@ -14,8 +14,9 @@
 //!   or `global`, it misbehaves in that way first.
 //!
 //! To see how bugs are reported, list some in the `KEEPER` environment variable, separated by
-//! commas: `leak` (unseeded randomness), `forget` (acknowledged writes are lost), `once` (reads
-//! skip the write-back phase) or `panic` (`chatty` panics, on another line with `moved`).
+//! commas: `leak` (unseeded randomness), `args` (messages depend on the command line), `forget`
+//! (acknowledged writes are lost), `once` (reads skip the write-back phase) or `panic` (`chatty`
+//! panics, on another line with `moved`).
 
 // The environment is read once, before any simulation starts.
 #![allow(clippy::disallowed_methods)]
@@ -38,7 +39,7 @@ use squall_tokio::TokioNode;
 fn main() -> std::process::ExitCode {
     let bugs = std::env::var("KEEPER").unwrap_or_default();
     let makes = |name| bugs.split(',').any(|bug| bug == name);
-    let options = Options { leak: makes("leak"), forget: makes("forget") };
+    let options = Options { leak: makes("leak"), args: makes("args"), forget: makes("forget") };
     let asks_once = makes("once");
     let bug: fn() = match (makes("panic"), makes("moved")) {
         (false, _) => || {},
@@ -56,6 +57,10 @@ fn main() -> std::process::ExitCode {
         Sut::new::<StateMachineNode<counters::Counters>>("counters", "1", |scenario| {
             Config::from_settings(&scenario.node_settings())
         }),
-        Sut::new::<unruly::Unruly>("unruly", "1", move |_| bugs.clone()),
+        Sut::new::<unruly::Unruly>("unruly", "1", move |_| match bugs.as_str() {
+            // A configuration that is different in every process.
+            "pid" => std::process::id().to_string(),
+            _ => bugs.clone(),
+        }),
     ])
 }

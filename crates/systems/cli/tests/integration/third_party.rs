@@ -163,13 +163,22 @@ fn unrepeatable_failure_is_nondeterminism() {
 fn sweep_summary_counts_a_failure_that_changes_when_it_is_recorded() {
     let tmp = TestDir::empty("leak-sweep");
     tmp.write("s.toml", SCENARIO);
-    let arguments = ["sweep", "s.toml", "--seeds", "1..2", "--verify", "none", "--format", "json"];
-    let result = run(&tmp, "forget,leak", &arguments);
+    let arguments = ["sweep", "s.toml", "--seeds", "1..2", "--format", "json"];
+    let result = run(&tmp, "forget,args", &arguments);
     assert_eq!(result.code, 8, "{result:?}");
     let summary: serde_json::Value =
         serde_json::from_str(result.stdout.lines().last().unwrap()).unwrap();
-    assert_eq!((&summary["repeated"], &summary["differed"]), (&1.into(), &1.into()), "{summary}");
+    assert_eq!((&summary["repeated"], &summary["differed"]), (&2.into(), &1.into()), "{summary}");
     assert_eq!(summary["conclusion"], "nondeterminism");
+}
+
+#[test]
+fn options_that_differ_between_processes_are_an_error_instead_of_a_failure() {
+    let tmp = TestDir::empty("process-options");
+    tmp.write("s.toml", SCENARIO);
+    let result = run(&tmp, "pid", &["sweep", "s.toml", "--sut", "unruly", "-n", "1"]);
+    assert!(result.stderr.contains("the system's options have changed"), "{result:?}");
+    assert!(result.code != 0 && !result.stdout.contains("sut/aborted"), "{result:?}");
 }
 
 #[test]

@@ -26,9 +26,11 @@ fn system_without_raft_is_checked() {
 #[test]
 fn double_run_finds_first_nondeterministic_event() {
     let plan = squall_testbed::build_plan(&scenario(), 7);
-    let divergence =
-        squall_testbed::check_determinism::<Keeper>(&plan, &Options { leak: true, forget: false })
-            .unwrap_err();
+    let divergence = squall_testbed::check_determinism::<Keeper>(
+        &plan,
+        &Options { leak: true, ..Options::default() },
+    )
+    .unwrap_err();
     let (first, second) = (divergence.first.unwrap(), divergence.second.unwrap());
     assert_eq!(first.seq, second.seq);
     assert!(

@@ -126,7 +126,8 @@ pub(super) fn check_same_options(
     }
     Err(CommandError::bad_input(format!(
         "the system's options have changed since the plan was created: they were {} and are \
-             now {now}; create a new plan",
+             now {now}; create a new plan, and make sure that the `Debug` output of the options \
+             doesn't depend on addresses or hash map order",
         planned.options
     )))
 }

@@ -43,7 +43,7 @@ pub(crate) fn worker() -> Result<u8, CommandError> {
         registry::check(&scenario)?;
         Ok::<Scenario, CommandError>(scenario)
     };
-    plan.scenarios.iter().try_for_each(super::check_same_options)?;
+    let mismatch = plan.scenarios.iter().try_for_each(super::check_same_options).err();
     let worker = Worker {
         scenarios: plan.scenarios.iter().map(scenario).collect::<Result<_, _>>()?,
         canary: scenario(&plan.canary)?,
@@ -57,6 +57,11 @@ pub(crate) fn worker() -> Result<u8, CommandError> {
                 "invalid request `{line}`: expected CHUNK FROM TO"
             )));
         };
+        // Exiting would look like a crash of the system under test.
+        if let Some(error) = &mismatch {
+            send(&format!("stop {}\n", format::one_line(&error.message)));
+            continue;
+        }
         match worker.run_chunk(chunk, from, to) {
             Ok(record) => send(&record.to_json_lines()),
             Err(error) => send(&format!("stop {}\n", format::one_line(&error.message))),
