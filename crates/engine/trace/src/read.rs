@@ -7,7 +7,8 @@
 //!   length of the trace.
 //! * Corruption is reported close to where it occurs. Each line must be byte for byte what this
 //!   build would write (unless the trace has a newer minor version), and the hash of the events
-//!   must match every checkpoint and the footer.
+//!   must match every checkpoint and the footer. The hash doesn't cover annotations such as message
+//!   names and contents, so only a compressed trace's checksum protects those.
 //! * A truncated trace can be read up to the point where it ends; see
 //!   [`TraceReader::is_truncated`].
 
@@ -422,7 +423,7 @@ pub fn open_trace<'a, R: Read + 'a>(
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use serde_json::json;
+    use serde_json::{Map, Value, json};
 
     use super::{TraceError, TraceReader, open_trace};
     use crate::checkpoint::{TraceFooter, increment_event_count};
@@ -478,6 +479,16 @@ mod tests {
         }
         footer.hash = hash.value();
         footer
+    }
+
+    /// Parses each line of a trace, and removes the fields that are excluded from the run hash.
+    fn without_annotations(trace: &[u8]) -> Vec<Option<Map<String, Value>>> {
+        let parse = |line| {
+            let mut fields: Map<String, Value> = serde_json::from_slice(line).ok()?;
+            fields.retain(|key, _| !matches!(key.as_str(), "contents" | "name" | "reports"));
+            Some(fields)
+        };
+        trace.split(|byte| *byte == b'\n').map(parse).collect()
     }
 
     fn written(events: &[Event]) -> Vec<u8> {
@@ -676,7 +687,7 @@ mod tests {
         }
 
         /// Checks that changing any byte after the header causes an error or a visibly different
-        /// footer, and never a panic.
+        /// footer, and never a panic. Annotations are exempt, because the hash doesn't cover them.
         #[test]
         fn every_corrupted_byte_is_detected(
             events in proptest::collection::vec(arbitrary::event(), 1..6),
@@ -686,7 +697,9 @@ mod tests {
             let mut bytes = written(&events);
             let first = bytes.iter().position(|byte| *byte == b'\n').expect("lines") + 1;
             let body = first + place % (bytes.len() - 1 - first);
+            let intact = without_annotations(&bytes);
             bytes[body] ^= flip;
+            prop_assume!(without_annotations(&bytes) != intact);
             let mut damaged = open_trace(&bytes[..]).expect("the header is intact");
             let found = damaged.by_ref().any(|line| line.is_err());
             let footer_kept = damaged.footer() == Some(&footer(&events));
