@@ -240,6 +240,9 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
         segment_bytes: args.segment_bytes,
         uncommitted_bytes_max: 16 << 20,
         sessions_max: 1_024,
+        // The driver runs every submitted file effect on its background thread, where a WAL append
+        // would race with the appends of the main thread.
+        async_persist: false,
         forced_members: args.force_new_cluster.then_some(args.id).into_iter().collect(),
         ..base
     })

@@ -26,12 +26,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use squall_node::RaftNode;
 use squall_node::store::Effects;
-use squall_node::{BACKGROUND_TOKEN_BIT, RaftNode};
 use squall_system::{
-    AdminRequest, BootContext, DiskError, DiskFailure, Effect, FileEffect, Halt, HaltReason, Input,
-    Nanos, NodeId, NodeSet, Op, Output, RaftEvent, ReadMode, Refusal, Reply, Request, RequestId,
-    Response, Role, System,
+    AdminRequest, BootContext, DiskError, DiskFailure, Effect, Halt, HaltReason, Input, Nanos,
+    NodeId, NodeSet, Op, Output, RaftEvent, ReadMode, Refusal, Reply, Request, RequestId, Response,
+    Role, System,
 };
 use tokio::sync::oneshot;
 
@@ -196,13 +196,6 @@ impl Driver {
 
     /// Passes a batch of pending events and expired timers to the node, then flushes it.
     fn process_batch(&mut self, first: Option<DriverEvent>, mailbox: &Receiver<DriverEvent>) {
-        if let Some(limit) = Input::batch_limit(&self.inputs) {
-            assert!(first.is_none(), "events are only received when no inputs are queued");
-            for input in self.inputs.drain(..limit).collect::<Vec<_>>() {
-                self.deliver(input);
-            }
-            return self.flush(limit as u64);
-        }
         let mut count = self.inputs.len() as u64;
         while let Some(input) = self.inputs.pop_front() {
             self.deliver(input);
@@ -223,11 +216,6 @@ impl Driver {
             self.compare_states();
             self.requesters.remove_abandoned();
         }
-        self.flush(count);
-    }
-
-    /// Ends a batch of `count` inputs.
-    fn flush(&mut self, count: u64) {
         self.node.flush(self.now(), &self.effects);
         self.shared.metrics.rounds.add(1);
         self.shared.metrics.inputs.add(count);
@@ -334,7 +322,7 @@ impl Driver {
                     self.timers.set(Instant::now(), timer, after, periodic);
                 }
                 Effect::CancelTimer { timer } => self.timers.cancel(timer),
-                Effect::Submit { token, effects } => self.submit(token, effects),
+                Effect::Submit { token, effects } => self.background.submit(token, effects),
                 Effect::Halt(halt) => {
                     if halt.detail.ends_with(squall_node::ENTRIES_LOST) {
                         self.mark_unusable(DirState::Wiped);
@@ -343,8 +331,7 @@ impl Driver {
                     return Some(halt);
                 }
                 effect => {
-                    let failed = self.unreported_failure().map_or(Ok(()), Err);
-                    if let Err(failure) = failed.and_then(|()| self.disk.perform(&effect)) {
+                    if let Err(failure) = self.disk.perform(&effect) {
                         self.fail(failure);
                     }
                 }
@@ -355,32 +342,6 @@ impl Driver {
 
     fn now(&self) -> Nanos {
         u64::try_from(self.start.elapsed().as_nanos()).expect("uptime is less than 584 years")
-    }
-
-    /// Executes a batch of asynchronous file effects.
-    ///
-    /// Long-running batches go to the background thread. All others are executed immediately, and
-    /// the node receives their completion with its next batch of inputs. After a failure, no more
-    /// effects are executed until the node has been notified.
-    fn submit(&mut self, token: u64, effects: Vec<FileEffect>) {
-        if token & BACKGROUND_TOKEN_BIT != 0 {
-            return self.background.submit(token, effects);
-        }
-        let mut remaining = effects.iter();
-        let failure = self
-            .unreported_failure()
-            .or_else(|| remaining.find_map(|effect| self.disk.perform(effect).err()));
-        let failure = failure.map(|failure| DiskFailure { dropped: remaining.len(), ..failure });
-        self.inputs.push_back(Input::Completed { token, failure });
-    }
-
-    /// Returns the failure of an earlier batch of file operations, if the node has not been told
-    /// about it yet.
-    fn unreported_failure(&self) -> Option<DiskFailure> {
-        self.inputs.iter().find_map(|input| match input {
-            Input::Completed { failure, .. } => failure.clone(),
-            _ => None,
-        })
     }
 
     /// Discards the pending effects and reports `failure` to the node.
