@@ -339,14 +339,19 @@ impl Thread {
             .then(|| process.timeouts.lock.duration(LONG_WAIT))
     }
 
+    /// Waits until any background threads that this thread has just woken are idle again.
+    pub(super) fn wait_for_woken_threads(&self) {
+        if self.process.real_dir.is_some() {
+            background::note_activity();
+            self.process.settle();
+        }
+    }
+
     /// Wakes up to `count` threads that are waiting on the futex at `address`, and returns how many
     /// were woken.
     pub(super) fn wake(&self, address: usize, count: usize) -> usize {
         let process = &self.process;
-        if process.real_dir.is_some() {
-            background::note_activity();
-            process.settle();
-        }
+        self.wait_for_woken_threads();
         let (woken, preempts) = process.wake_futex(address, count);
         if preempts {
             process.schedule(self, 1);

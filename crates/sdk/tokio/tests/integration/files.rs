@@ -239,6 +239,33 @@ fn work_on_a_background_thread_takes_no_virtual_time() {
 }
 
 #[test]
+fn work_on_a_background_runtime_with_an_io_driver_takes_no_virtual_time() {
+    let offloads = script(|_, log| async move {
+        let (jobs, mut queue) =
+            tokio::sync::mpsc::unbounded_channel::<tokio::sync::oneshot::Sender<()>>();
+        std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.unwrap().block_on(async {
+                while let Some(job) = queue.recv().await {
+                    let start = Instant::now();
+                    while start.elapsed() < millis(2) {}
+                    job.send(()).unwrap();
+                }
+            });
+        });
+        let start = Instant::now();
+        for _ in 0..20 {
+            let (job, done) = tokio::sync::oneshot::channel();
+            jobs.send(job)?;
+            done.await?;
+        }
+        log.push(start.elapsed().as_millis());
+        Ok(())
+    });
+    assert_eq!(offloads.storage(Storage::RealDirectory).log(), ["0"]);
+}
+
+#[test]
 fn background_timeouts_expire_only_while_the_node_is_waiting() {
     let watches = |wait: fn(Duration)| {
         script(move |node, log| async move {

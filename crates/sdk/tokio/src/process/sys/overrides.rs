@@ -274,7 +274,16 @@ overrides! {
             waker.wake();
             len.cast_signed()
         } else {
-            real!(write as unsafe extern "C" fn(c_int, *const u8, usize) -> isize)(fd, data, len)
+            let real = real!(write as unsafe extern "C" fn(c_int, *const u8, usize) -> isize);
+            let written = real(fd, data, len);
+            // A runtime on a background thread is woken by writing 8 bytes to its `eventfd`.
+            if written == 8 {
+                if background::is_current() {
+                    background::note_activity();
+                }
+                with_current(Thread::wait_for_woken_threads);
+            }
+            written
         };
     fn pwrite | pwrite64(fd: c_int, data: *const u8, len: usize, at: off_t) -> isize =
         |thread| Some(thread.file(fd)?.write(bytes(data, len), Some(at)));
