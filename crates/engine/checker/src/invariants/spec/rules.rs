@@ -115,6 +115,9 @@ impl Step<'_> {
                 // A candidate that starts another election changes its term but not its role.
                 if candidate == self.node && term > self.state.term {
                     self.forget_vote_requests();
+                    if self.state.role == Role::Candidate {
+                        self.campaign(Role::Candidate, term);
+                    }
                 }
             }
             RaftEvent::Recovered { term, vote, .. } => {

@@ -130,6 +130,16 @@ fn election_follows_a_successful_pre_vote() {
 }
 
 #[test]
+fn candidate_needs_a_new_pre_vote_to_campaign_again() {
+    // The vote is reported first, so the role event doesn't change the role or the term.
+    stale_candidate().wait(200).tick(3).vote(3, 4, 3).breaks("pre-vote-skipped");
+    let mut cluster = stale_candidate();
+    cluster.wait(200).tick(3).role(3, PreCandidate, 2).deliver(3, 1, request(PreVote, 3, (2, 1)));
+    cluster.deliver(1, 3, accept(PreVoteResponse, 3));
+    cluster.vote(3, 3, 3).role(3, Candidate, 3).conforms();
+}
+
+#[test]
 fn vote_request_states_a_durable_candidacy_and_the_last_entry() {
     let vote = request(Vote, 2, (1, 1));
     led().campaign(2, 2, 3).sync(2).send(2, 3, vote).conforms();
