@@ -17,6 +17,8 @@ pub(crate) enum Bench {
     },
     /// Instructions executed per event in the `chaos` scenario, counted by callgrind
     Instructions,
+    /// CPU time per operation of a saturated run, compared with a bare raft-rs loop
+    Overhead,
     /// CPU time of `squall check` on Jepsen register histories
     Check,
     /// Simulated time per CPU-second of the openraft example, under Squall and under turmoil
@@ -56,6 +58,7 @@ impl Bench {
                 // Subtracting a one-seed run cancels the cost of starting the process.
                 println!("{} instructions per event", (count("0..5")? - count("0..1")?) / events);
             }
+            Bench::Overhead => overhead(sh)?,
             Bench::Turmoil => {
                 external::enter_ecosystem(sh);
                 cmd!(sh, "cargo run --package ecosystem-turmoil").run()?;
@@ -76,6 +79,45 @@ impl Bench {
         }
         Ok(())
     }
+}
+
+/// Five clients that never pause, with equal shares of puts and gets, and no faults.
+const SATURATED: &str = r#"
+about = "A saturated cluster"
+cluster = { clients = 5 }
+workload = { keys = 5, mix = { get = 50, put = 50 }, pace = { closed = { think = "0s" } } }
+limits = { duration = "60s" }
+"#;
+
+fn overhead(sh: &Shell) -> Result<()> {
+    const PUTS: u32 = 200_000;
+    const SEEDS: u32 = 5;
+
+    cmd!(sh, "cargo build --release --package squall-node --example bare_loop").run()?;
+    let bare_loop = &repo::target_dir().join("release/examples/bare_loop");
+    let squall = &prepare(sh)?;
+    for nodes in ["3", "5"] {
+        let scenario = SATURATED.replace("clients = 5", &format!("nodes = {nodes}, clients = 5"));
+        sh.write_file("saturated.toml", scenario)?;
+        let mut operations = 0.0;
+        for seed in (0..SEEDS).map(|seed| seed.to_string()) {
+            let result = repo::summary(cmd!(sh, "{squall} run saturated.toml --seed {seed}"))?;
+            let completed = result["counters"]["ops-ok"].as_f64();
+            operations += completed.context("the run's summary has no operation count")?;
+        }
+        let (seeds, puts) = (format!("0..{SEEDS}"), PUTS.to_string());
+        let simulate = cmd!(sh, "{squall} __hash saturated.toml --seeds {seeds}");
+        let simulated = median_cpu_seconds(|_| Ok(simulate.read().map(drop)?))? / operations;
+        let bare = cmd!(sh, "{bare_loop} {nodes} {puts}").quiet();
+        let bare = median_cpu_seconds(|_| Ok(bare.run()?))? / f64::from(PUTS);
+        println!(
+            "{nodes} nodes: {:.1} µs per operation, {:.1} µs in the bare loop, ratio {:.1}",
+            simulated * 1e6,
+            bare * 1e6,
+            simulated / bare
+        );
+    }
+    Ok(())
 }
 
 /// Builds `squall`, enters an empty directory, and returns the path of the binary.
