@@ -293,19 +293,17 @@ impl<'a, S: System> Simulator<'a, S> {
         let uncommitted =
             status.commit.zip(status.last_index).filter(|(commit, last)| commit < last);
         if uncommitted.is_some() || !status.outgoing.is_empty() {
-            let ProgressTracker { last_progress_at: at, stalled_since, .. } =
-                self.world.monitor().node_progress(leader).commit;
-            let since = squall_trace::text::format_time(at);
+            let progress = self.world.monitor().node_progress(leader).commit;
             let joint = (!status.outgoing.is_empty())
                 .then(|| "is still in a joint configuration".to_owned());
             let behind = uncommitted.map(|(commit, last)| {
-                format!("has committed {commit} of {last} entries (last progress at {since})")
+                format!("has committed {commit} of {last} entries{}", describe_stall(progress))
             });
             let problems: Vec<String> = joint.into_iter().chain(behind).collect();
             let message = format!("leader n{leader} {}", problems.join(" and "));
             return Some(
                 LivenessFailure::new(Liveness::NoCommit, message)
-                    .with_stall_event(stalled_since)
+                    .with_stall_event(progress.stalled_since)
                     .with_nodes([leader]),
             );
         }
@@ -325,19 +323,17 @@ impl<'a, S: System> Simulator<'a, S> {
                 || other.leader.is_none_or(|known| known == leader);
             let lag = other.applied.zip(status.applied).filter(|(applied, total)| applied != total);
             if lag.is_some() || !follows {
-                let ProgressTracker { last_progress_at: at, stalled_since, .. } =
-                    self.world.monitor().node_progress(id).applied;
-                let since = squall_trace::text::format_time(at);
+                let progress = self.world.monitor().node_progress(id).applied;
                 let message = match lag {
                     Some((applied, total)) => format!(
-                        "n{id} has applied {applied} of {total} entries, with no progress since \
-                         {since}"
+                        "n{id} has applied {applied} of {total} entries{}",
+                        describe_stall(progress)
                     ),
                     None => format!("n{id} does not recognize n{leader} as its leader"),
                 };
                 return Some(
                     LivenessFailure::new(Liveness::NotConverged, message)
-                        .with_stall_event(stalled_since)
+                        .with_stall_event(progress.stalled_since)
                         .with_nodes([id]),
                 );
             }
@@ -861,4 +857,16 @@ pub fn check_determinism<S: System>(
         None => Ok(report),
         Some(divergence) => Err(Box::new(divergence)),
     }
+}
+
+/// Returns a clause that says since when an index has been stuck, or an empty string if it is still
+/// advancing. The index is polled, so it may have stopped slightly earlier.
+fn describe_stall(progress: ProgressTracker) -> String {
+    if progress.stalled_since.is_none() {
+        return String::new();
+    }
+    format!(
+        ", with no progress since {}",
+        squall_trace::text::format_time(progress.last_progress_at)
+    )
 }

@@ -257,10 +257,14 @@ fn format_raft_event(event: &RaftEvent) -> String {
             format!("appends entry {index} (term {term}, {})", kind.name())
         }
         RaftEvent::Truncate { from } => format!("truncates its log from index {from}"),
-        RaftEvent::Persisted { term, vote, commit, last_index } => format!(
-            "persists term {term}, {}, commit {commit}, log up to index {last_index}",
-            vote_text(vote),
-        ),
+        RaftEvent::Persisted { term, vote, commit, last_index } => {
+            // A node that doesn't report its durable commit index reports 0.
+            let commit = if commit == 0 { String::new() } else { format!(", commit {commit}") };
+            format!(
+                "persists term {term}, {}{commit}, log up to index {last_index}",
+                vote_text(vote)
+            )
+        }
         RaftEvent::Commit { index } => format!("commits up to index {index}"),
         RaftEvent::Apply { index, term, .. } => {
             format!("applies entry {index}{}", term_suffix(term))

@@ -165,7 +165,7 @@ macro_rules! raft_events { ($($then:tt)*) => { $($then)*! {
             term: u64 = Term,
             /// The candidate that the node durably voted for in the persisted term, or 0 for none.
             vote: NodeId = MaybePeer,
-            /// The durable commit index.
+            /// The durable commit index, or 0 if the node doesn't report it.
             commit: u64 = Number,
             /// The index of the last durable entry.
             last_index: u64 = Number("last"),

@@ -79,6 +79,7 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
         Check::operation,
         Check::membership,
         Check::read,
+        Check::lease,
         Check::read_index,
         Check::stalled_exchange,
         Check::stalled_protocol,
@@ -932,8 +933,6 @@ impl<'a> Check<'a> {
         let (node, seq, subject) = (self.node, self.step.seq, self.step.kind.subject());
         let arrival = |op, node| self.first("op.request", op, Some(node));
         let serves = |op| self.step.kind.name() == "raft.read" && subject.op == Some(op);
-        let is_lease_read =
-            |raft_event| matches!(raft_event, RaftEvent::Read { path: ReadPath::Lease, .. });
         Some(match self.fact.claim {
             Claim::ReadBelowReadIndex { op, index, required } => {
                 let answers =
@@ -956,19 +955,6 @@ impl<'a> Check<'a> {
                     && responses.all(|response| heard.contains(response.from))
                     && self.own().configuration? == configuration
                     && !is_quorum(configuration, heard)
-            }
-            Claim::ReadAfterTransfer { op, to } => {
-                serves(op)
-                    && is_lease_read(raft(self.step)?.1)
-                    && self.notes(seq).any(|raft_event| raft_event == RaftEvent::Transfer { to })
-            }
-            Claim::VotedAfterContact { leader, gap } => {
-                let contact =
-                    self.received(node, seq).filter(|message| message.from == leader).last()?;
-                let mut later = self.events[seq as usize..].iter().filter_map(raft);
-                self.message(self.step)?.fields.kind == MessageKind::VoteResponse
-                    && self.step.at - contact.at == gap.0
-                    && later.any(|(at, raft_event)| at == leader && is_lease_read(raft_event))
             }
             Claim::ReadBeforeApply { op, index, commit } => {
                 serves(op)
@@ -1002,6 +988,41 @@ impl<'a> Check<'a> {
                     && ["raft.role", "raft.truncate", "raft.snap-installed", "raft.recovered"]
                         .contains(&self.step.kind.name())
                     && !self.events.iter().any(is_result)
+            }
+            _ => false,
+        })
+    }
+
+    fn lease(&self) -> Option<bool> {
+        let (node, seq, subject) = (self.node, self.step.seq, self.step.kind.subject());
+        let serves = |op| self.step.kind.name() == "raft.read" && subject.op == Some(op);
+        let is_lease_read =
+            |raft_event| matches!(raft_event, RaftEvent::Read { path: ReadPath::Lease, .. });
+        Some(match self.fact.claim {
+            Claim::ReadAfterTransfer { op, to } => {
+                serves(op)
+                    && is_lease_read(raft(self.step)?.1)
+                    && self.notes(seq).any(|raft_event| raft_event == RaftEvent::Transfer { to })
+            }
+            Claim::LeaseOutlivedVote { op, voter, leader, gap } => {
+                let mut sent = self.evidence().filter(|event| event.kind.name() == "msg.send");
+                let (event, vote) = sent.find_map(|event| Some(event).zip(self.message(event)))?;
+                let contacts = self.received(voter, event.seq);
+                let contact = contacts.filter(|message| message.from == node).last()?;
+                serves(op)
+                    && is_lease_read(raft(self.step)?.1)
+                    && (vote.from, vote.fields.kind) == (voter, MessageKind::VoteResponse)
+                    && vote.fields.reject != Some(true)
+                    && (leader, gap.0) == (node, event.at - contact.at)
+                    && event.seq < seq
+            }
+            Claim::VotedAfterContact { leader, gap } => {
+                let contact =
+                    self.received(node, seq).filter(|message| message.from == leader).last()?;
+                let mut later = self.events[seq as usize..].iter().filter_map(raft);
+                self.message(self.step)?.fields.kind == MessageKind::VoteResponse
+                    && self.step.at - contact.at == gap.0
+                    && later.any(|(at, raft_event)| at == leader && is_lease_read(raft_event))
             }
             _ => false,
         })

@@ -94,7 +94,7 @@ impl LogMatching {
         let log = &replica.log;
         if index > log.last_index() + 1 {
             let message = format!(
-                "n{} appended index {index} to a log that ends at index {}, leaving a gap",
+                "n{} has a gap in its log: entry {index} follows index {}",
                 event.node,
                 log.last_index()
             );
@@ -105,7 +105,7 @@ impl LogMatching {
         let previous_term = log.term_at(index - 1);
         if previous_term.is_some_and(|previous| previous > term) {
             let message = format!(
-                "n{} appended entry {index} (term {term}) after an entry from a later term",
+                "n{} has entry {index} (term {term}) in its log after an entry from a later term",
                 event.node
             );
             let evidence = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];

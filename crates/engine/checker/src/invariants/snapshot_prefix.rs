@@ -54,11 +54,13 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut Vi
             (Kind::Ahead, replica.since.applied, message)
         }
         RaftEvent::Compact { first_index } if first_index > replica.snapshot + 1 => {
-            let (node, held) = (event.node, replica.snapshot);
-            let message = format!(
-                "n{node} compacted its log before index {first_index}, but its snapshot only \
-                 covers up to index {held}"
-            );
+            let snapshot = match replica.snapshot {
+                0 => "it has no snapshot of those entries".to_owned(),
+                index => format!("its snapshot only covers up to index {index}"),
+            };
+            let node = event.node;
+            let message =
+                format!("n{node} compacted its log before index {first_index}, but {snapshot}");
             (Kind::CompactedBeyond, replica.since.snapshot, message)
         }
         _ => return,

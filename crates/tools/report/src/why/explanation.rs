@@ -46,8 +46,7 @@ impl ExplanationSection {
     pub(super) const CITED: &'static str = "Events involved";
     pub(super) const CHAIN: &'static str = "Causal chain";
     pub(super) const CHANGES: &'static str = "Last notable events at the node";
-    pub(super) const DISK: &'static str =
-        "Storage events (only the last two appends or syncs are shown)";
+    pub(super) const DISK: &'static str = "Storage events (at most two appends or syncs are shown)";
     pub(super) const OTHER: &'static str = "Irregularities that may be unrelated";
     pub(super) const STATES: &'static str = "Last reported states";
     pub(super) const REPEATS: &'static str = "Repeating events";

@@ -418,7 +418,9 @@ impl<'a> Builder<'_, 'a> {
         let is_related = |event: &&Event| {
             let EventKind::FaultStart { fault, detail, .. } = &event.kind else { return false };
             let is_near = detail.nodes.is_empty() || !detail.nodes.intersection(nodes).is_empty();
-            is_near || named.contains(fault)
+            // A fault on the leader affects every node.
+            let hit_leader = detail.nodes.iter().any(|node| trace.leads(node, event.seq).is_some());
+            is_near || hit_leader || named.contains(fault)
         };
         let mut faults = Vec::from_iter(trace.until(last.seq).iter().rev().filter(is_related));
         faults.sort_by_key(|start| !fault_of(start).is_some_and(|fault| named.contains(&fault)));

@@ -1,5 +1,7 @@
 //! Finds bugs in how nodes served client operations, such as early responses and stale reads.
 
+use std::cmp::Reverse;
+
 use squall_history::{OpId, Outcome};
 use squall_system::{
     AdminRequest, ConfChange, MessageKind, NodeId, Op, Output, RaftEvent, ReadPath,
@@ -58,8 +60,11 @@ impl Completed<'_> {
 pub(super) fn examine(trace: &TraceIndex<'_>, ops: &[OpId]) -> Vec<Fact> {
     let all: Vec<Vec<&Event>> = ops.iter().map(|op| events(trace, *op)).collect();
     let done: Vec<Completed<'_>> = all.iter().filter_map(|events| completed(events)).collect();
-    let writes = done.iter().filter(|write| !write.op.is_read());
+    let mut writes: Vec<_> = done.iter().filter(|write| !write.op.is_read()).collect();
+    // If a read returned an overwritten value, the later write is the one that went missing.
+    writes.sort_by_key(|write| Reverse(write.invoked.seq));
     let mut facts: Vec<Fact> = writes
+        .into_iter()
         .filter_map(|write| {
             answered_early(trace, write).or_else(|| answered_immediately(trace, write))
         })
@@ -148,8 +153,14 @@ fn outlived_lease(trace: &TraceIndex<'_>, op: OpId, read: &Event) -> Option<Fact
     });
     let (gap, vote, contact) = contacts.min_by_key(|(gap, ..)| *gap)?;
     let restart = trace.history(vote.from, Topic::Process, contact.seq..vote.sent.seq).next_back();
-    let fact = Fact::new(vote.sent, Claim::VotedAfterContact { leader, gap: DisplayTime(gap) });
-    Some(fact.citing([contact, successor, read]).citing(restart))
+    let gap = DisplayTime(gap);
+    // A voter that restarts may forget the lease. Otherwise the lease is the likely cause, because
+    // `spec/vote-despite-leader` would normally have reported a premature vote.
+    let fact = match restart {
+        Some(_) => Fact::new(vote.sent, Claim::VotedAfterContact { leader, gap }),
+        None => Fact::new(read, Claim::LeaseOutlivedVote { op, voter: vote.from, leader, gap }),
+    };
+    Some(fact.citing([contact, vote.sent, successor, read]).citing(restart))
 }
 
 /// Returns a fact if a node acknowledged a write before it had committed the entry, or before any

@@ -94,5 +94,8 @@ fn snapshot_index_is_between_compacted_and_applied() {
         .report(1, taken(2))
         .report(1, compact(4))
         .assert_violation("snapshot-prefix/compacted-beyond");
-    applied().report(1, compact(2)).assert_violation("snapshot-prefix/compacted-beyond");
+    let mut run = applied();
+    run.report(1, compact(2)).assert_violation("snapshot-prefix/compacted-beyond");
+    let message = &run.checker.violations()[0].message;
+    assert!(message.ends_with("but it has no snapshot of those entries"), "{message}");
 }

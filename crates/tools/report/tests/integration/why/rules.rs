@@ -49,7 +49,7 @@ fn early_acknowledgment_is_blamed_on_the_follower() {
     let expected = "\
 n2 acknowledged index 1 to n1 before it had persisted that entry.
   seq 19 0.019s n2  appends entry 1 (term 1, command)
-  seq 21 0.021s n2  persists term 1, no vote, commit 0, log up to index 0
+  seq 21 0.021s n2  persists term 1, no vote, log up to index 0
 > seq 22 0.022s n2  sends AppendResp to n1: term 1, index 1
 
 Causal chain:
@@ -258,6 +258,57 @@ fn immediate_answer_to_a_retry_is_blamed_only_if_nothing_was_proposed_before() {
         trace.raft_event(2, proposed(2));
         trace.respond(id, 2, ReadPath::Log, 0);
         assert_eq!(claims(&trace.explain(&[id])), expected);
+    }
+}
+
+#[test]
+fn latest_of_several_early_acknowledgments_is_blamed() {
+    let ops = [1, 2].map(|number| OpId { client: 1, number });
+    let mut trace = TraceBuilder::cluster(3);
+    for id in ops {
+        trace.invoke(id, Op::Put { key: "x".into(), value: "1".into() }, 1);
+        trace.respond(id, 1, ReadPath::Log, 0);
+    }
+    assert_eq!(trace.explain(&ops).findings[0].claim, Claim::AnsweredImmediately { op: ops[1] });
+}
+
+#[test]
+fn expired_lease_is_blamed_on_the_leader_unless_a_voter_restarted() {
+    let id = OpId { client: 1, number: 1 };
+    for (restarts, expected) in
+        [(false, (1, "LeaseOutlivedVote")), (true, (2, "VotedAfterContact"))]
+    {
+        let mut trace = TraceBuilder::cluster(3);
+        trace.deliver((2, 1), MessageKind::VoteResponse, 1, 0);
+        trace.role(1, Role::Leader, 1);
+        trace.deliver((1, 2), MessageKind::Heartbeat, 1, 0);
+        if restarts {
+            trace.crash(2, CrashKind::Kill);
+            trace.start(2, 1);
+        }
+        trace.deliver((2, 3), MessageKind::VoteResponse, 2, 0);
+        trace.role(3, Role::Leader, 2);
+        trace.invoke(id, Op::Get { key: "x".into() }, 1);
+        let read = RaftEvent::Read { request: request(id, 1), path: ReadPath::Lease, index: 0 };
+        trace.raft_event(1, read);
+        let explanation = trace.explain(&[id]);
+        let finding = explanation.findings.last().unwrap();
+        assert_eq!((finding.node.unwrap(), finding.claim.name()), expected);
+    }
+}
+
+#[test]
+fn fault_on_a_former_leader_is_listed_but_one_on_an_uninvolved_follower_is_not() {
+    for (victim, is_listed) in [(1, true), (3, false)] {
+        let mut trace = TraceBuilder::cluster(3);
+        trace.role(1, Role::Leader, 1);
+        let line = format!(
+            r#"{{"seq":0,"t":0,"k":"fault.start","fault":"f1","kind":"pause","nodes":["n{victim}"]}}"#
+        );
+        trace.add(squall_trace::parse_line(&line).unwrap().unwrap().kind);
+        trace.role(2, Role::Candidate, 2);
+        let sections = trace.explain(&[]).sections;
+        assert_eq!(sections.iter().any(|section| section.title == "Recent faults"), is_listed);
     }
 }
 
