@@ -53,8 +53,12 @@ impl ReportInput {
     #[must_use]
     pub fn from_trace(recording: LoadedTrace, commands: SuggestedCommands) -> ReportInput {
         let LoadedTrace { header, events, logs, footer } = recording;
-        let violations =
+        let mut violations: Vec<Violation> =
             events.iter().filter_map(|event| event.kind.violation()).cloned().collect();
+        // Lead with the violation that the verdict names. A liveness failure is recorded before the
+        // others, although it is usually their consequence.
+        let verdict = footer.as_ref().and_then(|footer| footer.signature.as_ref());
+        violations.sort_by_key(|violation| Some(&violation.signature()) != verdict);
         let cut = "the trace is truncated, so its verdict is missing";
         let (verdict, reason) = footer
             .as_ref()

@@ -21,7 +21,7 @@ use squall_system::Op;
 use squall_trace::{Event, EventKind, LoadedTrace, Query, StateTable};
 
 /// Loads one of the repository's golden traces.
-fn golden(name: &str) -> LoadedTrace {
+pub(crate) fn golden(name: &str) -> LoadedTrace {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../traces/golden").join(name);
     let file = File::open(path).expect("the golden trace exists");
     squall_trace::open_trace(file)

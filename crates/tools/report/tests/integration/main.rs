@@ -1,4 +1,5 @@
 //! Integration tests for `squall-report`, linked into one binary to keep build times short.
 
 mod browser;
+mod input;
 mod why;
