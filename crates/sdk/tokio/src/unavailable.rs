@@ -34,6 +34,10 @@ impl Process {
         match self.never {}
     }
 
+    pub(crate) fn may_have_open_engine(&self) -> bool {
+        match self.never {}
+    }
+
     pub(crate) fn run(&self) -> Option<Nanos> {
         match self.never {}
     }
