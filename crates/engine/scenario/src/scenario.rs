@@ -50,8 +50,8 @@ pub struct Scenario {
     /// The scenario options that vary by seed, from the `[[draw]]` tables. A drawn value replaces
     /// the value of the corresponding field.
     pub draws: Vec<SampledOptions>,
-    /// Whether [`Scenario::add_declared_options`] has yet to add the options of the system under
-    /// test to `draws`.
+    /// Whether to sample the options that the system under test declares.
+    /// [`Scenario::add_declared_options`] adds them to `draws` and clears this flag.
     pub sample_options: bool,
     /// The generators of random faults.
     pub swarm: Vec<RandomFaultGenerator>,

@@ -859,8 +859,8 @@ pub fn check_determinism<S: System>(
     }
 }
 
-/// Returns a clause that says since when an index has been stuck, or an empty string if it is still
-/// advancing. The index is polled, so it may have stopped slightly earlier.
+/// Formats the time at which an index last advanced, as a suffix for a liveness message. Returns an
+/// empty string if it is still advancing. The index is polled, so the time may be slightly late.
 fn describe_stall(progress: ProgressTracker) -> String {
     if progress.stalled_since.is_none() {
         return String::new();

@@ -8,7 +8,8 @@
 //! * Corruption is reported close to where it occurs. Each line must be byte for byte what this
 //!   build would write (unless the trace has a newer minor version), and the hash of the events
 //!   must match every checkpoint and the footer. The hash doesn't cover annotations such as message
-//!   names and contents, so only a compressed trace's checksum protects those.
+//!   names and contents, so corruption in them is detected only in a compressed trace, which has a
+//!   checksum.
 //! * A truncated trace can be read up to the point where it ends; see
 //!   [`TraceReader::is_truncated`].
 

@@ -258,7 +258,7 @@ fn format_raft_event(event: &RaftEvent) -> String {
         }
         RaftEvent::Truncate { from } => format!("truncates its log from index {from}"),
         RaftEvent::Persisted { term, vote, commit, last_index } => {
-            // A node that doesn't report its durable commit index reports 0.
+            // Omit a commit index of 0, which may mean that the node doesn't report one.
             let commit = if commit == 0 { String::new() } else { format!(", commit {commit}") };
             format!(
                 "persists term {term}, {}{commit}, log up to index {last_index}",

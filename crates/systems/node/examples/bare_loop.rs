@@ -12,7 +12,7 @@ use raft::storage::MemStorage;
 use raft::{Config, RawNode};
 use slog::{Discard, Logger, o};
 
-// The allocator of the `squall` binary, so that the comparison is fair.
+// Use the same allocator as the `squall` binary, so that the comparison is fair.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -25,7 +25,7 @@ use crate::store::{LogPosition, TempSnapshot};
 ///
 /// The node doesn't use the affected files until the submission completes, so the host may execute
 /// later file effects first. Background submissions must still run in order relative to each other.
-/// Without `async-persist`, the node makes no other submissions.
+/// When `async-persist` is disabled, every submission is a background submission.
 pub const BACKGROUND_TOKEN_BIT: u64 = 1 << 63;
 
 /// The maximum number of unacknowledged chunks.

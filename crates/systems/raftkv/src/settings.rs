@@ -241,7 +241,7 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
         uncommitted_bytes_max: 16 << 20,
         sessions_max: 1_024,
         // The driver runs every submitted file effect on its background thread, where a WAL append
-        // would race with the appends of the main thread.
+        // would race with appends on the main thread.
         async_persist: false,
         forced_members: args.force_new_cluster.then_some(args.id).into_iter().collect(),
         ..base

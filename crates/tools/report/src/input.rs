@@ -55,8 +55,8 @@ impl ReportInput {
         let LoadedTrace { header, events, logs, footer } = recording;
         let mut violations: Vec<Violation> =
             events.iter().filter_map(|event| event.kind.violation()).cloned().collect();
-        // Lead with the violation that the verdict names. A liveness failure is recorded before the
-        // others, although it is usually their consequence.
+        // Put the violation named in the verdict first. A liveness failure is recorded before the
+        // other violations, although they usually caused it.
         let verdict = footer.as_ref().and_then(|footer| footer.signature.as_ref());
         violations.sort_by_key(|violation| Some(&violation.signature()) != verdict);
         let cut = "the trace is truncated, so its verdict is missing";

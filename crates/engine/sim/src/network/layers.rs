@@ -160,7 +160,7 @@ impl Layers {
         })
     }
 
-    /// Returns whether the link loses every message, whatever its type.
+    /// Returns true if the link drops all messages of every type.
     pub(super) fn loses_everything(&self, from: u64, to: u64) -> bool {
         let applies =
             |layer: &Layer| layer.kinds == u64::MAX && layer.applies_to(from, to, 0.into());

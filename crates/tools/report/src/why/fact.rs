@@ -258,8 +258,8 @@ claims! {
     ReadAfterTransfer { op: OpId, to: NodeId }
         "served op {op} from its lease after it had started a leadership transfer to n{to}.",
     LeaseOutlivedVote { op: OpId, voter: NodeId, leader: NodeId, gap: DisplayTime }
-        "served op {op} from its lease after n{voter} had voted for a new leader. n{voter} voted \
-         {gap} after it last received a message from n{leader}.",
+        "served op {op} from its lease even though n{voter} had already voted for a new leader. \
+         The vote came {gap} after n{voter} last received a message from n{leader}.",
     VotedAfterContact { leader: NodeId, gap: DisplayTime }
         "voted for a new leader {gap} after it last received a message from n{leader}, which \
          later served a lease read.",

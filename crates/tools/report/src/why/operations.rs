@@ -154,8 +154,8 @@ fn outlived_lease(trace: &TraceIndex<'_>, op: OpId, read: &Event) -> Option<Fact
     let (gap, vote, contact) = contacts.min_by_key(|(gap, ..)| *gap)?;
     let restart = trace.history(vote.from, Topic::Process, contact.seq..vote.sent.seq).next_back();
     let gap = DisplayTime(gap);
-    // A voter that restarts may forget the lease. Otherwise the lease is the likely cause, because
-    // `spec/vote-despite-leader` would normally have reported a premature vote.
+    // If the voter restarted, it may have forgotten the lease, so blame the voter. Otherwise, blame
+    // the leader, since a premature vote would normally have triggered `spec/vote-despite-leader`.
     let fact = match restart {
         Some(_) => Fact::new(vote.sent, Claim::VotedAfterContact { leader, gap }),
         None => Fact::new(read, Claim::LeaseOutlivedVote { op, voter: vote.from, leader, gap }),

@@ -298,7 +298,7 @@ fn expired_lease_is_blamed_on_the_leader_unless_a_voter_restarted() {
 }
 
 #[test]
-fn fault_on_a_former_leader_is_listed_but_one_on_an_uninvolved_follower_is_not() {
+fn lists_faults_on_former_leaders_but_not_on_uninvolved_followers() {
     for (victim, is_listed) in [(1, true), (3, false)] {
         let mut trace = TraceBuilder::cluster(3);
         trace.role(1, Role::Leader, 1);
