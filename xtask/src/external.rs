@@ -60,11 +60,16 @@ pub(crate) fn enter_ecosystem(sh: &Shell) {
     sh.change_dir("crates/systems/ecosystem");
 }
 
-/// Checks that `squall-tokio` doesn't break a user's build where it can't run simulations.
+/// Checks that Squall doesn't break a user's build on platforms that can't run tokio simulations.
 pub(crate) fn platforms(sh: &Shell) -> Result<()> {
     for target in ["aarch64-apple-darwin", "x86_64-pc-windows-msvc", "x86_64-unknown-linux-musl"] {
         repo::require_target(sh, target)?;
-        cmd!(sh, "cargo clippy --package squall-tokio --target {target} -- -D warnings").run()?;
+        // Skip zstd's build script, which would need a C compiler for the target.
+        let config = format!("target.{target}.zstd.rustc-link-lib=[]");
+        let features = "openraft,raft-rs,squall-raft-rs/protobuf-codec";
+        cmd!(sh, "cargo clippy --config {config} --target {target}")
+            .args(["--package", "squall", "--features", features, "--", "-D", "warnings"])
+            .run()?;
     }
     Ok(())
 }
