@@ -209,6 +209,10 @@ impl<S: System> Injector<'_, '_, S> {
         fn of<S: System, F: Inject<S>>(_: &F) -> bool {
             F::SUSPENDS_LIVENESS
         }
+        // If only a copy is held, the original message and its delivery report arrive on time.
+        if matches!(fault, Fault::Hold(hold) if hold.copy) {
+            return false;
+        }
         // The monitor only tracks the links between nodes.
         let cuts_off_clients =
             fault.link_selector().is_some_and(|shape| !shape.clients().is_empty());

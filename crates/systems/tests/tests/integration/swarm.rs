@@ -186,6 +186,22 @@ fn hold_delays_one_message_or_its_copy() {
 }
 
 #[test]
+fn progress_is_required_while_only_a_copy_is_held() {
+    for copy in [false, true] {
+        let text = format!(
+            "inject-bug = 'no-prevote-no-checkquorum'
+             node.check-spec = false
+             [[fault]]
+             hold = {{ at = '900ms', when = 'k:msg.send type:HeartbeatResp', for = '8s', copy = {copy} }}
+             [[fault]]
+             partition = {{ at = '1s', for = '8s', shape = 'deaf-leader' }}"
+        );
+        let run = Run::new(&text, &[("limits.duration", "10s")]);
+        assert_eq!(!run.all("k:check.violation no-progress").is_empty(), copy);
+    }
+}
+
+#[test]
 fn budget_rules_out_clock_errors() {
     let text = "swarm = [{ jump = { every = '100ms', by = '1ms' } },
                          { drift = { every = '100ms', for = '10ms', rate = 0.1 } }]";
