@@ -177,7 +177,11 @@ pub(crate) fn expect_schema() -> Json {
     let within = "How many seeds the sweep may run, starting from seed 0, to find all of the expected \
          failures. Default: 50.";
     let fields = [
-        ("verdict", one_of(&["pass", "fail"])),
+        property(
+            "verdict",
+            one_of(&["pass", "fail"]),
+            "Whether every seed must pass, or a sweep must find a failure.",
+        ),
         property("recovery", table_of(&[], recovery), description),
         property("signatures", one_or_more(signature), signatures),
         ("within", int(1, MAX_INT_OPTION, within)),

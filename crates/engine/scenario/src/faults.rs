@@ -51,7 +51,7 @@ pub use process::{
 pub use restart_settings::RestartSettingChoices;
 pub(crate) use shape::endpoint_schemas;
 pub use shape::{Endpoint, FaultTarget, LinkGroup, LinkSelector};
-pub(crate) use trigger::event_filter;
+pub(crate) use trigger::{HOLD_WITHOUT_SEND, event_filter};
 pub use trigger::{Trigger, TriggerCondition};
 
 faults! { $

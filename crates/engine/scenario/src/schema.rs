@@ -156,7 +156,10 @@ fn require() -> Value {
         one_of(&names),
         "The coverage points that a sweep must reach. See `squall list coverage`.",
     );
-    table(&[], [("coverage", coverage)])
+    described(
+        table(&[], [("coverage", coverage)]),
+        "Conditions that a sweep must meet, in addition to passing its checks.",
+    )
 }
 
 fn exempt() -> Value {

@@ -467,14 +467,23 @@ pub(crate) fn op_schema() -> Json {
     let kinds = OpKind::ALL.map(|kind| {
         let keys = accepted_keys(kind);
         let needs: Vec<&str> = keys.iter().copied().filter(|key| *key != "expect").collect();
-        (kind.name(), table(&needs, keys.iter().map(|key| (*key, reference("bytes")))))
+        let description = match kind {
+            OpKind::Get => "Reads a key.",
+            OpKind::Put => "Sets a key to `value`.",
+            OpKind::Delete => "Removes a key.",
+            OpKind::Cas => "Sets a key to `value` if its current value equals `expect`.",
+            OpKind::Append => "Appends `value` to a key's current value.",
+            OpKind::Call => "Invokes an operation of `workload.model` on the object under a key.",
+        };
+        let fields = keys.iter().map(|key| (*key, reference("bytes")));
+        property(kind.name(), table(&needs, fields), description)
     });
     let when = "The condition that starts the operation, given as an event filter or a table. Events \
          before the `at` time are ignored.";
     let optional = "Allows the run to pass even if this operation never starts or is unsupported. \
         By default, such a run is inconclusive.";
     let common = [
-        ("client", client),
+        property("client", client, "The client that sends the operation, such as 1 or \"c1\"."),
         ("at", reference("duration")),
         property("when", TriggerCondition::schema_once(), when),
         ("to", reference("node")),

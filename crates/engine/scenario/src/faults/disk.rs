@@ -186,7 +186,11 @@ impl FaultField for DiskFaultOptions {
              characters. Does not apply to the stall, full, wipe and restore faults. Default: \
              all files.";
         vec![
-            ("what", if is_swarm { one_or_more(KIND.schema()) } else { KIND.schema() }),
+            property(
+                "what",
+                if is_swarm { one_or_more(KIND.schema()) } else { KIND.schema() },
+                "The kind of disk fault.",
+            ),
             property("chance", reference("chance"), chance),
             (
                 "room",

@@ -12,7 +12,10 @@ use squall_sim::rng::MILLION;
 use squall_system::Nanos;
 use squall_system::options::{MILLISECOND, Ppm};
 
-use super::{DurationSemantics, FAULTS, Fault, FaultDistribution, FaultKind, TriggerCondition};
+use super::{
+    DurationSemantics, FAULTS, Fault, FaultDistribution, FaultKind, HOLD_WITHOUT_SEND,
+    TriggerCondition,
+};
 use crate::parse::quantity::{MAX_DURATION, format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
@@ -118,9 +121,22 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGener
         .unwrap_or_default();
     let aimed = reader.optional(table, "aimed", Reader::ppm).unwrap_or(0);
     let fault = (kind.read_range)(reader, table);
-    if when.is_empty() && aimed < MILLION && matches!(fault, Some(FaultDistribution::Hold { .. })) {
-        let message = "a `hold` needs a trigger that selects its message";
-        reader.error("S014", message, table.span(), "add `when`, or set `aimed = 1`");
+    let is_hold = matches!(fault, Some(FaultDistribution::Hold { .. }));
+    match table.get("when") {
+        Some(node) if aimed == MILLION => {
+            let label = "with `aimed = 1`, every fault waits for a random event instead";
+            reader.error("S014", "`when` would have no effect", node.span, label).help =
+                Some("remove `when`, or lower `aimed`".to_owned());
+        }
+        Some(node) if is_hold && !when.iter().all(TriggerCondition::may_match_send) => {
+            let (message, label) = HOLD_WITHOUT_SEND;
+            reader.error("S032", message, node.span, label);
+        }
+        None if is_hold && aimed < MILLION => {
+            let message = "a `hold` needs a trigger that selects its message";
+            reader.error("S014", message, table.span(), "add `when`, or set `aimed = 1`");
+        }
+        _ => {}
     }
     Some(RandomFaultGenerator {
         probability: on,
@@ -229,7 +245,12 @@ pub(crate) fn swarm_schema() -> Json {
     let every = "The mean time between the end of one generated fault and the start of the next. If \
          this is a range, each seed samples its own mean from it.";
     let times = [
-        ("when", one_or_more(TriggerCondition::schema())),
+        property(
+            "when",
+            one_or_more(TriggerCondition::schema()),
+            "The conditions that can trigger a generated fault. Each fault picks one at random and \
+             waits for it. By default, faults start at random times.",
+        ),
         property(
             "on",
             reference("chance"),
@@ -240,7 +261,7 @@ pub(crate) fn swarm_schema() -> Json {
             "aimed",
             reference("chance"),
             "The probability that a generated fault waits for a random protocol event, and targets \
-             the nodes involved in it. Default: 0.",
+             the nodes involved in it. Such a fault ignores `when`. Default: 0.",
         ),
     ];
     one_kind(&[], &[], &kinds(true, "durations", &times))

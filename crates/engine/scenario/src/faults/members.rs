@@ -204,7 +204,14 @@ impl FaultField for Vec<ConfChange> {
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         let change = json!({ "type": "string", "pattern": "^(add|learner|remove) n[1-9][0-9]*$" });
-        let lists = LISTS.iter().map(|(key, _)| (*key, one_or_more(reference("node"))));
+        let descriptions = [
+            "The nodes to add as voters.",
+            "The nodes to add as learners.",
+            "The nodes to remove.",
+        ];
+        let lists = LISTS.iter().zip(descriptions).map(|((key, _), description)| {
+            property(key, one_or_more(reference("node")), description)
+        });
         let changes = described(
             one_or_more(change),
             "The changes as an ordered list, such as [\"add n4\", \"remove n1\"].",

@@ -10,7 +10,7 @@ use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, int, one_or_more, reference};
+use crate::schema::build::{described, int, one_or_more, property, reference};
 
 /// The number of upcoming effects (writes, syncs, sends and so on) from which a randomly timed
 /// crash picks the one to interrupt.
@@ -52,7 +52,10 @@ impl FaultField for CrashMode {
     }
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
-        vec![("how", if is_swarm { one_or_more(HOW.schema()) } else { HOW.schema() })]
+        let schema = if is_swarm { one_or_more(HOW.schema()) } else { HOW.schema() };
+        let description = "How the node terminates. power: a power failure, which can lose unsynced data. \
+             kill: as by SIGKILL. stop: a graceful shutdown, as by SIGTERM.";
+        vec![property("how", schema, description)]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<CrashMode>> {
@@ -161,11 +164,13 @@ impl FaultField for CrashPoint {
     }
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
+        let of = "The class of I/O operations that the crash is timed to hit. \"name\" stands for file \
+             renames and removals. Default: any.";
         if is_swarm {
             let description = "The probability that the crash is timed to happen just before, during or just \
                  after an I/O operation, such as a write, sync or send.";
             let chance = described(reference("chance"), description);
-            return vec![("at-effect", chance), ("of", one_or_more(EFFECT.schema()))];
+            return vec![("at-effect", chance), property("of", one_or_more(EFFECT.schema()), of)];
         }
         let effect = int(
             1,
@@ -176,10 +181,12 @@ impl FaultField for CrashPoint {
         let description = "For power failures: a number that selects which unsynced data survives; 0 means \
              that none does. Default: random. See `squall crash-test`.";
         let outcome = int(0, MAX_OUTCOME, description);
+        let place = "Whether the node crashes before, during or after the I/O operation that `effect` \
+             selects. Default: inside.";
         vec![
             ("effect", effect),
-            ("of", EFFECT.schema()),
-            ("place", PLACE.schema()),
+            property("of", EFFECT.schema(), of),
+            property("place", PLACE.schema(), place),
             ("outcome", outcome),
         ]
     }

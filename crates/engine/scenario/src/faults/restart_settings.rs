@@ -89,7 +89,10 @@ impl RestartSettingChoices {
         };
         let elections = ticks("election-ticks", scenario.node.election_ticks).into_iter().min();
         let heartbeats = ticks("heartbeat-ticks", scenario.node.heartbeat_ticks).into_iter().max();
-        if let (Some(election), Some(heartbeat)) = (elections, heartbeats) {
+        // If the restart changes neither setting, a conflict is reported for the [node] table.
+        let changes_ticks =
+            choices_for("election-ticks").chain(choices_for("heartbeat-ticks")).next().is_some();
+        if changes_ticks && let (Some(election), Some(heartbeat)) = (elections, heartbeats) {
             check_ticks(reader, election, heartbeat, span);
         }
         if scenario.workload.read == ReadMode::Lease

@@ -10,7 +10,7 @@ use squall_system::{ClientId, NodeId, NodeSet};
 use crate::faults::field::FaultField;
 use crate::parse::reader::{Reader, Table, parse_node_name, suggestion};
 use crate::parse::source::{Node, Span, Value};
-use crate::schema::build::{described, one_or_more, reference};
+use crate::schema::build::{described, one_or_more, property, reference};
 use crate::workload::client;
 
 /// The TOML keys that select links by naming the nodes at their ends. The keys are mutually
@@ -287,7 +287,11 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         match is_swarm {
-            true => vec![("shape", one_or_more(reference("shape")))],
+            true => {
+                let description = "The links to affect. Each generated fault picks one of these shapes. \
+                     See `squall explain fault.partition.shape`.";
+                vec![property("shape", one_or_more(reference("shape")), description)]
+            }
             false => [endpoint_schemas().to_vec(), vec![("shape", reference("shape"))]].concat(),
         }
     }
@@ -533,7 +537,11 @@ impl FaultField for FaultTarget {
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         match is_swarm {
-            true => vec![("target", one_or_more(reference("target")))],
+            true => {
+                let description = "The nodes to affect. Each generated fault picks one of these targets. \
+                     Default: any. See `squall explain fault.crash.target`.";
+                vec![property("target", one_or_more(reference("target")), description)]
+            }
             false => vec![("node", reference("node")), ("target", reference("target"))],
         }
     }

@@ -11,6 +11,12 @@ use crate::parse::sections::coverage_point;
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{described, int, property, reference, table, text};
 
+/// The error message and label for a `hold` fault whose trigger never selects a message.
+pub(crate) const HOLD_WITHOUT_SEND: (&str, &str) = (
+    "a `hold` delays the message that triggers it, but this condition never matches a send",
+    "expected a filter such as \"k:msg.send type:VoteResp\"",
+);
+
 /// A condition that starts a fault or a scripted operation, or ends a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TriggerCondition {
@@ -52,6 +58,14 @@ impl TriggerCondition {
     pub fn for_repetition(&self, repetition: u32) -> TriggerCondition {
         let times = if self.cooldown > 0 { 1 } else { repetition };
         TriggerCondition { nth: self.nth.saturating_mul(times), times: 1, ..self.clone() }
+    }
+
+    /// Returns `true` if the condition may match a `msg.send` event, as a `hold` fault requires.
+    pub(crate) fn may_match_send(&self) -> bool {
+        match &self.trigger {
+            Trigger::Event(query) => query.allowed_kinds().any(|kind| kind == "msg.send"),
+            Trigger::Coverage(_) => false,
+        }
     }
 
     /// Parses a condition, given either as an event filter or as a table.

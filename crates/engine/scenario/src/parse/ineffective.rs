@@ -10,8 +10,8 @@ use super::reader::{Reader, Table};
 use super::source::{Node, Span, Value};
 use crate::faults::{
     Clog, Crash, CrashLoop, CrashMode, CrashPoint, DataLoss, Disk, Drift, Endpoint, Fault,
-    FaultTarget, Flap, Jump, LinkSelector, Links, Load, PacingOverride, Partition, Pause, Restart,
-    ScriptedFault, TickStall,
+    FaultTarget, Flap, HOLD_WITHOUT_SEND, Jump, LinkSelector, Links, Load, PacingOverride,
+    Partition, Pause, Restart, ScriptedFault, TickStall,
 };
 use crate::scenario::{FaultBudget, LinkFault};
 use crate::workload::ScriptedOp;
@@ -83,6 +83,12 @@ fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<Faul
     if fault.when.is_none() && fault.fault.needs_trigger() {
         let message = "this fault acts on a triggering event, but has no trigger".to_owned();
         return Some(("at", message, "expected a `when` condition"));
+    }
+    if let (Fault::Hold(_), Some(when)) = (&fault.fault, &fault.when)
+        && !when.may_match_send()
+    {
+        let (message, label) = HOLD_WITHOUT_SEND;
+        return Some(("when", message.to_owned(), label));
     }
     if matches!(fault.fault, Fault::Drift(_) | Fault::Jump(_)) && !context.budget.clock_errors {
         let message = "this fault changes a clock, but `budget.clock-errors` is false".to_owned();

@@ -74,7 +74,9 @@ pub(crate) fn read_option(reader: &mut Reader, node: &Node) -> Option<Plain> {
         Value::String(text) if parse_duration(text).is_some() => {
             reader.duration(node).map(Plain::Duration)
         }
-        _ => reader.wrong_type(node, "a boolean, an integer or a duration"),
+        _ => {
+            reader.wrong_type(node, "a boolean, an integer or a duration, depending on the option")
+        }
     }
 }
 

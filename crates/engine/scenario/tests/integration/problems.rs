@@ -216,6 +216,25 @@ fn assert_ineffective(faults: &str, more: &str, at: &str, fragments: &[&str]) {
 }
 
 #[test]
+fn hold_must_be_triggered_by_a_send() {
+    for when in ["'k:msg.recv type:Vote'", "'-k:msg'", "{ coverage = 'all-down' }"] {
+        let fields = format!("when = {when}, for = '1s'");
+        let fragments = ["never matches a send"];
+        assert_ineffective(&format!("[[fault]]\nhold = {{ {fields} }}"), "", when, &fragments);
+        let swarm = format!("[[swarm]]\nhold = {{ every = '1s', {fields} }}");
+        assert_error(&swarm, "S032", when, &fragments);
+    }
+}
+
+#[test]
+fn trigger_of_an_always_aimed_fault_is_rejected() {
+    let when = "'k:raft.vote'";
+    let text =
+        format!("[[swarm]]\npause = {{ every = '1s', for = '1s', aimed = 1, when = {when} }}");
+    assert_error(&text, "S014", when, &["`when` would have no effect", "lower `aimed`"]);
+}
+
+#[test]
 fn ineffective_faults_are_rejected() {
     let fault = |inner: &str| format!("[[fault]]\n{inner}");
     let late = fault("pause = { at = \"5s\", for = \"1s\", node = \"n1\" }");

@@ -51,6 +51,26 @@ fn inside(root: &Value, schema: &Value, value: &Value) -> bool {
     complete && known
 }
 
+/// Returns the keys in `table` and its subtables that have no description.
+fn undescribed_keys(table: &Value, prefix: &str) -> Vec<String> {
+    let mut keys = Vec::new();
+    for (name, value) in table["properties"].as_object().into_iter().flatten() {
+        // A reference inherits the description of its definition.
+        if value.get("description").or(value.get("$ref")).is_none() {
+            keys.push(format!("{prefix}{name}"));
+        }
+        for inner in [value, &value["items"]] {
+            keys.extend(undescribed_keys(inner, &format!("{prefix}{name}.")));
+        }
+    }
+    keys
+}
+
+#[test]
+fn every_key_has_a_description() {
+    assert_eq!(undescribed_keys(&scenario_schema(&[]), ""), [""; 0]);
+}
+
 #[test]
 fn schema_accepts_built_in_scenarios() {
     let schema = scenario_schema(&[]);

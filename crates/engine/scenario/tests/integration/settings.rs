@@ -52,6 +52,12 @@ fn mistakes_in_a_file_are_located() {
         ("[node]\nbatch-size = true", "S013", "true", "an integer"),
         ("[node]\nlinger = 5", "S015", "5", "a number with a unit"),
         ("[node]\nother = [1]", "S013", "[1]", "a boolean, an integer or a duration"),
+        (
+            &format!("node.election-ticks = 1\n{}", restart("pre-vote = true")),
+            "S018",
+            "1",
+            "longer",
+        ),
         ("[[draw]]\n'node.batch-size' = [1, 0]", "S018", "0", "1 to 100"),
         ("[[draw]]\n'node.lingr' = ['1s', '2s']", "S010", "'node.lingr'", "named `linger`"),
         (&restart("batch-size = 0"), "S018", "0", "1 to 100"),
