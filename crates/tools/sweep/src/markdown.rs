@@ -384,6 +384,9 @@ fn coverage(text: &mut String, summary: &SweepSummary) {
     if !needs.is_empty() {
         text.push_str(&format!("\nUnreachable in these scenarios: {}.\n", needs.join(", ")));
     }
+    for growth in tables::coverage_growth_messages(summary) {
+        text.push_str(&format!("\nGrowth: {growth}.\n"));
+    }
 }
 
 /// Appends a table of how many seeds reached each coverage point while each kind of fault was

@@ -15,6 +15,10 @@ use crate::summary::{RunId, SweepSummary};
 /// separately to each signature and scenario.
 pub const MIN_FAILURES_FOR_CORRELATION: u64 = 20;
 
+/// The minimum number of runs for reporting coverage growth. With fewer, coverage is always still
+/// growing.
+const MIN_RUNS_FOR_GROWTH: u64 = 100;
+
 /// The totals for one coverage point across all scenarios of a sweep.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoverageRow {
@@ -239,6 +243,22 @@ pub(crate) fn availability(summary: &SweepSummary) -> Vec<String> {
     let reads = longest("reads", |stats| stats.longest_read_outage);
     let writes = longest("writes", |stats| stats.longest_write_outage);
     reads.into_iter().chain(writes).chain(waivers).collect()
+}
+
+/// Describes, for each scenario with enough runs, how much coverage its most recent seeds added.
+pub(crate) fn coverage_growth_messages(summary: &SweepSummary) -> impl Iterator<Item = String> {
+    let scenarios = summary.scenarios.iter().filter(|one| one.run >= MIN_RUNS_FOR_GROWTH);
+    scenarios.filter_map(|scenario| {
+        let [.., half, all] = scenario.coverage_growth[..] else { return None };
+        Some(format!(
+            "{} reached {} combinations of coverage points and faults, {} of them only in the last \
+             {} seeds",
+            scenario.name,
+            format_thousands(all.combinations),
+            format_thousands(all.combinations - half.combinations),
+            format_thousands(all.seeds - half.seeds),
+        ))
+    })
 }
 
 #[cfg(test)]

@@ -11,10 +11,6 @@ use crate::tables::{self, CoverageRow};
 /// The maximum number of reproduction commands to print.
 const MAX_COMMANDS: usize = 10;
 
-/// The minimum number of runs for reporting coverage growth. With fewer, coverage is always still
-/// growing.
-const MIN_RUNS_FOR_GROWTH: u64 = 100;
-
 /// Maximum number of unreached coverage points to name.
 const MAX_UNREACHED: usize = 5;
 
@@ -217,17 +213,8 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
         let names = wrap_text(&format!("{names}{more}"), 19, 19);
         text.push_str(&format!("    never reached: {names}\n"));
     }
-    for scenario in summary.scenarios.iter().filter(|one| one.run >= MIN_RUNS_FOR_GROWTH) {
-        let [.., half, all] = scenario.coverage_growth[..] else { continue };
-        let line = format!(
-            "growth: {} reached {} combinations of coverage points and faults, {} of them only in \
-             the last {} seeds",
-            scenario.name,
-            format_thousands(all.combinations),
-            format_thousands(all.combinations - half.combinations),
-            format_thousands(all.seeds - half.seeds),
-        );
-        text.push_str(&format!("    {}\n", wrap_text(&line, 4, 12)));
+    for growth in tables::coverage_growth_messages(summary) {
+        text.push_str(&format!("    {}\n", wrap_text(&format!("growth: {growth}"), 4, 12)));
     }
 }
 

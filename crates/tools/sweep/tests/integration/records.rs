@@ -143,6 +143,19 @@ fn coverage_growth_counts_situations_by_first_seed() {
 }
 
 #[test]
+fn reports_show_coverage_growth_from_100_seeds() {
+    for seeds in [99, 100] {
+        let plan = plan(&["a"], Seeds::Range { first: 0, end: seeds }, seeds);
+        let texts = (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines());
+        let summary = summarize(&plan, &texts.collect::<Vec<_>>());
+        for render in [squall_sweep::text::render_summary, squall_sweep::render_markdown] {
+            let report = render(&summary);
+            assert_eq!(report.contains("combinations of coverage"), seeds == 100, "{report}");
+        }
+    }
+}
+
+#[test]
 fn runs_that_miss_an_application_coverage_point_do_not_count_toward_it() {
     let mut record = ChunkRecord::new("plan", 1, "a", 0);
     for (seed, hits) in [(0, 0), (1, 2), (2, 0), (3, 1)] {
