@@ -156,6 +156,7 @@ fn every_signature_and_verdict_can_be_explained() {
             "vote-persistence/eaten",
             "expected one of vote-persistence/changed, vote-persistence/forgotten",
         ),
+        ("vote-not-durable", "did you mean `spec/vote-not-durable`?"),
         ("exit/77", "exit/CODE"),
     ] {
         let result = tmp.run(&["explain", typo]);

@@ -75,6 +75,12 @@ pub(crate) fn signature_hint(word: &str) -> String {
     }
     let known: Vec<String> = signatures().into_iter().map(|(signature, _)| signature).collect();
     let known: Vec<&str> = known.iter().map(String::as_str).collect();
+    let has_kind =
+        |signature: &&str| signature.split_once('/').is_some_and(|(_, kind)| kind == word);
+    let with_kind: Vec<&str> = known.iter().copied().filter(has_kind).collect();
+    if !with_kind.is_empty() {
+        return format!("; did you mean `{}`?", with_kind.join("` or `"));
+    }
     if let Some(near) =
         squall_trace::closest_match(squall_checker::strip_signature_location(word), &known)
     {
