@@ -127,7 +127,10 @@ impl<'a> Builder<'_, 'a> {
         // Treat a violation of an unknown check as a stall if time passed after its last cited
         // event, because the check was then waiting for something to happen.
         let is_overdue = check.is_none() && cited.last().is_none_or(|last| last.at < violation.at);
-        if is_overdue || is_stall(violation) {
+        if (&*violation.check, &*violation.kind) == ("liveness", "backlog") {
+            // The trace doesn't show a node's tables, so no event explains why one of them grew.
+            self.conclude(Vec::new(), node_set(violation.nodes.iter().copied()), event);
+        } else if is_overdue || is_stall(violation) {
             let reached = trace.until(event.seq).iter().find(|later| later.at > violation.at);
             self.explain_stall(
                 &cited,
