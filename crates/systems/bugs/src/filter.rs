@@ -24,6 +24,12 @@ pub type NodeInput = squall_system::Input<Box<Message>>;
 /// The default methods delegate to the node unchanged. Each incarnation of a node gets a new
 /// filter.
 pub trait EffectFilter {
+    /// Modifies the configuration of all nodes before the run. Unlike a change in
+    /// [`boot`](Self::boot), this also affects the contract, so the checks know about it.
+    fn configure(&self, config: &mut Config) {
+        let _ = config;
+    }
+
     /// Starts the node.
     ///
     /// # Errors

@@ -4,7 +4,7 @@ use raft::eraftpb::MessageType;
 use squall::InjectedBug;
 use squall_node::semantics::LeaseScope;
 use squall_node::{Config, RaftNode};
-use squall_system::{BootContext, Halt, Nanos, ReadMode, Role, System};
+use squall_system::{Nanos, ReadMode, Role, System};
 
 use crate::InjectionPoint;
 use crate::filter::{EffectFilter, Effects, NodeInput};
@@ -16,7 +16,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         description: "the leader serves lease reads although clock drift is unbounded",
         origin: "a warning in raft-rs's read_only.rs; etcd-io/raft #166",
         trigger: "the leader's clock runs slower than the lease assumes",
-        expected: &["linearizable", "read-freshness", "lease"],
+        expected: &["spec/lease-expired", "linearizable", "read-freshness", "lease"],
         scenario: "clock-storm",
         max_seeds: 200,
         injection: InjectionPoint::Filter(|| Box::new(LeaseReads)),
@@ -49,13 +49,9 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
 struct LeaseReads;
 
 impl EffectFilter for LeaseReads {
-    fn boot(
-        &mut self,
-        config: &Config,
-        boot: BootContext,
-        effects: &Effects,
-    ) -> Result<RaftNode, Halt> {
-        RaftNode::boot(&Config { leases: true, ..*config }, boot, effects)
+    fn configure(&self, config: &mut Config) {
+        // Leases depend on check-quorum.
+        config.leases |= config.check_quorum;
     }
 
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, mut input: NodeInput, effects: &Effects) {

@@ -78,9 +78,11 @@ fn node_config(scenario: &Scenario) -> Config {
 /// Applies an injected bug's changes to the scenario, and returns the configuration for nodes that
 /// have the bug.
 fn inject(injection: InjectionPoint, scenario: &mut Scenario) -> BuggyConfig {
-    let config = BuggyConfig { node: node_config(scenario), injection };
-    if let InjectionPoint::Scenario(change) = injection {
-        change(scenario);
+    let mut config = BuggyConfig { node: node_config(scenario), injection };
+    match injection {
+        InjectionPoint::Scenario(change) => change(scenario),
+        InjectionPoint::Filter(make) => make().configure(&mut config.node),
+        _ => {}
     }
     config
 }

@@ -115,6 +115,23 @@ fn failing_run(id: &str) -> Vec<Event> {
 }
 
 #[test]
+fn leak_is_not_explained_as_a_stall() {
+    let events = failing_run("answered-requests-kept");
+    let explanation = explanations::verify_violations(&events).unwrap().remove(0);
+    let text = explanation.render(8);
+    assert!(explanation.findings.is_empty() && !text.contains("Last changes"), "{text}");
+}
+
+#[test]
+fn lease_reads_are_not_a_bug_without_clock_errors() {
+    let injected_bug = Some("lease-read-drift".to_owned());
+    let scenario = Scenario { injected_bug, ..scenario("crashes") };
+    for seed in 0..3 {
+        assert_eq!(signatures(&scenario, seed), [""; 0], "seed {seed}");
+    }
+}
+
+#[test]
 fn explanations_name_the_faulty_step_and_stay_true_with_fewer_raft_events() {
     let cases: [(&str, &[&str]); 3] = [
         ("send-before-persist-appends", &["AckNotPersisted"]),
