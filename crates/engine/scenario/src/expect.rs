@@ -180,7 +180,7 @@ pub(crate) fn expect_schema() -> Json {
         property(
             "verdict",
             one_of(&["pass", "fail"]),
-            "Whether every seed must pass, or a sweep must find a failure.",
+            "`pass` if every seed must pass, or `fail` if a sweep must find a failure.",
         ),
         property("recovery", table_of(&[], recovery), description),
         property("signatures", one_or_more(signature), signatures),

@@ -471,9 +471,15 @@ pub(crate) fn op_schema() -> Json {
             OpKind::Get => "Reads a key.",
             OpKind::Put => "Sets a key to `value`.",
             OpKind::Delete => "Removes a key.",
-            OpKind::Cas => "Sets a key to `value` if its current value equals `expect`.",
+            OpKind::Cas => {
+                "Sets a key to `value` if its current value equals `expect`. If `expect` is \
+                 omitted, the key must be absent."
+            }
             OpKind::Append => "Appends `value` to a key's current value.",
-            OpKind::Call => "Invokes an operation of `workload.model` on the object under a key.",
+            OpKind::Call => {
+                "Invokes an operation on the object stored at `key`. `value` gives the \
+                 operation, such as \"queue.enqueue 7\"."
+            }
         };
         let fields = keys.iter().map(|key| (*key, reference("bytes")));
         property(kind.name(), table(&needs, fields), description)

@@ -260,8 +260,8 @@ pub(crate) fn swarm_schema() -> Json {
         property(
             "aimed",
             reference("chance"),
-            "The probability that a generated fault waits for a random protocol event, and targets \
-             the nodes involved in it. Such a fault ignores `when`. Default: 0.",
+            "The probability that a generated fault waits for a random protocol event. Such a \
+             fault ignores `when`, and usually targets a node involved in the event. Default: 0.",
         ),
     ];
     one_kind(&[], &[], &kinds(true, "durations", &times))

@@ -53,8 +53,9 @@ impl FaultField for CrashMode {
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         let schema = if is_swarm { one_or_more(HOW.schema()) } else { HOW.schema() };
-        let description = "How the node terminates. power: a power failure, which can lose unsynced data. \
-             kill: as by SIGKILL. stop: a graceful shutdown, as by SIGTERM.";
+        let description = "How the node terminates: `power` (a power failure, which can lose unsynced \
+             data), `kill` (SIGKILL; written data survives) or `stop` (a graceful shutdown, like \
+             SIGTERM). Default: power.";
         vec![property("how", schema, description)]
     }
 
@@ -181,8 +182,8 @@ impl FaultField for CrashPoint {
         let description = "For power failures: a number that selects which unsynced data survives; 0 means \
              that none does. Default: random. See `squall crash-test`.";
         let outcome = int(0, MAX_OUTCOME, description);
-        let place = "Whether the node crashes before, during or after the I/O operation that `effect` \
-             selects. Default: inside.";
+        let place = "When the node crashes, relative to the I/O operation that `effect` selects: \
+             `before`, `inside` (partway through it) or `after`. Default: inside.";
         vec![
             ("effect", effect),
             property("of", EFFECT.schema(), of),

@@ -288,9 +288,17 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         match is_swarm {
             true => {
-                let description = "The links to affect. Each generated fault picks one of these shapes. \
-                     See `squall explain fault.partition.shape`.";
-                vec![property("shape", one_or_more(reference("shape")), description)]
+                let mut description =
+                    "The links to affect. Each generated fault picks one of these \
+                     shapes. See `squall explain fault.partition.shape`."
+                        .to_owned();
+                if HAS_DEFAULTS {
+                    let shapes = LinkSelector::defaults();
+                    let names: Vec<_> =
+                        shapes.iter().map(|shape| shape.write_one().to_string()).collect();
+                    description += &format!(" Default: {}.", names.join(", "));
+                }
+                vec![property("shape", one_or_more(reference("shape")), &description)]
             }
             false => [endpoint_schemas().to_vec(), vec![("shape", reference("shape"))]].concat(),
         }

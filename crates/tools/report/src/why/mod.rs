@@ -128,7 +128,8 @@ impl<'a> Builder<'_, 'a> {
         // event, because the check was then waiting for something to happen.
         let is_overdue = check.is_none() && cited.last().is_none_or(|last| last.at < violation.at);
         if (&*violation.check, &*violation.kind) == ("liveness", "backlog") {
-            // The trace doesn't show a node's tables, so no event explains why one of them grew.
+            // The trace doesn't record a node's internal queues and tables, so no event can explain
+            // why one of them exceeded its limit.
             self.conclude(Vec::new(), node_set(violation.nodes.iter().copied()), event);
         } else if is_overdue || is_stall(violation) {
             let reached = trace.until(event.seq).iter().find(|later| later.at > violation.at);

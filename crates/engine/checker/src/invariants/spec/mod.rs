@@ -38,7 +38,7 @@ invariant! {
     "spec" needs Leader, AppendMessage {
         /// a follower moved to a term that no message had told it about (Raft §5.1, thesis §9.6)
         TermUnjustified = "term-unjustified" from [ROLE, RECOVERED],
-        /// a node led, or accepted an append, in a term that was not durable (Raft figure 2)
+        /// a node acted as leader or accepted an append before its term was durable (Raft figure 2)
         TermNotDurable = "term-not-durable" from [PERSISTED, RECOVERED],
         /// a node kept its role after learning of a later term or another leader (Raft §5.1, §5.2)
         TermIgnored = "term-ignored" from [ROLE, CONF],

@@ -53,7 +53,8 @@ macro_rules! violation {
 /// A single step of a node (a sent message or a state change), with the context needed to check it.
 pub(super) struct Step<'a> {
     pub(super) now: Moment,
-    /// The turn in which the step occurs, identified by the sequence number of its last input.
+    /// The *turn* in which the step occurs. In one turn, a node handles one batch of inputs. The
+    /// sequence number of the last input identifies the turn.
     pub(super) turn: u64,
     pub(super) node: NodeId,
     /// The node's state before the step.
