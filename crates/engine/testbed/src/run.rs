@@ -183,8 +183,9 @@ impl<'a, S: System> Simulator<'a, S> {
             ScheduledEvent::Admin { index } => self.injector().wake_admin(index),
             ScheduledEvent::Backup(fault) => self.injector().back_up(fault),
             ScheduledEvent::FaultStart(fault) => {
-                self.injector().start_fault(fault);
-                self.update_fault(fault, true);
+                if self.injector().start_fault(fault) {
+                    self.update_fault(fault, true);
+                }
             }
             ScheduledEvent::FaultEnd(fault) => {
                 self.injector().end_fault(fault);
@@ -744,9 +745,6 @@ impl<'a, S: System> Simulator<'a, S> {
     /// Tells the liveness monitor that a fault is currently active. For a fixed-duration fault that
     /// is just starting, also reports when it will end.
     fn update_fault(&mut self, number: FaultId, is_starting: bool) {
-        if self.world.effective_plan.skip_reason(number).is_some() {
-            return;
-        }
         let fault = plan::fault(self.world.plan, number);
         let is_known = is_starting && fault.until.is_none();
         let mut ends = self.world.now() + if is_known { fault.duration } else { 0 };

@@ -362,6 +362,9 @@ fn missed_fault(fault: &ScriptedFault, reason: MissReason) -> MissedFault {
             (Fault::Links(_), MissReason::NoMessage) => {
                 "it matched no message, or made no difference to those that it matched".to_owned()
             }
+            (Fault::Hold(_), MissReason::NoMessage) => {
+                "its trigger was not a send, or the message had already arrived, been lost or been held".to_owned()
+            }
             _ => reason.message(),
         },
     }

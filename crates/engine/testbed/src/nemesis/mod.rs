@@ -103,10 +103,11 @@ pub(crate) struct Injection {
 }
 
 impl<S: System> Injector<'_, '_, S> {
-    /// Starts a planned fault and schedules its end, or records why it had no effect.
-    pub(crate) fn start_fault(&mut self, number: FaultId) {
+    /// Starts a planned fault and schedules its end, or records why it had no effect. Returns
+    /// `true` if the fault started.
+    pub(crate) fn start_fault(&mut self, number: FaultId) -> bool {
         if self.world.effective_plan.skip_reason(number).is_some() {
-            return;
+            return false;
         }
         let planned = plan::fault(self.world.plan, number);
         let name = StreamKey::Target(planned.rng_stream_id(number));
@@ -122,7 +123,8 @@ impl<S: System> Injector<'_, '_, S> {
             false => Err(MissReason::FaultPhaseEnded),
         };
         if let Err(reason) = started {
-            return self.world.misses_mut().record(number, reason);
+            self.world.misses_mut().record(number, reason);
+            return false;
         }
         if fault.has_duration() || planned.until.is_some() {
             self.world.schedule(self.world.now() + duration, ScheduledEvent::FaultEnd(number));
@@ -131,6 +133,7 @@ impl<S: System> Injector<'_, '_, S> {
             self.nemesis.open_ended.push(number);
             self.world.wait_for(Action::EndFault(number), until, self.world.now());
         }
+        true
     }
 
     /// Replaces the targets `subject`, `peer` and `non-voter` with the nodes that they stand for.

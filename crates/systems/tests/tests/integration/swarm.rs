@@ -202,6 +202,29 @@ fn progress_is_required_while_only_a_copy_is_held() {
 }
 
 #[test]
+fn progress_is_required_during_a_fault_that_did_not_start() {
+    for fault in [
+        "hold = { at = '900ms', for = '8s' }",
+        "drift = { at = '900ms', for = '8s', rate = 0.1, target = 'any' }",
+        "tick-stall = { at = '900ms', for = '8s', target = 'n4' }",
+    ] {
+        let text = format!(
+            "inject-bug = 'no-prevote-no-checkquorum'
+             node.check-spec = false
+             cluster.spares = 1
+             budget.clock-errors = false
+             [[fault]]
+             optional = true
+             {fault}
+             [[fault]]
+             partition = {{ at = '1s', for = '8s', shape = 'deaf-leader' }}"
+        );
+        let run = Run::new(&text, &[("limits.duration", "10s")]);
+        assert!(!run.all("k:check.violation no-progress").is_empty(), "{fault}");
+    }
+}
+
+#[test]
 fn budget_rules_out_clock_errors() {
     let text = "swarm = [{ jump = { every = '100ms', by = '1ms' } },
                          { drift = { every = '100ms', for = '10ms', rate = 0.1 } }]";
