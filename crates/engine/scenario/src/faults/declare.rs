@@ -198,6 +198,15 @@ macro_rules! faults {
                 }
             }
 
+            /// Returns `true` if a generated fault can target a node of its triggering event.
+            fn may_need_trigger(&self) -> bool {
+                match self {
+                    $(FaultDistribution::$name { $($field),+ } => {
+                        false $(|| <part!($one $(, $part)?)>::may_need_trigger($field))+
+                    })+
+                }
+            }
+
             /// Samples one occurrence of the fault.
             #[must_use]
             pub fn draw(&self, stream: &mut RngStream) -> Fault {

@@ -136,6 +136,10 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGener
             let message = "a `hold` needs a trigger that selects its message";
             reader.error("S014", message, table.span(), "add `when`, or set `aimed = 1`");
         }
+        None if aimed < MILLION && fault.as_ref().is_some_and(|f| f.may_need_trigger()) => {
+            let message = "the targets `subject` and `peer` need a triggering event";
+            reader.error("S014", message, table.span(), "add `when`, or set `aimed = 1`");
+        }
         _ => {}
     }
     Some(RandomFaultGenerator {

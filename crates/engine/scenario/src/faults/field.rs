@@ -64,6 +64,11 @@ pub(crate) trait FaultField {
     /// Replaces a symbolic target, such as the leader, with the given node.
     fn pin_target(_one: &mut Self::One, _node: NodeId) {}
 
+    /// Returns `true` if a sampled value can refer to a node of the triggering event.
+    fn may_need_trigger(_range: &Self::Range) -> bool {
+        false
+    }
+
     /// Returns every target that the value refers to.
     fn targets_mut(_one: &mut Self::One) -> Vec<&mut FaultTarget> {
         Vec::new()

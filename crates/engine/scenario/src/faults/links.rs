@@ -343,6 +343,10 @@ impl FaultField for OptionalShape {
         }
     }
 
+    fn may_need_trigger(shapes: &Vec<LinkSelector>) -> bool {
+        Shapes::<false>::may_need_trigger(shapes)
+    }
+
     fn targets_mut(shape: &mut Option<LinkSelector>) -> Vec<&mut FaultTarget> {
         shape.as_mut().map(LinkSelector::targets_mut).unwrap_or_default()
     }

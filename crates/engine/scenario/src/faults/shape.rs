@@ -331,6 +331,11 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
         shape.pin_target(node);
     }
 
+    fn may_need_trigger(shapes: &Vec<LinkSelector>) -> bool {
+        let mut shapes = shapes.clone();
+        shapes.iter_mut().flat_map(LinkSelector::targets_mut).any(|target| target.needs_trigger())
+    }
+
     fn targets_mut(shape: &mut LinkSelector) -> Vec<&mut FaultTarget> {
         shape.targets_mut()
     }
@@ -582,6 +587,10 @@ impl FaultField for FaultTarget {
 
     fn pin_target(target: &mut FaultTarget, node: NodeId) {
         *target = FaultTarget::Node(node);
+    }
+
+    fn may_need_trigger(targets: &Vec<FaultTarget>) -> bool {
+        targets.iter().any(|target| target.needs_trigger())
     }
 
     fn targets_mut(target: &mut FaultTarget) -> Vec<&mut FaultTarget> {

@@ -227,6 +227,20 @@ fn hold_must_be_triggered_by_a_send() {
 }
 
 #[test]
+fn generated_fault_needs_a_trigger_to_target_its_nodes() {
+    for (kind, fields) in [
+        ("pause", "target = ['any', 'peer']"),
+        ("crash", "target = 'subject', aimed = 0.5"),
+        ("partition", "shape = 'isolate-peer'"),
+        ("links", "loss = 0.5, shape = { from = 'subject', to = 'any' }"),
+    ] {
+        let table = format!("{{ every = '1s', for = '1s', {fields} }}");
+        let text = format!("[[swarm]]\n{kind} = {table}");
+        assert_error(&text, "S014", &table, &["need a triggering event"]);
+    }
+}
+
+#[test]
 fn trigger_of_an_always_aimed_fault_is_rejected() {
     let when = "'k:raft.vote'";
     let text =
