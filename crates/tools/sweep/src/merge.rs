@@ -4,6 +4,7 @@
 //! doesn't depend on the order of the records or on which shard produced them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
 use squall_trace::{CoveragePoint, Histogram};
@@ -41,18 +42,24 @@ pub fn merge_records(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> Sw
     let expectations = set.expectations();
     let mut canary = None;
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
+    let mut completed = vec![Vec::new(); plan.scenarios.len()];
     for record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
         match plan.chunk_spec(record.footer.chunk).expect("the chunk is in the plan") {
             ChunkSpec::Canary => canary = Some(summarize_canary(&record)),
-            ChunkSpec::Seeds { scenario, .. } => sums[scenario].append(record),
+            ChunkSpec::Seeds { scenario, from, to } => {
+                completed[scenario].push(from..to);
+                sums[scenario].append(record);
+            }
         }
     }
     let findings: Vec<&SeedFinding> = sums.iter().flat_map(|sum| &sum.findings).collect();
     let scenarios: Vec<ScenarioSummary> = plan
         .scenarios
         .iter()
-        .zip(&sums)
-        .map(|(planned, sum)| summarize_scenario(plan, planned, sum, &expectations))
+        .zip(sums.iter().zip(&completed))
+        .map(|(planned, (sum, completed))| {
+            summarize_scenario(plan, planned, sum, completed, &expectations)
+        })
         .collect();
     let total = |count: fn(&ScenarioSummary) -> u64| scenarios.iter().map(count).sum();
     let mut summary = SweepSummary {
@@ -119,11 +126,13 @@ impl SweepSummary {
     }
 }
 
-/// Builds a scenario's summary from the combined results of all its chunks.
+/// Builds a scenario's summary from the combined results of all its chunks. `completed` holds each
+/// chunk's range of indexes in the plan's list of seeds.
 fn summarize_scenario(
     plan: &SweepPlan,
     planned: &PlannedScenario,
     sum: &ChunkRecord,
+    completed: &[Range<u64>],
     expectations: &Expectations,
 ) -> ScenarioSummary {
     let scenario = planned.parse().expect("the plan's scenarios were validated");
@@ -164,7 +173,7 @@ fn summarize_scenario(
         skipped: footer.skipped.clone(),
         faults: footer.faults.clone(),
         matrix: footer.matrix.clone(),
-        coverage_growth: coverage_growth(&plan.seeds, footer),
+        coverage_growth: coverage_growth(&plan.seeds, completed, footer),
         knobs: knobs(sum),
         recovery: RecoveryStats::from_histogram(&recoveries),
         slowest: footer.slowest,
@@ -178,16 +187,27 @@ fn summarize_scenario(
 }
 
 /// Counts the combinations that were reached by all seeds, by the lower half of them, and so on.
-fn coverage_growth(seeds: &Seeds, footer: &crate::record::ChunkFooter) -> Vec<CoverageStep> {
+///
+/// Only the seeds at the `completed` indexes count, because a shard or an interrupted sweep leaves
+/// gaps in the plan.
+fn coverage_growth(
+    seeds: &Seeds,
+    completed: &[Range<u64>],
+    footer: &crate::record::ChunkFooter,
+) -> Vec<CoverageStep> {
     let points = footer.coverage.values().filter(|totals| totals.seeds > 0);
     let with_faults = footer.first_seeds.values().flat_map(BTreeMap::values).copied();
-    let position = |seed: u64| match seeds {
-        Seeds::Range { first, .. } => seed.saturating_sub(*first) + 1,
-        Seeds::List(list) => list.iter().filter(|other| **other <= seed).count() as u64,
+    let count_up_to = |seed: u64, indexes: &Range<u64>| match seeds {
+        Seeds::Range { first, .. } => {
+            (seed.saturating_sub(*first) + 1).clamp(indexes.start, indexes.end) - indexes.start
+        }
+        Seeds::List(_) => {
+            indexes.clone().filter(|index| seeds.seed_at(*index) <= seed).count() as u64
+        }
     };
+    let position = |seed| completed.iter().map(|indexes| count_up_to(seed, indexes)).sum();
     let positions: Vec<u64> =
         points.map(|totals| totals.first).chain(with_faults).map(position).collect();
-    // A shard's seeds are spread over the whole plan.
     let Some(end) = positions.iter().max().map(|last| footer.run.max(*last)) else {
         return Vec::new();
     };

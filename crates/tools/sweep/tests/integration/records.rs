@@ -143,6 +143,19 @@ fn coverage_growth_counts_situations_by_first_seed() {
 }
 
 #[test]
+fn coverage_growth_ignores_seeds_that_did_not_run() {
+    // Only seeds 3 and 4 run.
+    for seeds in [Seeds::Range { first: 1, end: 9 }, Seeds::List((1..9).collect())] {
+        let plan = plan(&["a"], seeds, 2);
+        let chunk = plan.chunk_containing("a", 3).unwrap();
+        let summary = summarize(&plan, &[record(&plan, chunk).to_json_lines()]);
+        let steps = summary.scenarios[0].coverage_growth.iter();
+        let steps: Vec<_> = steps.map(|step| (step.seeds, step.combinations)).collect();
+        assert_eq!(steps, [(1, 2), (2, 2)]);
+    }
+}
+
+#[test]
 fn reports_show_coverage_growth_from_100_seeds() {
     for seeds in [99, 100] {
         let plan = plan(&["a"], Seeds::Range { first: 0, end: seeds }, seeds);
