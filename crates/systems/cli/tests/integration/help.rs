@@ -157,6 +157,7 @@ fn every_signature_and_verdict_can_be_explained() {
             "expected one of vote-persistence/changed, vote-persistence/forgotten",
         ),
         ("vote-not-durable", "did you mean `spec/vote-not-durable`?"),
+        ("hold", "a key such as `fault.hold` or `swarm.hold`?"),
         ("exit/77", "exit/CODE"),
     ] {
         let result = tmp.run(&["explain", typo]);

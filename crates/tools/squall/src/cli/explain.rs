@@ -196,7 +196,11 @@ fn sweep_signature(word: &str) -> Option<String> {
 }
 
 fn unknown_term(word: &str) -> CommandError {
+    let suffix = format!(".{word}");
+    let paths = all_key_docs().into_iter().map(|key| key.path);
+    let keys: Vec<String> = paths.filter(|path| path.ends_with(&suffix)).take(3).collect();
     let hint = match signature_hint(word) {
+        _ if !keys.is_empty() => format!("; did you mean a key such as `{}`?", keys.join("` or `")),
         hint if hint.is_empty() => {
             let codes: Vec<&str> = squall_scenario::diagnostic::DIAGNOSTIC_CODES
                 .iter()
