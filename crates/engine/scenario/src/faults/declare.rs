@@ -198,7 +198,7 @@ macro_rules! faults {
                 }
             }
 
-            /// Returns `true` if a generated fault can target a node of its triggering event.
+            /// Returns `true` if a generated fault can target `subject` or `peer`.
             fn may_need_trigger(&self) -> bool {
                 match self {
                     $(FaultDistribution::$name { $($field),+ } => {

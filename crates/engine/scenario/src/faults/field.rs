@@ -64,7 +64,7 @@ pub(crate) trait FaultField {
     /// Replaces a symbolic target, such as the leader, with the given node.
     fn pin_target(_one: &mut Self::One, _node: NodeId) {}
 
-    /// Returns `true` if a sampled value can refer to a node of the triggering event.
+    /// Returns `true` if a sampled value can refer to the target `subject` or `peer`.
     fn may_need_trigger(_range: &Self::Range) -> bool {
         false
     }

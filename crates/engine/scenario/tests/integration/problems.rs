@@ -227,7 +227,7 @@ fn hold_must_be_triggered_by_a_send() {
 }
 
 #[test]
-fn generated_fault_needs_a_trigger_to_target_its_nodes() {
+fn subject_and_peer_targets_require_a_trigger() {
     for (kind, fields) in [
         ("pause", "target = ['any', 'peer']"),
         ("crash", "target = 'subject', aimed = 0.5"),

@@ -363,7 +363,7 @@ fn missed_fault(fault: &ScriptedFault, reason: MissReason) -> MissedFault {
                 "it matched no message, or made no difference to those that it matched".to_owned()
             }
             (Fault::Hold(_), MissReason::NoMessage) => {
-                "its trigger was not a send, or the message had already arrived, been lost or been held".to_owned()
+                "it was not triggered by a send, or the message was already delivered, dropped or held by another fault".to_owned()
             }
             _ => reason.message(),
         },

@@ -309,15 +309,15 @@ claims! {
          none.",
     VoterNotAsked { voter: NodeId, since: DisplayTime }
         "has been campaigning, but has not requested a vote or pre-vote from n{voter} since \
-         at least {since}, although n{voter} is a voter in its configuration.",
+         {since} or earlier, although n{voter} is a voter in its configuration.",
     UnawareOfChange { index: u64, peer: NodeId }
         "has the membership change at index {index} in its log, but doesn't treat it as \
          committed, unlike n{peer}.",
     NeverCampaigned { last: EntryPosition, since: DisplayTime }
-        "has requested no votes since at least {since}, although no reachable node has a more \
+        "has requested no votes since {since} or earlier, although no reachable node has a more \
          up-to-date log. Its log ends at {last}.",
     Silent { since: DisplayTime }
-        "is a voter, but has sent no message since at least {since}, not even a vote request.",
+        "is a voter, but has sent no message since {since} or earlier, not even a vote request.",
     RejectionLoop { leader: NodeId, count: usize, since: DisplayTime }
         "rejected entries from n{leader} {count} times since {since}.",
     NotBackingOff { to: NodeId, index: u64, count: usize, since: DisplayTime }
