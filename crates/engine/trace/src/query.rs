@@ -396,19 +396,36 @@ fn is_in_family(kind: &str, family: &str) -> bool {
 }
 
 /// A fast test for whether any of a set of filters could match an event, based only on the event's
-/// kind.
+/// kind and message type.
 ///
-/// This is a Bloom filter over kind names with a single hash function, so it has occasional false
-/// positives but no false negatives. The default value rejects every event.
+/// The test has occasional false positives but no false negatives. The default value rejects every
+/// event.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct KindPrefilter([u64; 8]);
+pub struct KindPrefilter {
+    /// A Bloom filter over kind names, with a single hash function.
+    kinds: [u64; 8],
+    /// A bit set of the message types whose `msg.send` events may match.
+    sent: u32,
+    /// A bit set of the message types whose `msg.recv` events may match.
+    received: u32,
+}
 
 impl KindPrefilter {
     /// Extends the prefilter to accept every event kind that `query` could match.
     pub fn add_query(&mut self, query: &Query) {
+        let types = query.terms.iter().fold(u32::MAX, |types, term| match term.test {
+            Predicate::Type(kind) if term.expected => types & 1 << kind as u32,
+            _ => types,
+        });
         for name in query.allowed_kinds() {
-            let (word, bit) = bit_position(KindName::new(name));
-            self.0[word] |= 1 << bit;
+            match name {
+                "msg.send" => self.sent |= types,
+                "msg.recv" => self.received |= types,
+                _ => {
+                    let (word, bit) = bit_position(KindName::new(name));
+                    self.kinds[word] |= 1 << bit;
+                }
+            }
         }
     }
 
@@ -416,8 +433,14 @@ impl KindPrefilter {
     #[inline]
     #[must_use]
     pub fn may_match(&self, kind: &EventKind) -> bool {
-        let (word, bit) = bit_position(KindTable::name(kind));
-        self.0[word] >> bit & 1 == 1
+        match kind {
+            EventKind::Send { summary, .. } => self.sent >> summary.kind as u32 & 1 == 1,
+            EventKind::Receive { kind, .. } => self.received >> *kind as u32 & 1 == 1,
+            _ => {
+                let (word, bit) = bit_position(KindTable::name(kind));
+                self.kinds[word] >> bit & 1 == 1
+            }
+        }
     }
 }
 
@@ -451,6 +474,21 @@ mod tests {
             .with_log_term(1)
             .with_commit(10);
         EventKind::Send { message: MESSAGE, summary, contents: None }
+    }
+
+    #[test]
+    fn prefilter_distinguishes_message_types() {
+        for (query, expected) in [
+            ("k:msg.send type:Append", true),
+            ("type:Append", true),
+            ("k:msg -type:Vote", true),
+            ("k:msg.send type:Vote", false),
+            ("k:msg.recv type:Append", false),
+        ] {
+            let mut prefilter = KindPrefilter::default();
+            prefilter.add_query(&Query::parse(query).unwrap());
+            assert_eq!(prefilter.may_match(&append()), expected, "{query}");
+        }
     }
 
     #[test]
