@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"squall"
 )
@@ -21,6 +22,9 @@ var Bugs = []squall.Bug{
 // A record's header has the length of its payload, the checksum of the payload, and a checksum of these
 // two and of the record's offset, which detects misdirected writes.
 const headerSize = 12
+
+// sectorSize is the smallest unit that a disk writes atomically.
+const sectorSize = 512
 
 // A File is a sequence of records. Only one goroutine may write to it at a time.
 //
@@ -95,18 +99,42 @@ func frame(offset int, record []byte) []byte {
 	return append(data, record...)
 }
 
+// sizeAt returns the payload size in the header at offset, if there is a valid header.
+func sizeAt(data []byte, offset int) (size int, ok bool) {
+	rest := data[offset:]
+	if len(rest) < headerSize || binary.LittleEndian.Uint32(rest[8:]) != crc32.Update(uint32(offset), crc32.IEEETable, rest[:8]) {
+		return 0, false
+	}
+	return int(binary.LittleEndian.Uint32(rest)), true
+}
+
 // recordAt returns the record that starts at offset, if there is a valid one.
 func recordAt(data []byte, offset int) (record []byte, ok bool) {
 	rest := data[offset:]
-	if len(rest) < headerSize || binary.LittleEndian.Uint32(rest[8:]) != crc32.Update(uint32(offset), crc32.IEEETable, rest[:8]) {
-		return nil, false
-	}
-	size := int(binary.LittleEndian.Uint32(rest))
-	if size > len(rest)-headerSize {
+	size, ok := sizeAt(data, offset)
+	if !ok || size > len(rest)-headerSize {
 		return nil, false
 	}
 	record = rest[headerSize : headerSize+size]
 	return record, crc32.ChecksumIEEE(record) == binary.LittleEndian.Uint32(rest[4:])
+}
+
+// isTorn reports whether a torn write explains the invalid record at offset: either the file ends before the
+// record does, or one of its sectors was never written and reads as zeros.
+func isTorn(data []byte, offset int) bool {
+	size, _ := sizeAt(data, offset)
+	end := offset + headerSize + size
+	if end > len(data) {
+		return true
+	}
+	for start := offset; start < end; {
+		next := (start/sectorSize + 1) * sectorSize
+		if slices.Max(data[start:min(next, len(data))]) == 0 {
+			return true
+		}
+		start = next
+	}
+	return false
 }
 
 // parse returns the valid records in data, and the size of the torn record after them.
@@ -117,7 +145,7 @@ func parse(data []byte) (records [][]byte, torn int, err error) {
 		offset += headerSize + len(record)
 	}
 	// The first record was synced before the file got its name, so it cannot be torn.
-	corrupt := offset == 0 && data != nil
+	corrupt := offset == 0 && data != nil || !isTorn(data, offset)
 	for later := offset + 1; later < len(data) && !corrupt; later++ {
 		_, corrupt = recordAt(data, later)
 	}

@@ -17,18 +17,29 @@ func threeRecords() (data []byte, last int) {
 func TestTornRecordIsDropped(t *testing.T) {
 	data, last := threeRecords()
 	for size := last; size < len(data); size++ {
-		zeroed := slices.Concat(data[:size], make([]byte, len(data)-size))
-		for _, torn := range [][]byte{data[:size], zeroed} {
-			if records, dropped, err := parse(torn); len(records) != 2 || dropped != len(torn)-last || err != nil {
-				t.Errorf("%q: got %q, %d, %v", torn, records, dropped, err)
+		if records, dropped, err := parse(data[:size]); len(records) != 2 || dropped != size-last || err != nil {
+			t.Errorf("%q: got %q, %d, %v", data[:size], records, dropped, err)
+		}
+	}
+}
+
+func TestRecordWithALostSectorIsDropped(t *testing.T) {
+	// Vary the alignment, so that the header straddles two sectors too.
+	for last := 490; last <= 512; last++ {
+		data := slices.Concat(frame(0, make([]byte, last-headerSize)), frame(last, slices.Repeat([]byte{1}, 700)))
+		for sector := last / 512 * 512; sector < len(data); sector += 512 {
+			torn := slices.Clone(data)
+			clear(torn[max(sector, last):min(sector+512, len(torn))])
+			if records, _, err := parse(torn); len(records) != 1 || err != nil {
+				t.Errorf("record at %d, sector at %d: got %d records, %v", last, sector, len(records), err)
 			}
 		}
 	}
 }
 
-func TestDamageBeforeTheLastRecordIsCorruption(t *testing.T) {
-	data, last := threeRecords()
-	for offset := range last {
+func TestFlippedBitIsCorruption(t *testing.T) {
+	data, _ := threeRecords()
+	for offset := range data {
 		damaged := slices.Clone(data)
 		damaged[offset] ^= 1
 		if records, _, err := parse(damaged); err == nil {
