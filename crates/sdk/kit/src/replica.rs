@@ -269,6 +269,10 @@ impl Replica {
     /// Schedules the commit index to be persisted, for Raft libraries that expect to find it in
     /// [`DurableState::commit`] after a restart. The next [`Replica::persist_state`] writes the index after
     /// the entries that it commits.
+    ///
+    /// A leader should first report the index with [`Replica::advance_commit`]. If it crashed between
+    /// the write and the report, the commit would be checked against the configuration that it
+    /// recovers, which may be an older one.
     pub fn persist_commit_index(&mut self, index: u64) {
         self.unsaved_commit = Some(index);
     }

@@ -345,6 +345,13 @@ impl Node {
             // Only send early if this node was already reported as the leader of this term.
             self.report_commit_index(effects);
             self.send(std::mem::take(&mut messages), effects);
+        } else if role == Role::Leader {
+            // The leader may have committed entries just before it stepped down. Applying only the
+            // first of them would look like a commit of an entry from an earlier term.
+            let (index, term) = self.raft.raft.raft_log.commit_info();
+            if self.replica.entry_fingerprint(index).is_some_and(|entry| entry.term == term) {
+                self.report_commit_index(effects);
+            }
         }
         for read in ready.take_read_states() {
             let request = read.request_ctx.try_into().expect("the read context is a request ID");
@@ -371,10 +378,10 @@ impl Node {
         self.send(ready.take_persisted_messages(), effects);
         let mut light =
             if is_late { self.raft.advance_append(ready) } else { self.raft.advance(ready) };
+        self.report_commit_index(effects);
         if let Some(commit) = light.commit_index() {
             self.save_commit(commit, effects);
         }
-        self.report_commit_index(effects);
         self.send(light.take_messages(), effects);
         self.apply_conf_changes(&committed, effects);
         let committed = light.take_committed_entries();

@@ -115,6 +115,12 @@ fn cluster_grows_to_the_minimum_voter_count() {
 }
 
 #[test]
+fn leader_reports_its_commit_before_a_step_down_or_crash() {
+    run_adapters(0, &["replay", &case("commit-before-step-down")]);
+    run_adapters(0, &["replay", &case("crash-while-saving-commit")]);
+}
+
+#[test]
 fn sole_voter_may_commit_alone() {
     run_adapters(0, &["replay", &case("sole-voter-commits-alone")]);
 }
