@@ -154,9 +154,10 @@ fn write_signatures(text: &mut String, summary: &SweepSummary) {
         let scenarios: Vec<&str> = signature.scenarios.keys().map(String::as_str).collect();
         let expected = if signature.expected { " (expected)" } else { "" };
         let of = format!("{}{expected}", scenarios.join(", "));
-        let seeds = format_thousands(signature.seeds);
+        let seeds = format_count(signature.seeds, "seed ", "seeds");
+        let width = 45_usize.saturating_sub(signature.sig.len());
         text.push_str(&format!(
-            "    {:<32} {seeds:>7} seeds  {}\n",
+            "    {} {seeds:>width$}  {}\n",
             signature.sig,
             wrap_text(&of, 52, 52)
         ));
@@ -182,12 +183,12 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
     let (missing, there): (Vec<&CoverageRow>, Vec<&CoverageRow>) =
         required.iter().partition(|row| !row.missing_in.is_empty());
     for row in there.into_iter().chain(missing) {
-        let counts =
-            format!("{:>9} / {:>9}", format_thousands(row.seeds), format_thousands(row.hits));
+        let counts = format!("{} / {:>9}", format_thousands(row.seeds), format_thousands(row.hits));
         let by = tables::format_required_by(summary, row);
         let mark = if row.missing_in.is_empty() { ' ' } else { '!' };
         let by = wrap_text(&by, 58, 58);
-        let line = format!("  {mark} {:<30} {counts}  {by}", row.name);
+        let width = 51_usize.saturating_sub(row.name.len());
+        let line = format!("  {mark} {} {counts:>width$}  {by}", row.name);
         text.push_str(&format!("{}\n", line.trim_end()));
         if row.seeds == 0 && row.required_by.is_empty() {
             text.push_str("      not reached\n");
