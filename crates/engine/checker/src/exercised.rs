@@ -8,7 +8,9 @@
 //! [`crate::CoverageTracker`].
 
 use squall_history::{History, Outcome};
-use squall_system::{EntryKind, MessageKind, NodeSet, RaftEvent, RaftEventKind, ReadPath, Role};
+use squall_system::{
+    EntryKind, MessageKind, NodeSet, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Role,
+};
 use squall_trace::{Event, EventKind, Phase};
 
 use crate::invariants::CHECKS;
@@ -103,6 +105,16 @@ impl Prerequisite {
 pub fn describe_prerequisites(check: &str) -> Option<String> {
     let (_, needs, _) = CHECKS.iter().find(|(known, ..)| known.name == check)?;
     Some(needs.iter().map(|need| need.about()).collect::<Vec<_>>().join(" and "))
+}
+
+/// Returns the kinds of Raft event that a system must report for Squall to detect the violation
+/// `signature`, such as `spec/vote-not-durable`. Returns `None` if the signature does not belong to
+/// a check that reads Raft events.
+#[must_use]
+pub fn required_raft_events(signature: &str) -> Option<RaftEventKinds> {
+    let (name, kind) = signature.split_once('/')?;
+    let (check, _, inputs) = CHECKS.iter().find(|(known, ..)| known.name == name)?;
+    inputs.get(check.kinds.iter().position(|(known, _)| *known == kind)?).copied()
 }
 
 /// Returns a bit mask of the check prerequisites that a Raft event satisfies.

@@ -166,6 +166,12 @@ fn every_signature_and_verdict_can_be_explained() {
 }
 
 #[test]
+fn explain_lists_the_events_that_one_rule_reads() {
+    let result = TestDir::empty("explain-rule").run(&["explain", "spec/not-leader"]);
+    assert!(result.stdout.contains("  reads  raft.role\n"), "{result:?}");
+}
+
+#[test]
 fn unknown_signature_cannot_be_expected() {
     let tmp = TestDir::empty("expect-kind");
     for (signature, words) in [

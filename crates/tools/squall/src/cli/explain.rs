@@ -144,6 +144,10 @@ fn raft_events(check: &str) -> String {
     let feeds = |(_, checks): &(&str, Vec<&str>)| checks.contains(&check);
     let events: Vec<&str> =
         squall_checker::checks_by_raft_event().filter(feeds).map(|(event, _)| event).collect();
+    reads_line(&events)
+}
+
+fn reads_line(events: &[&str]) -> String {
     match events.is_empty() {
         true => String::new(),
         false => format!("  reads  {}\n", format::wrap_text(&events.join(", "), 9, 9)),
@@ -170,11 +174,18 @@ fn signature(word: &str) -> Option<String> {
     let (signature, about) = signatures().into_iter().find(|(known, _)| known == plain)?;
     let check = signature.split('/').next().unwrap_or(&signature);
     let (_, check_about) = squall_testbed::all_checks().find(|(known, _)| *known == check)?;
+    let required = squall_checker::exercised::required_raft_events(&signature);
+    let events: Vec<&str> = squall_system::RaftEventKind::ALL
+        .into_iter()
+        .filter(|kind| required.is_some_and(|required| required.contains(*kind)))
+        .map(|kind| kind.name())
+        .collect();
     let program = registry::command_name();
     Some(format!(
-        "{signature}: {about}\n  check  {check}: {check_about}\n{}  next   use `{program} \
+        "{signature}: {about}\n  check  {check}: {check_about}\n{}{}  next   use `{program} \
              inspect TRACE --why` to find the cause\n",
-        prerequisites_line(check)
+        prerequisites_line(check),
+        reads_line(&events)
     ))
 }
 
