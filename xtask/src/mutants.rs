@@ -49,7 +49,7 @@ pub(crate) fn mutant_enabled(name: &str) -> bool {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Mutants {
-    /// Mutant IDs, package names or sets (`development`, `evaluation`) [default: all]
+    /// Mutant IDs, package names or sets (`development`, `evaluation`, `validation`) [default: all]
     filter: Vec<String>,
     /// The CPU time for each mutant, in seconds. If `swarm` misses a mutant that is in no set, the
     /// other scenarios share the same time again
@@ -76,12 +76,15 @@ enum Set {
     Development,
     /// Mutants that were written without knowledge of the checks and scenarios.
     Evaluation,
+    /// A second independent set, written after the results for `Evaluation` were known.
+    Validation,
 }
 
 fn set_name(set: Option<Set>) -> &'static str {
     match set {
         Some(Set::Development) => "development",
         Some(Set::Evaluation) => "evaluation",
+        Some(Set::Validation) => "validation",
         None => "other",
     }
 }
