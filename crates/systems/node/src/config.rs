@@ -30,8 +30,9 @@ system_options! {
         /// The maximum number of client sessions. The least recently used session is evicted first.
         /// Must be the same on all nodes, because the session table is replicated.
         pub sessions_max: u64 = 1_000, OptionKind::Int(1, MAX_INT_OPTION),
-            // With fewer sessions than clients, a session may be evicted before it is ever used.
-            sample Sampling::Values(&[24]);
+            // Sessions expire often only if there are more clients than sessions. With a much
+            // lower limit, every session could be evicted before its first use.
+            sample Sampling::Values(&[6, 24]);
         /// Whether followers forward proposals to the leader instead of redirecting the client.
         /// Leaders accept forwarded proposals regardless of this setting.
         pub forward: bool = true, OptionKind::Flag, per node;

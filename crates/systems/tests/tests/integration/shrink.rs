@@ -31,7 +31,7 @@ fn shrunk(plan: &Plan, signature: &str, budget: u64) -> ShrinkResult {
 fn shrinks_failures_to_few_entries() {
     // Each bug, with the maximum numbers of faults, operations, nodes and events after shrinking.
     let cases = [
-        ("send-before-persist", [1, 1, 2, 100]),
+        ("send-before-persist", [2, 0, 2, 100]),
         ("blank-disk-accepted", [1, 1, 3, 100]),
         ("joiner-knows-nobody", [2, 1, 3, 150]),
     ];
