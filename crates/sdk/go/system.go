@@ -143,11 +143,12 @@ type Variation string
 const (
 	EarlyVoteRequests    Variation = "early-vote-requests"   // Votes are requested before the node's own is durable.
 	EarlyElections       Variation = "early-elections"       // A node may campaign at any time.
+	LateElections        Variation = "late-elections"        // A voter without a leader may delay its campaign.
 	DisruptiveVotes      Variation = "disruptive-votes"      // A node may vote although it has a live leader.
 	SelectiveVotes       Variation = "selective-votes"       // A node may refuse an eligible candidate.
 	UncappedHeartbeats   Variation = "uncapped-heartbeats"   // A heartbeat's commit index isn't limited to the match index.
 	RedundantSnapshots   Variation = "redundant-snapshots"   // A follower may install a snapshot that it doesn't need.
-	EarlyTransfers       Variation = "early-transfers"       // A leader may hand over to a node that is behind.
+	EarlyTransfers       Variation = "early-transfers"       // A leader may hand over to a node that is behind, and keep proposing.
 	ExtendedLeases       Variation = "extended-leases"       // A lease may outlast the election timeout, and serve followers.
 	DeferredSteps        Variation = "deferred-steps"        // Messages may be queued, reordered or dropped inside the node.
 	LateEvents           Variation = "late-events"           // Events may be reported after the messages that reflect them.

@@ -135,7 +135,9 @@ impl<'a, M> World<'a, M> {
             contract.capabilities.tolerates_partial_partitions,
         );
         let mut recorder = Recorder::new(members, contract.files, monitor, meter, observer);
-        recorder.checker.set_system_profile(SystemProfile::new(contract, &plan.scenario.node));
+        let profile = SystemProfile::new(contract, &plan.scenario.node)
+            .with_cpu_bandwidth(plan.scenario.cluster.cpu_bandwidth);
+        recorder.checker.set_system_profile(profile);
         if plan.scenario.exempt.contains_key("linearizable") {
             recorder.checker.allow_zero_successful_ops();
         }

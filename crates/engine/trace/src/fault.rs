@@ -23,6 +23,8 @@ pub const PAUSE_KIND: &str = "pause";
 pub const DRIFT_KIND: &str = "drift";
 /// The name of the fault kind that moves clocks forward or backward.
 pub const JUMP_KIND: &str = "jump";
+/// The name of the fault kind that keeps timers from firing.
+pub const TICK_STALL_KIND: &str = "tick-stall";
 
 fields! {
     /// The targets and parameters of a fault, with selectors such as "the leader" resolved to

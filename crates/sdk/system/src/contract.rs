@@ -79,6 +79,9 @@ crate::named! {
         /// A node may campaign at any time: before its election timeout, without a pre-vote, or
         /// before it has applied a committed membership change.
         EarlyElections = "early-elections",
+        /// A voter that has lost its leader may wait for more than twice the minimum election
+        /// timeout before it campaigns, or never campaign at all.
+        LateElections = "late-elections",
         /// Even with check-quorum, a node may grant a vote right after it has heard from a leader.
         DisruptiveVotes = "disruptive-votes",
         /// A node may refuse a vote that Raft would let it grant, for example because of priorities.
@@ -88,7 +91,8 @@ crate::named! {
         UncappedHeartbeats = "uncapped-heartbeats",
         /// A follower may install a snapshot that its log or state machine already covers.
         RedundantSnapshots = "redundant-snapshots",
-        /// A leader may tell its successor to campaign before the successor has caught up.
+        /// A leader may tell its successor to campaign before the successor has caught up, and may
+        /// accept proposals during the transfer.
         EarlyTransfers = "early-transfers",
         /// A leader may answer a follower's ReadIndex request from its lease, and the lease may
         /// outlast the minimum election timeout or a leadership transfer.

@@ -2,7 +2,7 @@
 
 use squall_scenario::{ClockSkewDirection, Drift, Jump, TickStall};
 use squall_system::System;
-use squall_trace::fault::{DRIFT_KIND, JUMP_KIND};
+use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, TICK_STALL_KIND};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::missed::MissReason;
@@ -77,7 +77,8 @@ impl<S: System> Inject<S> for TickStall {
         for id in victims.iter() {
             injector.cluster[id].timers_stalled_by = injection.number;
         }
-        injector.fault_started(injection.number, "tick-stall", FaultDetail::for_nodes("", victims));
+        let detail = FaultDetail::for_nodes("", victims);
+        injector.fault_started(injection.number, TICK_STALL_KIND, detail);
         Ok(())
     }
 

@@ -16,7 +16,7 @@ use squall_system::MessageKind::{
     ReadIndex, ReadIndexResponse, Snapshot, TimeoutNow, TransferLeader, Vote, VoteResponse,
 };
 use squall_system::{MessageKind, MessageSummary, Nanos, NodeId, NodeSet, Role};
-use squall_trace::{Event, MessageId};
+use squall_trace::{Event, FaultId, MessageId};
 
 use super::{Settings, element};
 use crate::configuration::Configuration;
@@ -85,6 +85,10 @@ pub(super) struct Message {
     pub(super) is_opaque: bool,
     /// For a vote request, whether the candidate may have been told to campaign by `TimeoutNow`.
     pub(super) is_transfer: bool,
+    /// For a vote request, whether the campaign is known to have been started by `TimeoutNow`.
+    pub(super) is_known_transfer: bool,
+    /// The send event of the latest heartbeat that the sender had received from the recipient.
+    pub(super) last_heartbeat: u64,
     /// Whether the sender has reached `term`. If not, `term` was only proposed in a pre-vote.
     pub(super) is_own_term: bool,
     /// For a ReadIndex request, the other nodes on whose behalf the sender may be forwarding it.
@@ -110,6 +114,8 @@ impl Message {
             kind,
             is_opaque: needs_term && term.is_none(),
             is_transfer: false,
+            is_known_transfer: false,
+            last_heartbeat: 0,
             origins: NodeSet::EMPTY,
             is_own_term: true,
             reject,
@@ -174,6 +180,8 @@ pub(super) struct Knowledge {
     pub(super) has_acknowledged_beyond_log: bool,
     /// The highest term in which the node received `TimeoutNow`.
     pub(super) timeout_now_term: Option<u64>,
+    /// The latest term for which the node is known to have campaigned because of `TimeoutNow`.
+    pub(super) transfer_campaign: Option<u64>,
     /// The send event of the node's latest ReadIndex request for which it may have received a valid
     /// response.
     pub(super) read_confirmed: u64,
@@ -207,7 +215,92 @@ pub(super) struct Knowledge {
     /// each round of heartbeats is counted once.
     pub(super) timer: Option<u64>,
     pub(super) turns_without_disk_io: TurnsWithoutDiskIo,
+    pub(super) election_timer: ElectionTimer,
     pub(super) leadership: Leadership,
+}
+
+/// A lower bound on how long a follower's election timer has been running.
+///
+/// The trace omits idle ticks, so the bound is the length of an interval in which nothing could have
+/// reset the timer or kept it from ticking. An interval starts when the follower sends a message
+/// after it has handled every message that could reset the timer. It ends when the next such
+/// message arrives. It is discarded if the node changes its state, is suspended by a fault, or may
+/// have been blocked on the disk.
+#[derive(Debug, Default)]
+pub(super) struct ElectionTimer {
+    running_since: Option<Moment>,
+    /// The latest input's event and time. If the node is idle, this event starts its next turn.
+    last_input: Moment,
+    /// The delivery event of the latest message that may reset the timer.
+    last_reset: u64,
+    /// The delivery event of the latest vote request or stale message. These are the messages that
+    /// are most likely to reset the timer by mistake.
+    pub(super) last_disturbance: u64,
+    /// The active faults that keep the node's timers from firing.
+    faults: Vec<FaultId>,
+}
+
+impl ElectionTimer {
+    /// Records the arrival of an input.
+    #[inline]
+    pub(super) fn input(&mut self, input: Moment, may_reset: bool) {
+        self.running_since.take_if(|since| since.seq < self.last_reset);
+        self.last_input = input;
+        if may_reset {
+            self.last_reset = input.seq;
+        }
+    }
+
+    /// Starts an interval at `now`, unless one is in progress or a reset may still be pending.
+    #[inline]
+    pub(super) fn start(&mut self, now: Moment, turn: u64) {
+        let is_running = self.running_since.is_some_and(|since| since.seq > self.last_reset);
+        if !is_running && turn >= self.last_reset && self.faults.is_empty() {
+            self.running_since = Some(now);
+        }
+    }
+
+    /// Returns the start of the interval and its length when `turn` began. If the node takes a
+    /// tick or more to handle its latest input, it may be missing ticks, so the interval is discarded.
+    #[inline]
+    pub(super) fn elapsed(
+        &mut self,
+        now: Moment,
+        turn: u64,
+        tick: Nanos,
+    ) -> Option<(Moment, Nanos)> {
+        let (since, input) = (self.running_since?, self.last_input);
+        if turn != input.seq || now.at.saturating_sub(input.at) >= tick {
+            self.forget();
+            return None;
+        }
+        Some((since, input.at.saturating_sub(since.at)))
+    }
+
+    #[inline]
+    pub(super) fn forget(&mut self) {
+        self.running_since = None;
+    }
+
+    pub(super) fn suspend(&mut self, fault: FaultId) {
+        self.faults.push(fault);
+        self.forget();
+    }
+
+    pub(super) fn resume(&mut self, fault: FaultId) {
+        self.faults.retain(|other| *other != fault);
+    }
+}
+
+/// The ReadIndex requests that a leader has received from a peer since it last answered one.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct UnansweredReads {
+    /// The delivery event of the first request.
+    pub(super) first: Option<u64>,
+    /// The delivery event of the next request to count, once a quorum has confirmed it.
+    pub(super) waiting: Option<u64>,
+    /// The number of requests that a quorum has confirmed, counting at most one per heartbeat round.
+    pub(super) confirmed: u64,
 }
 
 /// A run of turns in which a node other than the leader sent messages but performed no disk I/O.
@@ -258,7 +351,7 @@ pub(super) struct Leadership {
     pub(super) quorum_round: u64,
     /// The leadership transfer in progress: its target, the last log index when it began, and the
     /// event that began it.
-    pub(super) transfer: Option<(NodeId, u64, u64)>,
+    pub(super) transfer: Option<(NodeId, u64, Moment)>,
     /// The targets of all transfers in this term that have not ended.
     pub(super) transfer_targets: NodeSet,
     /// The event in which the leader first sent `TimeoutNow`.
@@ -331,6 +424,11 @@ pub(super) struct Peer {
     pub(super) read_requests: VecDeque<(u64, u64)>,
     /// The send event of the peer's latest ReadIndex request that a quorum could have confirmed.
     pub(super) read_confirmed: u64,
+    pub(super) unanswered_reads: UnansweredReads,
+    /// The send event of the latest heartbeat delivered from the peer.
+    pub(super) last_heartbeat: u64,
+    /// The send event of this node's latest heartbeat to which the peer may have responded.
+    pub(super) answered_heartbeat: u64,
     /// The heartbeat round and the delivery event of the latest message from the peer.
     pub(super) last_heard: (u64, u64),
     /// The number of heartbeat rounds in which the peer has responded since it was last sent
@@ -401,6 +499,13 @@ impl Knowledge {
         let (from, round) = (id.from, self.leadership.rounds);
         let is_granted = message.reject != Some(true);
         self.has_received = true;
+        // Granting a vote resets the timer too, but merely receiving the request doesn't.
+        let is_request = matches!(kind, Vote | PreVote | Propose | ReadIndex);
+        let is_stale = (1..state.term).contains(&term);
+        self.election_timer.input(now, message.is_opaque || !(is_request || is_stale));
+        if is_stale || matches!(kind, Vote | PreVote) {
+            self.election_timer.last_disturbance = now.seq;
+        }
         if !message.is_opaque && self.must_respond(id, message, state, settings) {
             let open = &mut self.peer(from).open_requests[request_slot(kind)];
             open.get_or_insert(OpenRequest { kind, term, seq: now.seq });
@@ -446,8 +551,11 @@ impl Knowledge {
                 let index = message.index.unwrap_or(u64::MAX);
                 peer.matched = peer.matched.max(Position { term, index });
             }
-            HeartbeatResponse if is_current && is_new_round => peer.idle_rounds += 1,
-            ReadIndex => self.receive_read_request(now, from, message),
+            HeartbeatResponse if is_current => {
+                peer.idle_rounds += u64::from(is_new_round);
+                peer.answered_heartbeat = peer.answered_heartbeat.max(message.last_heartbeat);
+            }
+            ReadIndex => self.receive_read_request(now, from, message, state),
             ReadIndexResponse => {
                 self.read_confirmed = self.read_confirmed.max(message.responds_to.seq);
                 self.committable = self.committable.max(message.index.unwrap_or(u64::MAX));
@@ -469,7 +577,8 @@ impl Knowledge {
     ///
     /// A node may ignore a vote request that is stale or comes from a non-voter. With check-quorum,
     /// it may also ignore a vote or pre-vote request for a later term while it may have a leader. A
-    /// system that uses leases may ignore any of them.
+    /// system that uses leases may ignore any of them. The last two exceptions don't apply during a
+    /// leadership transfer (thesis §4.2.3).
     #[inline]
     fn must_respond(
         &self,
@@ -482,9 +591,9 @@ impl Knowledge {
         let may_vote = || {
             let is_leaderless = matches!(state.role, Role::Follower | Role::Learner)
                 && self.leader_term < state.term.max(1);
-            settings.has_no_leases
-                && configuration.all_voters().contains(id.from)
-                && (!settings.check_quorum || is_leaderless || request.term <= state.term)
+            let is_free = settings.has_no_leases
+                && (!settings.check_quorum || is_leaderless || request.term <= state.term);
+            configuration.all_voters().contains(id.from) && (is_free || request.is_known_transfer)
         };
         let is_required = match request.kind {
             Append | Heartbeat => settings.pre_vote || settings.check_quorum,
@@ -537,6 +646,9 @@ impl Knowledge {
             (peer.verified, self.received_end) =
                 (peer.verified.max(end), self.received_end.max(end));
         }
+        if kind == Heartbeat {
+            peer.last_heartbeat = peer.last_heartbeat.max(message.sent.seq);
+        }
         if kind != Snapshot {
             peer.contact = Some(Contact { from, term, is_leader: true, delivered: now });
         }
@@ -549,7 +661,21 @@ impl Knowledge {
 
     /// Queues a ReadIndex request for its sender, and for every node on whose behalf the sender may
     /// have forwarded it.
-    fn receive_read_request(&mut self, now: Moment, from: NodeId, request: &Message) {
+    fn receive_read_request(
+        &mut self,
+        now: Moment,
+        from: NodeId,
+        request: &Message,
+        state: &Replica,
+    ) {
+        // A leader may drop an outdated request, and any request before it has committed an entry
+        // in its term. The response to a forwarded request goes to the original requester.
+        let can_answer = state.role == Role::Leader && state.commit > self.leadership.inherited;
+        let peer = self.peer(from);
+        if can_answer && request.sent == peer.last_sent && request.origins.is_empty() {
+            peer.unanswered_reads.first.get_or_insert(now.seq);
+            peer.unanswered_reads.waiting.get_or_insert(now.seq);
+        }
         let mut origins = request.origins;
         origins.insert(from);
         self.read_requesters = self.read_requesters.union(origins);

@@ -21,10 +21,10 @@ use squall_history::violation::ViolationKind as _;
 use squall_history::{OpId, Outcome};
 use squall_system::{
     Contract, EffectKind, MessageKind, Nanos, NodeId, NodeSet, PortableSettings, RaftEvent,
-    RaftVariation, RestartContract,
+    RaftVariation, RestartContract, Role,
 };
-use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, RESTART_KIND};
-use squall_trace::{Event, EventKind, FaultDetail, MessageId};
+use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, PAUSE_KIND, RESTART_KIND, TICK_STALL_KIND};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, MessageId};
 
 use self::knowledge::{Knowledge, Message, Moment, TurnsWithoutDiskIo};
 use self::rules::Step;
@@ -42,6 +42,8 @@ invariant! {
         TermNotDurable = "term-not-durable" from [PERSISTED, RECOVERED],
         /// a node kept its role after learning of a later term or another leader (Raft §5.1, §5.2)
         TermIgnored = "term-ignored" from [ROLE, CONF],
+        /// a node recognized a leader that had not been elected in its term (Raft §5.2)
+        LeaderUnjustified = "leader-unjustified" from [ROLE],
         /// a node did not respond to a request that requires a response (Raft figure 2, thesis §4.2.1)
         RequestIgnored = "request-ignored" from [ROLE, CONF],
         /// a node reported its log or vote as durable without syncing a file (Raft figure 2)
@@ -52,6 +54,8 @@ invariant! {
         CampaignOutdated = "campaign-outdated" from [ROLE, LOG, CONF, COMMIT, APPLY],
         /// a follower campaigned before its election timeout had elapsed (Raft §5.2)
         CampaignPremature = "campaign-premature" from [ROLE],
+        /// a voter did not campaign although its election timeout had elapsed (Raft figure 2)
+        CampaignOverdue = "campaign-overdue" from [ROLE, CONF, COMMIT, APPLY],
         /// a node started an election without winning the pre-vote (thesis §9.6)
         PreVoteSkipped = "pre-vote-skipped" from [ROLE, CONF],
         /// a vote request misstated the candidate's last entry (Raft figure 2)
@@ -102,6 +106,10 @@ invariant! {
         TransferPremature = "transfer-premature" from [ROLE, LOG, TRANSFER],
         /// a leader sent TimeoutNow to a node that was not a transfer target (thesis §3.10)
         TransferUnrequested = "transfer-unrequested" from [ROLE, TRANSFER],
+        /// a leader accepted a proposal during a leadership transfer (thesis §3.10)
+        ProposalDuringTransfer = "proposal-during-transfer" from [ROLE, CONF, TRANSFER],
+        /// a leader with a responsive quorum ignored a member's ReadIndex requests (thesis §6.4)
+        ReadIndexIgnored = "read-index-ignored" from [ROLE, LOG, COMMIT, CONF],
         /// a new leader served a read before committing the entries it inherited (thesis §6.4)
         ReadPremature = "read-premature" from [ROLE, LOG, CONF],
         /// a node served a ReadIndex read that no quorum had confirmed (thesis §6.4)
@@ -121,11 +129,12 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
         // ANCHOR: variations
         EarlyVoteRequests => &[CandidacyNotDurable],
         EarlyElections => &[CampaignOutdated, CampaignPremature],
+        LateElections => &[CampaignOverdue],
         DisruptiveVotes => &[VoteDespiteLeader],
         SelectiveVotes => &[VoteRefused],
         UncappedHeartbeats => &[HeartbeatOvercommits],
         RedundantSnapshots => &[SnapshotRedundant],
-        EarlyTransfers => &[TransferPremature, TransferUnrequested],
+        EarlyTransfers => &[TransferPremature, TransferUnrequested, ProposalDuringTransfer],
         ExtendedLeases => &[LeaseExpired],
         DeferredSteps => &[
             TermIgnored,
@@ -133,7 +142,10 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
             QuorumUnchecked,
             ReplicationStalled,
             CampaignPremature,
+            CampaignOverdue,
             VoteDespiteLeader,
+            ProposalDuringTransfer,
+            ReadIndexIgnored,
             RefusalPremature,
         ],
         LateEvents => &[
@@ -143,6 +155,7 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
             SyncSkipped,
             VoteRequestWrong,
             NotLeader,
+            LeaderUnjustified,
             ReplicationWrong,
             CommitOverstated,
         ],
@@ -224,6 +237,19 @@ impl SystemProfile {
         profile
     }
 
+    /// Adjusts the profile for nodes that process at most `bytes_per_second`, if that is limited.
+    ///
+    /// A busy node misses ticks, which the trace doesn't show. Unless the CPU time is negligible,
+    /// the check therefore can't tell whether a campaign is overdue.
+    #[must_use]
+    pub fn with_cpu_bandwidth(mut self, bytes_per_second: Option<u64>) -> SystemProfile {
+        const NEGLIGIBLE_ABOVE: u64 = 100_000_000_000;
+        if bytes_per_second.is_some_and(|bandwidth| bandwidth <= NEGLIGIBLE_ABOVE) {
+            self.disable(&[Kind::CampaignOverdue]);
+        }
+        self
+    }
+
     /// Creates a profile that allows `variations` and makes no assumptions about the node settings.
     fn with(variations: &[RaftVariation]) -> SystemProfile {
         let mut profile =
@@ -281,6 +307,8 @@ pub(crate) struct Specification {
     links: PerNode<Vec<Vec<Message>>>,
     /// The latest vote of each node, as a term and a candidate.
     votes: PerNode<(u64, NodeId)>,
+    /// The latest term in which each node was the leader.
+    terms_led: PerNode<u64>,
     /// The latest write of each client, indexed by client ID.
     writes: Vec<Option<PendingWrite>>,
     /// The settings of each node. A setting is reset to its default if a fault invalidates it.
@@ -318,6 +346,9 @@ impl Specification {
                 match *raft_event {
                     RaftEvent::Vote { term, candidate } => {
                         self.votes[*node] = self.votes[*node].max((term, candidate));
+                    }
+                    RaftEvent::Role { role: Role::Leader, term, .. } => {
+                        self.terms_led[*node] = self.terms_led[*node].max(term);
                     }
                     RaftEvent::Proposed { request, forwarded: false } => {
                         if let Some(write) = self.write(OpId::from_request_id(request))
@@ -375,15 +406,25 @@ impl Specification {
                 }
             }
             EventKind::Start { node, .. } => self.knowledge[*node].restart(),
-            EventKind::Timer { node, .. } => self.knowledge[*node].timer = Some(event.seq),
+            EventKind::Timer { node, .. } => {
+                let knowledge = &mut self.knowledge[*node];
+                knowledge.timer = Some(event.seq);
+                knowledge.election_timer.input(Moment::of(event), false);
+            }
+            EventKind::Request { node, .. } => {
+                let turn = Moment { seq: event.cause, at: event.at };
+                self.knowledge[*node].election_timer.input(turn, false);
+            }
             EventKind::Disk { node, act, error, .. } => {
                 let knowledge = &mut self.knowledge[*node];
                 knowledge.turns_without_disk_io = TurnsWithoutDiskIo::default();
+                knowledge.election_timer.forget();
                 if matches!(act, EffectKind::Sync | EffectKind::SyncDir) && error.is_none() {
                     knowledge.synced = event.seq;
                 }
             }
-            EventKind::FaultStart { name, detail, .. } => self.invalidate_settings(name, detail),
+            EventKind::FaultStart { fault, name, detail } => self.start_fault(*fault, name, detail),
+            EventKind::FaultEnd { fault, .. } => self.end_fault(*fault),
             _ => {}
         }
     }
@@ -394,17 +435,23 @@ impl Specification {
         write.as_mut().filter(|write| write.id == id)
     }
 
-    /// Stops relying on the settings that a clock fault or a restart with new settings invalidates
-    /// on its target nodes.
-    fn invalidate_settings(&mut self, fault: &str, detail: &FaultDetail) {
+    /// Stops relying on the settings and timers that a fault invalidates on its target nodes.
+    fn start_fault(&mut self, fault: FaultId, name: &str, detail: &FaultDetail) {
         for node in detail.nodes.iter() {
-            match fault {
+            match name {
+                PAUSE_KIND | TICK_STALL_KIND => self.knowledge[node].election_timer.suspend(fault),
                 DRIFT_KIND | JUMP_KIND => self.settings[node].election_timeout = None,
                 RESTART_KIND if !detail.settings.is_empty() => {
                     self.settings[node] = Settings::default()
                 }
                 _ => {}
             }
+        }
+    }
+
+    fn end_fault(&mut self, fault: FaultId) {
+        for node in 1..=NodeSet::MAX {
+            self.knowledge[node].election_timer.resume(fault);
         }
     }
 
@@ -425,6 +472,7 @@ impl Specification {
             knowledge: &mut self.knowledge[node],
             replicas,
             votes: &self.votes,
+            terms_led: &self.terms_led,
             profile: &self.profile,
             violations,
         }

@@ -22,7 +22,7 @@ use squall_trace::Event;
 
 use super::knowledge::{
     Ineligible, Knowledge, Leadership, Message, Moment, Objection, OpenRequest, Peer, Position,
-    TurnsWithoutDiskIo, VoteRequest, request_slot,
+    TurnsWithoutDiskIo, UnansweredReads, VoteRequest, request_slot,
 };
 use super::{Kind, Settings, SystemProfile};
 use crate::configuration::{Configuration, node_list};
@@ -35,6 +35,10 @@ use crate::violation_log::ViolationLog;
 /// The maximum number of heartbeat rounds for which a leader may send no entries to a responsive
 /// follower that lacks them.
 const IDLE_ROUNDS_MAX: u64 = 8;
+
+/// The maximum number of consecutive ReadIndex requests from one member that a leader may leave
+/// unanswered although a quorum has confirmed them.
+const UNANSWERED_READS_MAX: u64 = 8;
 
 /// The number of turns without disk I/O after which a node is assumed to have no response waiting
 /// for a write.
@@ -63,6 +67,7 @@ pub(super) struct Step<'a> {
     pub(super) knowledge: &'a mut Knowledge,
     pub(super) replicas: &'a PerNode<Replica>,
     pub(super) votes: &'a PerNode<(u64, NodeId)>,
+    pub(super) terms_led: &'a PerNode<u64>,
     pub(super) profile: &'a SystemProfile,
     pub(super) violations: &'a mut ViolationLog,
 }
@@ -71,11 +76,16 @@ impl Step<'_> {
     /// Checks the preconditions for sending `message` to node `to`, and annotates the message with
     /// facts about its sender that later checks need.
     pub(super) fn send(&mut self, to: NodeId, message: &mut Message) {
-        message.responds_to = self.knowledge.peer(to).last_sent;
+        let peer = self.knowledge.peer(to);
+        (message.responds_to, message.last_heartbeat) = (peer.last_sent, peer.last_heartbeat);
         message.is_own_term = message.term <= self.state.term;
         self.knowledge.has_sent = true;
         if message.is_opaque {
-            return;
+            return self.knowledge.election_timer.forget();
+        }
+        if self.state.role == Role::Follower {
+            self.check_election_timer();
+            self.track_election_timer(message);
         }
         self.check_step_down();
         self.check_open_requests(to, message.kind);
@@ -109,8 +119,16 @@ impl Step<'_> {
     /// Checks the preconditions for a state change.
     #[inline]
     pub(super) fn transition(&mut self, event: &RaftEvent, requests: &Requests) {
+        if !matches!(event, RaftEvent::Proposed { .. }) {
+            self.check_election_timer();
+            self.knowledge.election_timer.forget();
+        }
         match *event {
-            RaftEvent::Role { role, term, .. } => self.change_role(role, term),
+            RaftEvent::Role { role, term, leader } => {
+                self.recognize_leader(leader, term);
+                self.change_role(role, term);
+            }
+            RaftEvent::Proposed { forwarded: false, .. } => self.propose(),
             RaftEvent::Vote { term, candidate } => {
                 self.knowledge.vote_changed = self.now.seq;
                 // A candidate that starts another election changes its term but not its role.
@@ -135,7 +153,7 @@ impl Step<'_> {
             }
             RaftEvent::Transfer { to } => {
                 let leadership = &mut self.knowledge.leadership;
-                leadership.transfer = Some((to, self.state.log.last_index(), self.now.seq));
+                leadership.transfer = Some((to, self.state.log.last_index(), self.now));
                 leadership.transfer_targets.insert(to);
                 leadership.quorum_round = leadership.rounds;
             }
@@ -174,6 +192,22 @@ impl Step<'_> {
             Role::Leader => self.lead(term),
         }
         self.knowledge.timer_reset = None;
+    }
+
+    /// Checks that the node that a follower regards as the leader of `term` has been elected.
+    fn recognize_leader(&mut self, leader: NodeId, term: u64) {
+        if (1..=NodeSet::MAX).contains(&leader)
+            && leader != self.node
+            && self.terms_led[leader] < term
+        {
+            violation!(
+                self,
+                LeaderUnjustified,
+                [self.state.since.role],
+                "regarded n{leader} as the leader of term {term}, although n{leader} had not been \
+                 elected in that term"
+            );
+        }
     }
 
     /// Stops expecting responses to vote and pre-vote requests. Once a node campaigns or leads, the
@@ -361,6 +395,15 @@ impl Step<'_> {
         } else {
             previous
         };
+        // Only a leadership transfer lets a follower skip the pre-vote.
+        if role == Role::Candidate
+            && was_follower
+            && needs_pre_vote
+            && timeout_now_term == Some(previous)
+            && !self.has_quorum(|_, peer| peer.pre_vote_granted >= Some(previous))
+        {
+            self.knowledge.transfer_campaign = Some(term);
+        }
         if role == Role::Candidate
             && needs_pre_vote
             && timeout_now_term < Some(previous)
@@ -373,6 +416,47 @@ impl Step<'_> {
                 [state.since.role, state.since.configuration],
                 "started an election for term {term} without a quorum of pre-votes: it had \
                  received no pre-vote for that term from {missing}"
+            );
+        }
+    }
+
+    /// Starts measuring the election timer of a follower that is sending `message`, provided that
+    /// it is eligible to campaign.
+    fn track_election_timer(&mut self, message: &Message) {
+        let state = self.state;
+        if matches!(message.kind, VoteResponse | PreVoteResponse) && message.reject != Some(true) {
+            self.knowledge.election_timer.forget();
+        }
+        // A node may wait until it has applied the committed entries, in case one of them changes
+        // the membership.
+        if state.applied >= state.commit
+            && state.configuration.is_some_and(|current| current.voters.contains(self.node))
+            && self.is_caused_by_input()
+        {
+            self.knowledge.election_timer.start(self.now, self.turn);
+        }
+    }
+
+    /// Checks that a voter campaigns within twice the minimum election timeout, unless it hears
+    /// from a leader or grants a vote. Refused and stale requests must not reset its timer.
+    #[inline]
+    fn check_election_timer(&mut self) {
+        let Settings { election_timeout, tick, .. } = *self.settings;
+        if let Some((since, elapsed)) =
+            self.knowledge.election_timer.elapsed(self.now, self.turn, tick)
+            && let Some(timeout) = election_timeout
+            && elapsed / 2 > timeout.saturating_add(tick)
+        {
+            self.knowledge.election_timer.forget();
+            let disturbance = self.knowledge.election_timer.last_disturbance.max(since.seq);
+            violation!(
+                self,
+                CampaignOverdue,
+                [self.state.since.configuration, since.seq, disturbance],
+                "did not campaign for {} ms, more than twice the election timeout of {} ms, although \
+                 it neither heard from a current leader nor granted a vote in that time",
+                elapsed / MILLISECOND,
+                timeout / MILLISECOND
             );
         }
     }
@@ -428,6 +512,7 @@ impl Step<'_> {
     fn request_vote(&mut self, request: &mut Message) {
         self.check_eligibility();
         let (term, state) = (request.term, self.state);
+        request.is_known_transfer = self.knowledge.transfer_campaign == Some(term);
         request.is_transfer = self.knowledge.has_opaque
             || self.knowledge.timeout_now_term.is_some_and(|told| told.saturating_add(1) >= term);
         if (state.role, state.term) == (Role::Candidate, term)
@@ -527,10 +612,12 @@ impl Step<'_> {
 
     /// Checks that a follower has a reason to refuse its vote: it has voted for another candidate,
     /// it has heard from the leader of this term, or the candidate's log is less up to date than
-    /// its own.
+    /// its own. Being a learner is not a reason, because the node may have missed its promotion
+    /// (thesis §4.1).
     fn refuse_vote(&mut self, to: NodeId, term: u64) {
         let (state, request) = (self.state, self.knowledge.peer(to).vote_request);
-        let could_vote = (state.role, state.term, request.term) == (Role::Follower, term, term)
+        let could_vote = matches!(state.role, Role::Follower | Role::Learner)
+            && (state.term, request.term) == (term, term)
             && [0, to].contains(&state.vote)
             && self.knowledge.leader_term < term
             && !self.knowledge.has_opaque;
@@ -542,8 +629,8 @@ impl Step<'_> {
                 self,
                 VoteRefused,
                 [state.log.seq_at(ours.index), request.seq],
-                "refused n{to} its vote for term {term}, although it had voted for no other node, \
-                 and n{to}'s log ends with {theirs} and its own with {ours}"
+                "refused to vote for n{to} in term {term}, although it had voted for no other node \
+                 and n{to}'s log was up to date: n{to} had {theirs}, and the voter had {ours}"
             );
         }
     }
@@ -592,6 +679,7 @@ impl Step<'_> {
         };
         for peer in &mut self.knowledge.peers {
             (peer.idle_rounds, peer.awaited_index) = (0, 0);
+            peer.unanswered_reads = UnansweredReads::default();
         }
         // If a peer's messages are opaque, fall back on the vote that it reported in its Raft
         // events.
@@ -675,6 +763,7 @@ impl Step<'_> {
         if self.knowledge.timer.take_if(|timer| *timer == self.turn).is_some() {
             self.knowledge.leadership.rounds += 1;
             self.check_quorum();
+            self.check_unanswered_reads();
         }
         let Peer { matched, is_opaque, idle_rounds, awaited_index, last_heard, .. } =
             *self.knowledge.peer(to);
@@ -948,6 +1037,7 @@ impl Step<'_> {
         knowledge.reconfigured_at = self.now.at;
         knowledge.leadership.quorum_round = knowledge.leadership.rounds;
         for (id, peer) in (0..).zip(&mut knowledge.peers) {
+            peer.unanswered_reads = UnansweredReads::default();
             // If a removed node is added again, it may come back with an empty log.
             if !new.members().contains(id) {
                 peer.awaited_index = state.log.last_index() + 1;
@@ -997,7 +1087,7 @@ impl Step<'_> {
             );
         }
         let Peer { matched, is_opaque, .. } = *self.knowledge.peer(to);
-        if let Some((target, end, seq)) = self.knowledge.leadership.transfer
+        if let Some((target, end, Moment { seq, .. })) = self.knowledge.leadership.transfer
             && target == to
             && matched.index_in(term) < end
             && !is_opaque
@@ -1009,6 +1099,56 @@ impl Step<'_> {
                 "told n{to} to take over as leader before it had received n{to}'s acknowledgment \
                  of index {end}"
             );
+        }
+    }
+
+    /// Checks that a leader accepts no proposals during a transfer, because its successor could
+    /// otherwise fall behind again. The leader may abandon the transfer after an election timeout
+    /// or a membership change.
+    fn propose(&mut self) {
+        if let Some((to, _, began)) = self.knowledge.leadership.transfer
+            && to != self.node
+            && self.state.role == Role::Leader
+            && self.state.since.configuration < began.seq
+            && let age = self.now.at.saturating_sub(began.at)
+            && age < self.settings.shortest_timeout()
+        {
+            violation!(
+                self,
+                ProposalDuringTransfer,
+                [began.seq],
+                "accepted a proposal {} ms after it began to transfer leadership to n{to}",
+                age / MILLISECOND
+            );
+        }
+    }
+
+    /// Checks that a leader doesn't keep ignoring a member's ReadIndex requests while a quorum
+    /// answers its heartbeats. Called once per round of heartbeats.
+    fn check_unanswered_reads(&mut self) {
+        let configuration = self.state.configuration.unwrap_or_default();
+        if !configuration.voters.contains(self.node) {
+            return;
+        }
+        for member in configuration.members().iter() {
+            let Some(request) = self.knowledge.peer(member).unanswered_reads.waiting else {
+                continue;
+            };
+            if !self.has_quorum(|_, peer| peer.answered_heartbeat > request) {
+                continue;
+            }
+            let reads = &mut self.knowledge.peer(member).unanswered_reads;
+            (reads.waiting, reads.confirmed) = (None, reads.confirmed + 1);
+            let UnansweredReads { first, confirmed, .. } = *reads;
+            if confirmed > UNANSWERED_READS_MAX {
+                violation!(
+                    self,
+                    ReadIndexIgnored,
+                    [first.unwrap_or(request), request],
+                    "left at least {confirmed} ReadIndex requests from n{member} unanswered, although \
+                     it was the leader and in contact with a quorum ({configuration})"
+                );
+            }
         }
     }
 
@@ -1026,6 +1166,7 @@ impl Step<'_> {
         }
         let is_checked = leads && !self.profile.allows(RaftVariation::ExtendedLeases);
         let mut peer = std::mem::take(self.knowledge.peer(to));
+        peer.unanswered_reads = UnansweredReads::default();
         let responded_to = peer.responded_to.seq;
         peer.confirm_read_requests(|delivered, _| {
             let confirms = |id, other: &Peer| {

@@ -56,9 +56,14 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new(contract: &Contract) -> Cluster {
+        Cluster::with_cpu_bandwidth(contract, None)
+    }
+
+    pub(super) fn with_cpu_bandwidth(contract: &Contract, bandwidth: Option<u64>) -> Cluster {
         let members = InitialMembers { voters: NodeSet::first_n(3), learners: set(&[4]) };
         let mut checker = Checker::new(members);
-        checker.set_system_profile(SystemProfile::new(contract, &PortableSettings::default()));
+        let profile = SystemProfile::new(contract, &PortableSettings::default());
+        checker.set_system_profile(profile.with_cpu_bandwidth(bandwidth));
         let mut cluster = Cluster { checker, seq: 0, now: 0, turns: [0; 5], sent: 0 };
         for node in 1..=4 {
             cluster.restart(node, 0, 0);
@@ -115,8 +120,16 @@ impl Cluster {
     }
 
     pub(super) fn drift(&mut self, node: NodeId) -> &mut Self {
+        self.start_fault(node, "drift")
+    }
+
+    pub(super) fn start_fault(&mut self, node: NodeId, name: &'static str) -> &mut Self {
         let detail = Box::new(FaultDetail::for_nodes("", set(&[node])));
-        self.event(0, EventKind::FaultStart { fault: 1, name: "drift".into(), detail })
+        self.event(0, EventKind::FaultStart { fault: 1, name: name.into(), detail })
+    }
+
+    pub(super) fn end_fault(&mut self, name: &'static str) -> &mut Self {
+        self.event(0, EventKind::FaultEnd { fault: 1, name: name.into() })
     }
 
     /// Sends a message that is lost.

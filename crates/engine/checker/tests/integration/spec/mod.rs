@@ -9,7 +9,7 @@ use squall_system::MessageKind::{
     Append, AppendResponse, HeartbeatResponse, Other, PreVote, PreVoteResponse, ReadIndex,
     ReadIndexResponse, Snapshot, TimeoutNow, Vote, VoteResponse,
 };
-use squall_system::Role::{Candidate, Follower, Leader, PreCandidate};
+use squall_system::Role::{Candidate, Follower, Leader, Learner, PreCandidate};
 use squall_system::{
     Capabilities, Contract, EntryKind, MessageSummary, Op, RaftEvent, RaftVariation, ReadPath,
     RestartContract,
@@ -166,7 +166,7 @@ fn vote_goes_to_an_up_to_date_candidate_that_asked_for_it() {
     stale_candidate().vote(2, 2, 3).sync(2).send(2, 3, grant).breaks("vote-for-stale-log");
     stale_candidate().send(2, 3, grant.with_reject(true)).conforms();
     stale_candidate().vote(2, 2, 1).sync(2).send(2, 1, grant).breaks("vote-unsolicited");
-    led().wait(200).campaign(3, 1, 2).breaks("vote-for-stale-log");
+    led().campaign(3, 1, 2).breaks("vote-for-stale-log");
 }
 
 #[test]
@@ -603,4 +603,106 @@ fn lease_binds_a_follower_that_has_restarted_or_moved_to_a_later_term() {
         asked(true, 150).conforms();
         asked(false, 100).conforms();
     }
+}
+
+#[test]
+fn follower_names_only_an_elected_leader() {
+    let follows = |leader, term| RaftEvent::Role { role: Follower, term, leader };
+    led().ping(3).report(3, follows(1, 1)).conforms();
+    led().ping(3).report(3, follows(2, 1)).breaks("leader-unjustified");
+    let mut cluster = led();
+    cluster.campaign(2, 2, 3).sync(2).request_vote(2, 2, 3);
+    cluster.report(3, follows(1, 2)).breaks("leader-unjustified");
+}
+
+#[test]
+fn voter_campaigns_within_two_election_timeouts() {
+    led().ping(3).wait(300).tick(3).role(3, PreCandidate, 1).conforms();
+    led().ping(3).wait(400).tick(3).role(3, PreCandidate, 1).breaks("campaign-overdue");
+    led().ping(3).wait(400).ping(3).breaks("campaign-overdue");
+    led().ping(3).wait(200).ping(3).wait(200).ping(3).conforms();
+    led().ping(4).wait(400).ping(4).conforms();
+    led_with(&allowing(&[RaftVariation::LateElections])).ping(3).wait(400).ping(3).conforms();
+}
+
+#[test]
+fn refused_request_does_not_reset_the_election_timer() {
+    let answered = |reject| {
+        let mut cluster = led();
+        cluster.ping(3).wait(200).deliver(2, 3, request(PreVote, 2, (1, 1)));
+        cluster.send(3, 2, message(PreVoteResponse, 2).with_reject(reject)).wait(200).ping(3);
+        cluster
+    };
+    answered(true).breaks("campaign-overdue");
+    answered(false).conforms();
+}
+
+#[test]
+fn campaign_is_not_overdue_if_the_node_may_have_missed_ticks() {
+    for fault in ["pause", "tick-stall"] {
+        let mut cluster = led();
+        cluster.ping(3).start_fault(3, fault).wait(400).ping(3).wait(400).end_fault(fault);
+        cluster.ping(3).conforms();
+        cluster.wait(400).ping(3).breaks("campaign-overdue");
+    }
+    led().drift(3).ping(3).wait(400).ping(3).conforms();
+    led().ping(3).wait(400).sync(3).ping(3).conforms();
+    let mut busy = led();
+    busy.ping(3).wait(400).deliver(1, 3, heartbeat(1, 0)).wait(50);
+    busy.send(3, 1, message(HeartbeatResponse, 1)).conforms();
+}
+
+#[test]
+fn campaign_is_never_overdue_on_a_slow_cpu() {
+    let cluster = |bandwidth| Cluster::with_cpu_bandwidth(&STRICT, Some(bandwidth));
+    cluster(1_000_000).elect(1, 1, 2).ping(3).wait(400).ping(3).conforms();
+    cluster(1_000_000_000_000).elect(1, 1, 2).ping(3).wait(400).ping(3).breaks("campaign-overdue");
+}
+
+#[test]
+fn learner_does_not_refuse_an_eligible_candidate() {
+    let mut cluster = fresh();
+    cluster.campaign(1, 1, 2).sync(1).request_vote(1, 1, 4).role(4, Learner, 1).sync(4);
+    cluster.send(4, 1, message(VoteResponse, 1).with_reject(true)).breaks("vote-refused");
+}
+
+#[test]
+fn follower_of_a_live_leader_answers_the_target_of_a_transfer() {
+    let ignored = |cluster: &mut Cluster| {
+        cluster.sync(2).deliver(2, 4, request(Vote, 2, (1, 1)));
+        for _ in 0..8 {
+            cluster.deliver(1, 4, heartbeat(1, 0)).send(4, 1, message(HeartbeatResponse, 1));
+        }
+    };
+    let mut cluster = led();
+    ignored(cluster.ping(4).hand_over(2).vote(2, 2, 2).role(2, Candidate, 2));
+    cluster.breaks("request-ignored");
+    let mut cluster = led();
+    ignored(cluster.ping(4).campaign(2, 2, 3));
+    cluster.conforms();
+}
+
+#[test]
+fn leader_accepts_no_proposals_during_a_transfer() {
+    let proposed = RaftEvent::Proposed { request: 1, forwarded: false };
+    let ended = RaftEvent::TransferEnded { to: 2, moved: false };
+    led().hand_over(2).wait(100).report(1, proposed).breaks("proposal-during-transfer");
+    led().hand_over(2).wait(150).report(1, proposed).conforms();
+    led().hand_over(2).report(1, ended).report(1, proposed).conforms();
+    led().hand_over(2).configure(1, 1, &[1, 3], &[]).report(1, proposed).conforms();
+}
+
+#[test]
+fn leader_answers_confirmed_read_index_requests() {
+    let asked = |round: fn(&mut Cluster) -> &mut Cluster| {
+        let mut cluster = led();
+        for _ in 0..20 {
+            round(cluster.deliver(4, 1, MessageSummary::new(ReadIndex)).tick(1));
+        }
+        cluster
+    };
+    asked(|cluster| cluster.ping(2)).breaks("read-index-ignored");
+    asked(|cluster| cluster.ping(2).send(1, 4, message(ReadIndexResponse, 1))).conforms();
+    // The learner's responses don't confirm the leader.
+    asked(|cluster| cluster.send(1, 4, append(1, (0, 0), 1, 0)).ping(4)).conforms();
 }
