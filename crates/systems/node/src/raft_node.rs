@@ -412,6 +412,10 @@ impl RaftNode {
         }
         if let Lifecycle::Leaving { step_down_at, halt_at } = self.lifecycle {
             self.leave(step_down_at, halt_at, effects);
+            // A snapshot that arrived before the leader was known may add this node back.
+            if self.lifecycle != Lifecycle::Halted {
+                self.install_received(effects);
+            }
             return;
         }
         self.log_forced_members();
