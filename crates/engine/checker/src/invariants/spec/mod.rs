@@ -343,22 +343,7 @@ impl Specification {
         match &event.kind {
             EventKind::Raft { node, raft_event } => {
                 self.step(event, *node, replicas, violations).transition(raft_event, requests);
-                match *raft_event {
-                    RaftEvent::Vote { term, candidate } => {
-                        self.votes[*node] = self.votes[*node].max((term, candidate));
-                    }
-                    RaftEvent::Role { role: Role::Leader, term, .. } => {
-                        self.terms_led[*node] = self.terms_led[*node].max(term);
-                    }
-                    RaftEvent::Proposed { request, forwarded: false } => {
-                        if let Some(write) = self.write(OpId::from_request_id(request))
-                            && write.id.request_id(write.attempt) == request
-                        {
-                            write.proposed = Some((*node, event.seq));
-                        }
-                    }
-                    _ => {}
-                }
+                self.record(*node, raft_event, event.seq);
             }
             EventKind::Send { message: id, summary, .. } => {
                 let mut message = Message::new(id.number, Moment::of(event), summary);
@@ -425,6 +410,27 @@ impl Specification {
             }
             EventKind::FaultStart { fault, name, detail } => self.start_fault(*fault, name, detail),
             EventKind::FaultEnd { fault, .. } => self.end_fault(*fault),
+            _ => {}
+        }
+    }
+
+    /// Records the votes, elections and proposals that later steps are checked against.
+    #[inline]
+    fn record(&mut self, node: NodeId, raft_event: &RaftEvent, seq: u64) {
+        match *raft_event {
+            RaftEvent::Vote { term, candidate } => {
+                self.votes[node] = self.votes[node].max((term, candidate));
+            }
+            RaftEvent::Role { role: Role::Leader, term, .. } => {
+                self.terms_led[node] = self.terms_led[node].max(term);
+            }
+            RaftEvent::Proposed { request, forwarded: false } => {
+                if let Some(write) = self.write(OpId::from_request_id(request))
+                    && write.id.request_id(write.attempt) == request
+                {
+                    write.proposed = Some((node, seq));
+                }
+            }
             _ => {}
         }
     }
