@@ -276,7 +276,7 @@ claims! {
     // Stalls.
     StayedDown {} "stopped and did not start again.",
     Ignored { from: NodeId, count: usize, since: DisplayTime }
-        "received {count} messages from n{from} since {since}, and sent it none.",
+        "has received {count} messages from n{from} since {since}, but has sent it none.",
     StoppedReplying { to: NodeId, request: String, reply: String, count: usize }
         "used to respond to `{request}` from n{to} with `{reply}`, but has received {count} more \
          since its last response.",
@@ -305,8 +305,8 @@ claims! {
         "requested no votes for term {term}, although counting itself it had pre-votes from \
          {votes}, which is a quorum ({configuration}).",
     IgnoredVoteRequests { from: NodeId, count: usize, since: DisplayTime }
-        "received {count} vote or pre-vote requests from n{from} since {since}, and responded to \
-         none.",
+        "has received {count} vote or pre-vote requests from n{from} since {since}, but has \
+         responded to none.",
     VoterNotAsked { voter: NodeId, since: DisplayTime }
         "has been campaigning, but has not requested a vote or pre-vote from n{voter} since \
          {since} or earlier, although n{voter} is a voter in its configuration.",
@@ -319,16 +319,17 @@ claims! {
     Silent { since: DisplayTime }
         "is a voter, but has sent no message since {since} or earlier, not even a vote request.",
     RejectionLoop { leader: NodeId, count: usize, since: DisplayTime }
-        "rejected entries from n{leader} {count} times since {since}.",
+        "has rejected entries from n{leader} {count} times since {since}.",
     NotBackingOff { to: NodeId, index: u64, count: usize, since: DisplayTime }
         "is still sending n{to} appends that follow index {index}, where their logs don't match. \
          n{to} has rejected {count} appends since {since}.",
     SnapshotLoop { to: NodeId, count: usize, since: DisplayTime }
-        "sent n{to} {count} snapshot messages since {since}.",
+        "has sent n{to} {count} snapshot messages since {since}.",
     SnapshotIgnored { from: NodeId, count: usize, since: DisplayTime }
-        "received {count} snapshot messages from n{from} since {since}, and installed no snapshot.",
+        "has received {count} snapshot messages from n{from} since {since}, but has installed no \
+         snapshot.",
     MessagesTooLarge { to: NodeId, count: usize, since: DisplayTime }
-        "sent n{to} {count} messages since {since} that were dropped because of their size.",
+        "has sent n{to} {count} messages since {since} that were dropped because of their size.",
     NotReplicating { to: NodeId, own: EntryPosition, theirs: EntryPosition, since: DisplayTime }
         "has sent n{to} neither entries nor a snapshot since at least {since}, although it is the \
          leader and n{to}'s log ends at {theirs}, while its own ends at {own}.",

@@ -199,6 +199,8 @@ struct Settings {
     has_leases: bool,
     /// The minimum election timeout, if it is known and the node's clock is accurate.
     election_timeout: Option<Nanos>,
+    /// The longest safe lease, which is the minimum election timeout, if that is known.
+    lease_max: Option<Nanos>,
     /// The minimum election timeout in ticks, if it is known.
     election_ticks: Option<u64>,
     tick: Nanos,
@@ -218,6 +220,7 @@ impl SystemProfile {
             has_leases: contract.capabilities.lease_reads
                 && !contract.variations.contains(&RaftVariation::ExtendedLeases),
             election_timeout: timeout,
+            lease_max: timeout,
             election_ticks: timeout.map(|timeout| timeout.div_ceil(requested.tick.max(1))),
             tick: requested.tick,
         };
@@ -298,6 +301,22 @@ struct PendingWrite {
     proposed: Option<(NodeId, u64)>,
 }
 
+/// The drift and jumps that have affected one node's clock.
+#[derive(Clone, Copy, Debug, Default)]
+struct ClockFaults {
+    /// The fault that currently makes the clock drift.
+    drift: Option<FaultId>,
+    /// The last time at which the clock jumped or stopped drifting.
+    last_ended: Option<Nanos>,
+}
+
+impl ClockFaults {
+    /// Returns whether the clock has drifted or jumped at or after `time`.
+    fn occurred_since(self, time: Nanos) -> bool {
+        self.drift.is_some() || self.last_ended >= Some(time)
+    }
+}
+
 /// The `spec` check, which validates every step of every node.
 #[derive(Debug, Default)]
 pub(crate) struct Specification {
@@ -313,6 +332,7 @@ pub(crate) struct Specification {
     writes: Vec<Option<PendingWrite>>,
     /// The settings of each node. A setting is reset to its default if a fault invalidates it.
     settings: PerNode<Settings>,
+    clock_faults: PerNode<ClockFaults>,
     /// Whether any message summary has had a kind other than `Other`. Until one does, every message
     /// is treated as opaque, regardless of the contract.
     has_message_types: bool,
@@ -408,8 +428,10 @@ impl Specification {
                     knowledge.synced = event.seq;
                 }
             }
-            EventKind::FaultStart { fault, name, detail } => self.start_fault(*fault, name, detail),
-            EventKind::FaultEnd { fault, .. } => self.end_fault(*fault),
+            EventKind::FaultStart { fault, name, detail } => {
+                self.start_fault(event.at, *fault, name, detail)
+            }
+            EventKind::FaultEnd { fault, .. } => self.end_fault(event.at, *fault),
             _ => {}
         }
     }
@@ -442,11 +464,18 @@ impl Specification {
     }
 
     /// Stops relying on the settings and timers that a fault invalidates on its target nodes.
-    fn start_fault(&mut self, fault: FaultId, name: &str, detail: &FaultDetail) {
+    fn start_fault(&mut self, now: Nanos, fault: FaultId, name: &str, detail: &FaultDetail) {
         for node in detail.nodes.iter() {
             match name {
                 PAUSE_KIND | TICK_STALL_KIND => self.knowledge[node].election_timer.suspend(fault),
-                DRIFT_KIND | JUMP_KIND => self.settings[node].election_timeout = None,
+                DRIFT_KIND => {
+                    self.settings[node].election_timeout = None;
+                    self.clock_faults[node].drift = Some(fault);
+                }
+                JUMP_KIND => {
+                    self.settings[node].election_timeout = None;
+                    self.clock_faults[node].last_ended = Some(now);
+                }
                 RESTART_KIND if !detail.settings.is_empty() => {
                     self.settings[node] = Settings::default()
                 }
@@ -455,9 +484,12 @@ impl Specification {
         }
     }
 
-    fn end_fault(&mut self, fault: FaultId) {
+    fn end_fault(&mut self, now: Nanos, fault: FaultId) {
         for node in 1..=NodeSet::MAX {
             self.knowledge[node].election_timer.resume(fault);
+            if self.clock_faults[node].drift == Some(fault) {
+                self.clock_faults[node] = ClockFaults { drift: None, last_ended: Some(now) };
+            }
         }
     }
 
@@ -479,6 +511,7 @@ impl Specification {
             replicas,
             votes: &self.votes,
             terms_led: &self.terms_led,
+            clock_faults: &self.clock_faults,
             profile: &self.profile,
             violations,
         }

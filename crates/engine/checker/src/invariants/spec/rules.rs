@@ -24,7 +24,7 @@ use super::knowledge::{
     Ineligible, Knowledge, Leadership, Message, Moment, Objection, OpenRequest, Peer, Position,
     TurnsWithoutDiskIo, UnansweredReads, VoteRequest, request_slot,
 };
-use super::{Kind, Settings, SystemProfile};
+use super::{ClockFaults, Kind, Settings, SystemProfile};
 use crate::configuration::{Configuration, node_list};
 use crate::invariants::inputs;
 use crate::per_node::PerNode;
@@ -68,6 +68,7 @@ pub(super) struct Step<'a> {
     pub(super) replicas: &'a PerNode<Replica>,
     pub(super) votes: &'a PerNode<(u64, NodeId)>,
     pub(super) terms_led: &'a PerNode<u64>,
+    pub(super) clock_faults: &'a PerNode<ClockFaults>,
     pub(super) profile: &'a SystemProfile,
     pub(super) violations: &'a mut ViolationLog,
 }
@@ -1242,6 +1243,10 @@ impl Step<'_> {
     /// A lease expires at most one election timeout after the leader sent the last message to which
     /// a quorum responded. Sending `TimeoutNow` also ends the lease, because the target may be
     /// elected at any time afterward.
+    ///
+    /// A slow clock on the leader doesn't extend the lease, because the followers measure the
+    /// timeout with their own clocks. If a follower's clock was also faulty, however, the two clocks
+    /// may agree, so that follower still counts toward the quorum.
     fn check_lease(&mut self, request: ReceivedRequest) {
         if let Some(seq) =
             self.knowledge.leadership.timeout_now_sent.filter(|seq| *seq < request.seq)
@@ -1253,10 +1258,15 @@ impl Step<'_> {
                 "served a lease read after it had told another node to take over as leader"
             );
         }
-        let Some(timeout) = self.settings.election_timeout else { return };
+        let Some(timeout) = self.settings.lease_max else { return };
         let earliest = request.at.saturating_sub(timeout);
+        let supports = |id, peer: &Peer| {
+            let renewed = peer.responded_to.at;
+            renewed >= earliest
+                || [self.node, id].iter().all(|id| self.clock_faults[*id].occurred_since(renewed))
+        };
         if self.knowledge.reconfigured_at < earliest
-            && let Some(shortfall) = self.missing_quorum(|_, peer| peer.responded_to.at >= earliest)
+            && let Some(shortfall) = self.missing_quorum(supports)
         {
             violation!(
                 self,

@@ -455,16 +455,41 @@ fn follower_read_is_confirmed_by_the_leaders_quorum() {
 
 #[test]
 fn lease_ends_with_the_election_timeout_or_a_transfer() {
-    let read =
-        |cluster: &mut Cluster| _ = cluster.request_read(1).serve_read(1, ReadPath::Lease, 1);
-    for (after, expected) in [(140, &[][..]), (160, &["lease-expired"])] {
-        let mut cluster = led();
-        read(cluster.wait(after));
-        assert_eq!(cluster.broken_rules(), expected);
+    read_from_lease(led().wait(140)).conforms();
+    read_from_lease(led().wait(160)).breaks("lease-expired");
+    read_from_lease(led().hand_over(2)).breaks("lease-expired");
+}
+
+fn read_from_lease(cluster: &mut Cluster) -> &mut Cluster {
+    cluster.request_read(1).serve_read(1, ReadPath::Lease, 1)
+}
+
+#[test]
+fn faulty_clock_does_not_extend_the_leaders_lease() {
+    for fault in ["drift", "jump"] {
+        read_from_lease(led().start_fault(1, fault).wait(140)).conforms();
+        read_from_lease(led().start_fault(1, fault).wait(160)).breaks("lease-expired");
+        read_from_lease(led().start_fault(2, fault).wait(160)).breaks("lease-expired");
     }
-    let mut cluster = led();
-    read(cluster.hand_over(2));
-    cluster.breaks("lease-expired");
+}
+
+#[test]
+fn lease_may_last_longer_if_a_quorum_shares_the_clock_fault() {
+    for fault in ["drift", "jump"] {
+        let shared = || {
+            let mut cluster = led();
+            cluster.start_fault(1, fault).start_fault(2, fault).wait(160);
+            cluster
+        };
+        read_from_lease(&mut shared()).conforms();
+        read_from_lease(shared().end_fault(fault).wait(1)).conforms();
+
+        // The fault has no effect on a lease that is renewed afterward.
+        let mut cluster = shared();
+        cluster.end_fault(fault).wait(1);
+        cluster.deliver(1, 2, heartbeat(1, 0)).deliver(2, 1, message(HeartbeatResponse, 1));
+        read_from_lease(cluster.wait(160)).breaks("lease-expired");
+    }
 }
 
 #[test]
