@@ -87,6 +87,7 @@ pub fn parse_scenario(
     let mut root = parse_tree(file_name, text, 0)?;
     let mut reader = Reader::new();
     overrides::apply_all(&mut reader, &mut root, overrides);
+    draw::restrict_to_overrides(&mut root, overrides);
     let mut scenario = sections::scenario(&mut reader, &root, stem(file_name));
     if let (Some(scenario), true) = (&mut scenario, reader.diagnostics.is_empty()) {
         scenario.draws = draw::draws(&mut reader, &root, stem(file_name), overrides);

@@ -233,14 +233,19 @@ pub struct SampledOptions {
     pub choices: Vec<Vec<Value>>,
 }
 
+/// Returns whether two key paths are equal, or one of them names a table that contains the other.
+pub(crate) fn key_paths_overlap(a: &str, b: &str) -> bool {
+    let within = |inner: &str, outer: &str| {
+        inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    };
+    within(a, b) || within(b, a)
+}
+
 impl SampledOptions {
     /// Returns `true` if `key` is one of the entry's key paths, or a parent or child of one.
     #[must_use]
     pub fn affects_key(&self, key: &str) -> bool {
-        let within = |inner: &str, outer: &str| {
-            inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-        };
-        self.keys.iter().any(|own| within(own, key) || within(key, own))
+        self.keys.iter().any(|own| key_paths_overlap(own, key))
     }
 
     /// Formats a choice as one `key=value` string per key, such as `cluster.nodes=3`.

@@ -3,7 +3,7 @@
 use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
 
-use super::draw::draws;
+use super::draw::{draws, restrict_to_overrides};
 use super::reader::Reader;
 use super::sections::{TOP_KEYS, scenario};
 use super::source::{Field, Node, Span, Value};
@@ -124,6 +124,7 @@ fn case(
         make_operations_optional(&mut tree);
     }
     overrides::apply_all(reader, &mut tree, overrides);
+    restrict_to_overrides(&mut tree, overrides);
     let name = based_on.as_deref().map_or(stem, super::stem);
     let mut scenario = scenario(reader, &tree, name);
     if let (Some(scenario), true) = (&mut scenario, reader.diagnostics.is_empty() && !pinned) {

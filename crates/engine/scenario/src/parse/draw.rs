@@ -15,8 +15,9 @@ use super::sections::{TOP_KEYS, entries, scenario};
 use super::settings::write_option;
 use super::source::{Field, Node, Span, Value};
 use super::{overrides, parse_scenario};
+use crate::aliases::canonical_key;
 use crate::faults::FaultDistribution;
-use crate::scenario::{SampledOptions, Scenario};
+use crate::scenario::{SampledOptions, Scenario, key_paths_overlap};
 
 /// The scenario sections whose keys a `[[draw]]` table may randomize.
 pub(crate) const DRAW_SECTIONS: &[&str] =
@@ -25,8 +26,55 @@ pub(crate) const DRAW_SECTIONS: &[&str] =
 /// The keys of a `[[draw]]` entry, each with its list of values.
 type ValueLists<'a> = Vec<(&'a Field, &'a [Node])>;
 
-/// Parses the `[[draw]]` tables of an otherwise valid scenario. A table is dropped if a `--set`
-/// flag overrides one of its keys.
+/// Restricts each `[[draw]]` table to the choices that agree with the `--set` flags, which must
+/// already have been applied to `root`.
+///
+/// The keys of a table depend on each other. For example, a table may turn off clock errors
+/// whenever it draws lease reads, and `--set workload.read=lease` should then do the same. The
+/// overridden keys are removed from the table, and the first remaining choice supplies the base
+/// values of the other keys. A table is left unchanged if none of its choices agrees.
+pub(super) fn restrict_to_overrides(root: &mut Node, flags: &[(String, String)]) {
+    if flags.is_empty() {
+        return;
+    }
+    let overridden: Vec<_> = flags.iter().map(|(key, _)| canonical_key("", key)).collect();
+    // Invalid tables are reported later, by `draws`.
+    let reader = &mut Reader::new();
+    let tables = root.get("draw").map_or(&[][..], Node::items).to_vec();
+    for (position, table) in tables.iter().enumerate() {
+        let (fixed, free): (ValueLists<'_>, ValueLists<'_>) = value_lists(reader, table)
+            .into_iter()
+            .flatten()
+            .partition(|(key, _)| overridden.contains(&key.name));
+        let is_partly_overridden = |(key, _): &(&Field, _)| {
+            overridden.iter().any(|flag| key_paths_overlap(flag, &key.name))
+        };
+        if fixed.is_empty() || free.is_empty() || free.iter().any(is_partly_overridden) {
+            continue;
+        }
+        let agrees = |nth: &usize| {
+            fixed.iter().all(|(key, values)| {
+                let given = key.name.split('.').try_fold(&*root, Node::get);
+                given.is_some_and(|given| json(&given.value) == json(&values[*nth].value))
+            })
+        };
+        let choices: Vec<usize> = (0..fixed[0].1.len()).filter(agrees).collect();
+        let Some(&first) = choices.first() else { continue };
+        let mut fields = Vec::new();
+        for (key, values) in free {
+            overrides::put(reader, root, &key.name, key.span, values[first].clone());
+            let mut field = key.clone();
+            field.node.value =
+                Value::List(choices.iter().map(|nth| values[*nth].clone()).collect());
+            fields.push(field);
+        }
+        let restricted = Node { span: table.span, value: Value::Table(fields) };
+        overrides::put(reader, root, &format!("draw.{position}"), table.span, restricted);
+    }
+}
+
+/// Parses the `[[draw]]` tables of an otherwise valid scenario. A table is dropped if it still has
+/// an overridden key after [`restrict_to_overrides`].
 pub(super) fn draws(
     reader: &mut Reader,
     root: &Node,
@@ -40,7 +88,7 @@ pub(super) fn draws(
         let choices: Vec<_> =
             (0..lines[0].1.len()).map(|nth| choice(reader, &lines, nth)).collect();
         let draw = SampledOptions { keys, choices: choices.into_iter().collect::<Option<_>>()? };
-        if flags.iter().any(|(key, _)| draw.affects_key(&crate::aliases::canonical_key("", key))) {
+        if flags.iter().any(|(key, _)| draw.affects_key(&canonical_key("", key))) {
             return None;
         }
         validate_choices(reader, root, stem, &lines);
@@ -108,6 +156,9 @@ fn choice(reader: &mut Reader, lines: &ValueLists<'_>, nth: usize) -> Option<Vec
 /// Checks that each alternative in a `[[draw]]` table yields a valid scenario. For each invalid
 /// alternative, reports its first error at the alternative's location.
 fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueLists<'_>) {
+    const HELP: &str = "each [[draw]] entry is checked on its own, so keys that depend on each other \
+        belong in the same entry";
+    let has_other_tables = root.get("draw").is_some_and(|tables| tables.items().len() > 1);
     for nth in 0..lines[0].1.len() {
         let mut tree = root.clone();
         let mut trial = Reader::new();
@@ -116,10 +167,16 @@ fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueL
         }
         let _ = scenario(&mut trial, &tree, stem);
         if let Some(diagnostic) = trial.diagnostics.first() {
-            let span: Span = lines[0].1[nth].span;
+            let is_culprit = |span: &Span| {
+                span.source == diagnostic.source
+                    && (span.start..span.end).contains(&diagnostic.span.start)
+            };
+            let mut spans = lines.iter().map(|(_, values)| values[nth].span);
+            let span = spans.find(is_culprit).unwrap_or(lines[0].1[nth].span);
             let message =
                 format!("drawing this value makes the scenario invalid: {}", diagnostic.message);
-            reader.error(diagnostic.code, message, span, diagnostic.label.clone());
+            reader.error(diagnostic.code, message, span, diagnostic.label.clone()).help =
+                diagnostic.help.clone().or_else(|| has_other_tables.then(|| HELP.to_owned()));
         }
     }
 }
@@ -310,6 +367,34 @@ unavailable = 2
         let (scenario, _) = scenario.resolve_sampled_options(|_, _| 1);
         assert_eq!((scenario.cluster.nodes, scenario.budget.unavailable), (7, Some(2)));
         assert!(read(TEXT, &[("draw", "[]")]).unwrap().draws.is_empty());
+    }
+
+    #[test]
+    fn override_keeps_the_choices_that_agree_with_it() {
+        let text = r#"
+            about = "a test"
+            [[draw]]
+            "node.election-ticks" = [15, 4, 4]
+            "node.heartbeat-ticks" = [6, 1, 2]
+            "node.tick" = ["10ms", "20ms", "30ms"]
+        "#;
+        let variants = |flags| {
+            let scenario = read(text, flags).unwrap();
+            let nodes = scenario.sampled_variants().map(|variant| variant.node);
+            nodes.map(|node| (node.election_ticks, node.heartbeat_ticks)).collect::<Vec<_>>()
+        };
+        // With the default heartbeat interval, an election timeout of 4 ticks would be invalid.
+        assert_eq!(variants(&[("node.election-ticks", "4")]), [(4, 1), (4, 2)]);
+        assert_eq!(variants(&[("node.election-ticks", "4"), ("node.tick", "30ms")]), [(4, 2)]);
+        assert_eq!(variants(&[("node.tick", "20ms"), ("node.tick", "10ms")]), [(15, 6)]);
+        assert_eq!(variants(&[("node.election-ticks", "15"), ("node.tick", "30ms")]), []);
+    }
+
+    #[test]
+    fn invalid_choice_is_reported_at_the_offending_value() {
+        let text = "about = \"a test\"\n[[draw]]\n\"cluster.nodes\" = [3]\n\"net.loss\" = [7]";
+        let diagnostics = parse_scenario("test.toml", text, &[]).unwrap_err();
+        assert_eq!(&text[diagnostics.list[0].span.clone()], "7");
     }
 
     #[test]
