@@ -49,7 +49,7 @@ use crate::invariants::event_order::EventOrder;
 use crate::invariants::leader_completeness::LeaderCompleteness;
 use crate::invariants::log_durability::LogKept;
 use crate::invariants::log_matching::LogMatching;
-use crate::invariants::spec::{Specification, SystemProfile};
+use crate::invariants::spec::{self, Specification, SystemProfile};
 use crate::invariants::sut::HaltCheck;
 use crate::invariants::term_monotonic::TermMonotonic;
 use crate::invariants::vote_durability::VoteKept;
@@ -302,6 +302,9 @@ impl Checker {
     }
 
     fn is_enabled(&self, name: &str) -> bool {
+        if name == spec::Kind::CHECK.name && self.spec.is_disabled_by_contract() {
+            return false;
+        }
         let available = self.violation_log.available();
         let is_available = |inputs: &RaftEventKinds| available.contains_all(*inputs);
         // Lost writes are also detected from the client history alone.

@@ -51,7 +51,7 @@ check! {
         NoMemberChange = "no-member-change",
         /// a leadership transfer did not complete in time
         NoTransfer = "no-transfer",
-        /// no leader was elected in time after healing
+        /// the cluster had no stable leader after healing
         NoLeader = "no-leader",
         /// operations or log entries remained uncommitted after healing
         NoCommit = "no-commit",

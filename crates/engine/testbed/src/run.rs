@@ -284,7 +284,7 @@ impl<'a, S: System> Simulator<'a, S> {
                 // progress.
                 return pending;
             }
-            let failure = LivenessFailure::new(Liveness::NoLeader, "no leader was elected");
+            let failure = LivenessFailure::new(Liveness::NoLeader, "the cluster has no leader");
             return Some(failure.with_nodes(healed.iter()));
         };
         let status = self.cluster.status(leader);

@@ -250,12 +250,14 @@ pub(crate) fn coverage_growth_messages(summary: &SweepSummary) -> impl Iterator<
     let scenarios = summary.scenarios.iter().filter(|one| one.run >= MIN_RUNS_FOR_GROWTH);
     scenarios.filter_map(|scenario| {
         let [.., half, all] = scenario.coverage_growth[..] else { return None };
+let added = match all.combinations - half.combinations {
+0 => "none, so more seeds are unlikely to improve coverage".to_owned(),
+added => format!("{} of them", format_thousands(added)),
+};
         Some(format!(
-            "{} reached {} combinations of coverage points and faults, {} of them only in the last \
-             {} seeds",
+            "{} reached {} combinations of coverage points and faults; the last {} seeds added {added}",
             scenario.name,
             format_thousands(all.combinations),
-            format_thousands(all.combinations - half.combinations),
             format_thousands(all.seeds - half.seeds),
         ))
     })

@@ -22,7 +22,8 @@ options! {
         pub reorder: Ppm = 0, OptionKind::Probability;
         /// Maximum extra delay of a message that is held back.
         pub reorder_hold: Nanos = 50 * MILLISECOND, OptionKind::Duration(0);
-        /// Whether each link delivers messages in order, like TCP. If set, `reorder` has no effect.
+        /// Whether each link delivers messages in order, like TCP. If set, `reorder` has no effect,
+        /// but a `hold` fault still reorders messages.
         pub in_order: bool = false, OptionKind::Flag;
         /// Maximum number of messages waiting in a node's mailbox. Further messages are dropped.
         pub mailbox: u32 = 4_096, OptionKind::Int(1, 1_000_000);

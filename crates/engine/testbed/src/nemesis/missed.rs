@@ -363,7 +363,8 @@ fn missed_fault(fault: &ScriptedFault, reason: MissReason) -> MissedFault {
                 "it matched no message, or made no difference to those that it matched".to_owned()
             }
             (Fault::Hold(_), MissReason::NoMessage) => {
-                "it was not triggered by a send, or the message was already delivered, dropped or held by another fault".to_owned()
+                "it delayed no message: the trigger was not a send, or the message was dropped, was \
+                 held by another fault, or did not arrive while this fault was active".to_owned()
             }
             _ => reason.message(),
         },

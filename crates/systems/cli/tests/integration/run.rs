@@ -199,6 +199,19 @@ fn dry_run_prints_plan_without_running() {
 }
 
 #[test]
+fn disabled_spec_check_is_reported_as_not_exercised() {
+    let tmp = TestDir::empty("disabled-spec");
+    for is_enabled in [true, false] {
+        let setting = format!("--set=node.check-spec={is_enabled}");
+        let result = tmp.run(&["run", "steady", "--seed=1", "--set=limits.duration=1s", &setting]);
+        let (_, unexercised) =
+            result.stdout.split_once("not exercised:").expect("a list of checks");
+        let mut words = unexercised.split([' ', ',', '\n']);
+        assert_eq!(words.any(|word| word == "spec"), !is_enabled, "{result:?}");
+    }
+}
+
+#[test]
 fn sampled_settings_are_printed_recorded_and_overridable() {
     let tmp = TestDir::empty("draw");
     let text = "about = \"a test\"\n[limits]\nduration = \"200ms\"\n\

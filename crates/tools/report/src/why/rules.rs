@@ -55,8 +55,7 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
             vec![trace.last_received(node, MessageKind::ReadIndexResponse, seq).map(|m| m.sent)]
         }
         Some(RaftEvent::Read { .. }) => {
-            let latest = |peer| trace.received(node, 0..seq).rfind(|(sent, _)| sent.from == peer);
-            let heard = trace.nodes.iter().map(|peer| Some(latest(peer)?.0.sent));
+            let heard = trace.nodes.iter().map(|peer| last_confirmation(trace, node, peer, seq));
             heard
                 .chain([transfer(trace, node, seq).map(|(_, event)| event), configuration])
                 .collect()
@@ -111,6 +110,20 @@ fn follower_progress<'a>(
         .sent(from, elected.seq..sent.seq)
         .rfind(|earlier| (earlier.to, earlier.fields.kind) == (to, MessageKind::Snapshot));
     [last_append_response(trace, from, to, sent.seq), snapshot.map(|snapshot| snapshot.sent)]
+}
+
+/// Returns the send event of the last message from `peer` that may have confirmed the leadership of
+/// `leader`.
+fn last_confirmation<'a>(
+    trace: &TraceIndex<'a>,
+    leader: NodeId,
+    peer: NodeId,
+    before: u64,
+) -> Option<&'a Event> {
+    let mut received = trace.received(leader, 0..before).map(|(message, _)| message);
+    let found = received
+        .rfind(|message| message.from == peer && message.fields.kind != MessageKind::ReadIndex);
+    found.map(|message| message.sent)
 }
 
 /// Returns the send event of the last append response that `leader` received from `follower`.

@@ -336,13 +336,21 @@ pub(crate) struct Specification {
     /// Whether any message summary has had a kind other than `Other`. Until one does, every message
     /// is treated as opaque, regardless of the contract.
     has_message_types: bool,
+    is_disabled_by_contract: bool,
 }
 
 impl Specification {
     pub(crate) fn new(profile: SystemProfile) -> Specification {
         let mut settings = PerNode::default();
         (1..=NodeSet::MAX).for_each(|node| settings[node] = profile.settings);
-        Specification { profile, settings, ..Specification::default() }
+        let is_disabled_by_contract =
+            profile.disabled.count_ones() as usize == Kind::CHECK.kinds.len();
+        Specification { profile, settings, is_disabled_by_contract, ..Specification::default() }
+    }
+
+    /// Returns whether the system's contract turns off every rule.
+    pub(crate) fn is_disabled_by_contract(&self) -> bool {
+        self.is_disabled_by_contract
     }
 
     /// Turns off all rules for the rest of the run. Called when an operator overrides the protocol

@@ -1196,8 +1196,8 @@ impl Step<'_> {
                         self,
                         ReadUnconfirmed,
                         [state.since.configuration, request.seq],
-                        "served a ReadIndex read although, since the request arrived, its \
-                         leadership could have been confirmed by only {shortfall}"
+                        "served a ReadIndex read although no quorum had confirmed its leadership \
+                         since the request arrived: confirmation could have come only from {shortfall}"
                     );
                 }
             }
@@ -1268,12 +1268,21 @@ impl Step<'_> {
         if self.knowledge.reconfigured_at < earliest
             && let Some(shortfall) = self.missing_quorum(supports)
         {
+            let clock = self.clock_faults[self.node];
+            let is_clock_sound =
+                self.has_quorum(|_, peer| !clock.occurred_since(peer.responded_to.at));
+            let note = if is_clock_sound {
+                ""
+            } else {
+                "; its clock had drifted or jumped during the lease"
+            };
             violation!(
                 self,
                 LeaseExpired,
                 [self.state.since.configuration, request.seq],
-                "served a lease read although, within the election timeout of {} ms, its \
-                 leadership could have been confirmed by only {shortfall}",
+                "served a lease read although no quorum had confirmed its leadership within the \
+                 election timeout of {} ms: confirmation could have come only from \
+                 {shortfall}{note}",
                 timeout / MILLISECOND
             );
         }

@@ -460,6 +460,18 @@ fn lease_ends_with_the_election_timeout_or_a_transfer() {
     read_from_lease(led().hand_over(2)).breaks("lease-expired");
 }
 
+#[test]
+fn expired_lease_cites_a_recent_clock_fault() {
+    let cites_clock = |cluster: &mut Cluster| {
+        read_from_lease(cluster.wait(160)).checker.violations()[0].message.contains("clock")
+    };
+    assert!(cites_clock(led().start_fault(1, "jump")));
+    assert!(!cites_clock(led().start_fault(2, "jump")));
+    let mut renewed = led();
+    renewed.start_fault(1, "jump").wait(1).deliver(1, 2, heartbeat(1, 0));
+    assert!(!cites_clock(renewed.deliver(2, 1, message(HeartbeatResponse, 1))));
+}
+
 fn read_from_lease(cluster: &mut Cluster) -> &mut Cluster {
     cluster.request_read(1).serve_read(1, ReadPath::Lease, 1)
 }

@@ -461,6 +461,7 @@ fn other_violations(violations: &[Violation]) -> Option<String> {
     let more = format_thousands(violations.len() as u64 - 1);
     match (violations.len(), signatures.is_empty()) {
         (1, _) => None,
+        (2, _) => Some(format!("One other violation in this run: {}.", violations[1].signature())),
         (_, true) => {
             Some(format!("Other violations in this run: {more}, all with the same signature."))
         }
