@@ -55,10 +55,8 @@ pub(super) fn dependencies<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Vec<
             vec![trace.last_received(node, MessageKind::ReadIndexResponse, seq).map(|m| m.sent)]
         }
         Some(RaftEvent::Read { .. }) => {
-            let heard = trace.nodes.iter().map(|peer| last_confirmation(trace, node, peer, seq));
-            heard
-                .chain([transfer(trace, node, seq).map(|(_, event)| event), configuration])
-                .collect()
+            let transfer = transfer(trace, node, seq).map(|(_, event)| event);
+            confirmations(trace, node, seq).chain([transfer, configuration]).collect()
         }
         Some(RaftEvent::Recovered { .. }) => vec![
             trace.history(node, Topic::Persisted, 0..seq).next_back(),
@@ -109,34 +107,33 @@ fn follower_progress<'a>(
     let snapshot = trace
         .sent(from, elected.seq..sent.seq)
         .rfind(|earlier| (earlier.to, earlier.fields.kind) == (to, MessageKind::Snapshot));
-    [last_append_response(trace, from, to, sent.seq), snapshot.map(|snapshot| snapshot.sent)]
+    let ack = last_from(trace, from, to, sent.seq, |kind| kind == MessageKind::AppendResponse);
+    [ack, snapshot.map(|snapshot| snapshot.sent)]
 }
 
-/// Returns the send event of the last message from `peer` that may have confirmed the leadership of
-/// `leader`.
-fn last_confirmation<'a>(
+/// Returns the send event of the last message from each peer that may have confirmed the leadership
+/// of `leader`.
+fn confirmations<'a>(
     trace: &TraceIndex<'a>,
     leader: NodeId,
+    before: u64,
+) -> impl Iterator<Item = Option<&'a Event>> {
+    let confirms = |kind| kind != MessageKind::ReadIndex;
+    trace.nodes.iter().map(move |peer| last_from(trace, leader, peer, before, confirms))
+}
+
+/// Returns the send event of the last message that `node` received from `peer` and whose kind
+/// satisfies `matches`.
+fn last_from<'a>(
+    trace: &TraceIndex<'a>,
+    node: NodeId,
     peer: NodeId,
     before: u64,
+    matches: impl Fn(MessageKind) -> bool,
 ) -> Option<&'a Event> {
-    let mut received = trace.received(leader, 0..before).map(|(message, _)| message);
-    let found = received
-        .rfind(|message| message.from == peer && message.fields.kind != MessageKind::ReadIndex);
+    let mut received = trace.received(node, 0..before).map(|(message, _)| message);
+    let found = received.rfind(|message| message.from == peer && matches(message.fields.kind));
     found.map(|message| message.sent)
-}
-
-/// Returns the send event of the last append response that `leader` received from `follower`.
-fn last_append_response<'a>(
-    trace: &TraceIndex<'a>,
-    leader: NodeId,
-    follower: NodeId,
-    before: u64,
-) -> Option<&'a Event> {
-    let mut received = trace.received(leader, 0..before).map(|(message, _)| message);
-    let found = received
-        .rfind(|reply| (reply.from, reply.fields.kind) == (follower, MessageKind::AppendResponse));
-    found.map(|reply| reply.sent)
 }
 
 /// Returns the last message of one of the given kinds that a node sent, other than a rejection.
@@ -624,7 +621,7 @@ pub(super) fn not_retransmitted(
     let mut sent = trace.sent(from, elected.seq..heartbeat.seq);
     let last = sent.rfind(|message| message.to == to && message.may_carry_entries());
     let since = appended.seq.max(last.map_or(elected.seq, |last| last.sent.seq));
-    let ack = last_append_response(trace, from, to, heartbeat.seq);
+    let ack = last_from(trace, from, to, heartbeat.seq, |kind| kind == MessageKind::AppendResponse);
     let responses = trace.received(from, since..heartbeat.seq).filter(|(response, _)| {
         (response.from, response.fields.kind) == (to, MessageKind::HeartbeatResponse)
     });
