@@ -21,8 +21,9 @@ type Node struct {
 	Learners []NodeID `json:"learners"`
 	// Join is set if a node without files must wait to be added to an existing cluster.
 	Join bool `json:"join"`
-	// HasPriorState is set if the node sent messages or replies in an earlier incarnation. If it has no
-	// files anyway, it has lost its vote and log, and must refuse to start.
+	// HasPriorState is set if the node sent messages or replies in an earlier incarnation, or had a
+	// durable term when its disk was wiped. If such a node has no files, it has lost its vote and log,
+	// and must refuse to start.
 	HasPriorState bool `json:"has_prior_state"`
 	// Files holds the contents of each file when the node started, by path.
 	Files map[string][]byte `json:"files"`

@@ -265,8 +265,9 @@ pub struct BootContext {
     /// Whether the node bootstraps a new cluster or joins an existing one. Only relevant if its
     /// data directory is empty.
     pub start: StartMode,
-    /// True if this node sent messages or replies in an earlier incarnation. If its data directory
-    /// is empty anyway, it has lost its vote and log and must refuse to start.
+    /// True if this node sent messages or replies in an earlier incarnation, or had a durable term
+    /// when its disk was wiped. If its data directory is empty, such a node has lost its vote and
+    /// log and must refuse to start.
     pub has_prior_state: bool,
     /// The node's random number generator. Each incarnation gets an independent stream.
     pub random: Box<dyn Random>,

@@ -121,7 +121,8 @@ impl Node {
         self.0.start_mode
     }
 
-    /// Returns `true` if this node sent any messages or replies before its latest restart.
+    /// Returns `true` if this node sent any messages or replies before its latest restart, or had a
+    /// durable term when its disk was wiped.
     ///
     /// If this is true but the data directory is empty, a Raft node has lost its vote and log, and
     /// must refuse to start.

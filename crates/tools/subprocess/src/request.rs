@@ -65,8 +65,8 @@ pub(crate) struct BootRequest {
     pub(crate) learners: JsonNodeSet,
     /// Whether a node without files must wait to be added to an existing cluster.
     pub(crate) join: bool,
-    /// Whether the node has sent messages or replies before. If so, it must not start without
-    /// files.
+    /// Whether the node has sent messages or replies before, or had a durable term when its disk
+    /// was wiped. If so, it must not start without files.
     pub(crate) has_prior_state: bool,
     /// A 64-bit random seed. It is sent as a decimal string because some JSON parsers can't
     /// represent 64-bit integers.

@@ -166,9 +166,11 @@ pub(crate) struct SimNode<S: System> {
     pub(super) system: Option<S>,
     pub(super) effects: Effects<S::Message>,
     pub(super) disk: Rc<RefCell<Disk>>,
-    /// Whether the node has ever sent a message or reply. If it has, it must not start from an
-    /// empty disk.
+    /// Whether the node must refuse to start from an empty disk, because it has sent a message or
+    /// reply, or because a wipe has erased its durable term.
     pub(super) has_prior_state: bool,
+    /// Whether the node has persisted or recovered a nonzero term on its current disk.
+    has_durable_term: bool,
     /// The end time of the current disk stall, and the fault that caused it.
     pub(crate) stall: (Nanos, FaultId),
     /// Whether a fault may have destroyed durable data on this node. Such nodes count toward
@@ -242,6 +244,7 @@ impl<S: System> SimNode<S> {
             effects: Effects::new(Rc::new(SharedDisk(Rc::clone(&disk)))),
             disk,
             has_prior_state: false,
+            has_durable_term: false,
             stall: (0, 0),
             may_have_lost_data: false,
             is_destroyed: false,
@@ -699,9 +702,14 @@ impl<S: System> SimNode<S> {
         if self.enforce(world, world.bounds().raft_event(&raft_event)).is_break() {
             return;
         }
-        if let RaftEvent::Role { role, term, .. } = raft_event {
-            (self.role, self.term) = (role, term);
-            (self.reported.role_events, self.reported.role) = (true, true);
+        match raft_event {
+            RaftEvent::Role { role, term, .. } => {
+                (self.role, self.term) = (role, term);
+                (self.reported.role_events, self.reported.role) = (true, true);
+            }
+            RaftEvent::Persisted { term: 1.., .. }
+            | RaftEvent::Recovered { term: Some(1..), .. } => self.has_durable_term = true,
+            _ => {}
         }
         let seq = world.record_raft_event(self.cause, self.id, raft_event);
         if let RaftEvent::Role { role: Role::Leader, .. } = raft_event {
@@ -1452,6 +1460,8 @@ impl<S: System> SimNode<S> {
     /// so it restarts as if it were new.
     pub(crate) fn wipe(&mut self, unnoticed: bool) {
         self.disk_mut().wipe();
+        // The checks treat a durable term as binding even if the node has never sent anything.
+        self.has_prior_state |= std::mem::take(&mut self.has_durable_term);
         if unnoticed {
             self.has_prior_state = false;
             self.allows_silent_loss = true;

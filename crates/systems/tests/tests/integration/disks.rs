@@ -352,3 +352,27 @@ fn removed_node_can_be_wiped_and_added_again() {
     assert!(run.first("k:node.halt node:n4").seq < run.first("k:disk.fault node:n4").seq);
     run.first("k:raft.apply node:n4 index:2 t:>1200ms");
 }
+
+#[test]
+fn wipe_is_noticed_by_node_that_has_a_durable_term_but_has_sent_nothing() {
+    let kill = "node = 'n1', for = '20ms', how = 'kill', effect = 1";
+    let cases = [
+        // The node is killed after it persists its term, and before it sends a message.
+        (format!("{kill}, of = 'send', place = 'before'"), "k:node.crash"),
+        // The node is killed before it syncs its term, and recovers the term from the page cache.
+        (format!("{kill}, of = 'sync', place = 'before'"), "k:raft.recovered term:1"),
+    ];
+    for (crash, trigger) in cases {
+        let text = format!(
+            "budget = {{ data-loss = 1 }}
+             fault = [
+               {{ crash = {{ at = '90ms', {crash} }} }},
+               {{ disk = {{ when = '{trigger}', for = '20ms', node = 'n1', what = 'wipe' }} }},
+             ]"
+        );
+        let run = crate::scripted::Run::new(&text, &[("node.pre-vote", "false")]);
+        assert_eq!(run.report.verdict, Verdict::Pass, "{trigger}");
+        assert_eq!(run.all("k:msg.send from:n1").len(), 0);
+        assert!(run.first("k:disk.fault node:n1").seq < run.first("k:node.halt node:n1").seq);
+    }
+}

@@ -14,8 +14,8 @@ use squall_trace::{Event, EventKind, Verdict};
 
 /// A durable key-value store.
 pub(crate) trait Engine: Sized {
-    /// Opens the store. If `has_lived` is true, the node has responded to clients before, so its
-    /// files must exist.
+    /// Opens the store. If `has_prior_state` is true, the node has responded to clients before,
+    /// so its files must exist.
     fn open(disk: DiskHandle, has_prior_state: bool) -> Result<Self, Halt>;
 
     /// Returns the value of `key`.
