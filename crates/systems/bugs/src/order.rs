@@ -62,7 +62,8 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     },
     InjectedBug {
         id: "send-before-completion",
-        description: "with `async-persist`, a write is treated as durable as soon as it is submitted",
+        description: "`async-persist` is forced on, and a write is treated as durable as soon as it \
+             is submitted",
         origin: "a pitfall of asynchronous storage, such as etcd's AsyncStorageWrites or \
              on_persist_ready in raft-rs",
         trigger: "the power fails before a submitted write completes",

@@ -238,7 +238,7 @@ pub(crate) fn availability(summary: &SweepSummary) -> Vec<String> {
     summary.scenarios.iter().for_each(|scenario| all.add(&scenario.availability));
     let waivers = all.progress_not_required.iter().map(|(reason, runs)| {
         let (runs, total) = (format_thousands(*runs), format_thousands(summary.run));
-        format!("progress was not always required in {runs} of {total} runs: {reason}")
+        format!("progress check paused in {runs} of {total} runs: {reason}")
     });
     let reads = longest("reads", |stats| stats.longest_read_outage);
     let writes = longest("writes", |stats| stats.longest_write_outage);

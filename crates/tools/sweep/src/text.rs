@@ -179,7 +179,11 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
         return;
     }
     let head = "coverage points (seeds / hits)";
-    text.push_str(&format!("\n  {head:<54}  required by\n"));
+    let (head, rest) = match required.is_empty() {
+        true => ("coverage points".to_owned(), ""),
+        false => (format!("{head:<54}  required by"), "others: "),
+    };
+    text.push_str(&format!("\n  {head}\n"));
     let (missing, there): (Vec<&CoverageRow>, Vec<&CoverageRow>) =
         required.iter().partition(|row| !row.missing_in.is_empty());
     for row in there.into_iter().chain(missing) {
@@ -198,6 +202,9 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
             text.push_str(&format!("      {}\n", wrap_text(&missing, 6, 6)));
         }
     }
+    if required.iter().any(|row| !row.missing_in.is_empty()) {
+        text.push_str("    hint: run more seeds, or pass `--no-require-coverage`\n");
+    }
     let never: Vec<&str> = others
         .iter()
         .filter(|row| row.seeds == 0 && row.needs.is_none())
@@ -205,7 +212,7 @@ fn write_coverage(text: &mut String, summary: &SweepSummary) {
         .collect();
     let unreachable = others.len() - reached - never.len();
     text.push_str(&format!(
-        "    others: {reached} reached, {unreachable} unreachable in this sweep\n"
+        "    {rest}{reached} reached, {unreachable} unreachable in this sweep\n"
     ));
     if !never.is_empty() {
         let names = never.iter().take(MAX_UNREACHED).copied().collect::<Vec<_>>().join(", ");

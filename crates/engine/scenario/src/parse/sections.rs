@@ -178,7 +178,10 @@ fn cluster(reader: &mut Reader, top: Table<'_>) -> ClusterOptions {
         reader.error("S022", message, span, "expected 1 to 63 nodes");
     } else if total > NodeSet::MAX {
         let message = format!("invalid cluster size {total}");
-        let label = "expected 1 to 63 nodes, including learners and spares";
+        let ClusterOptions { nodes, learners, spares, .. } = cluster;
+        let label = format!(
+            "expected 1 to 63 in total (nodes: {nodes}, learners: {learners}, spares: {spares})"
+        );
         reader.error("S022", message, span, label);
     }
     // If the counts are invalid, validating names against them would only cause follow-up errors.

@@ -331,7 +331,7 @@ fn clusters_have_1_to_63_nodes() {
         "[cluster]\nnodes = 60\nspares = 4",
         "S022",
         "60",
-        &["including learners and spares"],
+        &["expected 1 to 63 in total (nodes: "],
     );
     assert_error("[cluster]\nnodes = -1", "S018", "-1", &["-1 is out of range"]);
 }

@@ -231,6 +231,8 @@ fn unsupported_setting_is_reported_and_is_an_error_on_the_command_line() {
     tmp.write("s.toml", format!("{SCENARIO}[node]\nsnapshot-every = 3\n"));
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
     assert!(result.code == 0 && result.stdout.contains("node.snapshot-every"), "{result:?}");
+    let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1"]);
+    assert!(result.code == 100 && result.stdout.contains("node.snapshot-every"), "{result:?}");
     let json = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]).json();
     assert!(json["skipped"].to_string().contains("node.snapshot-every"), "{json}");
     let result = run(&tmp, "", &["run", "s.toml", "--set", "node.snapshot-every=4"]);

@@ -254,6 +254,18 @@ impl RunResult<'_> {
             .collect()
     }
 
+    /// Lists the skipped settings and faults without the reasons, so that a failure is not blamed on
+    /// them.
+    fn format_skipped_briefly(&self) -> String {
+        let mut items: Vec<&str> = self.report.unsupported.keys().map(|key| &*key.item).collect();
+        items.dedup();
+        if items.is_empty() {
+            return String::new();
+        }
+        let text = format!("unsupported by this system: {}", items.join(", "));
+        detail("skipped", &wrap_text(&text, DETAIL_COLUMN, DETAIL_COLUMN))
+    }
+
     /// Lists the required faults and operations that had no effect, with a hint on how to mark them
     /// as optional.
     fn format_missed_faults(&self) -> String {
@@ -310,6 +322,7 @@ impl RunResult<'_> {
                 .map_or(String::new(), |more| format!("  {}", wrap_text(&more, 2, 2))),
             detail("verified", &verified)
                 + &self.format_missed_faults()
+                + &self.format_skipped_briefly()
                 + &evidence(first)
                 + &longest_outages(&self.report.availability)
                     .map_or(String::new(), |text| detail("outage", &text))
@@ -464,6 +477,9 @@ fn other_violations(violations: &[Violation]) -> Option<String> {
         (2, _) => Some(format!("One other violation in this run: {}.", violations[1].signature())),
         (_, true) => {
             Some(format!("Other violations in this run: {more}, all with the same signature."))
+        }
+        (total, _) if total == signatures.len() + 1 => {
+            Some(format!("Other violations in this run: {}.", signatures.join(", ")))
         }
         _ => Some(format!(
             "Other violations in this run: {more}, including {}.",
