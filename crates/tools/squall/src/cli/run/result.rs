@@ -262,7 +262,7 @@ impl RunResult<'_> {
         if items.is_empty() {
             return String::new();
         }
-        let text = format!("unsupported by this system: {}", items.join(", "));
+        let text = format!("not fully supported by this system: {}", items.join(", "));
         detail("skipped", &wrap_text(&text, DETAIL_COLUMN, DETAIL_COLUMN))
     }
 
