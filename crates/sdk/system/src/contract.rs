@@ -95,7 +95,8 @@ crate::named! {
         /// accept proposals during the transfer.
         EarlyTransfers = "early-transfers",
         /// A leader may answer a follower's ReadIndex request from its lease, and the lease may
-        /// outlast the minimum election timeout or a leadership transfer.
+        /// outlast the minimum election timeout or a leadership transfer. A follower may vote right
+        /// after it restarts.
         ExtendedLeases = "extended-leases",
         /// A node may queue, reorder or drop the messages that are delivered to it, and postpone
         /// the steps that they call for. This is true of any node that runs several tasks.

@@ -28,7 +28,13 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "Squall's reference node before c8c9c58; the check_quorum lease in raft-rs",
         trigger: "a node restarts or sees a higher term, and an election follows before the lease \
              expires",
-        expected: &["spec/vote-despite-leader", "lease", "read-freshness", "linearizable"],
+        expected: &[
+            "spec/vote-despite-leader",
+            "spec/vote-after-restart",
+            "lease",
+            "read-freshness",
+            "linearizable",
+        ],
         scenario: "lease-storm",
         max_seeds: 600,
         injection: InjectionPoint::Input(bypass_lease),

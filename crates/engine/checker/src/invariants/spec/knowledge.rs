@@ -157,6 +157,8 @@ pub(super) struct Knowledge {
     pub(super) has_sent: bool,
     /// Whether an opaque message has been delivered.
     pub(super) has_opaque: bool,
+    /// The event that started this incarnation of the node.
+    started: Moment,
     /// The highest term in any delivered message, excluding terms that a pre-vote only proposed.
     pub(super) term: u64,
     /// The highest term in any append, heartbeat or snapshot delivered from a leader.
@@ -460,6 +462,9 @@ pub(super) enum Objection {
     StaleLog { theirs: Position, ours: Position, seq: u64 },
     /// The voter heard from a leader only `age` nanoseconds before the request arrived.
     LiveLeader { contact: Contact, age: Nanos },
+    /// The voter restarted only `age` nanoseconds before the request arrived, so it can't tell
+    /// whether the lease that `contact` extended has expired.
+    RecentRestart { contact: Contact, started: u64, age: Nanos },
 }
 
 impl Settings {
@@ -475,9 +480,10 @@ impl Settings {
 impl Knowledge {
     /// Clears the knowledge of a node that has restarted. Keeps the last term in which it was
     /// leader, because some systems remain leader across a restart.
-    pub(super) fn restart(&mut self) {
+    pub(super) fn restart(&mut self, started: Moment) {
         let leadership = Leadership { term: self.leadership.term, ..Leadership::default() };
-        *self = Knowledge { leadership, lease_contact: self.lease_contact, ..Knowledge::default() };
+        let lease_contact = self.lease_contact;
+        *self = Knowledge { started, leadership, lease_contact, ..Knowledge::default() };
     }
 
     #[inline]
@@ -705,12 +711,22 @@ impl Knowledge {
         });
         let leased = self.lease_contact.filter(|_| settings.has_leases);
         let live_leader = followed.or(leased).and_then(|contact| {
-            let age = now.at - contact.delivered.at;
             let is_released = request.is_transfer
                 || self.timeout_now_term >= Some(contact.term)
                 || self.has_opaque;
-            (!is_released && term > contact.term && age < settings.shortest_timeout())
-                .then_some(Objection::LiveLeader { contact, age })
+            let (age, uptime) = (now.at - contact.delivered.at, now.at - self.started.at);
+            if is_released || term <= contact.term {
+                None
+            } else if age < settings.shortest_timeout() {
+                Some(Objection::LiveLeader { contact, age })
+            } else {
+                let started = self.started.seq;
+                (uptime < settings.shortest_timeout()).then_some(Objection::RecentRestart {
+                    contact,
+                    started,
+                    age: uptime,
+                })
+            }
         });
         let objection = stale_log.or(live_leader);
         let peer = element(&mut self.peers, from);

@@ -68,6 +68,8 @@ invariant! {
         VoteForStaleLog = "vote-for-stale-log" from [ROLE, LOG],
         /// a node voted although it had just heard from a leader (thesis §4.2.3)
         VoteDespiteLeader = "vote-despite-leader" from [ROLE],
+        /// with leases, a node voted within an election timeout of restarting (thesis §6.4.1)
+        VoteAfterRestart = "vote-after-restart" from [ROLE],
         /// a node sent its vote before the vote was durable (Raft figure 2)
         VoteNotDurable = "vote-not-durable" from [VOTE, PERSISTED, RECOVERED],
         /// a node refused its vote to an eligible candidate (Raft figure 2)
@@ -130,12 +132,12 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
         EarlyVoteRequests => &[CandidacyNotDurable],
         EarlyElections => &[CampaignOutdated, CampaignPremature],
         LateElections => &[CampaignOverdue],
-        DisruptiveVotes => &[VoteDespiteLeader],
+        DisruptiveVotes => &[VoteDespiteLeader, VoteAfterRestart],
         SelectiveVotes => &[VoteRefused],
         UncappedHeartbeats => &[HeartbeatOvercommits],
         RedundantSnapshots => &[SnapshotRedundant],
         EarlyTransfers => &[TransferPremature, TransferUnrequested, ProposalDuringTransfer],
-        ExtendedLeases => &[LeaseExpired],
+        ExtendedLeases => &[LeaseExpired, VoteAfterRestart],
         DeferredSteps => &[
             TermIgnored,
             RequestIgnored,
@@ -144,6 +146,7 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
             CampaignPremature,
             CampaignOverdue,
             VoteDespiteLeader,
+            VoteAfterRestart,
             ProposalDuringTransfer,
             ReadIndexIgnored,
             RefusalPremature,
@@ -418,7 +421,7 @@ impl Specification {
                     self.step(event, by, replicas, violations).refuse_write(*id, sent, seq);
                 }
             }
-            EventKind::Start { node, .. } => self.knowledge[*node].restart(),
+            EventKind::Start { node, .. } => self.knowledge[*node].restart(Moment::of(event)),
             EventKind::Timer { node, .. } => {
                 let knowledge = &mut self.knowledge[*node];
                 knowledge.timer = Some(event.seq);

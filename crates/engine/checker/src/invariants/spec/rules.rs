@@ -576,7 +576,8 @@ impl Step<'_> {
     ///
     /// The candidate must have requested the vote, and its log must be at least as up to date as
     /// the voter's. With check-quorum or leases, a node that has recently heard from its leader may
-    /// vote only during a leadership transfer.
+    /// vote only during a leadership transfer. With leases, the same holds for a node that has just
+    /// restarted, because it has forgotten when it last heard from its leader.
     fn grant(&mut self, to: NodeId, term: u64, ballot: &str, request: VoteRequest) {
         if self.knowledge.peer(to).is_opaque {
             return;
@@ -606,6 +607,16 @@ impl Step<'_> {
                  n{} only {} ms before the request",
                 contact.from,
                 age / MILLISECOND
+            ),
+            Some(Objection::RecentRestart { contact, started, age }) => violation!(
+                self,
+                VoteAfterRestart,
+                [contact.delivered.seq, started, request.seq],
+                "granted n{to} a {ballot} for term {term} that was requested only {} ms after it \
+                 restarted, without waiting an election timeout for any lease of its former \
+                 leader n{} to expire",
+                age / MILLISECOND,
+                contact.from
             ),
             None => {}
         }

@@ -643,6 +643,38 @@ fn lease_binds_a_follower_that_has_restarted_or_moved_to_a_later_term() {
 }
 
 #[test]
+fn with_leases_a_restarted_node_waits_an_election_timeout_before_voting() {
+    let capabilities = Capabilities { lease_reads: true, ..STRICT.capabilities };
+    let leases = Contract { capabilities, ..STRICT };
+    let restarted = |contract: &Contract| {
+        let mut cluster = led_with(contract);
+        cluster.ping(3).wait(1_000).restart(3, 1, 0);
+        cluster
+    };
+    let asked = |contract: &Contract, uptime| {
+        let mut cluster = restarted(contract);
+        cluster.wait(uptime).deliver(2, 3, request(PreVote, 2, (1, 1)));
+        cluster.send(3, 2, accept(PreVoteResponse, 2));
+        cluster
+    };
+    asked(&leases, 100).breaks("vote-after-restart");
+    asked(&leases, 150).conforms();
+    asked(&STRICT, 100).conforms();
+    asked(&Contract { variations: &[RaftVariation::ExtendedLeases], ..leases }, 100).conforms();
+
+    // A leader gives up its lease when it transfers leadership.
+    let mut transfer = restarted(&leases);
+    transfer.hand_over(2).vote(2, 2, 2).role(2, Candidate, 2).sync(2).request_vote(2, 2, 3);
+    transfer.vote(3, 2, 2).sync(3).send(3, 2, accept(VoteResponse, 2)).conforms();
+
+    // A node that has never had a leader can't have extended a lease.
+    Cluster::new(&leases)
+        .deliver(2, 3, request(PreVote, 1, (0, 0)))
+        .send(3, 2, accept(PreVoteResponse, 1))
+        .conforms();
+}
+
+#[test]
 fn follower_names_only_an_elected_leader() {
     let follows = |leader, term| RaftEvent::Role { role: Follower, term, leader };
     led().ping(3).report(3, follows(1, 1)).conforms();
