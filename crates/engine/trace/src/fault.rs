@@ -4,6 +4,7 @@ use std::fmt;
 
 use squall_history::CowStr;
 use squall_history::line::parse_prefixed_number;
+use squall_system::options::OptionValue;
 use squall_system::{AdminRequest, ConfigOverrides, NodeId, NodeSet};
 
 use crate::codec::{Groups, Links, NonEmptyNodes, NonEmptyText, Settings, action_name, fields};
@@ -94,6 +95,20 @@ impl FaultDetail {
         let node =
             |name| parse_prefixed_number(name, 'n').filter(|id| (1..=NodeSet::MAX).contains(id));
         nodes.trim_matches(['{', '}']).split(' ').map(node).collect()
+    }
+
+    /// Returns the integer and boolean settings that a `restart` fault overrides on its target
+    /// nodes.
+    #[must_use]
+    pub fn config_overrides(&self) -> ConfigOverrides {
+        let overrides = self.settings.iter().filter_map(|(name, value)| {
+            let value = match value {
+                FaultParameter::Number(number) => OptionValue::Int((*number).try_into().ok()?),
+                FaultParameter::Text(text) => OptionValue::Flag(text.parse().ok()?),
+            };
+            Some((name.clone(), value))
+        });
+        ConfigOverrides(overrides.collect())
     }
 
     /// Adds a numeric parameter. If the value has a unit, `name` must end in it, as in `every_ns`.

@@ -20,8 +20,8 @@ mod rules;
 use squall_history::violation::ViolationKind as _;
 use squall_history::{OpId, Outcome};
 use squall_system::{
-    Contract, EffectKind, MessageKind, Nanos, NodeId, NodeSet, PortableSettings, RaftEvent,
-    RaftVariation, RestartContract, Role,
+    ConfigOverrides, Contract, EffectKind, MessageKind, Nanos, NodeId, NodeSet, PortableSettings,
+    RaftEvent, RaftVariation, RestartContract, Role, Support,
 };
 use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, PAUSE_KIND, RESTART_KIND, TICK_STALL_KIND};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, MessageId};
@@ -187,7 +187,8 @@ pub struct SystemProfile {
     variations: u32,
     /// A bit set of the rules that are turned off.
     disabled: u64,
-    settings: Settings,
+    /// The system's contract and the scenario's node settings, if they are known.
+    declared: Option<(Contract, PortableSettings)>,
 }
 
 /// The node settings that the rules rely on. The default values make no assumptions about the node.
@@ -209,14 +210,12 @@ struct Settings {
     tick: Nanos,
 }
 
-impl SystemProfile {
-    /// Creates the profile of a system whose nodes are started with the `requested` settings.
-    #[must_use]
-    pub fn new(contract: &Contract, requested: &PortableSettings) -> SystemProfile {
+impl Settings {
+    fn new(contract: &Contract, requested: &PortableSettings) -> Settings {
         let support = &contract.settings;
         let check_quorum = support.check_quorum.effective_value(requested.check_quorum);
         let timeout = support.election_timeout.effective_value(requested.election_timeout());
-        let settings = Settings {
+        Settings {
             pre_vote: support.pre_vote.effective_value(requested.pre_vote) == Some(true),
             check_quorum: check_quorum == Some(true),
             has_no_leases: !contract.capabilities.lease_reads && check_quorum.is_some(),
@@ -226,8 +225,16 @@ impl SystemProfile {
             lease_max: timeout,
             election_ticks: timeout.map(|timeout| timeout.div_ceil(requested.tick.max(1))),
             tick: requested.tick,
-        };
-        let mut profile = SystemProfile { settings, ..SystemProfile::with(contract.variations) };
+        }
+    }
+}
+
+impl SystemProfile {
+    /// Creates the profile of a system whose nodes are started with the `requested` settings.
+    #[must_use]
+    pub fn new(contract: &Contract, requested: &PortableSettings) -> SystemProfile {
+        let declared = Some((*contract, *requested));
+        let mut profile = SystemProfile { declared, ..SystemProfile::with(contract.variations) };
         if contract.restart == RestartContract::Volatile {
             profile.disable(&DURABILITY_RULES);
         }
@@ -258,13 +265,33 @@ impl SystemProfile {
 
     /// Creates a profile that allows `variations` and makes no assumptions about the node settings.
     fn with(variations: &[RaftVariation]) -> SystemProfile {
-        let mut profile =
-            SystemProfile { variations: 0, disabled: 0, settings: Settings::default() };
+        let mut profile = SystemProfile { variations: 0, disabled: 0, declared: None };
         for &variation in variations {
             profile.variations |= 1 << variation as u32;
             profile.disable(rules_relaxed_by(variation));
         }
         profile
+    }
+
+    /// Returns the settings of a node that starts with `overrides`.
+    ///
+    /// A system may ignore an override, so a setting is unknown if the override changes it. The
+    /// contract may not describe another release, so all settings of such a node are unknown.
+    fn settings(&self, overrides: &ConfigOverrides) -> Settings {
+        let declared = self.declared.filter(|_| overrides.target_release().is_none());
+        let Some((mut contract, original)) = declared else { return Settings::default() };
+        let (support, mut changed) = (&mut contract.settings, original);
+        overrides.apply(&mut changed);
+        if changed.pre_vote != original.pre_vote {
+            support.pre_vote = Support::Unknown;
+        }
+        if changed.check_quorum != original.check_quorum {
+            support.check_quorum = Support::Unknown;
+        }
+        if changed.election_timeout() != original.election_timeout() {
+            support.election_timeout = Support::Unknown;
+        }
+        Settings::new(&contract, &original)
     }
 
     fn disable(&mut self, rules: &[Kind]) {
@@ -333,8 +360,10 @@ pub(crate) struct Specification {
     terms_led: PerNode<u64>,
     /// The latest write of each client, indexed by client ID.
     writes: Vec<Option<PendingWrite>>,
-    /// The settings of each node. A setting is reset to its default if a fault invalidates it.
+    /// The settings of each node's current incarnation.
     settings: PerNode<Settings>,
+    /// The overrides that each node starts with, from the latest `restart` fault that targeted it.
+    overrides: PerNode<ConfigOverrides>,
     clock_faults: PerNode<ClockFaults>,
     /// Whether any message summary has had a kind other than `Other`. Until one does, every message
     /// is treated as opaque, regardless of the contract.
@@ -344,11 +373,9 @@ pub(crate) struct Specification {
 
 impl Specification {
     pub(crate) fn new(profile: SystemProfile) -> Specification {
-        let mut settings = PerNode::default();
-        (1..=NodeSet::MAX).for_each(|node| settings[node] = profile.settings);
         let is_disabled_by_contract =
             profile.disabled.count_ones() as usize == Kind::CHECK.kinds.len();
-        Specification { profile, settings, is_disabled_by_contract, ..Specification::default() }
+        Specification { profile, is_disabled_by_contract, ..Specification::default() }
     }
 
     /// Returns whether the system's contract turns off every rule.
@@ -421,7 +448,7 @@ impl Specification {
                     self.step(event, by, replicas, violations).refuse_write(*id, sent, seq);
                 }
             }
-            EventKind::Start { node, .. } => self.knowledge[*node].restart(Moment::of(event)),
+            EventKind::Start { node, .. } => self.start_node(*node, Moment::of(event)),
             EventKind::Timer { node, .. } => {
                 let knowledge = &mut self.knowledge[*node];
                 knowledge.timer = Some(event.seq);
@@ -474,7 +501,16 @@ impl Specification {
         write.as_mut().filter(|write| write.id == id)
     }
 
-    /// Stops relying on the settings and timers that a fault invalidates on its target nodes.
+    fn start_node(&mut self, node: NodeId, now: Moment) {
+        self.knowledge[node].restart(now);
+        self.settings[node] = self.profile.settings(&self.overrides[node]);
+        // A node's clock keeps running across a restart, but its timers don't.
+        if self.clock_faults[node].occurred_since(now.at) {
+            self.settings[node].election_timeout = None;
+        }
+    }
+
+    /// Records the effect of a fault on the settings and timers of its target nodes.
     fn start_fault(&mut self, now: Nanos, fault: FaultId, name: &str, detail: &FaultDetail) {
         for node in detail.nodes.iter() {
             match name {
@@ -487,9 +523,7 @@ impl Specification {
                     self.settings[node].election_timeout = None;
                     self.clock_faults[node].last_ended = Some(now);
                 }
-                RESTART_KIND if !detail.settings.is_empty() => {
-                    self.settings[node] = Settings::default()
-                }
+                RESTART_KIND => self.overrides[node] = detail.config_overrides(),
                 _ => {}
             }
         }

@@ -124,7 +124,16 @@ impl Cluster {
     }
 
     pub(super) fn start_fault(&mut self, node: NodeId, name: &'static str) -> &mut Self {
-        let detail = Box::new(FaultDetail::for_nodes("", set(&[node])));
+        self.start_fault_with(node, name, FaultDetail::default())
+    }
+
+    pub(super) fn start_fault_with(
+        &mut self,
+        node: NodeId,
+        name: &'static str,
+        detail: FaultDetail,
+    ) -> &mut Self {
+        let detail = Box::new(FaultDetail { nodes: set(&[node]), ..detail });
         self.event(0, EventKind::FaultStart { fault: 1, name: name.into(), detail })
     }
 

@@ -14,6 +14,7 @@ use squall_system::{
     Capabilities, Contract, EntryKind, MessageSummary, Op, RaftEvent, RaftVariation, ReadPath,
     RestartContract,
 };
+use squall_trace::FaultDetail;
 
 fn fresh() -> Cluster {
     Cluster::new(&STRICT)
@@ -774,4 +775,65 @@ fn leader_answers_confirmed_read_index_requests() {
     asked(|cluster| cluster.ping(2).send(1, 4, message(ReadIndexResponse, 1))).conforms();
     // The learner's responses don't confirm the leader.
     asked(|cluster| cluster.send(1, 4, append(1, (0, 0), 1, 0)).ping(4)).conforms();
+}
+
+/// Makes n3 start an election without a pre-vote.
+fn skip_pre_vote(cluster: &mut Cluster) -> &mut Cluster {
+    cluster.wait(200).tick(3).vote(3, 1, 3).role(3, Candidate, 1)
+}
+
+#[test]
+fn restarted_node_is_held_to_the_settings_that_did_not_change() {
+    let reconfigured = |detail| {
+        let mut cluster = fresh();
+        cluster.start_fault_with(3, "restart", detail);
+        cluster
+    };
+    let setting = |name, value| FaultDetail::default().with_number(name, value);
+    let no_pre_vote = || FaultDetail::default().with_text("pre-vote", "false");
+    skip_pre_vote(reconfigured(no_pre_vote()).restart(3, 0, 0)).conforms();
+    skip_pre_vote(reconfigured(setting("release", 1)).restart(3, 0, 0)).conforms();
+    skip_pre_vote(reconfigured(setting("snapshot-every", 5)).restart(3, 0, 0))
+        .breaks("pre-vote-skipped");
+
+    // The new settings apply from the next start, until another restart fault replaces them.
+    skip_pre_vote(&mut reconfigured(no_pre_vote())).breaks("pre-vote-skipped");
+    skip_pre_vote(reconfigured(no_pre_vote()).restart(3, 0, 0).restart(3, 0, 0)).conforms();
+    let mut reverted = reconfigured(no_pre_vote());
+    reverted.restart(3, 0, 0).start_fault(3, "restart").restart(3, 0, 0);
+    skip_pre_vote(&mut reverted).breaks("pre-vote-skipped");
+
+    let campaigned_early = |detail| {
+        let mut cluster = reconfigured(detail);
+        cluster.restart(3, 0, 0).elect(1, 1, 2).ping(3).wait(100).tick(3).role(3, PreCandidate, 1);
+        cluster
+    };
+    campaigned_early(setting("election-ticks", 10)).conforms();
+    campaigned_early(setting("election-ticks", 15)).breaks("campaign-premature");
+    campaigned_early(no_pre_vote()).breaks("campaign-premature");
+
+    let voted_despite_leader = |check_quorum| {
+        let mut cluster =
+            reconfigured(FaultDetail::default().with_text("check-quorum", check_quorum));
+        cluster.restart(3, 0, 0).elect(1, 1, 2).ping(3).deliver(2, 3, request(PreVote, 2, (0, 0)));
+        cluster.send(3, 2, accept(PreVoteResponse, 2));
+        cluster
+    };
+    voted_despite_leader("true").breaks("vote-despite-leader");
+    voted_despite_leader("false").conforms();
+}
+
+#[test]
+fn timeouts_are_checked_again_after_a_restart_with_an_accurate_clock() {
+    let campaigned = |is_still_drifting: bool| {
+        let mut cluster = led();
+        cluster.drift(3);
+        if !is_still_drifting {
+            cluster.end_fault("drift");
+        }
+        cluster.wait(1).restart(3, 0, 0).ping(3).wait(50).tick(3).role(3, PreCandidate, 1);
+        cluster
+    };
+    campaigned(false).breaks("campaign-premature");
+    campaigned(true).conforms();
 }
