@@ -157,30 +157,30 @@ impl EffectFilter for SendsStaleConfig {
 /// instead of the snapshot's index.
 #[derive(Default)]
 struct KeepsTail {
-    /// The index of a received snapshot and the last index of the follower's log, if the log was
-    /// longer than the snapshot.
+    /// The last index of the log that the node has reported.
+    last_index: u64,
+    /// The index of an installed snapshot and the last index of the log that it replaced, if the
+    /// log was longer than the snapshot.
     longer: Option<(u64, u64)>,
 }
 
 impl EffectFilter for KeepsTail {
-    fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: NodeInput, effects: &Effects) {
-        if let NodeInput::Message { message, .. } = &input
-            && message.get_msg_type() == MessageType::MsgSnapshot
-        {
-            let (index, last) =
-                (message.get_snapshot().get_metadata().index, node.raft_status().last_index);
-            self.longer = (index < last).then_some((index, last));
-        }
-        node.handle(now, input, effects);
-    }
-
     fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<NodeEffect>) {
         for effect in effects {
-            if let NodeEffect::Send { message, .. } = effect
-                && message.get_msg_type() == MessageType::MsgAppendResponse
-                && let Some((_, last)) = self.longer.take_if(|(index, _)| *index == message.index)
-            {
-                message.index = last;
+            match effect {
+                NodeEffect::RaftEvent(RaftEvent::Append { index, .. }) => self.last_index = *index,
+                NodeEffect::RaftEvent(RaftEvent::SnapshotInstalled { index, .. }) => {
+                    let last = std::mem::replace(&mut self.last_index, *index);
+                    self.longer = (*index < last).then_some((*index, last));
+                }
+                NodeEffect::Send { message, .. }
+                    if message.get_msg_type() == MessageType::MsgAppendResponse =>
+                {
+                    if let Some((_, last)) = self.longer.take_if(|(at, _)| *at == message.index) {
+                        message.index = last;
+                    }
+                }
+                _ => {}
             }
         }
     }
