@@ -49,7 +49,8 @@ pub(crate) fn mutant_enabled(name: &str) -> bool {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Mutants {
-    /// Mutant IDs, package names or sets (`development`, `evaluation`, `validation`) [default: all]
+    /// Mutant IDs, package names or sets (`development`, `evaluation`, `validation`, `confirmation`)
+    /// [default: all]
     filter: Vec<String>,
     /// The CPU time for each mutant, in seconds. If `swarm` misses a mutant that is in no set, the
     /// other scenarios share the same time again
@@ -78,6 +79,8 @@ enum Set {
     Evaluation,
     /// A second independent set, written after the results for `Evaluation` were known.
     Validation,
+    /// A third independent set, written after the checks and scenarios were complete.
+    Confirmation,
 }
 
 fn set_name(set: Option<Set>) -> &'static str {
@@ -85,6 +88,7 @@ fn set_name(set: Option<Set>) -> &'static str {
         Some(Set::Development) => "development",
         Some(Set::Evaluation) => "evaluation",
         Some(Set::Validation) => "validation",
+        Some(Set::Confirmation) => "confirmation",
         None => "other",
     }
 }
