@@ -254,6 +254,39 @@ fn protocol_bugs_fail_at_the_faulty_step_without_any_fault() {
     }
 }
 
+/// Runs the scenario that targets `bug` until the bug has changed the traces of `runs` seeds, and
+/// returns the number of those runs in which an expected check fails.
+fn detections_in_affected_runs(bug: &InjectedBug<InjectionPoint>, runs: usize) -> usize {
+    let mut without_bug = scenario(bug.scenario);
+    without_bug.limits.stop_on_violation = true;
+    let with_bug = Scenario { injected_bug: Some(bug.id.to_owned()), ..without_bug.clone() };
+    let run =
+        |scenario, seed| squall_bugs::run(&squall_testbed::build_plan(scenario, seed), &mut |_| {});
+    let affected = (0..1_000).filter_map(|seed| {
+        let (report, control) = (run(&with_bug, seed), run(&without_bug, seed));
+        assert_eq!(control.verdict.signature(), None, "{}, seed {seed}", bug.scenario);
+        (report.hash != control.hash).then(|| report.verdict.signature())
+    });
+    affected.take(runs).flatten().filter(|signature| bug.is_expected_signature(signature)).count()
+}
+
+#[test]
+#[ignore = "takes several minutes"]
+fn protocol_bugs_fail_in_half_of_the_runs_that_they_affect() {
+    const RUNS: usize = 40;
+    let breaks_rule = |bug: &&InjectedBug<InjectionPoint>| {
+        // `lease-read-drift` changes every read, but breaks no rule unless a lease has expired.
+        bug.expected[0].starts_with("spec") && bug.id != "lease-read-drift"
+    };
+    let mut rare = Vec::new();
+    for bug in squall_bugs::all().filter(breaks_rule) {
+        let detections = detections_in_affected_runs(bug, RUNS);
+        println!("{}: {detections} of {RUNS} in {}", bug.id, bug.scenario);
+        rare.extend((detections < RUNS / 2).then_some(bug.id));
+    }
+    assert!(rare.is_empty(), "detected in less than half of the affected runs: {rare:?}");
+}
+
 #[test]
 fn damage_is_detected_without_the_specification() {
     for (bug, name, check) in [
