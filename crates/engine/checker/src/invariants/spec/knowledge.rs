@@ -163,6 +163,13 @@ pub(super) struct Knowledge {
     pub(super) term: u64,
     /// The highest term in any append, heartbeat or snapshot delivered from a leader.
     pub(super) leader_term: u64,
+    /// The second highest term in any such message.
+    pub(super) previous_leader_term: u64,
+    /// The highest index covered by any delivered snapshot.
+    pub(super) snapshot_end: u64,
+    /// The latest truncation, if it removed entries that the leader has, until the node next sends
+    /// a message.
+    pub(super) truncation: Option<Truncation>,
     /// The highest index that a leader's message has declared committed.
     pub(super) declared_commit: u64,
     /// The highest index that the node may commit as a follower. A message has declared this index
@@ -381,6 +388,17 @@ pub(super) struct Contact {
     pub(super) term: u64,
     pub(super) is_leader: bool,
     pub(super) delivered: Moment,
+}
+
+/// A truncation that removed entries which are also in the leader's log.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Truncation {
+    pub(super) leader: NodeId,
+    pub(super) leader_term: u64,
+    /// The last of the matching entries.
+    pub(super) last_match: Position,
+    /// The events in which the node appended that entry and removed it.
+    pub(super) evidence: [u64; 2],
 }
 
 /// A reason why a node is not allowed to campaign.
@@ -620,7 +638,13 @@ impl Knowledge {
         is_ordered: bool,
     ) {
         let Message { kind, term, .. } = *message;
-        self.leader_term = self.leader_term.max(term);
+        if term != self.leader_term {
+            self.previous_leader_term = self.previous_leader_term.max(term.min(self.leader_term));
+            self.leader_term = self.leader_term.max(term);
+        }
+        if kind == Snapshot {
+            self.snapshot_end = self.snapshot_end.max(message.index.unwrap_or(u64::MAX));
+        }
         if term > self.received_end.term {
             let is_acknowledged = self.acknowledged.0 >= self.received_end;
             self.earlier_leaders_end = if is_acknowledged {

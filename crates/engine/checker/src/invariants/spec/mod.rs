@@ -92,6 +92,8 @@ invariant! {
         AckNotDurable = "ack-not-durable" from [ROLE, LOG, PERSISTED],
         /// a node discarded entries that it had acknowledged to its leader (Raft figures 2 and 13)
         AckRevoked = "ack-revoked" from [ROLE, LOG],
+        /// a follower removed durable entries that match its leader's log (Raft §5.3)
+        TruncationUnjustified = "truncation-unjustified" from [ROLE, LOG, PERSISTED],
         /// a follower installed a snapshot that its log already covered (Raft figure 13)
         SnapshotRedundant = "snapshot-redundant" from [LOG, COMMIT],
         /// a node committed an index that neither a quorum nor a leader had confirmed (Raft §5.3)
@@ -168,13 +170,14 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
 }
 
 /// The rules about durability, which don't apply to a system that keeps no state across restarts.
-const DURABILITY_RULES: [Kind; 6] = [
+const DURABILITY_RULES: [Kind; 7] = [
     Kind::CommitNotDurable,
     Kind::TermNotDurable,
     Kind::SyncSkipped,
     Kind::CandidacyNotDurable,
     Kind::VoteNotDurable,
     Kind::AckNotDurable,
+    Kind::TruncationUnjustified,
 ];
 
 /// The properties of a system that determine which rules of the `spec` check apply to it.

@@ -22,7 +22,7 @@ use squall_trace::Event;
 
 use super::knowledge::{
     Ineligible, Knowledge, Leadership, Message, Moment, Objection, OpenRequest, Peer, Position,
-    TurnsWithoutDiskIo, UnansweredReads, VoteRequest, request_slot,
+    Truncation, TurnsWithoutDiskIo, UnansweredReads, VoteRequest, request_slot,
 };
 use super::{ClockFaults, Kind, Settings, SystemProfile};
 use crate::configuration::{Configuration, node_list};
@@ -90,7 +90,7 @@ impl Step<'_> {
         }
         self.check_step_down();
         self.check_open_requests(to, message.kind);
-        self.check_acknowledged_entries();
+        self.check_removed_entries();
         self.check_declared_commit(to, message);
         let (term, is_accepted) = (message.term, message.reject == Some(false));
         match message.kind {
@@ -147,7 +147,7 @@ impl Step<'_> {
                 self.persist(term, vote, last_index);
             }
             RaftEvent::Commit { index } if index > self.state.commit => self.commit(index),
-            RaftEvent::Truncate { .. } => self.forget_log_comparisons(),
+            RaftEvent::Truncate { from } => self.truncate(from),
             RaftEvent::SnapshotInstalled { index, term, .. } => self.install_snapshot(index, term),
             RaftEvent::Conf { index, voters, outgoing, learners } => {
                 self.reconfigure(Configuration { index, voters, outgoing, learners });
@@ -896,11 +896,42 @@ impl Step<'_> {
         }
     }
 
-    /// Checks that a follower keeps the entries that it has acknowledged until a later term begins.
+    /// Records a truncation that removes durable entries which are also in the leader's log.
     ///
-    /// A follower removes only entries that conflict with its leader's log, and acknowledged
-    /// entries match that log.
-    fn check_acknowledged_entries(&mut self) {
+    /// The node may be reporting the effect of an earlier leader's append. That can be ruled out
+    /// only if its log ends with an entry from that leader's term or a later one. It may also remove
+    /// any entries to make way for a snapshot that covers them.
+    fn truncate(&mut self, from: u64) {
+        self.forget_log_comparisons();
+        let Knowledge { leader_term, previous_leader_term, snapshot_end, has_opaque, .. } =
+            *self.knowledge;
+        let (log, mut replicas) = (&self.state.log, self.replicas.iter());
+        let leader =
+            replicas.find(|(_, node)| (node.role, node.term) == (Role::Leader, leader_term));
+        let Some((leader, Replica { log: theirs, .. })) = leader else { return };
+        let last_term = Position::last_of(self.state).unwrap_or_default().term;
+        if has_opaque || snapshot_end >= from || last_term < previous_leader_term {
+            return;
+        }
+        let matches = (from..=self.state.durable).map_while(|index| {
+            let term = log.term_at(index).filter(|term| theirs.term_at(index) == Some(*term))?;
+            Some(Position { term, index })
+        });
+        if let Some(last_match) = matches.last() {
+            let evidence = [log.seq_at(last_match.index), self.now.seq];
+            self.knowledge.truncation =
+                Some(Truncation { leader, leader_term, last_match, evidence });
+        }
+    }
+
+    /// Checks that a follower has removed only entries that conflict with its leader's log. Any
+    /// other entry may be committed, whether the follower acknowledged it to this leader or to an
+    /// earlier one.
+    ///
+    /// Some systems rewrite entries by removing and appending them, so the log is checked only when
+    /// the node sends a message.
+    fn check_removed_entries(&mut self) {
+        let truncation = self.knowledge.truncation.take();
         let ((acknowledged, seq), last) =
             (self.knowledge.acknowledged, self.state.log.last_index());
         if last < acknowledged.index
@@ -915,6 +946,17 @@ impl Step<'_> {
                  index {last}",
                 acknowledged.index,
                 acknowledged.term
+            );
+        } else if let Some(Truncation { leader, leader_term, last_match, evidence }) = truncation
+            && last < last_match.index
+            && leader_term == self.knowledge.leader_term
+        {
+            violation!(
+                self,
+                TruncationUnjustified,
+                evidence,
+                "removed {last_match} from its log, although n{leader}, the leader of term \
+                 {leader_term}, has the same entry"
             );
         }
     }

@@ -837,3 +837,44 @@ fn timeouts_are_checked_again_after_a_restart_with_an_accurate_clock() {
     campaigned(false).breaks("campaign-premature");
     campaigned(true).conforms();
 }
+
+/// Returns a cluster in which n3 leads term 2 with entries 1 and 2 of term 1, and has sent n4 a
+/// heartbeat. n4 has entries 1 to 3 of term 1.
+fn led_with_shorter_log() -> Cluster {
+    let mut cluster = fresh();
+    cluster.elect(1, 1, 2).replicate(4, 1).replicate(4, 2).replicate(4, 3);
+    cluster.deliver(1, 3, append(1, (0, 0), 2, 0)).role(3, Follower, 1);
+    cluster.append(3, 1, 1).append(3, 2, 1).sync(3).elect(3, 2, 2);
+    cluster.deliver(3, 4, heartbeat(2, 0)).role(4, Learner, 2).sync(4).conforms();
+    cluster
+}
+
+#[test]
+fn follower_removes_only_entries_that_conflict_with_the_leader() {
+    fn truncate(cluster: &mut Cluster, from: u64) -> &mut Cluster {
+        cluster.report(4, RaftEvent::Truncate { from })
+    }
+    fn respond(cluster: &mut Cluster) -> &mut Cluster {
+        cluster.send(4, 3, message(HeartbeatResponse, 2))
+    }
+    respond(truncate(&mut led_with_shorter_log(), 3)).conforms();
+    respond(truncate(&mut led_with_shorter_log(), 2)).breaks("truncation-unjustified");
+
+    // The node may rewrite entries, provided that it restores all those that match.
+    let mut rewritten = led_with_shorter_log();
+    respond(truncate(&mut rewritten, 1).append(4, 1, 1).append(4, 2, 1)).conforms();
+    let mut incomplete = led_with_shorter_log();
+    respond(truncate(&mut incomplete, 1).append(4, 1, 1)).breaks("truncation-unjustified");
+
+    let mut replaced = led_with_shorter_log();
+    replaced.deliver(3, 4, message(Snapshot, 2));
+    respond(truncate(&mut replaced, 1)).conforms();
+}
+
+#[test]
+fn truncation_may_be_caused_by_an_earlier_leader() {
+    let mut cluster = led_with_shorter_log();
+    cluster.elect(1, 3, 2).deliver(1, 4, heartbeat(3, 0)).role(4, Learner, 3).sync(4);
+    cluster.report(4, RaftEvent::Truncate { from: 3 });
+    cluster.send(4, 1, message(HeartbeatResponse, 3)).conforms();
+}
