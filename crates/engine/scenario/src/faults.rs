@@ -49,6 +49,7 @@ pub use process::{
     CRASH_POINT_CANDIDATES, CrashMode, CrashPoint, CrashPointDistribution, EffectClass, EffectStage,
 };
 pub use restart_settings::RestartSettingChoices;
+pub(crate) use restart_settings::TICK;
 pub(crate) use shape::endpoint_schemas;
 pub use shape::{Endpoint, FaultTarget, LinkGroup, LinkSelector};
 pub(crate) use trigger::{HOLD_WITHOUT_SEND, event_filter};

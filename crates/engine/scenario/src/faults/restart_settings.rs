@@ -47,7 +47,7 @@ const MEMBERS: &str = "Overrides the voters recorded in the log, for this restar
 
 /// The key that sets the tick length. Of the settings common to all systems, this is the only one
 /// that must be the same on all nodes.
-const TICK: &str = "tick";
+pub(crate) const TICK: &str = "tick";
 
 /// Returns the portable (system-independent) node settings that a restart can change.
 fn fields() -> impl Iterator<Item = &'static OptionField<PortableSettings>> {

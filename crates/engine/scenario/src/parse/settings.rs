@@ -15,6 +15,7 @@ use super::reader::{Reader, Table, quoted, suggestion};
 use super::source::{Field, Node, Span, Value};
 use super::{decode_text, finish, overrides, parse_tree};
 use crate::diagnostic::Diagnostics;
+use crate::faults::TICK;
 use crate::scenario::{DEFAULT_PROFILE, Scenario};
 
 const UNSUPPORTED_HELP: &str = "remove this override, or test a system that supports the setting";
@@ -120,11 +121,15 @@ pub fn check_settings(
     let unsupported = contract.settings.unsupported_settings(&scenario.node_settings());
     let mut check = SettingsCheck { reader: Reader::new(), contract, unsupported };
     for field in root.get("node").map_or(&[][..], Node::fields) {
-        check.setting(&field.name, field.span, &field.node, "[node]");
+        check.setting(&field.name, field.span, &field.node, SettingsTable::Node);
     }
     for field in entries(&root, "draw").flat_map(Node::fields) {
         if let Some(key) = field.name.strip_prefix("node.") {
-            field.node.items().iter().for_each(|v| check.setting(key, field.span, v, "[node]"));
+            field
+                .node
+                .items()
+                .iter()
+                .for_each(|v| check.setting(key, field.span, v, SettingsTable::Node));
         }
     }
     let faults = entries(&root, "fault").chain(entries(&root, "swarm"));
@@ -136,6 +141,15 @@ pub fn check_settings(
     finish(check.reader, Some(()), file_name, text, overrides)
 }
 
+/// A table that contains node settings.
+#[derive(Clone, Copy)]
+enum SettingsTable {
+    /// The `[node]` table.
+    Node,
+    /// The `setup` of a `restart` fault.
+    Setup,
+}
+
 struct SettingsCheck<'a> {
     reader: Reader,
     contract: &'a Contract,
@@ -144,8 +158,8 @@ struct SettingsCheck<'a> {
 }
 
 impl SettingsCheck<'_> {
-    /// Checks one value of a `[node]` key. `table` names the enclosing table in messages.
-    fn setting(&mut self, key: &str, key_span: Span, value: &Node, table: &str) {
+    /// Checks one value of a node setting.
+    fn setting(&mut self, key: &str, key_span: Span, value: &Node, table: SettingsTable) {
         let support = &self.contract.settings;
         if let Some(option) = support.option(key) {
             let _: Option<Plain> = option.kind.read(&mut self.reader, value);
@@ -167,9 +181,17 @@ impl SettingsCheck<'_> {
             Some(help) => help,
             None if is_from_flag(value) => {
                 known.retain(|key| support.support_for(key) == Support::Honored);
+                let subject = match table {
+                    SettingsTable::Node => "the system under test supports",
+                    SettingsTable::Setup => {
+                        let is_per_node = |key| support.option(key).is_none_or(|o| o.per_node);
+                        known.retain(|key| *key != TICK && is_per_node(key));
+                        "a restart of this system can change"
+                    }
+                };
                 match known.is_empty() {
-                    true => "the system under test supports no node settings".to_owned(),
-                    false => format!("the system under test supports {}", quoted(&known)),
+                    true => format!("{subject} no node settings"),
+                    false => format!("{subject} {}", quoted(&known)),
                 }
             }
             // Presumably an option of another system.
@@ -177,7 +199,10 @@ impl SettingsCheck<'_> {
         };
         // If a flag overrides a key of the file, the flag is the mistake.
         let span = if key_span.source == value.span.source { key_span } else { value.span };
-        let message = format!("unknown key `{key}` in {table}");
+        let message = match table {
+            SettingsTable::Node => format!("unknown key `{key}` in [node]"),
+            SettingsTable::Setup => format!("unknown key `{key}` in this setup"),
+        };
         self.reader.error("S010", message, span, "").help = Some(help);
     }
 
@@ -191,7 +216,7 @@ impl SettingsCheck<'_> {
             return cannot_change(&mut self.reader, field);
         }
         for value in field.node.items() {
-            self.setting(key, field.span, value, "this setup");
+            self.setting(key, field.span, value, SettingsTable::Setup);
         }
     }
 

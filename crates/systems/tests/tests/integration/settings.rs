@@ -6,7 +6,9 @@ use std::fs;
 use std::path::Path;
 
 use squall_node::Config;
-use squall_scenario::{Fault, Scenario, case_schema, parse_scenario, scenario_schema};
+use squall_scenario::{
+    Fault, Scenario, case_schema, check_settings, parse_scenario, scenario_schema,
+};
 use squall_system::options::{OptionValue, SECOND};
 use squall_system::{
     BootContext, Contract, Effects, Halt, Input, Nanos, NodeStatus, RestartContract,
@@ -36,6 +38,24 @@ fn unsupported_settings_are_reported_and_removed_from_restarts() {
     assert_eq!(reported, ["node.pre-vote", "node.segment-bytes", "restart.setup.pre-vote"]);
     let Fault::Restart(restart) = &scope.plan.faults[0].fault else { panic!("not a restart") };
     assert_eq!(restart.setup.0, [("snapshot-every".into(), OptionValue::Int(9))]);
+}
+
+#[test]
+fn unknown_restart_setting_lists_only_the_settings_that_a_restart_can_change() {
+    let text = "about = 'A test.'";
+    let fault =
+        "[{ restart = { at = '1s', for = '1s', node = 'n1', setup = { leases = false } } }]";
+    let flags = [("fault".to_owned(), fault.to_owned())];
+    let scenario = parse_scenario("test.toml", text, &flags).expect("a scenario");
+    let contract = Contract { settings: Config::SUPPORT, ..Contract::MINIMAL };
+    let scenarios = (&scenario, &scenario);
+    let error = check_settings("test.toml", text.as_bytes(), &flags, scenarios, &contract);
+    let help = error.unwrap_err().list[0].help.clone().expect("a list of settings");
+    for (key, is_listed) in
+        [("pre-vote", true), ("segment-bytes", true), ("tick", false), ("async-persist", false)]
+    {
+        assert_eq!(help.contains(&format!("`{key}`")), is_listed, "{key}: {help}");
+    }
 }
 
 /// A system that never elects a leader, and declares the given election timeout.
