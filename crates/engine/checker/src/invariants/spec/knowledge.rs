@@ -167,8 +167,7 @@ pub(super) struct Knowledge {
     pub(super) previous_leader_term: u64,
     /// The highest index covered by any delivered snapshot.
     pub(super) snapshot_end: u64,
-    /// The latest truncation, if it removed entries that the leader has, until the node next sends
-    /// a message.
+    /// A suspicious truncation, which is checked when the node next sends a message.
     pub(super) truncation: Option<Truncation>,
     /// The highest index that a leader's message has declared committed.
     pub(super) declared_commit: u64,

@@ -612,9 +612,8 @@ impl Step<'_> {
                 self,
                 VoteAfterRestart,
                 [contact.delivered.seq, started, request.seq],
-                "granted n{to} a {ballot} for term {term} that was requested only {} ms after it \
-                 restarted, without waiting an election timeout for any lease of its former \
-                 leader n{} to expire",
+                "granted n{to} a {ballot} for term {term}, although it had restarted only {} ms \
+                 before the request and could not know whether n{} still held a lease",
                 age / MILLISECOND,
                 contact.from
             ),
@@ -898,9 +897,10 @@ impl Step<'_> {
 
     /// Records a truncation that removes durable entries which are also in the leader's log.
     ///
-    /// The node may be reporting the effect of an earlier leader's append. That can be ruled out
-    /// only if its log ends with an entry from that leader's term or a later one. It may also remove
-    /// any entries to make way for a snapshot that covers them.
+    /// Raft events can lag, so the truncation may have been caused by the previous leader. The
+    /// rule therefore applies only if the node's last entry is from the previous leader's term or
+    /// a later one, in which case the two logs can't conflict. A node may also remove entries that
+    /// a delivered snapshot covers.
     fn truncate(&mut self, from: u64) {
         self.forget_log_comparisons();
         let Knowledge { leader_term, previous_leader_term, snapshot_end, has_opaque, .. } =

@@ -313,12 +313,13 @@ fn append_that_arrives_during_recovery_verifies_the_log() {
 }
 
 #[test]
-fn acknowledged_entries_stay_until_the_next_leader() {
+fn follower_keeps_the_entries_that_it_has_acknowledged() {
     let (truncate, response) = (RaftEvent::Truncate { from: 3 }, message(HeartbeatResponse, 1));
     let mut cluster = led();
     cluster.replicate(2, 2).replicate(2, 3).report(2, truncate);
     cluster.send(2, 1, response).breaks("ack-revoked");
-    reelected().report(2, truncate).send(2, 1, ack(2, 2)).conforms();
+    // In a later term, only the new leader's log determines which entries must stay.
+    reelected().report(2, truncate).send(2, 1, ack(2, 2)).breaks("truncation-unjustified");
 }
 
 #[test]
@@ -649,7 +650,7 @@ fn with_leases_a_restarted_node_waits_an_election_timeout_before_voting() {
     let leases = Contract { capabilities, ..STRICT };
     let restarted = |contract: &Contract| {
         let mut cluster = led_with(contract);
-        cluster.ping(3).wait(1_000).restart(3, 1, 0);
+        cluster.ping(3).wait(200).restart(3, 1, 0);
         cluster
     };
     let asked = |contract: &Contract, uptime| {
