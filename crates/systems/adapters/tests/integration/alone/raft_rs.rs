@@ -253,3 +253,20 @@ fn unsaved_commit_index_allows_commit_without_quorum() {
     proceed(&mut node);
     assert!(node.raft.raft_log.committed > needs_node_2);
 }
+
+/// `advance_append_async` clears the pending snapshot, but the applied index can't advance until
+/// the snapshot is persisted. In between, a campaign reads the entries that the snapshot replaced.
+#[test]
+#[should_panic(expected = "unexpected error getting unapplied entries")]
+fn campaign_panics_while_a_snapshot_is_being_written() {
+    let mut node = start(&Config::new(1), &[1, 2, 3], &[]);
+    let mut install = message(MessageType::MsgSnapshot, 2, 1);
+    let metadata = install.mut_snapshot().mut_metadata();
+    (metadata.index, metadata.term) = (10, 1);
+    metadata.set_conf_state(ConfState::from((vec![1, 2, 3], vec![])));
+    node.step(install).unwrap();
+    let ready = node.ready();
+    node.store().wl().apply_snapshot(ready.snapshot().clone()).unwrap();
+    node.advance_append_async(ready);
+    tick(&mut node, 2 * Config::new(1).election_tick);
+}
