@@ -141,8 +141,14 @@ impl Recovered {
             ));
         }
         let (applied, config) = (self.machine.applied.index, self.machine.config.index);
+        // If the node crashed while installing a snapshot, its log may still hold entries that
+        // conflict with the snapshot. The log is known to match only up to an entry from the same
+        // term as the applied one.
+        let applied_term = self.machine.applied.term;
+        let last_match = positions().rposition(|position| position.term == applied_term);
+        let matching = &self.entries[..last_match.map_or(0, |offset| offset + 1)];
+        let in_log = matching.iter().filter(|entry| entry.members.is_some());
         // The first entry of every log is a membership, even if it has been purged.
-        let in_log = self.entries.iter().filter(|entry| entry.members.is_some());
         let indexes = [1].into_iter().chain(in_log.map(|entry| entry.position.index));
         match indexes.take_while(|index| *index <= applied).last() {
             Some(latest) if latest > config => Err(format!(
@@ -555,14 +561,18 @@ mod tests {
     use super::*;
 
     /// Validates a log that was purged up to entry 2 (term 2) and continues with entries of the given
-    /// terms. Entry 4 is a membership.
+    /// terms. Entry 4 is a membership, and the applied entry is from term 2.
     fn validate(terms: &[u64], applied: u64, config: u64) -> Result<(), String> {
+        validate_at(terms, Position { index: applied, term: 2 }, config)
+    }
+
+    fn validate_at(terms: &[u64], applied: Position, config: u64) -> Result<(), String> {
         let entries = (3..).zip(terms).map(|(index, &term)| match index {
             4 => LogEntry::membership(Position { index, term }, ClusterConfig::default()),
             _ => LogEntry::blank(Position { index, term }),
         });
         let mut machine = MachineState::default();
-        (machine.applied.index, machine.config.index) = (applied, config);
+        (machine.applied, machine.config.index) = (applied, config);
         let (purged, entries) = (Position { index: 2, term: 2 }, entries.collect());
         Recovered { ballot: Ballot::default(), commit: 0, purged, entries, machine }.validate()
     }
@@ -572,6 +582,13 @@ mod tests {
         for (applied, config) in [(0, 0), (3, 1), (4, 4), (9, 7)] {
             assert_eq!(validate(&[2, 2, 3], applied, config), Ok(()));
         }
+    }
+
+    #[test]
+    fn membership_that_may_conflict_with_an_installed_snapshot_is_ignored() {
+        let snapshot = Position { index: 6, term: 3 };
+        assert_eq!(validate_at(&[2, 2], snapshot, 1), Ok(()));
+        assert!(validate_at(&[2, 2, 3], snapshot, 1).unwrap_err().contains("entry 4 replaced"));
     }
 
     #[test]
