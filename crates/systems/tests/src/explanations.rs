@@ -15,7 +15,7 @@ use squall_report::why::{
 };
 use squall_system::{
     AdminRequest, ConfChange, EffectKind, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet,
-    RaftEvent, ReadPath, Role,
+    RaftEvent, RaftEventKind, ReadPath, Role,
 };
 use squall_trace::{CrashKind, DropReason, Event, EventKind, Phase};
 
@@ -1137,7 +1137,12 @@ impl<'a> Check<'a> {
             (message.from, message.fields.kind) == (from, MessageKind::Snapshot)
                 && message.at >= since
         });
-        (self.reports("raft.snap-installed") && !has_installed).then(|| received.count())
+        // The run may have no installation at all, so rely on the events that the system declares.
+        let is_declared = self.events.iter().any(|event| {
+            matches!(event.kind, EventKind::Start { reports, .. }
+                if reports.contains(RaftEventKind::SnapshotInstalled))
+        });
+        (is_declared && !has_installed).then(|| received.count())
     }
 
     fn stalled_exchange(&self) -> Option<bool> {
