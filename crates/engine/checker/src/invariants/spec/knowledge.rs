@@ -163,7 +163,7 @@ pub(super) struct Knowledge {
     pub(super) term: u64,
     /// The highest term in any append, heartbeat or snapshot delivered from a leader.
     pub(super) leader_term: u64,
-    /// The second highest term in any such message.
+    /// The second highest term in any append, heartbeat or snapshot delivered from a leader.
     pub(super) previous_leader_term: u64,
     /// The highest index covered by any delivered snapshot.
     pub(super) snapshot_end: u64,
@@ -394,9 +394,9 @@ pub(super) struct Contact {
 pub(super) struct Truncation {
     pub(super) leader: NodeId,
     pub(super) leader_term: u64,
-    /// The last of the matching entries.
+    /// The last removed entry that the leader also has.
     pub(super) last_match: Position,
-    /// The events in which the node appended that entry and removed it.
+    /// The events in which the node appended and removed the entry at `last_match`.
     pub(super) evidence: [u64; 2],
 }
 
