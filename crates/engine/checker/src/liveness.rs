@@ -16,6 +16,8 @@
 //!   and when a fault with less visible consequences, such as a pause or a slow disk, starts or
 //!   ends.
 //! * The quorum must be a majority of every configuration that was in force during the bound.
+//! * A node can't acknowledge entries until it has received a whole snapshot, and the time for that
+//!   depends on the size of the state. A quorum that needs such a node gets a longer bound.
 //! * Without pre-vote and check-quorum, a partially connected node can disrupt the leader forever
 //!   (Ongaro's thesis, §6.2 and §9.6). For such systems, and while a node runs with either feature
 //!   disabled, partitions and restarts outside the quorum restart the bound too.
@@ -30,7 +32,7 @@ use std::collections::VecDeque;
 
 use squall_history::{CowStr, OpId, Outcome, check};
 use squall_system::{
-    ClientId, DiskFault, Nanos, NodeId, NodeSet, NodeStatus, ReadPath, Refusal, Role,
+    ClientId, DiskFault, MessageKind, Nanos, NodeId, NodeSet, NodeStatus, ReadPath, Refusal, Role,
 };
 use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind};
@@ -77,6 +79,10 @@ pub(crate) const MAX_REQUEST_GAP: Nanos = 500_000_000;
 /// lack of responses doesn't count as a stall.
 const MIN_ATTEMPTS_PER_NODE: usize = 4;
 
+/// The factor by which the liveness bound grows for a quorum that needs a node that is receiving a
+/// snapshot. The bound stays finite, because a trace doesn't show whether a transfer is advancing.
+const SNAPSHOT_BOUND_FACTOR: u64 = 4;
+
 /// How long a log index may stay unchanged, or clients may go without a response, before a
 /// [`ProgressTracker`] records a stall.
 const STALL_THRESHOLD: Nanos = 100_000_000;
@@ -101,6 +107,8 @@ pub struct LivenessMonitor {
     /// For each directed link, the time at which it last became able to deliver messages, or
     /// [`NEVER`] if it is cut.
     open_since: Vec<[Nanos; 64]>,
+    /// The time at which each node last received a snapshot message, or 0 if it has received none.
+    snapshot_received_at: [Nanos; 64],
     /// The time until which faults suspend the liveness requirement. This may be in the future.
     fault_free_since: Nanos,
     /// Whether the system guarantees progress for a quorum despite disruptive nodes outside it.
@@ -144,6 +152,7 @@ impl LivenessMonitor {
             bound,
             up_since: [NEVER; 64],
             open_since: vec![[0; 64]; 64],
+            snapshot_received_at: [0; 64],
             fault_free_since: 0,
             tolerates_disruption,
             undisrupted_since: 0,
@@ -167,7 +176,7 @@ impl LivenessMonitor {
 
     /// Records a change of the committed membership.
     pub fn set_membership(&mut self, now: Nanos, membership: Membership) {
-        let bound = self.bound.unwrap_or(0);
+        let bound = self.bound.unwrap_or(0).saturating_mul(SNAPSHOT_BOUND_FACTOR);
         self.past_memberships.retain(|(at, _)| at.saturating_add(bound) > now);
         self.past_memberships.push_back((now, self.membership));
         self.membership = membership;
@@ -214,6 +223,9 @@ impl LivenessMonitor {
             | EventKind::Panic { node, .. }
             | EventKind::DiskFault { node, what: DiskFault::Quarantined, .. } => {
                 self.up_since[*node as usize] = NEVER;
+            }
+            EventKind::Receive { message, kind: MessageKind::Snapshot, .. } => {
+                self.snapshot_received_at[message.to as usize] = event.at;
             }
             EventKind::Attempt { id, .. } if id.client > 0 => {
                 if event.at > self.last_attempt_at + MAX_REQUEST_GAP || self.active_since == NEVER {
@@ -294,19 +306,28 @@ impl LivenessMonitor {
     /// if there is no such quorum.
     ///
     /// A quorum qualifies if it has been healthy for the whole bound while clients kept sending
-    /// requests.
+    /// requests. The bound is longer if every such quorum needs a node that has recently received a
+    /// snapshot message.
     pub fn quorum_expected_to_progress(
         &self,
         now: Nanos,
         status: impl Fn(NodeId) -> NodeStatus,
     ) -> Option<(NodeSet, Nanos)> {
         let bound = self.bound?;
-        let clients_are_active = self.active_since.saturating_add(bound) <= now
-            && now <= self.last_attempt_at + MAX_REQUEST_GAP;
-        if !clients_are_active {
-            return None;
-        }
-        self.quorum(now, bound, status).map(|quorum| (quorum, bound))
+        let find = |bound: Nanos, nodes: NodeSet| {
+            let clients_are_active = self.active_since.saturating_add(bound) <= now
+                && now <= self.last_attempt_at + MAX_REQUEST_GAP;
+            if !clients_are_active {
+                return None;
+            }
+            self.quorum(now, bound, nodes, &status).map(|quorum| (quorum, bound))
+        };
+        let voters = self.membership.possible_voters();
+        let without_transfer = voters
+            .iter()
+            .filter(|&node| self.snapshot_received_at[node as usize].saturating_add(bound) <= now);
+        find(bound, without_transfer.collect())
+            .or_else(|| find(bound.saturating_mul(SNAPSHOT_BOUND_FACTOR), voters))
     }
 
     /// Returns a failure if no client has received a response within `bound`, or if either reads or
@@ -346,13 +367,14 @@ impl LivenessMonitor {
         LivenessFailure { message, ..failure }.with_nodes(quorum.iter())
     }
 
-    /// Finds a set of nodes that has been up and fully connected for the last `bound` nanoseconds.
-    /// The set must be a quorum in every configuration that was in effect during that time, and in
-    /// the possibly outdated configuration of each of its members.
+    /// Finds a subset of `nodes` that has been up and fully connected for the last `bound`
+    /// nanoseconds. The subset must be a quorum in every configuration that was in effect during
+    /// that time, and in the possibly outdated configuration of each of its members.
     fn quorum(
         &self,
         now: Nanos,
         bound: Nanos,
+        nodes: NodeSet,
         status: impl Fn(NodeId) -> NodeStatus,
     ) -> Option<NodeSet> {
         let has_lasted = |since: Nanos| since.saturating_add(bound) <= now;
@@ -362,12 +384,8 @@ impl LivenessMonitor {
         {
             return None;
         }
-        let candidates: NodeSet = self
-            .membership
-            .possible_voters()
-            .iter()
-            .filter(|&node| has_lasted(self.up_since[node as usize]))
-            .collect();
+        let candidates: NodeSet =
+            nodes.iter().filter(|&node| has_lasted(self.up_since[node as usize])).collect();
         if !self.membership.is_quorum(candidates) {
             return None;
         }
@@ -766,6 +784,27 @@ mod tests {
         };
         assert!(heals(3), "n1 and n2 were connected throughout");
         assert!(!heals(2), "no two nodes were connected before 3 s");
+    }
+
+    #[test]
+    fn quorum_that_needs_a_snapshot_transfer_has_a_longer_bound() {
+        let bound_at = |end: Nanos, receivers: &[NodeId]| {
+            let mut monitor = three();
+            for at in (0..=end).step_by(100_000_000) {
+                let id = OpId { client: 1, number: 1 };
+                record(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 1 });
+                for &to in receivers {
+                    let message = squall_trace::MessageId { from: 1, to, number: 1 };
+                    let kind = MessageKind::Snapshot;
+                    record(&mut monitor, at, EventKind::Receive { message, kind, name: None });
+                }
+            }
+            let status = |_| NodeStatus { voters: NodeSet::first_n(3), ..NodeStatus::default() };
+            monitor.quorum_expected_to_progress(end, status).map(|(_, bound)| bound)
+        };
+        assert_eq!(bound_at(END, &[3]), Some(3 * SECOND), "n1 and n2 form a quorum");
+        assert_eq!(bound_at(11 * SECOND, &[2, 3]), None);
+        assert_eq!(bound_at(12 * SECOND, &[2, 3]), Some(12 * SECOND));
     }
 
     #[test]

@@ -159,6 +159,49 @@ fn stall_caused_by_the_baseline_conditions_is_inconclusive() {
     assert_eq!(found(verdict(NOTHING, &required, 1)).0, "liveness/no-progress");
 }
 
+/// Returns a scenario in which n3 needs a snapshot at 3 s, just before the quorum starts to need n3.
+fn quorum_needs_a_snapshot(duration: &str) -> Scenario {
+    scenario(&format!(
+        "cluster.nodes = 3
+         budget.unavailable = 3
+         limits.duration = '{duration}'
+         limits.settle = '30s'
+         node = {{ snapshot-every = 20, catch-up-entries = 0, snapshot-chunk-bytes = 256 }}
+         workload = {{ keys = 60, value-bytes = 3000, mix = {{ get = 10, put = 90 }} }}
+         [[fault]]
+         crash = {{ at = '1ms', for = '3s', target = 'n3' }}
+         [[fault]]
+         crash = {{ at = '3100ms', for = '20s', target = 'n2' }}"
+    ))
+}
+
+#[test]
+fn slow_snapshot_transfer_is_not_a_stall() {
+    let mut scenario = quorum_needs_a_snapshot("10s");
+    assert_eq!(verdict(NOTHING, &scenario, 1), Verdict::Pass);
+    // The outage exceeds the ordinary bound.
+    scenario.limits.require_progress = true;
+    let (signature, message) = found(verdict(NOTHING, &scenario, 1));
+    assert!(signature.starts_with("liveness/"), "{message}");
+}
+
+#[test]
+fn detects_snapshot_transfer_that_never_ends() {
+    // The node acknowledges snapshot chunks with a message that is not part of Raft.
+    let no_acks = InjectionPoint::Effects(|_, effects| drop_messages(effects, MessageKind::Other));
+    let scenario = quorum_needs_a_snapshot("20s");
+    let mut events = Vec::new();
+    let verdict = run(Some(no_acks), &scenario, 1, &mut |event| events.push(event.clone()));
+    let (signature, message) = found(verdict);
+    assert!(signature.starts_with("liveness/no-"), "{signature}");
+    assert!(message.contains("{n1 n3} had been up and connected for 12.000s"), "{message}");
+
+    // The explanation can be verified, although no node installs a snapshot in this run.
+    let explanation = squall_tests::explanations::verify_violations(&events).unwrap().remove(0);
+    let is_ignored = explanation.facts().any(|fact| fact.claim.name() == "SnapshotIgnored");
+    assert!(is_ignored, "{}", explanation.render(8));
+}
+
 #[test]
 fn slow_minority_does_not_excuse_a_stall() {
     let far = "[[net.link]]\ngroups = [['n1', 'n2', 'n3'], ['n4', 'n5']]\n\
