@@ -410,8 +410,14 @@ impl<'t, 'a> Stall<'t, 'a> {
             return Some(Fact::new(last, claim).citing(self.trace.cause(last)));
         }
         let fields = SentMessage::of(last)?.fields;
-        let applied = self.trace.applied(node_of(last)?, self.window.end);
-        let is_stuck = applied.is_none_or(|(_, event)| self.is_before_window(event));
+        let node = node_of(last)?;
+        let applied = self.trace.applied(node, self.window.end);
+        // A follower also rejects reordered appends, which is harmless if its log keeps growing.
+        let last_index = |seq| self.trace.last_entry(node, seq).map(|(entry, _)| entry.index);
+        let has_grown = last_index(self.window.start)
+            .zip(last_index(self.window.end))
+            .is_some_and(|(start, end)| end > start);
+        let is_stuck = !has_grown && applied.is_none_or(|(_, event)| self.is_before_window(event));
         let claim = match fields.kind {
             MessageKind::Snapshot => Claim::SnapshotLoop { to, count, since },
             MessageKind::AppendResponse if fields.reject == Some(true) && is_stuck => {

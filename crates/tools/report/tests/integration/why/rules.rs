@@ -932,6 +932,21 @@ fn rejection_loop_is_blamed_on_the_leader_if_the_rejections_are_correct() {
 }
 
 #[test]
+fn rejections_do_not_explain_a_stall_if_the_log_keeps_growing() {
+    let mut trace = TraceBuilder::cluster(2);
+    trace.role(1, Role::Leader, 1);
+    trace.role(2, Role::Follower, 1);
+    for index in 1..=20 {
+        trace.append(2, index);
+        let summary = |kind| MessageSummary::new(kind).with_term(1).with_index(index + 1);
+        handle(&mut trace, (1, 2), summary(MessageKind::Append).with_log_term(1));
+        handle(&mut trace, (2, 1), summary(MessageKind::AppendResponse).with_reject(true));
+    }
+    let claims = claims(&explain_as(trace, ("liveness", "not-converged"), &[]));
+    assert!(!claims.contains(&"NotBackingOff") && !claims.contains(&"RejectionLoop"), "{claims:?}");
+}
+
+#[test]
 fn step_is_traced_to_the_matching_input_of_a_batch() {
     let cites = |trace: &mut TraceBuilder, seq| {
         let explanation = trace.explain(&[]);
