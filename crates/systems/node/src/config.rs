@@ -25,8 +25,9 @@ system_options! {
         pub segment_bytes: u64 = 64 << 10, OptionKind::Int(512, MAX_INT_OPTION), per node;
         /// The total size in bytes of uncommitted entries above which the leader rejects proposals.
         pub uncommitted_bytes_max: u64 = 1 << 20, OptionKind::Int(1, MAX_INT_OPTION), per node,
-            // If only one proposal fits, some clients starve.
-            sample Sampling::Values(&[2_048]);
+            // Small proposals starve any that needs almost the whole limit, such as a
+            // compare-and-set of two 1,000-byte values under a limit of 2 KiB.
+            sample Sampling::Values(&[4_096]);
         /// The maximum number of client sessions. The least recently used session is evicted first.
         /// Must be the same on all nodes, because the session table is replicated.
         pub sessions_max: u64 = 1_000, OptionKind::Int(1, MAX_INT_OPTION),

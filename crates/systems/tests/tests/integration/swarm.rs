@@ -84,6 +84,44 @@ fn two_thousand_seeds_cover_every_pair_of_values() {
 }
 
 #[test]
+fn sampled_limits_do_not_starve_the_largest_writes() {
+    let draws = swarm().draws;
+    let labels: Vec<_> = draws
+        .iter()
+        .flat_map(|draw| (0..draw.choices.len()).flat_map(|choice| draw.describe_choice(choice)))
+        .collect();
+    let drawn = |key: &'static str| {
+        let values = labels.iter().filter_map(move |label| label.strip_prefix(key));
+        values.map(|value| value.trim_start_matches('=').parse::<u64>().expect("an integer"))
+    };
+    // Reads through the log keep a slow leader's uncommitted entries from ever dropping to zero.
+    let text = format!(
+        "about = 'A few large writes compete with many small reads'
+         cluster = {{ nodes = 3, clients = 16 }}
+         limits.duration = '5s'
+         [node]
+         uncommitted-bytes-max = {}
+         ready-on-tick = true
+         [workload]
+         value-bytes = {}
+         keys = 1
+         mix = {{ get = 90, cas = 10 }}
+         pace = {{ closed = {{ think = '5ms' }} }}
+         read = 'log'
+         readers = 12
+         op-timeout = '4s'",
+        drawn("node.uncommitted-bytes-max").min().expect("the limit is sampled"),
+        drawn("workload.value-bytes").max().expect("the size is drawn"),
+    );
+    let scenario = ScenarioSource::toml("starvation", &text);
+    let scenario = scenario.load(&squall_bugs::reference_node()).expect("valid scenario");
+    for seed in 0..4 {
+        let report = squall_bugs::run(&squall_testbed::build_plan(&scenario, seed), &mut |_| {});
+        assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
+    }
+}
+
+#[test]
 fn every_kind_of_fault_is_aimed_at_every_event() {
     let scenario = Scenario { draws: Vec::new(), ..swarm() };
     let mut triggers: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
