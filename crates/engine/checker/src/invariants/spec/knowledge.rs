@@ -598,10 +598,10 @@ impl Knowledge {
     /// Appends and heartbeats require a response only with pre-vote or check-quorum. Without them,
     /// a node may ignore a stale leader, because the node's next election will depose that leader.
     ///
-    /// A node may ignore a vote request that is stale or comes from a non-voter. With check-quorum,
-    /// it may also ignore a vote or pre-vote request for a later term while it may have a leader. A
+    /// A node may ignore a vote request that is stale or comes from a non-voter. While it may have a
+    /// leader, it may also ignore a pre-vote request and, with check-quorum, a vote request. A
     /// system that uses leases may ignore any of them. The last two exceptions don't apply during a
-    /// leadership transfer (thesis §4.2.3).
+    /// leadership transfer (thesis §4.2.3, §9.6).
     #[inline]
     fn must_respond(
         &self,
@@ -612,10 +612,11 @@ impl Knowledge {
     ) -> bool {
         let configuration = state.configuration.unwrap_or_default();
         let may_vote = || {
-            let is_leaderless = matches!(state.role, Role::Follower | Role::Learner)
-                && self.leader_term < state.term.max(1);
-            let is_free = settings.has_no_leases
-                && (!settings.check_quorum || is_leaderless || request.term <= state.term);
+            let is_leaderless = self.leader_term < state.term.max(1)
+                && (matches!(state.role, Role::Follower | Role::Learner)
+                    || request.term <= state.term);
+            let defers_to_leader = settings.check_quorum || request.kind == PreVote;
+            let is_free = settings.has_no_leases && (is_leaderless || !defers_to_leader);
             configuration.all_voters().contains(id.from) && (is_free || request.is_known_transfer)
         };
         let is_required = match request.kind {

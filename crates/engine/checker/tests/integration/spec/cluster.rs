@@ -280,6 +280,12 @@ impl Cluster {
         self.deliver(follower, 1, message(MessageKind::HeartbeatResponse, 1))
     }
 
+    /// Exchanges a heartbeat between n1, the leader of term 1, and a follower whose disk stays idle.
+    pub(super) fn ping_without_sync(&mut self, follower: NodeId) -> &mut Self {
+        self.deliver(1, follower, heartbeat(1, 0));
+        self.send(follower, 1, message(MessageKind::HeartbeatResponse, 1))
+    }
+
     /// Returns the rules that have been broken, and checks that each violation cites the events
     /// that lead up to it.
     pub(super) fn broken_rules(&self) -> Vec<&str> {

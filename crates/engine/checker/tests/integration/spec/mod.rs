@@ -12,7 +12,7 @@ use squall_system::MessageKind::{
 use squall_system::Role::{Candidate, Follower, Leader, Learner, PreCandidate};
 use squall_system::{
     Capabilities, Contract, EntryKind, MessageSummary, Op, RaftEvent, RaftVariation, ReadPath,
-    RestartContract,
+    RestartContract, SettingsSupport, Support,
 };
 use squall_trace::FaultDetail;
 
@@ -527,6 +527,33 @@ fn requests_are_answered_once_the_disk_is_idle() {
     let mut removed = asked();
     busy(removed.configure(4, 1, &[1, 3], &[]).deliver(2, 4, request(Vote, 1, (0, 0))));
     removed.conforms();
+}
+
+#[test]
+fn follower_of_a_live_leader_may_ignore_requests_for_its_own_term() {
+    for kind in [PreVote, Vote] {
+        let mut cluster = fresh();
+        cluster.campaign(3, 1, 2).sync(3).elect(1, 1, 2).ping(2);
+        cluster.deliver(3, 2, request(kind, 1, (0, 0)));
+        for _ in 0..8 {
+            cluster.ping_without_sync(2);
+        }
+        cluster.conforms();
+    }
+}
+
+#[test]
+fn follower_may_ignore_pre_votes_without_check_quorum() {
+    let settings = SettingsSupport { check_quorum: Support::Fixed(false), ..STRICT.settings };
+    let ignored = |kind| {
+        let mut cluster = led_with(&Contract { settings, ..STRICT });
+        cluster.campaign(3, 2, 4).sync(3).deliver(3, 2, request(kind, 2, (0, 0)));
+        for _ in 0..8 {
+            cluster.ping_without_sync(2);
+        }
+        cluster.broken_rules().contains(&"request-ignored")
+    };
+    assert!(ignored(Vote) && !ignored(PreVote));
 }
 
 #[test]
