@@ -132,6 +132,15 @@ impl Message {
         Message { is_opaque: true, ..Message::new(0, sent, &MessageSummary::new(Other)) }
     }
 
+    /// Converts a heartbeat to an empty append, and a heartbeat response to an append response.
+    pub(super) fn treat_heartbeat_as_append(&mut self) {
+        match self.kind {
+            Heartbeat => (self.kind, self.entries) = (Append, Some(0)),
+            HeartbeatResponse => self.kind = AppendResponse,
+            _ => {}
+        }
+    }
+
     /// Returns the log position in the message: the candidate's last entry in a vote request, the
     /// entry that precedes the new ones in an append, or the last entry included in a snapshot.
     pub(super) fn position(&self) -> Option<Position> {

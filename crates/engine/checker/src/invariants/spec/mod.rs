@@ -371,6 +371,9 @@ pub(crate) struct Specification {
     /// Whether any message summary has had a kind other than `Other`. Until one does, every message
     /// is treated as opaque, regardless of the contract.
     has_message_types: bool,
+    /// Whether any heartbeat has referred to a log entry. If so, the system's heartbeats are empty
+    /// appends with a consistency check, as in the Raft paper, and are checked as appends.
+    heartbeats_are_appends: bool,
     is_disabled_by_contract: bool,
 }
 
@@ -412,6 +415,11 @@ impl Specification {
                 message.is_opaque |= summary.kind == MessageKind::Other
                     && (!self.has_message_types
                         || self.profile.allows(RaftVariation::UnclassifiedMessages));
+                self.heartbeats_are_appends |=
+                    summary.kind == MessageKind::Heartbeat && summary.log_term > Some(0);
+                if self.heartbeats_are_appends {
+                    message.treat_heartbeat_as_append();
+                }
                 self.step(event, id.from, replicas, violations).send(id.to, &mut message);
                 let link = element(&mut self.links[id.from], id.to);
                 match link.get_mut((id.number % LINK_CAPACITY) as usize) {

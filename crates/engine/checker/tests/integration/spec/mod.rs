@@ -6,8 +6,8 @@ mod cluster;
 use cluster::{Cluster, STRICT, accept, ack, append, heartbeat, message, request};
 use squall_history::Outcome;
 use squall_system::MessageKind::{
-    Append, AppendResponse, HeartbeatResponse, Other, PreVote, PreVoteResponse, ReadIndex,
-    ReadIndexResponse, Snapshot, TimeoutNow, Vote, VoteResponse,
+    Append, AppendResponse, Heartbeat, HeartbeatResponse, Other, PreVote, PreVoteResponse,
+    ReadIndex, ReadIndexResponse, Snapshot, TimeoutNow, Vote, VoteResponse,
 };
 use squall_system::Role::{Candidate, Follower, Leader, Learner, PreCandidate};
 use squall_system::{
@@ -581,6 +581,24 @@ fn granted_pre_vote_repeats_the_proposed_term() {
     let mut cluster = led();
     cluster.wait(200).deliver(3, 2, request(PreVote, 2, (1, 1)));
     cluster.send(2, 3, accept(PreVoteResponse, 1)).breaks("vote-unsolicited");
+}
+
+#[test]
+fn heartbeat_with_a_consistency_check_is_an_append() {
+    let empty_append = |previous, commit| request(Heartbeat, 1, previous).with_commit(commit);
+    let acknowledge = |index| accept(HeartbeatResponse, 1).with_index(index);
+    // The acknowledgment of entry 2 is lost, but the response to the next heartbeat repeats it.
+    let mut cluster = led();
+    cluster.offer(2, 2).sync(2).deliver(1, 2, empty_append((2, 1), 1));
+    cluster.deliver(2, 1, acknowledge(2)).commit(1, 2).conforms();
+
+    let mut cluster = led();
+    cluster.offer(2, 2).deliver(1, 2, empty_append((2, 1), 1));
+    cluster.send(2, 1, acknowledge(2)).breaks("ack-not-durable");
+
+    // The follower limits the commit index to the entry that the heartbeat refers to.
+    let mut cluster = led();
+    cluster.replicate(2, 2).commit(1, 2).send(1, 3, empty_append((1, 1), 2)).conforms();
 }
 
 #[test]
