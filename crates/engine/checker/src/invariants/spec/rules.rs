@@ -539,15 +539,26 @@ impl Step<'_> {
 
     /// Checks the preconditions for granting a pre-vote.
     fn grant_pre_vote(&mut self, to: NodeId, term: u64) {
-        let Peer { pre_vote_request: mut request, pre_vote_terms, .. } = *self.knowledge.peer(to);
+        let Peer { pre_vote_request: request, pre_vote_terms, is_opaque, .. } =
+            *self.knowledge.peer(to);
         // The response must repeat the proposed term. Otherwise, the pre-candidate could discard it
         // as stale.
         if pre_vote_terms >> (term % 64) & 1 == 0
+            && request.term > 0
+            && !is_opaque
             && !self.profile.allows(RaftVariation::EarlyElections)
         {
-            request = VoteRequest::default();
+            violation!(
+                self,
+                VoteUnsolicited,
+                [request.seq],
+                "granted n{to} a pre-vote in a response with term {term}, although n{to} had \
+                 proposed term {}",
+                request.term
+            );
+        } else {
+            self.grant(to, term, "pre-vote", request);
         }
-        self.grant(to, term, "pre-vote", request);
     }
 
     /// Checks the preconditions for granting a vote. In particular, the vote must be durable before

@@ -581,6 +581,8 @@ fn granted_pre_vote_repeats_the_proposed_term() {
     let mut cluster = led();
     cluster.wait(200).deliver(3, 2, request(PreVote, 2, (1, 1)));
     cluster.send(2, 3, accept(PreVoteResponse, 1)).breaks("vote-unsolicited");
+    let message = &cluster.checker.violations()[0].message;
+    assert!(message.ends_with("with term 1, although n3 had proposed term 2"), "{message}");
 }
 
 #[test]
