@@ -178,6 +178,8 @@ pub(super) struct Knowledge {
     pub(super) snapshot_end: u64,
     /// A suspicious truncation, which is checked when the node next sends a message.
     pub(super) truncation: Option<Truncation>,
+    /// The event in which the node removed the entry of its current configuration from its log.
+    pub(super) change_removed: Option<u64>,
     /// The highest index that a leader's message has declared committed.
     pub(super) declared_commit: u64,
     /// The highest index that the node may commit as a follower. A message has declared this index

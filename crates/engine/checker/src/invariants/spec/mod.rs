@@ -72,6 +72,8 @@ invariant! {
         VoteAfterRestart = "vote-after-restart" from [ROLE],
         /// a node sent its vote before the vote was durable (Raft figure 2)
         VoteNotDurable = "vote-not-durable" from [VOTE, PERSISTED, RECOVERED],
+        /// a node cleared its durable vote without moving to a later term (Raft figure 2)
+        VoteRevoked = "vote-revoked" from [PERSISTED, RECOVERED],
         /// a node refused its vote to an eligible candidate (Raft figure 2)
         VoteRefused = "vote-refused" from [ROLE, VOTE, LOG],
         /// a node became leader without receiving votes from a quorum (Raft §5.2, §6)
@@ -106,6 +108,8 @@ invariant! {
         HeartbeatOvercommits = "heartbeat-overcommits" from [ROLE],
         /// a leader changed the voters before committing an entry in its term (thesis errata, §4.1)
         ChangePremature = "change-premature" from [ROLE, LOG, COMMIT, CONF],
+        /// a node kept using a configuration whose entry it had removed from its log (thesis §4.1)
+        ChangeNotReverted = "change-not-reverted" from [LOG, CONF],
         /// a leader transferred leadership to a node that had not caught up (thesis §3.10)
         TransferPremature = "transfer-premature" from [ROLE, LOG, TRANSFER],
         /// a leader sent TimeoutNow to a node that was not a transfer target (thesis §3.10)
@@ -152,6 +156,7 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
             ProposalDuringTransfer,
             ReadIndexIgnored,
             RefusalPremature,
+            ChangeNotReverted,
         ],
         LateEvents => &[
             RequestIgnored,
@@ -163,6 +168,7 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
             LeaderUnjustified,
             ReplicationWrong,
             CommitOverstated,
+            ChangeNotReverted,
         ],
         UnclassifiedMessages => &[],
         // ANCHOR_END: variations

@@ -91,6 +91,7 @@ impl Step<'_> {
         self.check_step_down();
         self.check_open_requests(to, message.kind);
         self.check_removed_entries();
+        self.check_removed_change();
         self.check_declared_commit(to, message);
         let (term, is_accepted) = (message.term, message.reject == Some(false));
         match message.kind {
@@ -328,7 +329,7 @@ impl Step<'_> {
     }
 
     /// Checks that a sync has completed since the node changed the log, term or vote that it now
-    /// reports as durable.
+    /// reports as durable, and that the node keeps its vote until the term ends.
     fn persist(&mut self, term: u64, vote: NodeId, last_index: u64) {
         let (state, Knowledge { synced, vote_changed, .. }) = (self.state, &*self.knowledge);
         let (synced, vote_changed) = (*synced, *vote_changed);
@@ -342,8 +343,16 @@ impl Step<'_> {
                  it"
             );
         }
-        let Some((old_term, old_vote, _)) = self.knowledge.durable_vote else { return };
+        let Some((old_term, old_vote, old_seq)) = self.knowledge.durable_vote else { return };
         self.knowledge.durable_vote = Some((term, vote, self.now.seq));
+        if term == old_term && old_vote != 0 && vote == 0 {
+            violation!(
+                self,
+                VoteRevoked,
+                [old_seq],
+                "cleared its durable vote for n{old_vote} while it was still in term {term}"
+            );
+        }
         let is_new =
             (term, vote) != (old_term, old_vote) && (term, vote) == (state.term, state.vote);
         if is_new && vote_changed > synced {
@@ -914,6 +923,13 @@ impl Step<'_> {
     /// a delivered snapshot covers.
     fn truncate(&mut self, from: u64) {
         self.forget_log_comparisons();
+        if self
+            .state
+            .configuration
+            .is_some_and(|current| from <= current.index && self.has_change_at(current.index))
+        {
+            self.knowledge.change_removed = Some(self.now.seq);
+        }
         let Knowledge { leader_term, previous_leader_term, snapshot_end, has_opaque, .. } =
             *self.knowledge;
         let (log, mut replicas) = (&self.state.log, self.replicas.iter());
@@ -1099,6 +1115,7 @@ impl Step<'_> {
     fn reconfigure(&mut self, new: Configuration) {
         let (state, knowledge) = (self.state, &mut *self.knowledge);
         (knowledge.pending_step_down, knowledge.ineligible) = (None, None);
+        knowledge.change_removed = None;
         knowledge.reconfigured_at = self.now.at;
         knowledge.leadership.quorum_round = knowledge.leadership.rounds;
         for (id, peer) in (0..).zip(&mut knowledge.peers) {
@@ -1134,6 +1151,31 @@ impl Step<'_> {
                 state.term
             );
         }
+    }
+
+    /// Checks that a node has reverted to its previous configuration if it has removed the entry of
+    /// the current one from its log (thesis §4.1). Like [`Self::check_removed_entries`], this waits
+    /// for the node's next message, because the node may append the entry again.
+    fn check_removed_change(&mut self) {
+        if let Some(removed) = self.knowledge.change_removed.take()
+            && let Some(current) = self.state.configuration
+            && current.index > self.state.log.base_index()
+            && !self.has_change_at(current.index)
+        {
+            violation!(
+                self,
+                ChangeNotReverted,
+                [self.state.since.configuration, removed],
+                "kept the configuration at index {} ({current}) after it had removed that entry \
+                 from its log",
+                current.index
+            );
+        }
+    }
+
+    fn has_change_at(&self, index: u64) -> bool {
+        let change = self.state.log.first_change_after(index.saturating_sub(1));
+        change.is_some_and(|(found, _)| found == index)
     }
 
     // Leadership transfer (thesis §3.10) and reads (thesis §6.4)

@@ -604,6 +604,33 @@ fn heartbeat_with_a_consistency_check_is_an_append() {
 }
 
 #[test]
+fn vote_is_kept_until_the_term_ends() {
+    let persist = |term| {
+        let mut cluster = fresh();
+        cluster.campaign(3, 1, 2).sync(3).elect(1, 1, 2).ping(3);
+        cluster.report(3, RaftEvent::Persisted { term, vote: 0, commit: 0, last_index: 0 });
+        cluster
+    };
+    persist(1).breaks("vote-revoked");
+    persist(2).conforms();
+}
+
+#[test]
+fn configuration_is_reverted_with_its_entry() {
+    let change = RaftEvent::Append { index: 2, term: 1, kind: EntryKind::Conf, digest: 2 };
+    let truncated = || {
+        let mut cluster = led();
+        cluster.report(2, change.clone()).configure(2, 2, &[1, 2, 3, 4], &[]);
+        cluster.report(2, RaftEvent::Truncate { from: 2 });
+        cluster
+    };
+    truncated().ping(2).breaks("change-not-reverted");
+    truncated().append(2, 2, 1).ping(2).breaks("change-not-reverted");
+    truncated().configure(2, 0, &[1, 2, 3], &[]).ping(2).conforms();
+    truncated().report(2, change.clone()).ping(2).conforms();
+}
+
+#[test]
 fn leader_counts_itself_only_once_its_entry_is_durable() {
     let acknowledged = |followers: &[u64]| {
         let mut cluster = led();
