@@ -668,9 +668,9 @@ impl Knowledge {
         let peer = element(&mut self.peers, from);
         let verified = peer.verified.index_in(term);
         // An append shows that the logs match unless its consistency check is certain to fail. That
-        // is only certain if the node's log is known, and a node that hasn't sent a message yet may
-        // still be recovering its log.
-        let is_log_known = is_ordered && self.has_sent;
+        // is only certain if the node has finished recovering its log.
+        let has_recovered = self.has_sent || state.recovered && !state.is_recovering;
+        let is_log_known = is_ordered && has_recovered;
         let is_mismatch = |previous: Position| {
             let known = verified
                 .max(self.earlier_leaders_end)

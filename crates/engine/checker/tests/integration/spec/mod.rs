@@ -313,6 +313,15 @@ fn append_that_arrives_during_recovery_verifies_the_log() {
 }
 
 #[test]
+fn first_append_after_recovery_verifies_nothing_if_it_is_rejected() {
+    let mut cluster = reelected();
+    cluster.restart(2, 2, 1).append(2, 1, 1).role(2, Follower, 2).sync(2);
+    cluster.deliver(1, 2, append(2, (3, 1), 0, 1));
+    cluster.send(2, 1, message(AppendResponse, 2).with_reject(true)).conforms();
+    cluster.commit(2, 1).breaks("commit-unjustified");
+}
+
+#[test]
 fn follower_keeps_the_entries_that_it_has_acknowledged() {
     let (truncate, response) = (RaftEvent::Truncate { from: 3 }, message(HeartbeatResponse, 1));
     let mut cluster = led();
