@@ -593,11 +593,14 @@ fn discarded_acknowledged(trace: &TraceIndex<'_>, node: NodeId, event: &Event) -
         .filter(|ack| ack.accepts(MessageKind::AppendResponse) && ack.fields.term == Some(term));
     let ack = acks.max_by_key(|ack| ack.fields.index)?;
     let (index, (before, _)) = (ack.fields.index?, trace.last_entry(node, event.seq)?);
-    // Ignore a truncation if the node appends the same entries again without any disk I/O.
+    // Ignore a truncation if the node appends the same entries again without any disk I/O, or
+    // if it keeps the entries that follow a snapshot (Raft figure 13).
     let saved = trace.history(node, Topic::Persisted, event.seq..u64::MAX).next();
     let has_no_io =
         |saved: &Event| trace.history(node, Topic::Disk, event.seq..saved.seq).count() == 0;
-    let is_durable = saved.is_some_and(has_no_io) || !trace.reports(Topic::Persisted);
+    let is_durable = saved.is_some_and(has_no_io)
+        || !trace.reports(Topic::Persisted)
+        || matches!(raft(event), Some(RaftEvent::SnapshotInstalled { .. }));
     let end = if is_durable { end_of_step(trace, node, event) } else { event };
     let (last, _) = log_end(end)?;
     let claim = Claim::DiscardedAcknowledged { to: ack.to, index, term, last };

@@ -821,6 +821,28 @@ fn rewriting_an_acknowledged_entry_is_blamed_unless_it_stays_durable() {
 }
 
 #[test]
+fn snapshot_is_not_blamed_for_discarding_entries_that_the_node_keeps() {
+    for keeps_tail in [false, true] {
+        let mut trace = TraceBuilder::cluster(3);
+        trace.role(2, Role::Follower, 1);
+        trace.append(2, 1);
+        trace.append(2, 2);
+        trace.persisted(2, 1, 2);
+        trace.send((2, 1), MessageKind::AppendResponse, 1, 2);
+        handle(&mut trace, (1, 2), MessageSummary::new(MessageKind::Snapshot).with_term(1));
+        let snapshot = RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: None };
+        let installed = trace.raft_event(2, snapshot);
+        if keeps_tail {
+            trace.append(2, 2);
+        }
+        trace.disk(2, EffectKind::Append, "wal");
+        trace.persisted(2, 1, 1 + u64::from(keeps_tail));
+        let explanation = explain_as(trace, ("spec", "snapshot-redundant"), &[installed]);
+        assert_eq!(claims(&explanation).contains(&"DiscardedAcknowledged"), !keeps_tail);
+    }
+}
+
+#[test]
 fn stalled_replication_is_traced_to_the_first_response_without_an_append() {
     let mut trace = TraceBuilder::cluster(2);
     trace.role(1, Role::Leader, 1);
