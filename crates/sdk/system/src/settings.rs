@@ -183,8 +183,8 @@ impl OptionSpec {
     ///
     /// # Panics
     ///
-    /// Panics if `kind` is not a flag, an integer or a duration, or if `default` is out of range.
-    /// In a constant, this is a compile error.
+    /// Panics if `key` is [invalid](Self::is_valid_key), if `kind` is not a flag, an integer or a
+    /// duration, or if `default` is out of range. In a constant, this is a compile error.
     #[must_use]
     pub const fn new(
         key: &'static str,
@@ -192,9 +192,21 @@ impl OptionSpec {
         kind: OptionKind,
         default: u64,
     ) -> Self {
+        assert!(Self::is_valid_key(key), "the key of an option is invalid");
         let default = typed_value(kind, default);
         assert!(kind.is_valid_value(default), "the default of an option is out of range");
         OptionSpec { key, about, kind, default, per_node: false, sampling: Sampling::Derived }
+    }
+
+    /// Returns whether `key` consists of one or more ASCII letters, digits, hyphens and underscores.
+    /// A scenario can't refer to any other key as `node.KEY`.
+    #[must_use]
+    pub const fn is_valid_key(key: &str) -> bool {
+        let mut bytes = key.as_bytes();
+        while let [b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_', rest @ ..] = bytes {
+            bytes = rest;
+        }
+        bytes.is_empty() && !key.is_empty()
     }
 
     /// Sets the values that swarm testing tries.

@@ -377,18 +377,47 @@ impl JsonDescription {
 impl DeclaredOption {
     fn into_spec(self) -> Result<OptionSpec, String> {
         let DeclaredOption { key, about, kind, default, min, max, per_node, not_sampled } = self;
+        if !OptionSpec::is_valid_key(&key) {
+            return Err(format!(
+                "invalid option key {key:?}; expected ASCII letters, digits, `-` and `_`"
+            ));
+        }
+        if not_sampled.as_deref() == Some("") {
+            return Err(format!("option `{key}` needs a reason in `not_sampled`"));
+        }
+        let unsupported = match kind {
+            OptionType::Boolean => min.and(Some("min")).or(max.and(Some("max"))),
+            OptionType::Duration => max.and(Some("max")),
+            OptionType::Integer => None,
+        };
+        if let Some(field) = unsupported {
+            return Err(format!("the type of option `{key}` does not support `{field}`"));
+        }
         let (min, max) = (min.unwrap_or(0), max.unwrap_or(MAX_INT_OPTION));
-        let (kind, value) = match kind {
-            OptionType::Boolean => (OptionKind::Flag, default.as_bool().map(OptionValue::Flag)),
-            OptionType::Integer => {
-                (OptionKind::Int(min, max), default.as_u64().map(OptionValue::Int))
-            }
-            OptionType::Duration => {
-                (OptionKind::Duration(min), default.as_u64().map(OptionValue::Duration))
-            }
+        if min > max {
+            return Err(format!("option `{key}` has a `min` of {min}, above its `max` of {max}"));
+        }
+        let (kind, value, expected) = match kind {
+            OptionType::Boolean => (
+                OptionKind::Flag,
+                default.as_bool().map(OptionValue::Flag),
+                "`true` or `false`".to_owned(),
+            ),
+            OptionType::Integer => (
+                OptionKind::Int(min, max),
+                default.as_u64().map(OptionValue::Int),
+                format!("an integer from {min} to {max}"),
+            ),
+            OptionType::Duration => (
+                OptionKind::Duration(min),
+                default.as_u64().map(OptionValue::Duration),
+                format!("a number of nanoseconds from {min} to {max}"),
+            ),
         };
         let Some(default) = value.filter(|value| kind.is_valid_value(*value)) else {
-            return Err(format!("invalid default {default} for option `{key}`"));
+            return Err(format!(
+                "invalid default {default} for option `{key}`; expected {expected}"
+            ));
         };
         let per_node = per_node == Some(true);
         let sampling = not_sampled.map_or(Sampling::Derived, |why| Sampling::Excluded(why.leak()));
@@ -421,6 +450,11 @@ mod tests {
     #[test]
     fn invalid_declarations_are_rejected() {
         let option = |key: &str, default: u64| json!({ "key": key, "about": "", "type": "integer", "default": default, "max": 9 });
+        let with = |field: &str, value: Value| {
+            let mut option = option("window", 1);
+            option[field] = value;
+            json!({ "options": [option] })
+        };
         let bug = json!({ "id": "b", "about": "" });
         for (fields, expected) in [
             (json!({ "protocol": 2, "new": 1 }), "speaks protocol version 2"),
@@ -431,7 +465,13 @@ mod tests {
             (json!({ "fixed": { "pre_vote": 1 } }), "invalid value 1"),
             (json!({ "fixed": { "election_timeout": 0 } }), "invalid value 0"),
             (json!({ "honors": ["pre_vote"], "fixed": { "pre_vote": true } }), "in both"),
-            (json!({ "options": [option("window", 10)] }), "invalid default 10"),
+            (with("default", json!(10)), "10 for option `window`; expected an integer from 0 to 9"),
+            (with("key", json!("wal.compress")), "invalid option key"),
+            (with("key", json!("")), "invalid option key"),
+            (with("min", json!(10)), "above its `max` of 9"),
+            (with("type", json!("duration")), "does not support `max`"),
+            (with("type", json!("boolean")), "does not support `max`"),
+            (with("not_sampled", json!("")), "needs a reason"),
             (json!({ "options": [option("tick", 1)] }), "`tick` is already in use"),
             (json!({ "bugs": [bug, bug] }), "`b` is already in use"),
             (json!({ "models": [{ "name": "set", "about": "", "calls": [] }] }), "already in use"),
