@@ -18,6 +18,11 @@ pub(crate) fn format_wall_time(elapsed: std::time::Duration) -> String {
     format!("{}.{:02}s", elapsed.as_secs(), elapsed.subsec_millis() / 10)
 }
 
+/// Formats a rate, with decimals only if it is below 10.
+pub(crate) fn format_rate(rate: f64) -> String {
+    if rate < 10.0 { format!("{rate:.2}") } else { format!("{rate:.0}") }
+}
+
 /// Formats a key or value, eliding the middle of a long one.
 pub(crate) fn format_bytes(bytes: &[u8]) -> String {
     if bytes.is_empty() {

@@ -148,7 +148,8 @@ impl SweepProgress {
                     "?".into()
                 };
                 let slow = format_slow_seeds(busy);
-                bar.set_message(format!("{rate:.0} seeds/s  eta {eta}   {failing}{slow}"));
+                let rate = format::format_rate(rate);
+                bar.set_message(format!("{rate} seeds/s  eta {eta}   {failing}{slow}"));
             }
             ProgressDisplay::Plain { at, share } => {
                 let tenth = (now * 10).checked_div(self.total).unwrap_or(10);
@@ -159,8 +160,9 @@ impl SweepProgress {
                 }
                 (*at, *share) = (Instant::now(), tenth);
                 let (total, elapsed) = (self.total, format_clock_time(elapsed));
+                let rate = format::format_rate(rate);
                 output::eprint_line(&format!(
-                    "progress: {now}/{total} seeds, {rate:.0}/s, {failing}, elapsed {elapsed}"
+                    "progress: {now}/{total} seeds, {rate}/s, {failing}, elapsed {elapsed}"
                 ));
             }
         }
