@@ -66,6 +66,6 @@ pub use configuration::InitialMembers;
 pub use coverage::{CoverageTracker, ReachedPoint};
 pub use exercised::{ExercisedChecks, checks_by_raft_event};
 pub use invariants::event_order::RAFT_EVENT_ORDER;
-pub use invariants::spec::SystemProfile;
+pub use invariants::spec::{SystemProfile, rules_turned_off_by};
 pub use membership::Membership;
 pub use squall_history::violation::strip_signature_location;

@@ -239,3 +239,15 @@ fn monitor_detects_contract_breaches() {
         assert!(scenarios.any(breaks), "{name}");
     }
 }
+
+#[test]
+fn book_lists_the_rules_that_each_variation_turns_off() {
+    let chapter = include_str!("../../../../book/src/design/specification.md");
+    for variation in squall_system::RaftVariation::ALL {
+        let start = format!("| `{}` |", variation.name());
+        let row = chapter.lines().find(|line| line.starts_with(&start)).expect(&start);
+        let listed = row.rsplit('|').nth(1).expect("the row has columns");
+        let listed: Vec<_> = listed.split('`').skip(1).step_by(2).collect();
+        assert_eq!(listed, squall_checker::rules_turned_off_by(variation).collect::<Vec<_>>());
+    }
+}

@@ -1,8 +1,10 @@
 //! The `squall explain` command, which defines the terms in Squall's output: error codes, checks,
-//! signatures, verdicts, exit codes, coverage points, injected bugs, scenario keys and event kinds.
+//! signatures, verdicts, exit codes, coverage points, injected bugs, variations of Raft, scenario
+//! keys and event kinds.
 
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
+use squall_system::RaftVariation;
 use squall_trace::CoveragePoint;
 
 use super::{exit, format, output, registry};
@@ -47,7 +49,7 @@ fn explanation(word: &str) -> Result<String, CommandError> {
         _ => {}
     }
     let text = error_code(word).or_else(|| exit_code(word)).or_else(|| check(word));
-    let text = text.or_else(|| signature(word)).or_else(|| event(word));
+    let text = text.or_else(|| signature(word)).or_else(|| variation(word)).or_else(|| event(word));
     text.or_else(|| scenario_key(word)).ok_or_else(|| unknown_term(word))
 }
 
@@ -182,11 +184,39 @@ fn signature(word: &str) -> Option<String> {
         .collect();
     let program = registry::command_name();
     Some(format!(
-        "{signature}: {about}\n  check  {check}: {check_about}\n{}{}  next   use `{program} \
+        "{signature}: {about}\n  check  {check}: {check_about}\n{}{}{}  next   use `{program} \
              inspect TRACE --why` to find the cause\n",
         prerequisites_line(check),
-        reads_line(&events)
+        reads_line(&events),
+        variations_line(&signature)
     ))
+}
+
+/// Returns a line listing the variations of Raft that turn off the rule `signature`, or an empty
+/// string if there are none.
+fn variations_line(signature: &str) -> String {
+    let turns_off = |variation: &RaftVariation| {
+        squall_checker::rules_turned_off_by(*variation)
+            .any(|rule| signature.strip_prefix("spec/") == Some(rule))
+    };
+    let variations = RaftVariation::ALL.into_iter().filter(turns_off);
+    let names: Vec<&str> = variations.map(RaftVariation::name).collect();
+    match names.is_empty() {
+        true => String::new(),
+        false => format!("  off    with the variation `{}`\n", names.join("` or `")),
+    }
+}
+
+/// Explains a variation of Raft that a contract can declare.
+fn variation(word: &str) -> Option<String> {
+    let mut text = format!(
+        "{word}: a variation of Raft that a contract can declare; see \"The Raft specification\" in \
+         the book\n"
+    );
+    for rule in squall_checker::rules_turned_off_by(RaftVariation::named(word)?) {
+        text.push_str(&format!("  turns off spec/{rule}\n"));
+    }
+    Some(text)
 }
 
 /// Explains a signature that applies to a whole sweep rather than to one run.

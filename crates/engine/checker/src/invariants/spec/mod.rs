@@ -129,12 +129,15 @@ invariant! {
     }
 }
 
-/// Returns the rules that `variation` turns off.
+/// Returns the names of the `spec` rules that `variation` turns off, such as `vote-refused`.
+pub fn rules_turned_off_by(variation: RaftVariation) -> impl Iterator<Item = &'static str> {
+    rules_relaxed_by(variation).iter().map(|rule| Kind::CHECK.kinds[*rule as usize].0)
+}
+
 const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
     use Kind::*;
     use RaftVariation::*;
     match variation {
-        // ANCHOR: variations
         EarlyVoteRequests => &[CandidacyNotDurable],
         EarlyElections => &[CampaignOutdated, CampaignPremature],
         LateElections => &[CampaignOverdue],
@@ -171,7 +174,6 @@ const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {
             ChangeNotReverted,
         ],
         UnclassifiedMessages => &[],
-        // ANCHOR_END: variations
     }
 }
 

@@ -95,7 +95,6 @@ impl Step<'_> {
         self.check_declared_commit(to, message);
         let (term, is_accepted) = (message.term, message.reject == Some(false));
         match message.kind {
-            // ANCHOR: messages
             PreVote => self.check_eligibility(),
             Vote => self.request_vote(message),
             PreVoteResponse if is_accepted => self.grant_pre_vote(to, term),
@@ -109,7 +108,6 @@ impl Step<'_> {
                 self.reset_election_timer(to, term)
             }
             ReadIndexResponse => self.issue_read_index(to, message),
-            // ANCHOR_END: messages
             MessageKind::ReadIndex if self.knowledge.has_opaque => {
                 message.origins = NodeSet::first_n(NodeSet::MAX);
             }
