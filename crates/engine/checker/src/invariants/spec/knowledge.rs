@@ -624,8 +624,11 @@ impl Knowledge {
         let configuration = state.configuration.unwrap_or_default();
         let may_vote = || {
             let is_leaderless = self.leader_term < state.term.max(1)
-                && (matches!(state.role, Role::Follower | Role::Learner)
-                    || request.term <= state.term);
+                && match state.role {
+                    Role::Follower | Role::Learner => true,
+                    Role::PreCandidate | Role::Candidate => request.term <= state.term,
+                    Role::Leader => false,
+                };
             let defers_to_leader = settings.check_quorum || request.kind == PreVote;
             let is_free = settings.has_no_leases && (is_leaderless || !defers_to_leader);
             configuration.all_voters().contains(id.from) && (is_free || request.is_known_transfer)

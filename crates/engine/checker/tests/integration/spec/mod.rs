@@ -552,6 +552,17 @@ fn follower_of_a_live_leader_may_ignore_requests_for_its_own_term() {
 }
 
 #[test]
+fn leader_may_ignore_a_pre_vote_request_for_its_own_term() {
+    let mut cluster = led();
+    cluster.deliver(3, 1, request(PreVote, 1, (0, 0))).elect(2, 2, 3);
+    cluster.deliver(2, 1, heartbeat(2, 0)).role(1, Follower, 2).sync(1);
+    for _ in 0..8 {
+        cluster.deliver(2, 1, heartbeat(2, 0)).send(1, 2, message(HeartbeatResponse, 2));
+    }
+    cluster.conforms();
+}
+
+#[test]
 fn follower_may_ignore_pre_votes_without_check_quorum() {
     let settings = SettingsSupport { check_quorum: Support::Fixed(false), ..STRICT.settings };
     let ignored = |kind| {
