@@ -345,8 +345,11 @@ pub(super) fn check<'a>(trace: &TraceIndex<'a>, event: &'a Event) -> Option<Fact
             compacted_beyond_snapshot(trace, first_index.saturating_sub(1), event)
         }
         Some(RaftEvent::Append { index, .. }) => accepted_bad_append(trace, index, event),
-        Some(RaftEvent::Recovered { .. }) => {
-            lost_state(trace, node, event).or_else(|| vote_cleared(trace, node, event))
+        Some(RaftEvent::Recovered { term, .. }) => {
+            lost_state(trace, node, event).or_else(|| vote_cleared(trace, node, term?, event))
+        }
+        Some(RaftEvent::Persisted { term, vote: 0, .. }) => {
+            vote_cleared(trace, node, term, event).or_else(|| accepted_corrupted(trace, event))
         }
         _ => accepted_corrupted(trace, event),
     }
@@ -448,16 +451,18 @@ fn elected_without_quorum(trace: &TraceIndex<'_>, term: u64, event: &Event) -> O
     (!configuration.has_quorum(votes)).then(|| fact(claim).citing([configured]))
 }
 
-/// Returns a fact if a node persisted a vote and later persisted the same term without it. Only
-/// considers the term that the node restores in the event `recovery`.
-fn vote_cleared(trace: &TraceIndex<'_>, node: NodeId, recovery: &Event) -> Option<Fact> {
-    let term = recovery.kind.subject().term?;
-    let saves = trace.history(node, Topic::Persisted, 0..recovery.seq).filter_map(|event| {
-        match raft(event)? {
-            RaftEvent::Persisted { term: saved, vote, .. } if saved == term => Some((vote, event)),
-            _ => None,
-        }
-    });
+/// Returns a fact if a node persisted a vote in `term`, and then persisted the same term without it
+/// no later than the event `last`.
+fn vote_cleared(trace: &TraceIndex<'_>, node: NodeId, term: u64, last: &Event) -> Option<Fact> {
+    let saves =
+        trace.history(node, Topic::Persisted, 0..last.seq.saturating_add(1)).filter_map(|event| {
+            match raft(event)? {
+                RaftEvent::Persisted { term: saved, vote, .. } if saved == term => {
+                    Some((vote, event))
+                }
+                _ => None,
+            }
+        });
     let mut saves = saves.skip_while(|(vote, _)| *vote == 0);
     let ((_, voted), (_, cleared)) = (saves.next()?, saves.find(|(vote, _)| *vote == 0)?);
     let role = trace.role(node, cleared.seq).map(|(_, event)| event);
