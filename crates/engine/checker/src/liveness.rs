@@ -32,7 +32,8 @@ use std::collections::VecDeque;
 
 use squall_history::{CowStr, OpId, Outcome, check};
 use squall_system::{
-    ClientId, DiskFault, MessageKind, Nanos, NodeId, NodeSet, NodeStatus, ReadPath, Refusal, Role,
+    AdminRequest, ClientId, DiskFault, MessageKind, Nanos, NodeId, NodeSet, NodeStatus, ReadPath,
+    Refusal, Role,
 };
 use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind};
@@ -471,7 +472,7 @@ struct Requests {
     /// The times of the most recent requests. At most `min_attempts` are kept.
     attempts: VecDeque<Nanos>,
     /// The start of the current period of continuous client requests. A gap longer than
-    /// [`MAX_REQUEST_GAP`] starts a new period.
+    /// [`MAX_REQUEST_GAP`] starts a new period, and so does a successful leadership transfer.
     active_since: Nanos,
     answered: ProgressTracker,
     /// The most recent operation that failed or timed out after the last successful response, and
@@ -484,7 +485,8 @@ struct Requests {
 ///
 /// To avoid false alarms, a response is required only if clients sent requests of that class
 /// continuously, and often enough to try each node several times within the bound. A permanent
-/// rejection, such as "too large", counts as a response.
+/// rejection, such as "too large", counts as a response. A leader refuses writes while it transfers
+/// leadership, so the bound restarts after each successful transfer.
 #[derive(Debug)]
 struct RequestMonitor {
     /// The minimum number of client requests within the liveness bound. With fewer requests, a lack
@@ -492,6 +494,8 @@ struct RequestMonitor {
     min_attempts: usize,
     /// Whether each client's latest operation is a read or a write, indexed by client ID minus one.
     last_access: Vec<Access>,
+    /// The latest leadership transfer that the nemesis has requested.
+    last_transfer: Option<OpId>,
     kinds: [Requests; Access::ALL.len()],
 }
 
@@ -500,6 +504,7 @@ impl RequestMonitor {
         RequestMonitor {
             min_attempts: MIN_ATTEMPTS_PER_NODE * nodes as usize,
             last_access: vec![Access::Read; clients as usize],
+            last_transfer: None,
             kinds: <[Requests; Access::ALL.len()]>::default(),
         }
     }
@@ -522,6 +527,14 @@ impl RequestMonitor {
                 if requests.attempts.len() > min_attempts {
                     requests.attempts.pop_front();
                 }
+            }
+            EventKind::AdminInvoke { id, admin }
+                if matches!(**admin, AdminRequest::Transfer { .. }) =>
+            {
+                self.last_transfer = Some(*id);
+            }
+            EventKind::AdminDone { id } if self.last_transfer == Some(*id) => {
+                self.kinds.iter_mut().for_each(|requests| requests.active_since = event.at);
             }
             EventKind::Return { id, outcome, .. } => {
                 let requests = self.requests(id.client);
@@ -883,6 +896,21 @@ mod tests {
             monitor.message(Access::Write),
             "no write has completed since the start of the run"
         );
+    }
+
+    #[test]
+    fn only_a_successful_transfer_restarts_the_bound() {
+        let id = OpId { client: 0, number: 1 };
+        let is_stalled_after = |result| {
+            let mut monitor = only_reads(4, SECOND / 10);
+            let admin = Box::new(AdminRequest::Transfer { to: 2 });
+            feed(&mut monitor, 2 * SECOND, EventKind::AdminInvoke { id, admin });
+            feed(&mut monitor, 2 * SECOND, result);
+            monitor.find_stall(4 * SECOND, 3 * SECOND).is_some()
+        };
+        assert!(!is_stalled_after(EventKind::AdminDone { id }));
+        assert!(is_stalled_after(EventKind::AdminFailed { id, error: "timeout".into() }));
+        assert!(is_stalled_after(EventKind::AdminDone { id: OpId { number: 2, ..id } }));
     }
 
     #[test]
