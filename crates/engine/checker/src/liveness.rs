@@ -32,8 +32,7 @@ use std::collections::VecDeque;
 
 use squall_history::{CowStr, OpId, Outcome, check};
 use squall_system::{
-    AdminRequest, ClientId, DiskFault, MessageKind, Nanos, NodeId, NodeSet, NodeStatus, ReadPath,
-    Refusal, Role,
+    ClientId, DiskFault, MessageKind, Nanos, NodeId, NodeSet, NodeStatus, ReadPath, Refusal, Role,
 };
 use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind};
@@ -472,7 +471,7 @@ struct Requests {
     /// The times of the most recent requests. At most `min_attempts` are kept.
     attempts: VecDeque<Nanos>,
     /// The start of the current period of continuous client requests. A gap longer than
-    /// [`MAX_REQUEST_GAP`] starts a new period, and so does a successful leadership transfer.
+    /// [`MAX_REQUEST_GAP`] starts a new period.
     active_since: Nanos,
     answered: ProgressTracker,
     /// The most recent operation that failed or timed out after the last successful response, and
@@ -485,8 +484,8 @@ struct Requests {
 ///
 /// To avoid false alarms, a response is required only if clients sent requests of that class
 /// continuously, and often enough to try each node several times within the bound. A permanent
-/// rejection, such as "too large", counts as a response. A leader refuses writes while it transfers
-/// leadership, so the bound restarts after each successful transfer.
+/// rejection, such as "too large", counts as a response. A request doesn't count if it reached the
+/// wrong node and its client didn't retry it, because such a client may keep missing the leader.
 #[derive(Debug)]
 struct RequestMonitor {
     /// The minimum number of client requests within the liveness bound. With fewer requests, a lack
@@ -494,8 +493,6 @@ struct RequestMonitor {
     min_attempts: usize,
     /// Whether each client's latest operation is a read or a write, indexed by client ID minus one.
     last_access: Vec<Access>,
-    /// The latest leadership transfer that the nemesis has requested.
-    last_transfer: Option<OpId>,
     kinds: [Requests; Access::ALL.len()],
 }
 
@@ -504,7 +501,6 @@ impl RequestMonitor {
         RequestMonitor {
             min_attempts: MIN_ATTEMPTS_PER_NODE * nodes as usize,
             last_access: vec![Access::Read; clients as usize],
-            last_transfer: None,
             kinds: <[Requests; Access::ALL.len()]>::default(),
         }
     }
@@ -528,20 +524,16 @@ impl RequestMonitor {
                     requests.attempts.pop_front();
                 }
             }
-            EventKind::AdminInvoke { id, admin }
-                if matches!(**admin, AdminRequest::Transfer { .. }) =>
-            {
-                self.last_transfer = Some(*id);
-            }
-            EventKind::AdminDone { id } if self.last_transfer == Some(*id) => {
-                self.kinds.iter_mut().for_each(|requests| requests.active_since = event.at);
-            }
             EventKind::Return { id, outcome, .. } => {
                 let requests = self.requests(id.client);
                 match &**outcome {
                     Outcome::Failed(reason) | Outcome::Unknown(reason)
                         if !is_permanent_refusal(reason) =>
                     {
+                        let wrong_node = [Refusal::NotLeader { hint: 0 }, Refusal::Stopping];
+                        if wrong_node.iter().any(|refusal| refusal.name() == *reason) {
+                            requests.attempts.pop_back();
+                        }
                         requests.last_failure = Some((*id, reason.clone()));
                     }
                     _ => {
@@ -899,18 +891,19 @@ mod tests {
     }
 
     #[test]
-    fn only_a_successful_transfer_restarts_the_bound() {
-        let id = OpId { client: 0, number: 1 };
-        let is_stalled_after = |result| {
-            let mut monitor = only_reads(4, SECOND / 10);
-            let admin = Box::new(AdminRequest::Transfer { to: 2 });
-            feed(&mut monitor, 2 * SECOND, EventKind::AdminInvoke { id, admin });
-            feed(&mut monitor, 2 * SECOND, result);
+    fn writes_that_miss_the_leader_and_are_not_retried_require_no_response() {
+        let is_stalled = |reason: &'static str| {
+            let mut monitor = RequestMonitor::new(3, 1);
+            let id = OpId { client: 1, number: 1 };
+            invoke(&mut monitor, id, Op::Delete { key: "k".into() });
+            for at in (0..4 * SECOND).step_by(100_000_000) {
+                feed(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 1 });
+                end(&mut monitor, at, id, Outcome::Failed(reason.into()));
+            }
             monitor.find_stall(4 * SECOND, 3 * SECOND).is_some()
         };
-        assert!(!is_stalled_after(EventKind::AdminDone { id }));
-        assert!(is_stalled_after(EventKind::AdminFailed { id, error: "timeout".into() }));
-        assert!(is_stalled_after(EventKind::AdminDone { id: OpId { number: 2, ..id } }));
+        assert!(!is_stalled("not-leader") && !is_stalled("stopping"));
+        assert!(is_stalled("dropped"));
     }
 
     #[test]
