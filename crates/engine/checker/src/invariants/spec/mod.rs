@@ -365,8 +365,9 @@ pub(crate) struct Specification {
     knowledge: PerNode<Knowledge>,
     /// For each sender and receiver, a ring buffer of recent messages, indexed by message number.
     links: PerNode<Vec<Vec<Message>>>,
-    /// The latest vote of each node, as a term and a candidate.
-    votes: PerNode<(u64, NodeId)>,
+    /// The highest term in which each node has voted, and the candidates that it voted for. There
+    /// can be several, because a crash may discard a vote that was never sent.
+    votes: PerNode<(u64, NodeSet)>,
     /// The latest term in which each node was the leader.
     terms_led: PerNode<u64>,
     /// The latest write of each client, indexed by client ID.
@@ -497,8 +498,14 @@ impl Specification {
     #[inline]
     fn record(&mut self, node: NodeId, raft_event: &RaftEvent, seq: u64) {
         match *raft_event {
-            RaftEvent::Vote { term, candidate } => {
-                self.votes[node] = self.votes[node].max((term, candidate));
+            RaftEvent::Vote { term, candidate: candidate @ 1..=NodeSet::MAX } => {
+                let (latest, candidates) = &mut self.votes[node];
+                if term > *latest {
+                    (*latest, *candidates) = (term, NodeSet::EMPTY);
+                }
+                if term == *latest {
+                    candidates.insert(candidate);
+                }
             }
             RaftEvent::Role { role: Role::Leader, term, .. } => {
                 self.terms_led[node] = self.terms_led[node].max(term);

@@ -66,7 +66,7 @@ pub(super) struct Step<'a> {
     pub(super) settings: &'a Settings,
     pub(super) knowledge: &'a mut Knowledge,
     pub(super) replicas: &'a PerNode<Replica>,
-    pub(super) votes: &'a PerNode<(u64, NodeId)>,
+    pub(super) votes: &'a PerNode<(u64, NodeSet)>,
     pub(super) terms_led: &'a PerNode<u64>,
     pub(super) clock_faults: &'a PerNode<ClockFaults>,
     pub(super) profile: &'a SystemProfile,
@@ -713,7 +713,10 @@ impl Step<'_> {
         // If a peer's messages are opaque, fall back on the vote that it reported in its Raft
         // events.
         let knows_votes = self.violations.available().contains_all(inputs::VOTE);
-        let may_have_voted = |id| !knows_votes || votes[id].0 > term || votes[id] == (term, node);
+        let may_have_voted = |id| {
+            let (latest, candidates) = votes[id];
+            !knows_votes || latest > term || latest == term && candidates.contains(node)
+        };
         let has_voted =
             |id, peer: &Peer| peer.vote_granted >= term || peer.is_opaque && may_have_voted(id);
         if let Some(missing) = self.missing_voters(has_voted).filter(|_| led != term) {

@@ -242,6 +242,13 @@ fn opaque_message_counts_as_a_vote_only_if_its_sender_voted() {
 }
 
 #[test]
+fn opaque_message_counts_as_a_vote_that_replaces_one_lost_in_a_crash() {
+    let mut cluster = Cluster::new(&allowing(&RaftVariation::ALL));
+    cluster.role(1, Candidate, 1).vote(2, 1, 3).restart(2, 0, 0).vote(2, 1, 1);
+    cluster.deliver(2, 1, MessageSummary::new(Other)).role(1, Leader, 1).conforms();
+}
+
+#[test]
 fn isolated_leader_steps_down() {
     let rounds = |count, responder| {
         let mut cluster = led();
@@ -640,14 +647,14 @@ fn configuration_is_reverted_with_its_entry() {
     let change = RaftEvent::Append { index: 2, term: 1, kind: EntryKind::Conf, digest: 2 };
     let truncated = || {
         let mut cluster = led();
-        cluster.report(2, change.clone()).configure(2, 2, &[1, 2, 3, 4], &[]);
+        cluster.report(2, change).configure(2, 2, &[1, 2, 3, 4], &[]);
         cluster.report(2, RaftEvent::Truncate { from: 2 });
         cluster
     };
     truncated().ping(2).breaks("change-not-reverted");
     truncated().append(2, 2, 1).ping(2).breaks("change-not-reverted");
     truncated().configure(2, 0, &[1, 2, 3], &[]).ping(2).conforms();
-    truncated().report(2, change.clone()).ping(2).conforms();
+    truncated().report(2, change).ping(2).conforms();
 }
 
 #[test]
