@@ -31,7 +31,7 @@ pub(crate) fn package(sh: &Shell) -> Result<()> {
     // directory. It assumes that a version never changes, so it would reuse the sources that an
     // earlier run extracted.
     let target = repo::scratch(sh, "package")?.join(std::process::id().to_string());
-    let private = ["xtask", "squall-adapters", "squall-tests"];
+    let private = ["xtask", "squall-adapters", "squall-book", "squall-verifier"];
     let private = private.map(|name| format!("--exclude={name}"));
     Ok(cmd!(sh, "cargo package --workspace --allow-dirty --target-dir {target} {private...}")
         .run()?)
@@ -57,7 +57,7 @@ pub(crate) fn ecosystem(sh: &Shell) -> Result<()> {
 
 pub(crate) fn enter_ecosystem(sh: &Shell) {
     sh.set_var("CARGO_TARGET_DIR", repo::target_dir().join("ecosystem"));
-    sh.change_dir("crates/systems/ecosystem");
+    sh.change_dir("crates/third-party/ecosystem");
 }
 
 /// Checks that Squall doesn't break a user's build on platforms that can't run tokio simulations.
@@ -153,7 +153,8 @@ pub(crate) fn etcd(sh: &Shell) -> Result<()> {
     sh.set_var("GOFLAGS", "-ldflags=-w");
     cmd!(sh, "go build -o {target}/raftexample go.etcd.io/etcd/contrib/raftexample").run()?;
     sh.change_dir(&target);
-    let lost_writes = root.join("crates/systems/adapters/libraries/raftexample/lost-writes.toml");
+    let lost_writes =
+        root.join("crates/third-party/adapters/libraries/raftexample/lost-writes.toml");
     torture_raftexample(sh, &squall, Path::new("processes"))?;
     torture_raftexample(sh, &squall, &lost_writes)
 }
@@ -187,7 +188,7 @@ pub(crate) fn raft_java(sh: &Shell) -> Result<()> {
     repo::require(sh, "javac")?;
     repo::require(sh, "mvn")?;
     let (squall, build) = (repo::squall(sh)?, repo::scratch(sh, "raft-java")?);
-    sh.change_dir("crates/systems/adapters/libraries/raft-java");
+    sh.change_dir("crates/third-party/adapters/libraries/raft-java");
     cmd!(sh, "mvn -q -B dependency:copy-dependencies -DoutputDirectory={build}").run()?;
     sh.set_var("CLASSPATH", format!("{0}:{0}/*", build.display()));
     cmd!(sh, "javac -proc:none -d {build} Server.java Bugs.java").run()?;

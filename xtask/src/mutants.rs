@@ -28,10 +28,10 @@ use crate::repo;
 /// an external dependency, so its source is copied there from the Cargo registry.
 const PACKAGES: [(&str, &str); 5] = [
     ("raft", "raft"),
-    ("node", "crates/systems/node"),
+    ("node", "crates/reference/node"),
     ("kit", "crates/sdk/kit"),
-    ("openraft-kv", "crates/systems/openraft-kv"),
-    ("raft-rs-kv", "crates/systems/raft-rs-kv"),
+    ("openraft-kv", "crates/examples/openraft-kv"),
+    ("raft-rs-kv", "crates/examples/raft-rs-kv"),
 ];
 
 /// The scenarios for the example applications, which are those that their guides recommend.

@@ -92,7 +92,7 @@ pub(crate) fn verify_explanations(sh: &Shell, sweeps: &[PathBuf]) -> Result<()> 
         traces.extend(sh.read_dir(dir)?);
     }
     traces.retain(|path| path.extension().is_some_and(|extension| extension == "zst"));
-    let verify = cmd!(sh, "cargo run --profile test -p squall-tests --bin verify-explanations");
+    let verify = cmd!(sh, "cargo run --profile test -p squall-verifier --bin verify-explanations");
     verify.arg("--").args(traces).quiet().run().context("an explanation is false")
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn crash_test(sh: &Shell, seeds: u64) -> Result<()> {
 pub(crate) fn detection(sh: &Shell, record: bool) -> Result<()> {
     let squall = repo::squall(sh)?;
     let mode = if record { "--json" } else { "--against" };
-    let baseline = "crates/systems/bugs/detection.json";
+    let baseline = "crates/reference/bugs/detection.json";
     Ok(cmd!(sh, "{squall} bench-detection --both --trials 20 {mode} {baseline}").run()?)
 }
 

@@ -8,7 +8,10 @@ use xshell::Shell;
 use crate::repo;
 
 /// The directories under `crates`, from the bottom layer to the top.
-const LAYERS: [&str; 4] = ["sdk", "engine", "tools", "systems"];
+const LAYERS: [&str; 6] = ["sdk", "engine", "tools", "reference", "examples", "third-party"];
+
+/// The index in [`LAYERS`] of the lowest layer that contains a Raft implementation.
+const REFERENCE: usize = 3;
 
 struct Crate {
     layer: usize,
@@ -23,16 +26,16 @@ impl Crate {
 
 /// Returns every dependency that breaks one of the layering rules:
 ///
-/// * A crate may depend only on its own layer and lower ones, except that tests may use the
-///   `engine` layer.
-/// * Below the `systems` layer, any dependency on a Raft library or its wrapper crate must be
+/// * A crate may depend only on its own layer and lower ones, except that tests may use any
+///   layer up to `reference`.
+/// * Below the `reference` layer, any dependency on a Raft library or its wrapper crate must be
 ///   optional.
 fn violations(crates: &[Crate]) -> Vec<String> {
     let mut violations = Vec::new();
     for krate in crates {
         for table in ["dependencies", "build-dependencies", "dev-dependencies"] {
             let is_dev = table == "dev-dependencies";
-            let highest = if is_dev { krate.layer.max(1) } else { krate.layer };
+            let highest = if is_dev { krate.layer.max(REFERENCE) } else { krate.layer };
             for (name, spec) in
                 krate.manifest.get(table).and_then(Value::as_table).into_iter().flatten()
             {
@@ -40,7 +43,7 @@ fn violations(crates: &[Crate]) -> Vec<String> {
                 let is_required = !is_dev && spec.get("optional") != Some(&Value::Boolean(true));
                 let is_raft = ["raft", "openraft", "squall-raft-rs"].contains(&name.as_str())
                     && krate.name() != "squall-raft-rs";
-                if is_upward || is_raft && is_required && LAYERS[krate.layer] != "systems" {
+                if is_upward || is_raft && is_required && krate.layer < REFERENCE {
                     violations.push(format!("{} -> {name}", krate.name()));
                 }
             }
@@ -76,8 +79,13 @@ fn upward_and_raft_dependencies_are_reported() {
     };
     let crates = [
         krate(0, "kit", "dev-dependencies.sim = '1'\ndependencies.raft.optional = true"),
-        krate(1, "sim", "dev-dependencies.node = '1'\ndependencies.raft = '1'"),
+        krate(
+            1,
+            "sim",
+            "dev-dependencies = { node = '1', adapters = '1' }\ndependencies.raft = '1'",
+        ),
         krate(3, "node", "dependencies = { sim = '1', raft = '1' }"),
+        krate(5, "adapters", ""),
     ];
-    assert_eq!(violations(&crates), ["sim -> raft", "sim -> node"]);
+    assert_eq!(violations(&crates), ["sim -> raft", "sim -> adapters"]);
 }

@@ -12,7 +12,8 @@ use std::process::Command;
 use std::{env, fs};
 
 /// The source directories, under `crates`, whose changes mark a build as dirty.
-const CRATES: [&str; 6] = ["sdk", "engine", "tools", "systems/node", "systems/bugs", "systems/cli"];
+const CRATES: [&str; 6] =
+    ["sdk", "engine", "tools", "reference/node", "reference/bugs", "reference/binary"];
 
 /// The scenario directory, relative to this package. It is a symbolic link, which `cargo package`
 /// replaces with a copy.

@@ -8,7 +8,7 @@
 //! `[[fault]]`. A [`FaultDistribution`] is the distribution that occurrences are sampled from, as
 //! written under `[[swarm]]`.
 //!
-//! The behavior of the faults is implemented by the nemesis in `squall-testbed`, which fails to
+//! The behavior of the faults is implemented by the nemesis in `squall-simulator`, which fails to
 //! compile if a kind is missing.
 
 mod aim;
@@ -28,7 +28,7 @@ mod trigger;
 use std::convert::Infallible;
 
 use serde_json::{Value as Json, json};
-use squall_sim::{LinkConditions as LinkFault, RngStream};
+use squall_environment::{LinkConditions as LinkFault, RngStream};
 use squall_system::options::Ppm;
 use squall_system::{ClientId, ConfChange, ConfTransition, ConfigOverrides, Nanos, NodeId};
 

@@ -5,7 +5,7 @@
 //! and runs no simulations.
 //!
 //! ```text
-//! text + overrides --parse_scenario--> Scenario --(testbed, with a seed)--> Plan --> run
+//! text + overrides --parse_scenario--> Scenario --(simulator, with a seed)--> Plan --> run
 //! ```
 //!
 //! * [`scenario`], [`workload`], [`faults`], [`assertion`] and [`expect`] define the data model.

@@ -15,7 +15,7 @@ use crate::faults::{LinkOptions, RandomFaultGenerator, ScriptedFault};
 use crate::parse::codec::{Choice, Nodes, section};
 use crate::workload::Workload;
 
-pub use squall_sim::{DiskOptions, LinkConditions as LinkFault, NetworkOptions};
+pub use squall_environment::{DiskOptions, LinkConditions as LinkFault, NetworkOptions};
 pub use squall_system::options::{Delay, Ppm};
 
 /// A test specification: the cluster, its workload, the faults to inject and the expected result.

@@ -7,8 +7,8 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use squall_environment::{DiskOptions, KeyedRng, RngStream, SharedDisk, StreamKey};
 use squall_kit::fs::{self, MountedDisk};
-use squall_sim::{DiskOptions, KeyedRng, RngStream, SharedDisk, StreamKey};
 use squall_system::Effects;
 
 const NAMES: [&str; 3] = ["data/a", "data/b", "data/c"];
@@ -149,7 +149,7 @@ fn random_operations_match_std_fs() {
     let root = std::env::temp_dir().join(format!("squall-kit-fs-{}", std::process::id()));
     for seed in 0..300 {
         std::fs::create_dir_all(root.join("data")).expect("directory can be created");
-        let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(seed));
+        let disk = squall_environment::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(seed));
         let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
         let rng = KeyedRng::new(seed).stream(StreamKey::Other(1));
         let mut both = Both { root: root.clone(), open: Vec::new(), rng };
@@ -168,7 +168,7 @@ fn random_operations_match_std_fs() {
 fn directory_exists_only_after_creation() {
     let root = std::env::temp_dir().join(format!("squall-kit-dir-{}", std::process::id()));
     std::fs::create_dir_all(&root).expect("directory can be created");
-    let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(1));
+    let disk = squall_environment::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(1));
     let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
     MountedDisk::new(effects.disk()).enter(|| {
         for is_created in [false, true] {
@@ -190,7 +190,7 @@ fn directory_exists_only_after_creation() {
 
 #[test]
 fn operations_fail_outside_disk_enter() {
-    let disk = squall_sim::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(1));
+    let disk = squall_environment::Disk::new(DiskOptions::default(), 1, &KeyedRng::new(1));
     let effects: Effects<()> = Effects::new(Rc::new(SharedDisk::new(disk)));
     let node = MountedDisk::new(effects.disk());
     let mut file = node.enter(|| fs::File::create("data/a")).expect("file can be created");

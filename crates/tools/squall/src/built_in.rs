@@ -31,7 +31,8 @@ pub(crate) fn relax_expectations(scenario: &mut Scenario) {
     scenario.required_coverage.clear();
     scenario.recovery = RecoveryBounds::default();
     if let SweepExpectation::Fail { signatures, within } = &mut scenario.expect {
-        *signatures = squall_testbed::all_checks().map(|(check, _)| format!("{check}/*")).collect();
+        *signatures =
+            squall_simulator::all_checks().map(|(check, _)| format!("{check}/*")).collect();
         *within = NO_DEADLINE;
     }
 }

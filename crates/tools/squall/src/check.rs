@@ -190,7 +190,7 @@ impl<'a> Requirement<'a> {
                 .any(|found| signature_matches(pattern, &found.signature())),
             Requirement::Coverage(point) => report.reached(point),
             Requirement::Check(name) => {
-                squall_testbed::all_checks().any(|(check, _)| check == name)
+                squall_simulator::all_checks().any(|(check, _)| check == name)
                     && report.unexercised_checks().all(|check| check != name)
             }
         }

@@ -2,7 +2,7 @@
 
 use squall_history::Violation;
 use squall_report::why::{self, ExplainTarget};
-use squall_testbed::RunReport;
+use squall_simulator::RunReport;
 use squall_trace::{Event, Verdict, text};
 
 use crate::recording::MAX_BUFFERED_EVENTS;

@@ -235,7 +235,7 @@ pub mod system {
 /// The data recorded during a run: events, the client history and statistics.
 pub mod trace {
     pub use squall_history::{History, OpId, Operation, Outcome};
-    pub use squall_testbed::Counters;
+    pub use squall_simulator::Counters;
     pub use squall_trace::{CoveragePoint, CrashKind, DropReason, Event, EventKind, Phase};
 }
 

@@ -146,7 +146,8 @@ fn system_frames(backtrace: &str) -> &str {
         });
     let Some((start, _)) = frames.next() else { return backtrace };
     let end = frames.find(|(_, function)| {
-        function.starts_with("squall_testbed::") || function.starts_with("squall_system::panics::")
+        function.starts_with("squall_simulator::")
+            || function.starts_with("squall_system::panics::")
     });
     &backtrace[start..end.map_or(backtrace.len(), |(end, _)| end)]
 }
@@ -161,7 +162,7 @@ mod tests {
         let all = format!(
             "   0: squall_system::panics::install_hook::{{closure#0}}\n   1: \
              std::sys::backtrace::__rust_end_short_backtrace\n   2: __rustc::rust_begin_unwind\n   \
-             3: core::panicking::panic\n{system}   6: <squall_testbed::SimNode>::wake\n   7: main\n"
+             3: core::panicking::panic\n{system}   6: <squall_simulator::SimNode>::wake\n   7: main\n"
         );
         assert_eq!(system_frames(&all), system);
         assert_eq!(system_frames("   0: <unknown>\n"), "   0: <unknown>\n");

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use squall_scenario::Plan;
+use squall_simulator::RunReport;
 use squall_system::diagnostics::LogFilter;
-use squall_testbed::RunReport;
 use squall_trace::{BuildInfo, Event, TraceFooter, TraceHeader, TraceWriter, Verdict};
 
 use crate::{Sut, logging};

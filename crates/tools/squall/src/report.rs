@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
+use squall_simulator::RunReport;
 use squall_system::diagnostics::{LogFilter, LogRecord};
-use squall_testbed::RunReport;
 
 use crate::trace::{Counters, CoveragePoint, Event, History};
 use crate::{Scenario, Sut, Verdict, Violation, explanation, logging, recording};

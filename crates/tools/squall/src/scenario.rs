@@ -143,7 +143,7 @@ impl ScenarioSource {
         }
         sut.validate(&scenario)?;
         let contract = sut.contract(&scenario);
-        let effective = squall_testbed::EffectivePlan::restrict_settings(&scenario, contract);
+        let effective = squall_simulator::EffectivePlan::restrict_settings(&scenario, contract);
         squall_scenario::check_settings(
             &file,
             &bytes,

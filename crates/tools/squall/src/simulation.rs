@@ -131,7 +131,7 @@ impl Simulation {
     }
 
     pub(crate) fn run_scenario(&self, scenario: &Scenario, seed: u64) -> SimulationReport {
-        let plan = squall_testbed::build_plan(scenario, seed);
+        let plan = squall_simulator::build_plan(scenario, seed);
         SimulationReport::run(self.sut.clone(), plan, self.overrides.clone())
     }
 }

@@ -5,8 +5,8 @@ use std::fmt::{self, Debug};
 use std::sync::Arc;
 
 use squall_scenario::{ModelRef, Plan, Scenario};
+use squall_simulator::{RunReport, UnsupportedFeature};
 use squall_system::{Contract, Model, ModelSupport, System, model};
-use squall_testbed::{RunReport, UnsupportedFeature};
 use squall_trace::Event;
 
 use crate::{Error, InjectedBug};
@@ -62,7 +62,7 @@ impl Sut {
             config_text: Arc::new(move |scenario| format!("{:?}", for_text(scenario))),
             contract: Arc::new(move |scenario| S::contract(&for_contract(scenario))),
             runner: Arc::new(move |plan, observer| {
-                squall_testbed::run_system::<S>(plan, &config(&plan.scenario), observer)
+                squall_simulator::run_system::<S>(plan, &config(&plan.scenario), observer)
             }),
         }
     }
@@ -133,7 +133,7 @@ impl Sut {
             let runner: Runner = Arc::new(move |plan, observer| {
                 let mut plan = plan.clone();
                 let config = config(&injection, &mut plan.scenario);
-                squall_testbed::run_system::<S>(&plan, &config, observer)
+                squall_simulator::run_system::<S>(&plan, &config, observer)
             });
             self.bugs.push((bug, runner));
         }
@@ -296,7 +296,8 @@ impl From<Sut> for Vec<Sut> {
 fn validate_disabled_rules(rules: &[&str]) -> Result<(), Error> {
     let exists = |rule: &str| {
         rule.starts_with("spec/")
-            && (rule == "spec/*" || squall_testbed::all_signatures().any(|(name, _)| name == rule))
+            && (rule == "spec/*"
+                || squall_simulator::all_signatures().any(|(name, _)| name == rule))
     };
     match rules.iter().find(|rule| !exists(rule)) {
         Some(&name) => Err(Error::UnknownRule { name: name.to_owned() }),

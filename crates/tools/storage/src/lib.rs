@@ -28,8 +28,8 @@ mod run;
 
 use std::fmt;
 
+pub use squall_environment::{DiskOptions, Ppm};
 pub use squall_kit::fs;
-pub use squall_sim::{DiskOptions, Ppm};
 pub use squall_system::Effects;
 
 /// An error returned by the storage under test. If an injected disk fault caused the error, the

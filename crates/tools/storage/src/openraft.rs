@@ -14,7 +14,7 @@ use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::{
     CommittedLeaderId, LogId, LogIdOptionExt, RaftLogId, RaftLogReader, RaftTypeConfig, Vote,
 };
-use squall_sim::RngStream;
+use squall_environment::RngStream;
 
 use crate::model::{ModelLog, StorageContents, StorageModel};
 use crate::run::{StorageDriver, run};

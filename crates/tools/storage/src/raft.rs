@@ -5,7 +5,7 @@
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::storage::MemStorage;
 use raft::{GetEntriesContext, Storage, StorageError};
-use squall_sim::RngStream;
+use squall_environment::RngStream;
 
 use crate::model::{ModelLog, StorageContents, StorageModel};
 use crate::run::{StorageDriver, run};

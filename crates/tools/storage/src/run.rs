@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-use squall_sim::{Disk, KeyedRng, RngStream, SharedDisk, StreamKey};
+use squall_environment::{Disk, KeyedRng, RngStream, SharedDisk, StreamKey};
 use squall_system::{Effect, Effects};
 
 use crate::model::{StorageContents, StorageModel};

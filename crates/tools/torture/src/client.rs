@@ -11,11 +11,11 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use squall_environment::KeyedRng;
 use squall_history::{OpId, Outcome};
 use squall_scenario::{Pacing, ScriptedOp, Workload};
-use squall_sim::KeyedRng;
+use squall_simulator::WorkloadGenerator;
 use squall_system::{ClientId, Nanos, NodeId, Op, Output, ReadMode, ReadPath, SessionSeq};
-use squall_testbed::WorkloadGenerator;
 use squall_trace::{Event, EventKind};
 
 use crate::api::{ApiClient, ApiOutcome, OpResult};
@@ -153,7 +153,7 @@ impl<'a> WorkloadClient<'a> {
         loop {
             let op = self.generator.final_write(self.context.workload, self.number + 1)?;
             let why = self.run_operation(op, None, self.context.workload.op_timeout)?;
-            if squall_testbed::is_permanent_refusal(&why) {
+            if squall_simulator::is_permanent_refusal(&why) {
                 return None;
             }
             if Instant::now() >= until || self.context.stop.load(Ordering::Relaxed) {

@@ -9,15 +9,15 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use squall_environment::KeyedRng;
+use squall_environment::partition::DirectedLink;
 use squall_history::Violation;
 use squall_scenario::Scenario;
-use squall_sim::KeyedRng;
-use squall_sim::partition::DirectedLink;
+use squall_simulator::ClusterMembers;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskFault, HaltReason, NodeId, NodeSet, Op, Output,
     RaftEventKinds, ReadMode, Value,
 };
-use squall_testbed::ClusterMembers;
 use squall_trace::{CrashKind, Event, EventKind, FaultId};
 
 use crate::api::{ApiClient, ApiOutcome};

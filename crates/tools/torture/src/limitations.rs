@@ -263,7 +263,7 @@ mod tests {
         let text = format!("about = \"x\"\n{scenario}");
         let scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
             .expect("the scenario is valid");
-        describe_limitations(&squall_testbed::build_plan(&scenario, seed))
+        describe_limitations(&squall_simulator::build_plan(&scenario, seed))
     }
 
     #[test]
@@ -286,7 +286,7 @@ mod tests {
         let reason = |text: &str| {
             let text = format!("about = 'x'\n{text}");
             let scenario = squall_scenario::parse_scenario("t.toml", &text, &[]).unwrap();
-            unsupported_step(&squall_testbed::build_plan(&scenario, 1))
+            unsupported_step(&squall_simulator::build_plan(&scenario, 1))
         };
         for fault in [
             "jump = { at = '1s', node = 'n1', by = '1s' }",
@@ -311,7 +311,7 @@ mod tests {
             fault = [{ transfer = { at = '1s', to = 'n2' } }]
             op = [{ client = 1, at = '1s', get = { key = 'x' } }]";
         let scenario = squall_scenario::parse_scenario("t.toml", text, &[]).unwrap();
-        let plan = squall_testbed::build_plan(&scenario, 1);
+        let plan = squall_simulator::build_plan(&scenario, 1);
         // Each event is caused by the previous one.
         let reason = |kinds: &[&EventKind]| {
             let event = |(seq, kind): (u64, &&EventKind)| Event {

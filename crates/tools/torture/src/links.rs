@@ -6,8 +6,8 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use squall_sim::Delay;
-use squall_sim::partition::DirectedLink;
+use squall_environment::Delay;
+use squall_environment::partition::DirectedLink;
 use squall_trace::FaultId;
 use tokio::sync::watch;
 

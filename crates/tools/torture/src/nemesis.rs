@@ -11,12 +11,12 @@ use std::sync::atomic::Ordering;
 use std::thread::Scope;
 use std::time::Duration;
 
+use squall_environment::partition::DirectedLink;
+use squall_environment::{KeyedRng, RngStream, StreamKey};
 use squall_scenario::{
     Clog, Crash, CrashLoop, CrashMode, Disk, Fault, FaultTarget, Flap, LinkSelector, Links,
     Membership, Partition, Pause, Plan, Reconfigure, Restart, Transfer,
 };
-use squall_sim::partition::DirectedLink;
-use squall_sim::{KeyedRng, RngStream, StreamKey};
 use squall_system::{AdminRequest, Nanos, NodeId, NodeSet};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId};
 
@@ -187,7 +187,7 @@ impl<'scope, 'env> ProcessNemesis<'scope, 'env> {
             }
             Fault::Membership(Membership { change }) => {
                 let roster = self.cluster().roster().filter(|roster| !roster.voters.is_empty())?;
-                let steps = squall_testbed::membership_steps(change, roster);
+                let steps = squall_simulator::membership_steps(change, roster);
                 // Don't change the membership while a wiped member is being replaced: shrinking the
                 // cluster then could cost it the quorum.
                 if !steps.is_empty() && self.cluster().pending_wipe().is_none() {
@@ -281,7 +281,12 @@ impl<'scope, 'env> ProcessNemesis<'scope, 'env> {
     /// Returns the nodes that currently match `target`.
     fn targets(&self, target: FaultTarget, stream: &mut RngStream) -> NodeSet {
         let cluster = self.cluster();
-        squall_testbed::resolve_target(target, cluster.running_nodes(), || cluster.leader(), stream)
+        squall_simulator::resolve_target(
+            target,
+            cluster.running_nodes(),
+            || cluster.leader(),
+            stream,
+        )
     }
 
     fn fault_started(&self, fault: FaultId, name: &'static str, detail: FaultDetail) -> u64 {
@@ -331,7 +336,7 @@ impl<'scope, 'env> ProcessNemesis<'scope, 'env> {
             return None;
         }
         let victim = |target, stream: &mut RngStream| self.targets(target, stream).iter().next();
-        let (links, detail) = squall_testbed::resolve_links(shape, all, victim, stream);
+        let (links, detail) = squall_simulator::resolve_links(shape, all, victim, stream);
         if !self.within_budget(NodeSet::EMPTY, &links) {
             return None;
         }
@@ -407,7 +412,7 @@ impl<'scope, 'env> ProcessNemesis<'scope, 'env> {
         cuts.extend_from_slice(cut);
         // A flapping partition counts even while it is momentarily healed.
         cuts.extend(self.flapping.iter().flat_map(|(_, pairs, _)| pairs.clone()));
-        squall_testbed::unavailable_nodes(members, up, |pair| cuts.contains(&pair)).len() as u64
+        squall_simulator::unavailable_nodes(members, up, |pair| cuts.contains(&pair)).len() as u64
             <= max_unavailable
     }
 

@@ -19,8 +19,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use squall_sim::partition::DirectedLink;
-use squall_sim::{KeyedRng, RngStream, StreamKey};
+use squall_environment::partition::DirectedLink;
+use squall_environment::{KeyedRng, RngStream, StreamKey};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};

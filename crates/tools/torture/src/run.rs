@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use squall_environment::KeyedRng;
 use squall_history::{History, HistoryBuilder, OpId, Violation};
 use squall_scenario::Plan;
-use squall_sim::KeyedRng;
 use squall_system::{Key, Op, Output, ReadMode, Value};
 use squall_trace::{Event, EventKind, Phase};
 
@@ -379,7 +379,7 @@ impl Run<'_> {
     ) -> Result<Vec<Violation>, TortureError> {
         self.phase(Phase::FinalReads);
         let generators = clients.iter().map(WorkloadClient::generator);
-        let reads = squall_testbed::final_reads(&self.plan.scenario.workload, generators);
+        let reads = squall_simulator::final_reads(&self.plan.scenario.workload, generators);
         let keys = reads.len();
         let count = clients.len();
         let missing: Vec<OpId> = std::thread::scope(|scope| {
@@ -494,7 +494,7 @@ mod tests {
 
     use crate::client::ClientContext;
     use crate::recorder::EventRecorder;
-    use squall_sim::KeyedRng;
+    use squall_environment::KeyedRng;
     use std::io::{BufRead, BufReader, Read, Write};
     use std::net::{TcpListener, TcpStream};
     use std::sync::atomic::AtomicBool;

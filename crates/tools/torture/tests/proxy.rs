@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use squall_sim::{Delay, KeyedRng};
+use squall_environment::{Delay, KeyedRng};
 use squall_torture::links::{ConditionsOverride, LinkTable, ProxyConditions};
 use squall_torture::proxy::{ProxyRoute, ProxySet};
 

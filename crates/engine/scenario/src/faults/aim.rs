@@ -11,7 +11,7 @@
 
 use std::sync::LazyLock;
 
-use squall_sim::RngStream;
+use squall_environment::RngStream;
 use squall_system::options::{MILLISECOND, Ppm};
 use squall_system::{MessageKind, Nanos, RaftEventKind, Role};
 use squall_trace::{CoveragePoint, Query};

@@ -1,7 +1,7 @@
 //! Parameters of the clock faults `drift` and `jump`.
 
 use serde_json::Value as Json;
-use squall_sim::RngStream;
+use squall_environment::RngStream;
 use squall_system::Nanos;
 use squall_system::options::Ppm;
 

@@ -1,7 +1,7 @@
 //! Kinds and parameters of disk faults.
 
 use serde_json::{Value as Json, json};
-use squall_sim::{PathPrefix, RngStream};
+use squall_environment::{PathPrefix, RngStream};
 use squall_system::options::Ppm;
 use squall_system::{Nanos, NodeId};
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use serde_json::{Value as Json, json};
-use squall_sim::rng::MILLION;
+use squall_environment::rng::MILLION;
 use squall_system::Nanos;
 use squall_system::options::{MILLISECOND, Ppm};
 

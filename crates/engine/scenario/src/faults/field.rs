@@ -1,7 +1,7 @@
 //! The traits that define how the fields of a fault are parsed, serialized and sampled.
 
 use serde_json::{Value as Json, json};
-use squall_sim::RngStream;
+use squall_environment::RngStream;
 use squall_system::NodeId;
 
 use super::FaultTarget;

@@ -2,8 +2,8 @@
 //! `[[net.link]]`.
 
 use serde_json::{Value as Json, json};
-use squall_sim::network::MAX_BANDWIDTH;
-use squall_sim::{LinkConditions, NetworkOptions, RngStream};
+use squall_environment::network::MAX_BANDWIDTH;
+use squall_environment::{LinkConditions, NetworkOptions, RngStream};
 use squall_system::options::{Delay, MILLISECOND, OptionKind, OptionValue, Options as _, Ppm};
 use squall_system::{MessageKind, MessageName, Nanos};
 

@@ -1,7 +1,7 @@
 //! Parameters of the `load` fault, which temporarily changes the behavior of clients.
 
 use serde_json::{Value as Json, json};
-use squall_sim::RngStream;
+use squall_environment::RngStream;
 use squall_system::{ClientId, NodeId};
 
 use super::field::{FaultField, never_drawn};

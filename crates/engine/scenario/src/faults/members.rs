@@ -5,7 +5,7 @@
 //! the leader's configuration at that time.
 
 use serde_json::{Value as Json, json};
-use squall_sim::RngStream;
+use squall_environment::RngStream;
 use squall_system::options::Ppm;
 use squall_system::{ConfChange, ConfTransition, NodeId};
 

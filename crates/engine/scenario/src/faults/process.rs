@@ -1,7 +1,7 @@
 //! Parameters of the faults that terminate a process: `crash`, `crash-loop` and `restart`.
 
 use serde_json::Value as Json;
-use squall_sim::RngStream;
+use squall_environment::RngStream;
 use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use serde_json::{Value as Json, json};
-use squall_sim::RngStream;
+use squall_environment::RngStream;
 use squall_system::options::{OptionField, OptionValue, Options as _};
 use squall_system::{ConfigOverrides, NodeSet, PortableSettings, ReadMode};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::{Value as Json, json};
-use squall_sim::RngStream;
+use squall_environment::RngStream;
 use squall_system::{ClientId, NodeId, NodeSet};
 
 use crate::faults::field::FaultField;

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use squall_scenario::Plan;
+use squall_simulator::RunReport;
 use squall_system::{Contract, LinkContract};
-use squall_testbed::RunReport;
 use squall_tokio::{Application, BoxError, Node, Storage, TokioNode};
 use squall_trace::EventKind;
 
@@ -23,7 +23,7 @@ pub(crate) fn plan(scenario: &str, seed: u64) -> Plan {
     let text = format!("about = 'A test.'\n{scenario}");
     let scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
-    squall_testbed::build_plan(&scenario, seed)
+    squall_simulator::build_plan(&scenario, seed)
 }
 
 #[derive(Clone, Default)]
@@ -105,7 +105,7 @@ impl Script {
         let (config, mut exits) = (Script { log: Log::default(), ..self.clone() }, Vec::new());
         let plan = plan(&scenario, self.seed);
         let report =
-            squall_testbed::run_system::<TokioNode<Script>>(&plan, &config, &mut |event| {
+            squall_simulator::run_system::<TokioNode<Script>>(&plan, &config, &mut |event| {
                 match &event.kind {
                     EventKind::Panic { panic, .. } => {
                         exits.push(format!("panic at {}: {}", panic.place, panic.message));

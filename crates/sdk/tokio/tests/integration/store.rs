@@ -98,7 +98,8 @@ impl Store {
 fn correct_store_passes_deterministically() {
     for seed in 0..5 {
         let plan = plan(SCENARIO, seed);
-        let report = squall_testbed::check_determinism::<TokioNode<Store>>(&plan, &Store::Correct);
+        let report =
+            squall_simulator::check_determinism::<TokioNode<Store>>(&plan, &Store::Correct);
         let report = report.unwrap();
         assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
         assert!(report.counters.ok > 20, "{:?}", report.counters);
@@ -110,7 +111,8 @@ fn missing_syncs_lose_acknowledged_writes() {
     for store in [Store::SkipsFileSync, Store::SkipsDirectorySync, Store::AcknowledgesEarly] {
         let is_found = (0..100).any(|seed| {
             let plan = plan(SCENARIO, seed);
-            let report = squall_testbed::run_system::<TokioNode<Store>>(&plan, &store, &mut |_| {});
+            let report =
+                squall_simulator::run_system::<TokioNode<Store>>(&plan, &store, &mut |_| {});
             matches!(report.verdict, Verdict::Fail(found) if found[0].check == "linearizable")
         });
         assert!(is_found, "{store:?}");

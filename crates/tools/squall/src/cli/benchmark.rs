@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 use clap::Args as ClapArgs;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use squall_scenario::{RecoveryBounds, Scenario};
+use squall_simulator::RunReport;
 use squall_sweep::benchmark::{
     BenchmarkResults, BugTrials, Detection, DetectionChangeKind, TRIAL_SEED_STRIDE, Trial,
 };
 use squall_sweep::{benchmark, recovery};
-use squall_testbed::RunReport;
 use squall_trace::{Histogram, Verdict};
 
 use super::{destination, exit, find, format, output, registry, saved_runs};
@@ -339,7 +339,7 @@ fn run_trial(
 }
 
 fn run(scenario: &Scenario, seed: u64) -> RunReport {
-    registry::sut_for(scenario).run(&squall_testbed::build_plan(scenario, seed), &mut |_| {})
+    registry::sut_for(scenario).run(&squall_simulator::build_plan(scenario, seed), &mut |_| {})
 }
 
 /// The criterion that decides whether an injected bug has been detected.

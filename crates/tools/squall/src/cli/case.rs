@@ -6,7 +6,7 @@ use std::path::Path;
 
 use squall_history::Violation;
 use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Scenario, signature_matches};
-use squall_testbed::RunReport;
+use squall_simulator::RunReport;
 use squall_trace::Verdict;
 
 use crate::cli::output::{Color, CommandError};
@@ -82,7 +82,7 @@ pub(crate) fn parse(
     registry::check(&case.scenario)?;
     find::check_settings(file, bytes, overrides, &case.scenario, color)?;
     case.scenario.add_declared_options(&registry::contract(&case.scenario).settings);
-    let is_check = |name: &&String| squall_testbed::all_checks().any(|(check, _)| check == *name);
+    let is_check = |name: &&String| squall_simulator::all_checks().any(|(check, _)| check == *name);
     if let Some(name) = case.required_checks.iter().find(|name| !is_check(name)) {
         let program = registry::command_name();
         return Err(CommandError::bad_input(format!(
@@ -95,7 +95,7 @@ pub(crate) fn parse(
 /// Runs a case, repeats it in a fresh process to check determinism, and compares the verdict with
 /// the expected one.
 pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, RunReport), CommandError> {
-    let plan = squall_testbed::build_plan(&case.scenario, case.seed);
+    let plan = squall_simulator::build_plan(&case.scenario, case.seed);
     let report = registry::run(&plan, &mut |_| {});
     let outcome = match rerun::hash_in_child(&record::trace_header(&plan, &[]))? == report.hash {
         true => compare_verdict(&case.expect, &report.verdict),

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use clap::Args as ClapArgs;
 use squall_history::Violation;
 use squall_scenario::Plan;
+use squall_simulator::RunReport;
 use squall_subprocess::{PROTOCOL_LOG_TARGET, PROTOCOL_VERSION};
 use squall_system::diagnostics::DiagnosticsContext;
 use squall_system::{NodeId, RaftEventKinds, RestartContract};
-use squall_testbed::RunReport;
 use squall_trace::Verdict;
 
 use crate::cli::output::{self, Color, CommandError, Style};
@@ -69,7 +69,7 @@ pub(crate) fn conformance(args: &ConformanceArgs, color: Color) -> Result<u8, Co
             ("workload.pace", "{ closed = { think = '50ms' } }"),
         ];
         let overrides = overrides.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let plan = squall_testbed::build_plan(&find::built_in(name, &overrides, color)?, 1);
+        let plan = squall_simulator::build_plan(&find::built_in(name, &overrides, color)?, 1);
         match check(&plan) {
             Ok(report) => {
                 undeclared = undeclared.union(report.raft_events.difference(contract.raft_events));

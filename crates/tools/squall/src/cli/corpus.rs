@@ -24,7 +24,7 @@ use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use serde::Deserialize;
 use serde_json::json;
 use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict};
-use squall_testbed::RunReport;
+use squall_simulator::RunReport;
 use squall_trace::Verdict;
 use toml::Spanned;
 
@@ -278,7 +278,8 @@ fn case_from_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Cas
     if let Some(title) = &args.title {
         case.title.clone_from(title);
     }
-    let report = registry::run(&squall_testbed::build_plan(&case.scenario, case.seed), &mut |_| {});
+    let report =
+        registry::run(&squall_simulator::build_plan(&case.scenario, case.seed), &mut |_| {});
     case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));
     Ok(case)
 }

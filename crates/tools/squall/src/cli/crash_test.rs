@@ -1,7 +1,7 @@
 //! The `squall crash-test` command, which reruns a short workload with a crash at every possible
 //! point.
 //!
-//! The testbed enumerates the crash points. This module prints the result and saves a trace of the
+//! The simulator enumerates the crash points. This module prints the result and saves a trace of the
 //! first run of each failure signature, for use with `replay`, `shrink` and `report`.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use clap::Args as ClapArgs;
 use serde_json::{Value, json};
 use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, FaultTarget, Plan};
-use squall_testbed::crash_test::{CrashTestOptions, CrashTestPlanError, CrashTestReport};
+use squall_simulator::crash_test::{CrashTestOptions, CrashTestPlanError, CrashTestReport};
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, parse_duration};
 use crate::cli::find::LoadedScenario;
@@ -84,9 +84,9 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
     let LoadedScenario { scenario, seed: own, .. } =
         find::load_scenario_or_case(&args.scenario, &overrides, color)?;
     let seed = args.seed.seed.or(own.map(Seed::from_case)).unwrap_or_else(Seed::random);
-    let plan = squall_testbed::build_plan(&scenario, seed.value);
+    let plan = squall_simulator::build_plan(&scenario, seed.value);
     let mut run = registry::run;
-    let plan = squall_testbed::crash_test::limit_plan_operations(
+    let plan = squall_simulator::crash_test::limit_plan_operations(
         &plan,
         args.operations as usize,
         &mut run,
@@ -108,7 +108,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
         line.draw(|| format!("{} crash points", format::format_thousands(runs)));
         !signals.received()
     };
-    let found = squall_testbed::crash_test::crash_test(&plan, extent, &mut run, &mut keep_going);
+    let found = squall_simulator::crash_test::crash_test(&plan, extent, &mut run, &mut keep_going);
     line.clear();
     let kept = found
         .failures

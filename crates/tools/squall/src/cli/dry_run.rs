@@ -2,7 +2,7 @@
 //! without running the simulation.
 
 use squall_scenario::Plan;
-use squall_testbed::{EffectivePlan, PlannedOp};
+use squall_simulator::{EffectivePlan, PlannedOp};
 use squall_trace::TraceHeader;
 
 use crate::cli::output::{self, CommandError, Format};
@@ -49,7 +49,7 @@ fn render_text(plan: &Plan) -> String {
         text.push_str(&format!("\n  {from}-{to}  {what}{skipped}"));
     }
     for client in 1..=plan.scenario.cluster.clients {
-        for operation in squall_testbed::planned_operations(
+        for operation in squall_simulator::planned_operations(
             &registry::sut_for(&plan.scenario).bind_models(plan),
             client,
             OPERATIONS_SHOWN,

@@ -57,7 +57,7 @@ fn explanation(word: &str) -> Result<String, CommandError> {
 pub(crate) fn signatures() -> Vec<(String, &'static str)> {
     let others = squall_torture::SIGNATURES.iter().chain(WORKER_SIGNATURES);
     let others = others.map(|(signature, about)| ((*signature).to_owned(), *about));
-    squall_testbed::all_signatures().chain(others).collect()
+    squall_simulator::all_signatures().chain(others).collect()
 }
 
 /// Returns whether `text` is a known signature, or a pattern such as `sut/*` that matches one.
@@ -89,7 +89,7 @@ pub(crate) fn signature_hint(word: &str) -> String {
         return format!("; did you mean `{near}`?");
     }
     let check = word.split('/').next().unwrap_or(word);
-    let checks: Vec<&str> = squall_testbed::all_checks().map(|(name, _)| name).collect();
+    let checks: Vec<&str> = squall_simulator::all_checks().map(|(name, _)| name).collect();
     if let Some(near) = squall_trace::closest_match(check, &checks).filter(|near| *near != check) {
         return format!("; did you mean the check `{near}`?");
     }
@@ -159,7 +159,7 @@ fn reads_line(events: &[&str]) -> String {
 /// Explains a check, including its prerequisites and the signatures that it can report.
 fn check(word: &str) -> Option<String> {
     let name = word.strip_prefix("check/").unwrap_or(word);
-    let (name, about) = squall_testbed::all_checks().find(|(known, _)| *known == name)?;
+    let (name, about) = squall_simulator::all_checks().find(|(known, _)| *known == name)?;
     let mut text =
         format!("check/{name}: {about}\n{}{}", prerequisites_line(name), raft_events(name));
     let prefix = format!("{name}/");
@@ -175,7 +175,7 @@ fn signature(word: &str) -> Option<String> {
     let plain = squall_checker::strip_signature_location(word);
     let (signature, about) = signatures().into_iter().find(|(known, _)| known == plain)?;
     let check = signature.split('/').next().unwrap_or(&signature);
-    let (_, check_about) = squall_testbed::all_checks().find(|(known, _)| *known == check)?;
+    let (_, check_about) = squall_simulator::all_checks().find(|(known, _)| *known == check)?;
     let required = squall_checker::exercised::required_raft_events(&signature);
     let events: Vec<&str> = squall_system::RaftEventKind::ALL
         .into_iter()

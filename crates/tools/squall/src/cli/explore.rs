@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use clap::Args as ClapArgs;
 use serde_json::{Value, json};
 use squall_report::curve::{CurvePoint, FailureCurve as Curve, FailureRateJump};
+use squall_simulator::explore::{Exploration, FailureRate};
 use squall_system::{MessageKind, Nanos};
-use squall_testbed::explore::{Exploration, FailureRate};
 use squall_trace::{Event, text};
 
 use crate::cli::args::{OutputArgs, parse_duration};
@@ -63,8 +63,13 @@ pub(crate) fn explore(args: &ExploreArgs, color: Color) -> Result<u8, CommandErr
     };
     let mut run = registry::run;
     let FailingRun { plan, signature, .. } = &failure;
-    let found =
-        squall_testbed::explore::explore(plan, signature, args.branches, &mut run, &mut keep_going);
+    let found = squall_simulator::explore::explore(
+        plan,
+        signature,
+        args.branches,
+        &mut run,
+        &mut keep_going,
+    );
     let found = found.map_err(|now| shrink::not_reproduced_error(signature, &now))?;
     let mut events = Vec::new();
     registry::run(plan, &mut |event| {

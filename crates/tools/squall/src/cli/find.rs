@@ -97,7 +97,7 @@ pub(crate) fn check_settings(
     color: Color,
 ) -> Result<(), CommandError> {
     let contract = registry::contract(scenario);
-    let effective = squall_testbed::EffectivePlan::restrict_settings(scenario, contract);
+    let effective = squall_simulator::EffectivePlan::restrict_settings(scenario, contract);
     squall_scenario::check_settings(file, bytes, overrides, (scenario, &effective), &contract)
         .map_err(|errors| CommandError::diagnostics(&errors, color))
 }
@@ -109,7 +109,7 @@ fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result
         SweepExpectation::Fail { signatures, .. } => signatures,
         SweepExpectation::Pass => &[],
     };
-    let is_check = |name: &str| squall_testbed::all_checks().any(|(check, _)| check == name);
+    let is_check = |name: &str| squall_simulator::all_checks().any(|(check, _)| check == name);
     let mut wrong = expected.iter().filter(|signature| !explain::is_signature(signature));
     let wrong = wrong.next().or_else(|| scenario.exempt.keys().find(|name| !is_check(name)));
     let Some(wrong) = wrong else { return Ok(()) };

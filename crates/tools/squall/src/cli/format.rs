@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use squall_testbed::UnsupportedFeature;
+use squall_simulator::UnsupportedFeature;
 
 pub(crate) use squall_sweep::format::{
     format_count, format_thousands, shell_quote, width, wrap_text,

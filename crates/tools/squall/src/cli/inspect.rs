@@ -197,7 +197,7 @@ fn read_with_logs(
     if find::is_case(path)? {
         let case = case::load(path, &[], color)?;
         let mut events = Vec::new();
-        let plan = squall_testbed::build_plan(&case.scenario, case.seed);
+        let plan = squall_simulator::build_plan(&case.scenario, case.seed);
         let (session, records) = crate::logging::collecting(filter);
         let session = session.with_message_contents();
         session.scope(|| registry::run(&plan, &mut |event| events.push(event.clone())));

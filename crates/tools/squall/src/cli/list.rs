@@ -58,7 +58,7 @@ pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
         ListTopic::Scenarios => scenarios(color),
         ListTopic::Keys => explain::list_keys(),
         ListTopic::Settings => settings::list(),
-        ListTopic::Checks => rows(squall_testbed::all_checks()),
+        ListTopic::Checks => rows(squall_simulator::all_checks()),
         ListTopic::Faults => faults(),
         ListTopic::Coverage => {
             rows(CoveragePoint::ALL.iter().map(|point| (point.name(), point.description())))
@@ -125,7 +125,7 @@ fn raft_events() -> String {
     }
     let is_free = |check: &&str| !exercised.iter().any(|(_, checks)| checks.contains(check));
     let free: Vec<&str> =
-        squall_testbed::all_checks().map(|(name, _)| name).filter(is_free).collect();
+        squall_simulator::all_checks().map(|(name, _)| name).filter(is_free).collect();
     let free = format::wrap_text(&free.join(", "), 33, 33);
     text.push_str(&format!("{:<32} {free}\n", "(checks that need no events)"));
     let order =

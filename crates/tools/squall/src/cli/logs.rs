@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use clap::Args as ClapArgs;
+use squall_simulator::RunReport;
 use squall_system::diagnostics::LogFilter;
-use squall_testbed::RunReport;
 use squall_trace::LoadedTrace;
 use squall_trace::text::format_log_line;
 

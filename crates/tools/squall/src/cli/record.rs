@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use squall_scenario::{Plan, Scenario};
+use squall_simulator::RunReport;
 use squall_system::Nanos;
-use squall_testbed::RunReport;
 use squall_trace::{BuildInfo, Event, RunHash, TraceHeader};
 
 use crate::cli::output::{self, CommandError, Style};

@@ -8,8 +8,8 @@ use std::process::Command;
 use std::sync::{LazyLock, OnceLock};
 
 use squall_scenario::{Plan, Scenario};
+use squall_simulator::RunReport;
 use squall_system::{Contract, Model, OptionSpec};
-use squall_testbed::RunReport;
 use squall_trace::{Event, Verdict};
 
 use crate::cli::output::CommandError;

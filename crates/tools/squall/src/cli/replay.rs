@@ -17,7 +17,7 @@ use std::path::Path;
 use clap::Args as ClapArgs;
 use serde_json::json;
 use squall_scenario::{Case, ExpectedCaseVerdict, Plan};
-use squall_testbed::RunReport;
+use squall_simulator::RunReport;
 use squall_trace::{TraceFooter, TraceHeader, Verdict};
 
 use super::{case, exit, find, format, output, record, registry, rerun, saved_runs};
@@ -309,7 +309,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, Comma
     let case = case::load(path, &[], color)?;
     args.announce(&case.scenario.name, case.seed, &case.title, color);
     let header =
-        || record::trace_header(&squall_testbed::build_plan(&case.scenario, case.seed), &[]);
+        || record::trace_header(&squall_simulator::build_plan(&case.scenario, case.seed), &[]);
     let (mut outcome, report) = args.debug(header, || case::run(&case))?;
     logs::print_backtrace(&report);
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);

@@ -187,7 +187,7 @@ fn from_trace(
     // The name in the header doesn't identify the scenario if the run came from a case or a file.
     let named = find::load_scenario(name, overrides, Color::Never).ok();
     let recorded = Plan::from_trace_header(&recording.header).ok();
-    let reproduce = match named.map(|scenario| squall_testbed::build_plan(&scenario, *seed)) {
+    let reproduce = match named.map(|scenario| squall_simulator::build_plan(&scenario, *seed)) {
         Some(plan) if recorded.is_some_and(|recorded| recorded == plan) => {
             registry::reproduce_command(name, *seed, overrides)
         }
@@ -219,7 +219,7 @@ fn command(name: &str, path: &Path) -> String {
 /// Runs a case and returns its serialized trace.
 fn run_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<u8>, CommandError> {
     let case = case::parse(name, bytes, &[], color)?;
-    let plan = squall_testbed::build_plan(&case.scenario, case.seed);
+    let plan = squall_simulator::build_plan(&case.scenario, case.seed);
     let header = record::trace_header(&plan, &[]);
     let traced = record::run_traced(&plan, &header, Vec::new());
     let (_, trace) = traced

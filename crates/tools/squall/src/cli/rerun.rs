@@ -163,7 +163,7 @@ pub(crate) fn print_hashes(args: &HashArgs, color: Color) -> Result<u8, CommandE
     let scenario = find::load_scenario(scenario, &[], color)?;
     let (first, end) = args.seeds.unwrap_or((0, 1));
     for seed in first..end {
-        let report = registry::run(&squall_testbed::build_plan(&scenario, seed), &mut |_| {});
+        let report = registry::run(&squall_simulator::build_plan(&scenario, seed), &mut |_| {});
         output::print_result(&format!("{seed} {:016x}\n", report.hash))?;
     }
     Ok(exit::PASS)

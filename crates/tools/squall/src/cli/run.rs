@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use clap::Args as ClapArgs;
 use squall_scenario::Plan;
-use squall_testbed::RunReport;
+use squall_simulator::RunReport;
 use squall_trace::{TraceHeader, Verdict};
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, TimeoutArgs};
@@ -87,7 +87,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     let LoadedScenario { scenario, seed: own, is_built_in } =
         find::load_scenario_or_case(&args.scenario, &overrides, color)?;
     let seed = args.seed.seed.or(own.map(Seed::from_case)).unwrap_or_else(Seed::random);
-    let plan = squall_testbed::build_plan(&scenario, seed.value);
+    let plan = squall_simulator::build_plan(&scenario, seed.value);
     // Build the header lazily: it is large for a long run, and a passing run doesn't need it.
     let header = LazyCell::new(|| record::trace_header(&plan, &overrides));
     let format = args.output.result.format;

@@ -1,6 +1,6 @@
 //! The `squall shrink` command, which minimizes a failing run to a small, readable case.
 //!
-//! The search itself is in the testbed. This module saves the best case periodically, so that an
+//! The search itself is in the simulator. This module saves the best case periodically, so that an
 //! interrupted search loses little. The final case is verified in a fresh process before it is
 //! reported.
 
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use clap::Args as ClapArgs;
 use serde_json::{Value, json};
 use squall_scenario::{Case, ExpectedCaseVerdict, Plan, fault_to_json};
-use squall_testbed::shrink::{
+use squall_simulator::shrink::{
     DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult,
 };
 
@@ -162,7 +162,7 @@ fn shrink_and_save(
         }
         write_error.is_none() && !signals.received() && started.elapsed() < search
     };
-    let shrunk = squall_testbed::shrink::shrink(
+    let shrunk = squall_simulator::shrink::shrink(
         &failure.plan,
         &failure.signature,
         budget.events,
@@ -210,7 +210,7 @@ fn run_shrink_candidate(
     failure: &FailingRun,
     plan: &Plan,
     observer: &mut dyn FnMut(&squall_trace::Event),
-) -> squall_testbed::RunReport {
+) -> squall_simulator::RunReport {
     let mut report = registry::run(plan, observer);
     if plan.scenario.cluster.nodes < registry::contract(&plan.scenario).min_voters {
         report.verdict = squall_trace::Verdict::Unknown(
@@ -244,7 +244,7 @@ pub(crate) fn load_failure(source: &Path, color: Color) -> Result<FailingRun, Co
                      expected to pass"
             )));
         };
-        let plan = registry::with_minimum_voters(&squall_testbed::build_plan(&scenario, seed))
+        let plan = registry::with_minimum_voters(&squall_simulator::build_plan(&scenario, seed))
             .into_owned();
         let report = registry::run(&plan, &mut |_| {});
         let now = report
@@ -271,7 +271,7 @@ pub(crate) fn load_failure(source: &Path, color: Color) -> Result<FailingRun, Co
 /// has no recorded trace hash.
 fn candidate_case(title: &str, signature: &str, candidate: &ShrinkCandidate) -> Case {
     let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned() };
-    let plan = squall_testbed::build_plan(&candidate.scenario, candidate.seed);
+    let plan = squall_simulator::build_plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
     let recorded = case::origin(&candidate.scenario, 0, 0);
     let case = Case::from_run(title.to_owned(), expect, &candidate.scenario, run, recorded);

@@ -47,7 +47,7 @@ const TICK: Duration = Duration::from_millis(100);
 const WORKERS: squall_sweep::workers::WorkerLauncher = squall_sweep::workers::WorkerLauncher {
     command: registry::new_process,
     knobs: |scenario, seed| {
-        squall_sweep::enabled_knobs(&squall_testbed::build_plan(scenario, seed))
+        squall_sweep::enabled_knobs(&squall_simulator::build_plan(scenario, seed))
     },
 };
 

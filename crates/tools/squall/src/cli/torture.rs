@@ -63,7 +63,7 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
     }
     let scenario = scenario(args, &overrides, color)?;
     let seed = args.seed.seed.unwrap_or_else(Seed::random);
-    let plan = squall_testbed::build_plan(&scenario, seed.value);
+    let plan = squall_simulator::build_plan(&scenario, seed.value);
     check_workload(&plan)?;
     if args.dry_run {
         return dry_run::print_dry_run(

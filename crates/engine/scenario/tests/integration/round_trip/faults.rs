@@ -4,6 +4,7 @@ use proptest::collection::{btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
+use squall_environment::PathPrefix;
 use squall_scenario::{
     ClockSkewDirection, Clog, Crash, CrashLoop, CrashMode, CrashPoint, CrashPointDistribution,
     Disk, DiskFaultKind, DiskFaultOptions, Drift, EffectClass, EffectStage, Endpoint, Fault,
@@ -13,7 +14,6 @@ use squall_scenario::{
     RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices, ScriptedFault, TickStall,
     Transfer, Trigger, TriggerCondition, VoterBounds,
 };
-use squall_sim::PathPrefix;
 use squall_system::options::OptionValue;
 use squall_system::{
     ConfChange, ConfTransition, ConfigOverrides, MessageKind, MessageName, NodeSet,

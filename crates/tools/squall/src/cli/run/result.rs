@@ -10,10 +10,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use squall_history::Violation;
 use squall_scenario::Plan;
-use squall_system::{Nanos, RaftEventKind};
-use squall_testbed::{
+use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
+use squall_system::{Nanos, RaftEventKind};
 use squall_trace::Verdict;
 
 use crate::cli::format::{format_count, format_thousands, wrap_text};

@@ -145,7 +145,7 @@ impl SweepReportArgs {
     /// Writes the requested reports. GitHub output is suppressed unless `github` is true.
     pub(crate) fn write(&self, summary: &SweepSummary, github: bool) {
         if let Some(path) = &self.junit {
-            let checks: Vec<&str> = squall_testbed::all_checks().map(|(name, _)| name).collect();
+            let checks: Vec<&str> = squall_simulator::all_checks().map(|(name, _)| name).collect();
             write_report(path, &squall_sweep::render_junit(summary, &checks));
         }
         if let Some(path) = &self.summary_md {

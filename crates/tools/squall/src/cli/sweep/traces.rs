@@ -107,5 +107,5 @@ fn hash(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<String> {
 fn plan(plan: &SweepPlan, scenario: &str, seed: u64) -> squall_scenario::Plan {
     let planned = plan.scenarios.iter().find(|planned| planned.name == scenario);
     let scenario = planned.expect("the scenario of a finding is in the plan").parse();
-    squall_testbed::build_plan(&scenario.expect("the plan was validated"), seed)
+    squall_simulator::build_plan(&scenario.expect("the plan was validated"), seed)
 }

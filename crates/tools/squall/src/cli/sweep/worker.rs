@@ -14,11 +14,11 @@ use std::process::{Command, abort};
 
 use squall_history::Violation;
 use squall_scenario::Scenario;
+use squall_simulator::RunReport;
 use squall_sweep::record::RunRecord;
 use squall_sweep::{
     ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
 };
-use squall_testbed::RunReport;
 
 use super::signals;
 use crate::cli::output::CommandError;
@@ -89,7 +89,7 @@ thread_local! {
 }
 
 /// Saves the message and location of a panic in Squall itself. Panics in the system under test are
-/// caught by the testbed.
+/// caught by the simulator.
 fn record_panic(panic: &std::panic::PanicHookInfo<'_>) {
     let payload = panic.payload();
     let message = payload.downcast_ref::<&str>().map(ToString::to_string);
@@ -138,7 +138,7 @@ impl Worker<'_> {
         index: u64,
         seed: u64,
     ) -> Result<RunRecord, CommandError> {
-        let plan = squall_testbed::build_plan(scenario, seed);
+        let plan = squall_simulator::build_plan(scenario, seed);
         let mut run = RunRecord::new(seed, squall_sweep::enabled_knobs(&plan));
         let done = catch_unwind(AssertUnwindSafe(|| {
             self.fault.trigger(seed);
@@ -147,7 +147,7 @@ impl Worker<'_> {
         let Ok(report) = done else {
             let mut panicked =
                 SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &PANIC.take());
-            "testbed/panicked".clone_into(&mut panicked.sig);
+            "simulator/panicked".clone_into(&mut panicked.sig);
             panicked.knobs.clone_from(&run.knobs);
             run.finding = Some(panicked);
             return Ok(run);
@@ -188,7 +188,7 @@ impl Worker<'_> {
 
     /// Runs one seed of the canary, a scenario that must fail if the checks work.
     fn run_canary(&self, chunk: u64, seed: u64) -> RunRecord {
-        let report = registry::run(&squall_testbed::build_plan(&self.canary, seed), &mut |_| {});
+        let report = registry::run(&squall_simulator::build_plan(&self.canary, seed), &mut |_| {});
         let mut run = RunRecord::new(seed, BTreeSet::new());
         run.finding = finding(chunk, &self.canary, seed, &report);
         copy_report(&mut run, report.hash, &report);

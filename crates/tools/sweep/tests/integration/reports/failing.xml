@@ -44,9 +44,9 @@ squall run lease-read --seed 2417739004</failure>
             <skipped message="not exercised: reads go | through the log"/>
         </testcase>
         <testcase name="sut" classname="lease-read"/>
-        <testcase name="testbed" classname="lease-read">
-            <failure message="index out of bounds" type="testbed/panicked">index out of bounds
-testbed/panicked: 3 seeds
+        <testcase name="simulator" classname="lease-read">
+            <failure message="index out of bounds" type="simulator/panicked">index out of bounds
+simulator/panicked: 3 seeds
 c3.1  put x 7   invoked 0.900s  ok 0.905s
 c2.1  get x     -&gt; 3
 squall run lease-read --seed 2417739004</failure>

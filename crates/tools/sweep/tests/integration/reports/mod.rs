@@ -112,7 +112,7 @@ fn junit_report_parses_with_expected_statuses() {
     assert_eq!(skipped(0), ["election-safety", "lease"]);
     assert_eq!(skipped(2), [""; 0]);
     assert_eq!(failed(0), ["coverage joint-survives-leader", "decided"]);
-    assert_eq!(failed(1), ["linearizable", "testbed"]);
+    assert_eq!(failed(1), ["linearizable", "simulator"]);
     assert_eq!(failed(2), [""; 0]);
     assert_eq!(report.failures, 4);
 }

@@ -86,7 +86,7 @@ pub(crate) fn failing() -> SweepSummary {
         "partition": { "seeds": 10_000, "failing": { "linearizable/stale-read": 31 } },
         "partition shape=isolate-leader": {
             "seeds": 400,
-            "failing": { "linearizable/stale-read": 30, "testbed/panicked": 3 },
+            "failing": { "linearizable/stale-read": 30, "simulator/panicked": 3 },
         },
     });
     let mut outages = squall_trace::Histogram::default();
@@ -96,7 +96,7 @@ pub(crate) fn failing() -> SweepSummary {
     let hostile = "c2 read x and got `<img src=x>` | 3 at 1.500s ```";
     value["signatures"] = json!([
         signature("linearizable/stale-read", 31, hostile, [(500, 3), (1_000, 28)].into()),
-        signature("testbed/panicked", 3, "index out of bounds", BTreeMap::new()),
+        signature("simulator/panicked", 3, "index out of bounds", BTreeMap::new()),
     ]);
     value["unknowns"] = json!([{
         "reason": "the budget <img src=x> | was spent", "seeds": 1,

@@ -1,0 +1,441 @@
+//! The set of simulated nodes, and the operations that involve more than one of them: startup,
+//! message delivery and the final durability check.
+
+mod clock;
+mod node;
+mod protocol;
+mod timers;
+
+use std::cell::RefCell;
+use std::ops::{Index, IndexMut};
+use std::rc::Rc;
+
+use squall_environment::{Disk, RngStream, StreamKey};
+use squall_scenario::RandomSource;
+use squall_system::options::OptionValue;
+use squall_system::panics::{Panic, catch_panic};
+use squall_system::{
+    BootContext, ConfigOverrides, Effect, Effects, Halt, HaltReason, NodeId, NodeSet, NodeStatus,
+    RaftEvent, Random, StartMode, System,
+};
+use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId};
+
+use crate::world::{Arrival, RunRng, ScheduledEvent, World, initial_learners, initial_voters};
+use node::RECALL_INTERVAL;
+
+pub(crate) use node::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
+pub(crate) use protocol::Bounds;
+
+/// All nodes of a run, indexed by node id.
+pub(crate) struct Cluster<S: System> {
+    config: S::Config,
+    nodes: Vec<SimNode<S>>,
+}
+
+impl<S: System> Cluster<S> {
+    /// Creates the scenario's nodes with empty disks. None of them is started.
+    pub(crate) fn new(world: &World<'_, S::Message>, config: S::Config) -> Self {
+        let disk = |id| Disk::new(world.scenario().disk, id, &world.rng.original);
+        Cluster {
+            config,
+            nodes: (1..=world.nodes())
+                .map(|id| SimNode::new(id, disk(id), world.bounds()))
+                .collect(),
+        }
+    }
+
+    /// Reseeds the RNGs of the nodes and their disks when a run switches to another seed partway
+    /// through. RNGs that the switch doesn't apply to are left unchanged.
+    pub(crate) fn reseed(&mut self, rng: &RunRng) {
+        for node in &mut self.nodes {
+            if rng.reseeds(RandomSource::Disks) {
+                node.disk.borrow_mut().reseed(node.id, rng.for_source(RandomSource::Disks));
+            }
+            if let Some(random) = &node.random
+                && rng.reseeds(RandomSource::Timers)
+            {
+                let name = StreamKey::Node { id: node.id, incarnation: node.incarnation - 1 };
+                *random.borrow_mut() = rng.for_source(RandomSource::Timers).stream(name);
+            }
+        }
+    }
+
+    /// Returns the number of nodes, which is also the highest node id.
+    pub(crate) fn len(&self) -> NodeId {
+        self.nodes.len() as NodeId
+    }
+
+    pub(crate) fn iter(&self) -> std::slice::Iter<'_, SimNode<S>> {
+        self.nodes.iter()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> std::slice::IterMut<'_, SimNode<S>> {
+        self.nodes.iter_mut()
+    }
+
+    /// Returns the ids of the nodes that satisfy the predicate.
+    pub(crate) fn ids(&self, is_match: impl Fn(&SimNode<S>) -> bool) -> NodeSet {
+        self.iter().filter(|node| is_match(node)).map(|node| node.id).collect()
+    }
+
+    /// Returns a node's view of its Raft state, or the default view if it is not running.
+    pub(crate) fn status(&self, id: NodeId) -> NodeStatus {
+        self[id].status().unwrap_or_default()
+    }
+
+    /// Records any panic or invalid result from the nodes' read-only methods, such as `status`,
+    /// since the last call.
+    pub(crate) fn report_query_failures(&mut self, world: &mut World<'_, S::Message>) {
+        self.iter_mut().for_each(|node| node.report_query_failure(world));
+    }
+
+    /// Returns `true` if any node has ever reported its role.
+    pub(crate) fn reports_roles(&self) -> bool {
+        self.iter().any(|node| node.reported.role)
+    }
+
+    /// Returns the leader with the highest term.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        self.leader_of(NodeSet::first_n(self.len()))
+    }
+
+    /// Returns the leader with the highest term among `nodes`.
+    pub(crate) fn leader_of(&self, nodes: NodeSet) -> Option<NodeId> {
+        let leaders = self.iter().filter(|node| node.is_leader() && nodes.contains(node.id));
+        leaders.max_by_key(|node| node.term).map(|node| node.id)
+    }
+
+    /// Starts a node from the current contents of its disk.
+    pub(crate) fn start(&mut self, world: &mut World<'_, S::Message>, id: NodeId, cause: u64) {
+        assert!(!self[id].is_up(), "n{id} is already running");
+        if world.has_protocol_error {
+            // The run is over, and starting a broken program can take as long as its timeout.
+            return;
+        }
+        if let Some(OptionValue::Int(bits)) = self[id].setup.get(ConfigOverrides::MEMBERS_KEY) {
+            self.abandon_non_members(world, NodeSet::from_bits(bits));
+        }
+        let incarnation = self[id].incarnation;
+        let reports = world.effective_plan.contract.raft_events;
+        let cause = world.record(cause, EventKind::Start { node: id, incarnation, reports });
+        self[id].disk_mut().take_error_flag();
+        world.begin_turn(id);
+        let (effects, booted) = self.boot(world, id);
+        world.end_turn(cause);
+        let node = &mut self[id];
+        node.effects = effects;
+        node.incarnation += 1;
+        node.cause = cause;
+        if node.disk.borrow().has_injected_faults() {
+            self[id].record_disk_faults(world, 0);
+        }
+        match booted {
+            Ok(Ok(_)) if self.must_stay_down(world, id) => self[id].keep_down(world),
+            Ok(Ok(system)) => {
+                let node = &mut self[id];
+                node.system = Some(system);
+                node.lifecycle = NodeLifecycle::Up;
+                self[id].run_until_blocked(world);
+            }
+            Ok(Err(halt)) => self[id].halt(world, halt),
+            Err(panic) if self[id].may_stop_on_disk_error(world) => {
+                self[id].halt(world, node::disk_error_panic(panic));
+            }
+            Err(panic) => self[id].panicked(world, panic),
+        }
+    }
+
+    /// Permanently shuts down the stopped nodes that are not in `members`, a membership that the
+    /// operator has forced on the cluster.
+    ///
+    /// The operator considers these nodes lost, and restarting them would create a second cluster.
+    fn abandon_non_members(&mut self, world: &mut World<'_, S::Message>, members: NodeSet) {
+        for node in self.iter_mut().filter(|node| !members.contains(node.id)) {
+            let is_stopped = matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed);
+            if is_stopped && node.setup.get(ConfigOverrides::MEMBERS_KEY).is_none() {
+                node.destroy(world, 0);
+            }
+        }
+    }
+
+    /// Restarts a crashed node. Does nothing if the node has already been restarted or must stay
+    /// down.
+    pub(crate) fn restart(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        id: NodeId,
+        incarnation: u64,
+    ) {
+        let node = &self[id];
+        if node.lifecycle == NodeLifecycle::Down
+            && node.incarnation == incarnation
+            && world.phases.includes(id)
+        {
+            let cause = node.cause;
+            self[id].prepare_crash_loop(world);
+            self.start(world, id, cause);
+        }
+    }
+
+    /// Restarts a node that exited after its removal from the cluster, if any running node still
+    /// considers it a member. Otherwise, schedules another check. The cluster may need the removed
+    /// node's vote or log until all members have learned of the removal.
+    pub(crate) fn restart_if_member(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        id: NodeId,
+        incarnation: u64,
+    ) {
+        let node = &self[id];
+        if node.lifecycle != NodeLifecycle::Removed
+            || node.incarnation != incarnation
+            || !world.phases.includes(id)
+        {
+            return;
+        }
+        let is_member = self.iter().any(|node| {
+            let status = self.status(node.id);
+            status.voters.union(status.outgoing).union(status.learners).contains(id)
+        });
+        if is_member {
+            let cause = self[id].cause;
+            self.start(world, id, cause);
+        } else {
+            world.schedule(
+                world.now() + RECALL_INTERVAL,
+                ScheduledEvent::Recall { node: id, incarnation },
+            );
+        }
+    }
+
+    /// Calls [`System::boot`] for a node, and returns the effects it queued along with the result.
+    fn boot(
+        &mut self,
+        world: &World<'_, S::Message>,
+        id: NodeId,
+    ) -> (Effects<S::Message>, Booted<S>) {
+        let incarnation = self[id].incarnation;
+        let stream = StreamKey::Node { id, incarnation };
+        let random =
+            Rc::new(RefCell::new(world.rng.for_source(RandomSource::Timers).stream(stream)));
+        self[id].random = Some(Rc::clone(&random));
+        self[id].bounds = world.bounds();
+        let node = &self[id];
+        let (voters, learners) = (initial_voters(world.plan), initial_learners(world.plan));
+        let is_initial_member = voters.union(learners).contains(id);
+        let boot = BootContext {
+            id,
+            incarnation,
+            now: node.clock.read(world.now()),
+            start: if is_initial_member {
+                StartMode::Bootstrap { voters, learners }
+            } else {
+                StartMode::Join
+            },
+            has_prior_state: node.has_prior_state,
+            random: Box::new(NodeStream(random)),
+        };
+        let effects = node.new_effects();
+        let booted = world.call_node(id, || {
+            S::boot(&S::apply_overrides(&self.config, &node.setup), boot, &effects)
+        });
+        // A forced membership applies to one start only.
+        self[id].setup.0.retain(|(key, _)| *key != ConfigOverrides::MEMBERS_KEY);
+        (effects, booted)
+    }
+
+    /// Returns `true` if the node must be kept down because it has silently lost durable data.
+    ///
+    /// Up to `budget.silent-loss` such nodes may rejoin the cluster. A node that is allowed to
+    /// rejoin counts toward that limit.
+    fn must_stay_down(&mut self, world: &World<'_, S::Message>, id: NodeId) -> bool {
+        let spent = self.iter().filter(|node| node.allows_silent_loss).count() as u64;
+        let budget = world.scenario().budget.silent_loss;
+        let node = &mut self[id];
+        if !node.disk.borrow().has_silent_data_loss() {
+            return false;
+        }
+        node.allows_silent_loss |= spent < budget;
+        !node.allows_silent_loss
+    }
+
+    /// Returns `true` if the system exposes its log's index range and entries. This lets the final
+    /// durability check inspect the recovered logs directly.
+    pub(crate) fn exposes_logs(&self) -> bool {
+        let last = |node: &SimNode<S>| {
+            let status = node.status()?;
+            status.last_index.filter(|last| *last >= status.first_index.unwrap_or(1).max(1))
+        };
+        let mut logs = self.iter().filter_map(|node| Some((node, last(node)?))).peekable();
+        let is_hidden =
+            logs.peek().is_some() && !logs.any(|(node, index)| node.entry(index).is_some());
+        !is_hidden
+            && self.iter().filter_map(SimNode::status).all(|status| status.last_index.is_some())
+    }
+
+    /// Cuts the power of every node that has ever started, runs its recovery, and records the
+    /// recovered state.
+    pub(crate) fn read_disks(&mut self, world: &mut World<'_, S::Message>) {
+        for id in self.ids(|node| node.lifecycle != NodeLifecycle::New).iter() {
+            let node = &mut self[id];
+            node.clear();
+            node.lifecycle = NodeLifecycle::Down;
+            node.disk_mut().simulate_power_loss();
+            let found = Box::new(self.read_disk(world, id));
+            world.record(Event::NO_CAUSE, EventKind::DiskContents { node: id, found });
+        }
+    }
+
+    fn read_disk(&mut self, world: &mut World<'_, S::Message>, id: NodeId) -> DiskContents {
+        let refused = |reason| DiskContents { refused: Some(reason), ..DiskContents::default() };
+        let (effects, booted) = self.boot(world, id);
+        let system = match booted {
+            Ok(Ok(system)) => system,
+            Ok(Err(halt)) if halt.reason == HaltReason::ProtocolError => {
+                self[id].halt(world, halt.clone());
+                return refused(halt.detail);
+            }
+            Ok(Err(halt)) => return refused(halt.detail),
+            Err(panic) => return refused(panic.message),
+        };
+        let (node, mut found) = (&mut self[id], DiskContents::default());
+        node.system = Some(system);
+        while let Some(effect) = effects.pop() {
+            if let Effect::RaftEvent(event) = &effect
+                && node.enforce(world, world.bounds().raft_event(event)).is_break()
+            {
+                return refused("recovery reported an invalid Raft event".to_owned());
+            }
+            match effect {
+                Effect::RaftEvent(RaftEvent::Recovered {
+                    term,
+                    commit,
+                    snapshot_index,
+                    snapshot_digest,
+                    first_index,
+                    ..
+                }) => {
+                    found.term = term;
+                    found.commit = commit;
+                    found.snapshot_index = snapshot_index;
+                    found.snapshot_digest = snapshot_digest;
+                    found.first_index = first_index;
+                }
+                // The node applied recovered entries and compacted them into a snapshot during
+                // startup.
+                Effect::RaftEvent(RaftEvent::SnapshotTaken { index, digest, .. }) => {
+                    found.snapshot_index = index;
+                    found.snapshot_digest = digest;
+                }
+                _ => {}
+            }
+        }
+        let last = node.status().and_then(|status| status.last_index).unwrap_or(0);
+        let mut kept = found.first_index..=last;
+        found.first_index = kept.find(|&index| node.entry(index).is_some()).unwrap_or(last + 1);
+        found.entries = (found.first_index..=last)
+            .map_while(|index| node.entry(index))
+            .map(|mark| (mark.term, mark.digest))
+            .collect();
+        node.report_query_failure(world);
+        node.clear();
+        found
+    }
+
+    /// Delivers a message to its receiver. The message is held back or dropped instead if its link
+    /// is clogged or cut, the receiver is down or overloaded, or corruption is detected.
+    pub(crate) fn deliver(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        arrival: Arrival<S::Message>,
+    ) {
+        let Some(mut arrival) = world.apply_holds(arrival) else { return };
+        let MessageId { from, to, .. } = arrival.message;
+        let may_lose = world.effective_plan.contract.link.loss;
+        world.confirm_network_faults(from, to, None);
+        if world.transport.is_delivery_blocked(from, to) {
+            return world.transport.hold(arrival);
+        }
+        if let Some(fault) = world.transport.cut_by(from, to) {
+            match may_lose {
+                true => self.drop_message(world, &arrival, DropReason::Partition, fault),
+                false => world.transport.hold(arrival),
+            }
+            return;
+        }
+        if !self[to].is_up() {
+            self.drop_message(world, &arrival, DropReason::Down, 0);
+            return self[from].notify_link_state(world, to, false, arrival.cause);
+        }
+        if let Some(random) = arrival.corruption {
+            match self[to].corrupt_message(world, &arrival.body, random) {
+                Some(body) => arrival.body = body,
+                None => return self.drop_message(world, &arrival, DropReason::Corrupt, 0),
+            }
+        }
+        if may_lose && self[to].is_full(world) {
+            return self.drop_message(world, &arrival, DropReason::Queue, 0);
+        }
+        let cause = world.receive(&arrival);
+        self[from].report_delivery(world, to, arrival.report, true, cause);
+        self[from].notify_link_state(world, to, true, cause);
+        let receiver = &mut self[to];
+        if world.scenario().cluster.cpu_bandwidth.is_some() {
+            match catch_panic(|| S::summary(&arrival.body)) {
+                Ok(summary) => receiver.charge_cpu(world, summary.bytes.into()),
+                Err(panic) => return receiver.panicked(world, panic),
+            }
+        }
+        receiver.handle_message(world, from, arrival.body, cause);
+    }
+
+    /// Retries the delivery of messages that a partition or clog held back, in their original
+    /// order. Messages still in flight were sent later, so each link preserves its ordering.
+    pub(crate) fn release_held(&mut self, world: &mut World<'_, S::Message>) {
+        for arrival in world.transport.take_held() {
+            self.deliver(world, arrival);
+        }
+        world.release_held_client_messages();
+    }
+
+    fn drop_message(
+        &self,
+        world: &mut World<'_, S::Message>,
+        lost: &Arrival<S::Message>,
+        reason: DropReason,
+        fault: FaultId,
+    ) {
+        let cause = world.drop_message(lost, reason, fault);
+        self[lost.message.from].report_delivery(world, lost.message.to, lost.report, false, cause);
+    }
+}
+
+impl<S: System> Index<NodeId> for Cluster<S> {
+    type Output = SimNode<S>;
+
+    fn index(&self, id: NodeId) -> &SimNode<S> {
+        &self.nodes[id as usize - 1]
+    }
+}
+
+impl<S: System> IndexMut<NodeId> for Cluster<S> {
+    fn index_mut(&mut self, id: NodeId) -> &mut SimNode<S> {
+        &mut self.nodes[id as usize - 1]
+    }
+}
+
+/// The result of booting a node: an instance, a refusal to start, or a panic.
+type Booted<S> = Result<Result<S, Halt>, Panic>;
+
+/// A shared handle to a node's random stream, which the simulator can reseed while the node runs.
+struct NodeStream(Rc<RefCell<RngStream>>);
+
+impl Random for NodeStream {
+    fn next_u64(&mut self) -> u64 {
+        self.0.borrow_mut().next_u64()
+    }
+
+    fn below(&mut self, bound: u64) -> u64 {
+        self.0.borrow_mut().uniform_below(bound)
+    }
+}

@@ -1,0 +1,1587 @@
+//! A simulated machine that hosts one instance of the system under test.
+//!
+//! # Execution model
+//!
+//! A node behaves like a single-threaded process. It handles a batch of inputs and queues effects,
+//! which the simulator performs in order. While an effect is in flight, new inputs wait in the
+//! mailbox. They are then delivered together, followed by one `flush`, which produces group commit
+//! naturally.
+//!
+//! A sync blocks the node for its latency. A write only reaches the page cache, so it is applied
+//! immediately and its cost is added to the node's *pending latency*. The node waits that out
+//! before its next externally visible effect.
+//!
+//! *Submitted* disk operations run in the background, one at a time, with the same latencies,
+//! faults and crash points. A disk operation in the node's own queue waits until they have
+//! completed.
+//!
+//! # Termination
+//!
+//! * A **crash** destroys the process immediately, or at an effect that was armed in advance. A
+//!   power failure also loses unsynced data.
+//! * A **graceful stop** is an ordinary input, like a signal handled by the event loop. A node that
+//!   hasn't exited within [`STOP_TIMEOUT`] is killed.
+//! * A node can also **halt** by itself, **panic**, or be halted for a **protocol error**.
+//!
+//! The disk and the clock survive a restart. Scheduled events carry the node's incarnation number,
+//! so events for an earlier incarnation are ignored.
+
+use std::cell::{OnceCell, Ref, RefCell, RefMut};
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+use std::rc::Rc;
+
+use squall_checker::liveness::{Liveness, LivenessFailure};
+use squall_environment::{Disk, RngStream, SharedDisk, StreamKey};
+use squall_history::OpId;
+use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage, RandomSource};
+use squall_system::diagnostics::format_truncated;
+use squall_system::options::SECOND;
+use squall_system::panics::{Panic, catch_panic};
+use squall_system::{
+    ConfigOverrides, DiskError, DiskFailure, DiskFault, Effect, EffectKind, Effects,
+    EntryFingerprint, FileEffect, Halt, HaltReason, Input, Nanos, NodeId, NodeStatus, RaftEvent,
+    Refusal, Reply, Request, RequestId, Role, System, Timer,
+};
+use squall_trace::text::format_duration;
+use squall_trace::{CrashKind, Event, EventKind, FaultId};
+
+use crate::cluster::clock::Clock;
+use crate::cluster::protocol::{self, Bounds, ProtocolError, ResponseKind};
+use crate::cluster::timers::Timers;
+use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS};
+use crate::plan;
+use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
+
+/// The interval at which an expired one-shot timer is rescheduled while a fault keeps the node's
+/// timers from firing.
+const STALLED_RETRY: Nanos = 1_000_000;
+
+/// The delay before a sender learns that a message was not delivered.
+const LOSS_REPORT_DELAY: u64 = 200_000_000;
+
+/// The delay before a sender is notified of a successful delivery or a change in link state.
+const DELIVERY_REPORT_DELAY: u64 = 1_000_000;
+
+/// How often to check whether a node that was removed from the cluster needs to be restarted.
+pub(super) const RECALL_INTERVAL: Nanos = 500_000_000;
+
+/// The delay before a supervisor restarts a node that exited after a disk error.
+const SUPERVISOR_DELAY: u64 = 500_000_000;
+
+/// The timeout for a graceful stop, after which the node is killed.
+const STOP_TIMEOUT: Nanos = 5_000_000_000;
+
+/// The number of values reserved in the random stream for each iteration of a crash loop.
+const WORDS_PER_ITERATION: u64 = 8;
+
+/// The number of crash loop iterations after which a node's random choices start to repeat.
+const MAX_ITERATIONS: u64 = 1 << 20;
+
+/// The maximum length of a node's halt message, in bytes. Longer messages are truncated.
+const MAX_DETAIL_BYTES: usize = 4096;
+
+/// A request that a node has accepted but not answered.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OpenRequest {
+    pub(crate) id: RequestId,
+    pub(crate) accepted_at: Nanos,
+    needs: ResponseKind,
+}
+
+/// A panic or an invalid result from one of the system's read-only methods, such as `status`.
+enum QueryFailure {
+    Panic(Panic),
+    Protocol(ProtocolError),
+}
+
+/// The lifecycle state of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NodeLifecycle {
+    /// The node has never been started.
+    New,
+    /// The node is running.
+    Up,
+    /// The node has crashed or stopped, and will be restarted.
+    Down,
+    /// The node exited because it was removed from the cluster. If the cluster needs it again, it
+    /// restarts with its existing disk.
+    Removed,
+    /// The node has exited permanently, refused to start or been destroyed.
+    Halted,
+}
+
+/// An input in a node's mailbox.
+pub(crate) struct QueuedInput<M> {
+    pub(crate) input: Input<M>,
+    /// The sequence number of the event that caused the input.
+    pub(crate) cause: u64,
+}
+
+/// A pending crash that is triggered by one of the node's upcoming effects, such as its third sync.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ArmedCrash {
+    /// The number of matching effects left until the crash, including the one that triggers it.
+    pub(crate) remaining: u32,
+    /// The class of effects, such as syncs, that count toward the crash.
+    pub(crate) class: EffectClass,
+    pub(crate) stage: EffectStage,
+    /// Selects which unsynced data survives a power failure, as an index into the possible disk
+    /// states. `None` selects a random state.
+    pub(crate) outcome: Option<u64>,
+    pub(crate) how: CrashMode,
+    pub(crate) fault: u32,
+    /// The time until the restart.
+    pub(crate) downtime: Nanos,
+}
+
+/// The state of a `crash-loop` fault on one node.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CrashLoopState {
+    pub(crate) how: CrashMode,
+    pub(crate) fault: u32,
+    /// The range from which each uptime and downtime is sampled.
+    pub(crate) up: (Nanos, Nanos),
+    /// The time at which the fault ends.
+    pub(crate) until: Nanos,
+    /// The number of restarts so far.
+    pub(crate) iteration: u64,
+}
+
+/// A graceful stop in progress.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stopping {
+    pub(crate) fault: u32,
+    /// The time between the exit and the restart.
+    pub(crate) downtime: Nanos,
+}
+
+/// A simulated machine: its disk, its clock and, while it is running, an instance of the system
+/// under test.
+pub(crate) struct SimNode<S: System> {
+    pub(crate) id: NodeId,
+    pub(crate) lifecycle: NodeLifecycle,
+    /// The number of starts so far.
+    pub(crate) incarnation: u64,
+    pub(super) system: Option<S>,
+    pub(super) effects: Effects<S::Message>,
+    pub(super) disk: Rc<RefCell<Disk>>,
+    /// Whether the node must refuse to start from an empty disk, because it has sent a message or
+    /// reply, or because a wipe has erased its durable term.
+    pub(super) has_prior_state: bool,
+    /// Whether the node has persisted or recovered a nonzero term on its current disk.
+    has_durable_term: bool,
+    /// The end time of the current disk stall, and the fault that caused it.
+    pub(crate) stall: (Nanos, FaultId),
+    /// Whether a fault may have destroyed durable data on this node. Such nodes count toward
+    /// `budget.data-loss`.
+    pub(crate) may_have_lost_data: bool,
+    /// Whether a fault has permanently destroyed the node, as opposed to the node halting by
+    /// itself.
+    pub(crate) is_destroyed: bool,
+    /// Whether the node may rejoin the cluster after silently losing durable data. Such nodes count
+    /// toward `budget.silent-loss`.
+    pub(super) allows_silent_loss: bool,
+    mailbox: VecDeque<QueuedInput<S::Message>>,
+    /// The requests that the node has accepted but not answered.
+    pub(crate) unanswered: Vec<OpenRequest>,
+    /// The first failure of a [read-only call](Self::query) into the system that has not been
+    /// recorded yet.
+    query_failure: OnceCell<QueryFailure>,
+    /// The valid range of node IDs and log indexes as of the node's latest turn, used to validate
+    /// its status.
+    pub(super) bounds: Bounds,
+    /// Whether the node is blocked on an effect and cannot take inputs.
+    busy: bool,
+    /// The blocking disk operation in flight.
+    current: Option<Effect<S::Message>>,
+    /// The asynchronous disk operations in flight.
+    submissions: Submissions,
+    /// The accumulated latency of buffered writes and CPU work. It must elapse before the node's
+    /// next send, reply or sync.
+    pending_latency: Nanos,
+    timers: Timers,
+    pub(crate) crash: Option<ArmedCrash>,
+    pub(crate) crash_loop: Option<CrashLoopState>,
+    stopping: Option<Stopping>,
+    /// The ID of the fault that has paused the process, or 0 if it isn't paused.
+    pub(crate) paused_by: u32,
+    /// The ID of the fault that keeps the node's timers from firing, or 0 if there is none.
+    pub(crate) timers_stalled_by: u32,
+    /// The machine's clock, which keeps its offset across restarts.
+    pub(crate) clock: Clock,
+    /// The settings overridden by the last `restart` fault.
+    pub(crate) setup: ConfigOverrides,
+    /// The sequence number of the event that caused the queued effects.
+    pub(super) cause: u64,
+    /// The random stream of the latest incarnation, shared so that it can be reseeded.
+    pub(super) random: Option<Rc<RefCell<RngStream>>>,
+    /// The role that the node most recently reported.
+    role: Role,
+    pub(super) term: u64,
+    pub(super) reported: ReportedInfo,
+}
+
+/// Tracks which kinds of information a node has reported, so that checks can be skipped when the
+/// information they need is missing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ReportedInfo {
+    /// Whether the node has emitted a role event since its last start. Until then, the simulator
+    /// reads the role from the node's status, because a node may restart as leader.
+    role_events: bool,
+    /// Whether the node has ever revealed its role, through an event or its status.
+    pub(super) role: bool,
+}
+
+impl<S: System> SimNode<S> {
+    pub(super) fn new(id: NodeId, disk: Disk, bounds: Bounds) -> Self {
+        let disk = Rc::new(RefCell::new(disk));
+        SimNode {
+            id,
+            lifecycle: NodeLifecycle::New,
+            incarnation: 0,
+            system: None,
+            effects: Effects::new(Rc::new(SharedDisk(Rc::clone(&disk)))),
+            disk,
+            has_prior_state: false,
+            has_durable_term: false,
+            stall: (0, 0),
+            may_have_lost_data: false,
+            is_destroyed: false,
+            allows_silent_loss: false,
+            mailbox: VecDeque::new(),
+            unanswered: Vec::new(),
+            query_failure: OnceCell::new(),
+            bounds,
+            busy: false,
+            current: None,
+            submissions: Submissions::default(),
+            pending_latency: 0,
+            timers: Timers::default(),
+            crash: None,
+            crash_loop: None,
+            stopping: None,
+            paused_by: 0,
+            timers_stalled_by: 0,
+            clock: Clock::default(),
+            setup: ConfigOverrides::default(),
+            cause: squall_trace::Event::NO_CAUSE,
+            random: None,
+            role: Role::Follower,
+            term: 0,
+            reported: ReportedInfo::default(),
+        }
+    }
+
+    /// Calls a read-only method of the system. Returns `None` if the node is not running or the
+    /// method panics. The panic is kept for [`Self::report_query_failure`].
+    #[inline]
+    pub(crate) fn query<T>(&self, method: impl FnOnce(&S) -> T) -> Option<T> {
+        let system = self.system.as_ref()?;
+        let result = catch_panic(|| method(system));
+        result.map_err(|panic| drop(self.query_failure.set(QueryFailure::Panic(panic)))).ok()
+    }
+
+    /// Returns the node's status, or `None` if it is not running or its status is invalid.
+    #[inline]
+    pub(crate) fn status(&self) -> Option<NodeStatus> {
+        let status = self.query(S::status)?;
+        if let Err(error) = self.bounds.status(&status) {
+            let _ = self.query_failure.set(QueryFailure::Protocol(error));
+            return None;
+        }
+        Some(status)
+    }
+
+    /// Returns the log entry at `index`, if the node is running and exposes it.
+    pub(super) fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        self.query(|system| system.entry(index))?
+    }
+
+    /// If an earlier read-only call into the system failed, records the failure and stops the node.
+    pub(crate) fn report_query_failure(&mut self, world: &mut World<'_, S::Message>) {
+        match self.query_failure.take() {
+            None => {}
+            Some(QueryFailure::Panic(panic)) => self.panicked(world, panic),
+            Some(QueryFailure::Protocol(error)) => self.halt(world, error.into()),
+        }
+    }
+
+    /// Halts the node and returns `Break` if `checked` holds a protocol error. Otherwise, returns
+    /// `Continue`.
+    #[inline]
+    pub(super) fn enforce(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        checked: Result<(), ProtocolError>,
+    ) -> ControlFlow<()> {
+        let Err(error) = checked else { return ControlFlow::Continue(()) };
+        self.halt(world, error.into());
+        ControlFlow::Break(())
+    }
+
+    /// Schedules an event for the current incarnation, `after` nanoseconds from now.
+    #[inline]
+    fn schedule(
+        &self,
+        world: &mut World<'_, S::Message>,
+        after: Nanos,
+        event: ScheduledNodeEvent<S::Message>,
+    ) {
+        let (node, incarnation) = (self.id, self.incarnation);
+        world.schedule(world.now() + after, ScheduledEvent::Node { node, incarnation, event });
+    }
+
+    /// Creates an empty effect queue that is connected to the node's disk.
+    pub(super) fn new_effects(&self) -> Effects<S::Message> {
+        let effects = Effects::new(Rc::new(SharedDisk(Rc::clone(&self.disk))));
+        effects.set_limit(protocol::MAX_QUEUED_EFFECTS);
+        effects
+    }
+
+    pub(crate) fn is_up(&self) -> bool {
+        self.lifecycle == NodeLifecycle::Up
+    }
+
+    /// Returns `true` if the node is running and neither blocked nor paused.
+    fn is_runnable(&self) -> bool {
+        self.is_up() && !self.busy && self.paused_by == 0
+    }
+
+    /// Returns the node if it is running and has not restarted since the given incarnation, or
+    /// `None` otherwise.
+    pub(crate) fn if_running(&mut self, incarnation: u64) -> Option<&mut Self> {
+        (self.is_up() && self.incarnation == incarnation).then_some(self)
+    }
+
+    /// Updates the cached role and term from the node's status. Does nothing if the node has
+    /// emitted a role event since its last start.
+    fn refresh_role(&mut self, world: &World<'_, S::Message>) {
+        self.bounds = world.bounds();
+        if !self.reported.role_events
+            && let Some(status) = self.status()
+        {
+            (self.role, self.term) = (status.role.unwrap_or_default(), status.term.unwrap_or(0));
+            self.reported.role |= status.role.is_some();
+        }
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.is_up() && self.role == Role::Leader
+    }
+
+    /// Destroys the process and all its volatile state. The disk is not affected.
+    pub(super) fn clear(&mut self) {
+        self.effects.clear();
+        self.effects.set_batch_in_flight(false);
+        // A killed process runs no destructors, so discard their effects and panics.
+        let _ = catch_panic(|| self.system = None);
+        self.effects.clear();
+        self.mailbox.clear();
+        self.unanswered.clear();
+        self.timers.clear();
+        self.busy = false;
+        self.current = None;
+        self.submissions = Submissions::default();
+        self.pending_latency = 0;
+        self.crash = None;
+        self.stopping = None;
+        self.paused_by = 0;
+        self.timers_stalled_by = 0;
+        self.role = Role::Follower;
+        self.reported.role_events = false;
+    }
+
+    #[inline(always)]
+    fn post(&mut self, input: Input<S::Message>, cause: u64) {
+        self.mailbox.push_back(QueuedInput { input, cause });
+    }
+
+    /// Handles an event that was scheduled for the node's current incarnation.
+    #[inline]
+    pub(crate) fn wake(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        event: ScheduledNodeEvent<S::Message>,
+    ) {
+        match event {
+            ScheduledNodeEvent::Timer { generation } => self.fire_timer(world, generation),
+            ScheduledNodeEvent::EffectDone => self.effect_done(world),
+            ScheduledNodeEvent::Submitted => self.submitted_done(world),
+            ScheduledNodeEvent::Notice { input, cause } => self.handle_input(world, *input, cause),
+            ScheduledNodeEvent::CrashAgain => self.crash_loop_expired(world),
+            ScheduledNodeEvent::StopOverdue => self.stop_overdue(world),
+        }
+    }
+
+    /// Queues an input, and processes it immediately unless the node is blocked.
+    #[inline(always)]
+    fn handle_input(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        input: Input<S::Message>,
+        cause: u64,
+    ) {
+        self.post(input, cause);
+        self.run_until_blocked(world);
+    }
+
+    /// Delivers a peer message, bypassing the mailbox if the node is idle.
+    #[inline]
+    pub(super) fn handle_message(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        from: NodeId,
+        message: S::Message,
+        cause: u64,
+    ) {
+        let input = move || Input::Message { from, message };
+        if !self.is_idle() {
+            return self.handle_input(world, input(), cause);
+        }
+        self.handle_immediately(world, input, None, cause);
+    }
+
+    fn is_idle(&self) -> bool {
+        self.is_runnable() && self.mailbox.is_empty() && self.effects.is_empty()
+    }
+
+    /// Delivers an input directly to an idle node, bypassing the mailbox. Most messages and timers
+    /// take this fast path. The input is passed as a closure to avoid copying the large enum.
+    #[inline(always)]
+    fn handle_immediately(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        input: impl FnOnce() -> Input<S::Message>,
+        timer: Option<Timer>,
+        cause: u64,
+    ) {
+        self.cause = cause;
+        let (now, effects) = (self.clock.read(world.now()), &self.effects);
+        let system = self.system.as_mut().expect("a running node has a system instance");
+        world.begin_turn(self.id);
+        let result = world.call_node(self.id, || {
+            system.handle(now, input(), effects);
+            system.flush(now, effects);
+        });
+        world.end_turn(cause);
+        self.refresh_role(world);
+        let has_effects = !self.effects.is_empty();
+        if let Some(timer) = timer
+            && has_effects
+        {
+            self.cause =
+                world.record(cause, EventKind::Timer { node: self.id, timer: timer.0.into() });
+        }
+        if let Err(panic) = result {
+            self.turn_panicked(world, panic);
+        }
+        if !self.effects.is_empty() {
+            self.run_until_blocked(world);
+        }
+    }
+
+    /// Alternates between performing effects and delivering queued inputs until the node is blocked
+    /// or idle.
+    pub(crate) fn run_until_blocked(&mut self, world: &mut World<'_, S::Message>) {
+        let mut turns = 0;
+        while self.is_runnable() && self.perform_effects(world) && !self.mailbox.is_empty() {
+            turns += 1;
+            if turns > protocol::MAX_TURNS_WITHOUT_WAITING {
+                return self.halt(world, ProtocolError::TooManyTurns.into());
+            } else if turns > 1 && world.is_aborting() {
+                return;
+            }
+            self.drain_mailbox(world);
+        }
+        if self.paused_by != 0 {
+            world.misses_mut().confirm(self.paused_by);
+        }
+    }
+
+    /// Delivers the queued inputs as one batch, followed by a single `flush`. See
+    /// [`Input::batch_limit`] for the only case in which some inputs stay in the mailbox.
+    fn drain_mailbox(&mut self, world: &mut World<'_, S::Message>) {
+        let now = self.clock.read(world.now());
+        let mut only_timers = true;
+        let mut last_timer = None;
+        let limit = (self.submissions.failure.as_ref())
+            .and_then(|_| Input::batch_limit(self.mailbox.iter().map(|queued| &queued.input)));
+        let postponed = limit.map(|limit| self.mailbox.split_off(limit));
+        for QueuedInput { input, cause } in &self.mailbox {
+            only_timers &= matches!(input, Input::Timer(_));
+            match input {
+                Input::Timer(timer) => last_timer = Some((*timer, *cause)),
+                Input::Request { id, request } => {
+                    world.record(
+                        *cause,
+                        EventKind::Request { node: self.id, id: OpId::from_request_id(*id) },
+                    );
+                    let needs = ResponseKind::needed_by(request);
+                    self.unanswered.push(OpenRequest { id: *id, accepted_at: world.now(), needs });
+                }
+                Input::Completed { failure: Some(_), .. } => self.submissions.failure = None,
+                _ => {}
+            }
+        }
+        if postponed.is_none() {
+            self.timers.mailbox_drained();
+        }
+        let system = self.system.as_mut().expect("a running node has a system instance");
+        let effects = &self.effects;
+        world.begin_turn(self.id);
+        let result = world.call_node(self.id, || {
+            while let Some(QueuedInput { input, cause }) = self.mailbox.pop_front() {
+                self.cause = cause;
+                system.handle(now, input, effects);
+            }
+            system.flush(now, effects);
+        });
+        if let Some(postponed) = postponed {
+            self.mailbox = postponed;
+        }
+        world.end_turn(self.cause);
+        self.refresh_role(world);
+        let is_idle = self.effects.is_empty();
+        // Don't record ticks that have no effects. They outnumber the others by hundreds to one.
+        if let Some((timer, cause)) = last_timer
+            && !(only_timers && is_idle)
+        {
+            let cause =
+                world.record(cause, EventKind::Timer { node: self.id, timer: timer.0.into() });
+            if only_timers {
+                self.cause = cause;
+            }
+        }
+        if let Err(panic) = result {
+            self.turn_panicked(world, panic);
+        }
+    }
+
+    /// Performs effects in order until one blocks. Returns `true` if the queue was drained.
+    fn perform_effects(&mut self, world: &mut World<'_, S::Message>) -> bool {
+        loop {
+            if !self.is_up() || self.busy {
+                return false;
+            }
+            while self.crash.is_none() && self.perform_fast_path(world) {}
+            let Some(effect) = self.effects.pop() else { return true };
+            if self.submissions.is_busy() && effect.is_disk_effect() {
+                self.effects.push_front(effect);
+                self.await_submissions();
+                return false;
+            }
+            let checked = self.check_effect(world, &effect);
+            if self.enforce(world, checked).is_break() {
+                return false;
+            }
+            if self.crash.is_some() && self.crashes_at_queued_effect(world, &effect) {
+                return false;
+            }
+            if self.perform_one(world, effect).is_break() {
+                return false;
+            }
+        }
+    }
+
+    /// Validates an effect before it is performed. Raft events and messages take a fast path, and
+    /// are validated when they are recorded instead.
+    fn check_effect(
+        &self,
+        world: &World<'_, S::Message>,
+        effect: &Effect<S::Message>,
+    ) -> Result<(), ProtocolError> {
+        match effect {
+            Effect::RaftEvent(_)
+            | Effect::Send { .. }
+            | Effect::CancelTimer { .. }
+            | Effect::Halt(_) => Ok(()),
+            Effect::Reply { request, reply } => {
+                let open = self.unanswered.iter().find(|open| open.id == *request);
+                world.bounds().reply(*request, reply, open.map(|open| open.needs))
+            }
+            Effect::SetTimer { .. } if self.timers.len() > protocol::MAX_TIMERS => {
+                Err(ProtocolError::TooManyTimers)
+            }
+            Effect::SetTimer { timer, after, periodic } => {
+                protocol::check_timer(timer.0, *after, *periodic)
+            }
+            Effect::Submit { .. } if self.submissions.waiting.len() > protocol::MAX_SUBMISSIONS => {
+                Err(ProtocolError::TooManySubmissions)
+            }
+            // A synchronous call has already taken effect, so it cannot move to the background.
+            Effect::Submit { effects, .. } => effects.iter().try_for_each(|effect| match effect {
+                Effect::Resolved(_) => Err(ProtocolError::UnknownDiskCall),
+                effect => protocol::check_file_effect(effect),
+            }),
+            Effect::Resolved(call) if !self.disk().is_pending_call(call) => {
+                Err(ProtocolError::UnknownDiskCall)
+            }
+            effect => protocol::check_file_effect(effect),
+        }
+    }
+
+    /// Performs the next effect if it is one of the two most common kinds: a Raft event, or a
+    /// message that can be sent without delay. Returns `true` if it performed the effect.
+    #[inline(always)]
+    fn perform_fast_path(&mut self, world: &mut World<'_, S::Message>) -> bool {
+        let is_note = |effect: &Effect<_>| matches!(effect, Effect::RaftEvent(_));
+        if let Some(Effect::RaftEvent(raft_event)) = self.effects.pop_if(is_note) {
+            self.record_raft_event(world, raft_event);
+            return true;
+        }
+        let can_leave =
+            |effect: &Effect<_>| matches!(effect, Effect::Send { .. }) && self.pending_latency == 0;
+        let Some(Effect::Send { to, message, report }) = self.effects.pop_if(can_leave) else {
+            return false;
+        };
+        self.send(world, to, message, report);
+        true
+    }
+
+    /// Performs one effect. Returns `Break` if the node must wait for the effect to complete, or if
+    /// the node has exited.
+    fn perform_one(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: Effect<S::Message>,
+    ) -> ControlFlow<()> {
+        match effect {
+            Effect::RaftEvent(raft_event) => self.record_raft_event(world, raft_event),
+            Effect::Send { .. } | Effect::Reply { .. } if self.pending_latency > 0 => {
+                self.effects.push_front(effect);
+                return self.wait(world, 0);
+            }
+            Effect::Send { to, message, report } => self.send(world, to, message, report),
+            Effect::Reply { request, reply } => {
+                self.has_prior_state = true;
+                self.unanswered.retain(|open| open.id != request);
+                world.reply(self.id, request, reply, self.cause);
+            }
+            Effect::SetTimer { timer, after, periodic } => {
+                self.set_timer(world, timer, after, periodic);
+            }
+            Effect::CancelTimer { timer } => self.timers.cancel(timer),
+            Effect::Submit { token, effects } => self.submit(world, token, effects),
+            Effect::Halt(halt) => {
+                self.halt(world, halt);
+                return ControlFlow::Break(());
+            }
+            effect => return self.perform_disk(world, effect),
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Blocks the node for `latency` nanoseconds, in addition to the accumulated latency of earlier
+    /// buffered writes and CPU work.
+    fn wait(&mut self, world: &mut World<'_, S::Message>, latency: Nanos) -> ControlFlow<()> {
+        self.busy = true;
+        let after = latency + std::mem::take(&mut self.pending_latency);
+        self.schedule(world, after, ScheduledNodeEvent::EffectDone);
+        ControlFlow::Break(())
+    }
+
+    /// Charges the node for the CPU time needed to encode or decode `bytes` bytes. The time delays
+    /// its next send, reply or sync.
+    pub(super) fn charge_cpu(&mut self, world: &World<'_, S::Message>, bytes: u64) {
+        if let Some(bandwidth) = world.scenario().cluster.cpu_bandwidth {
+            self.pending_latency += bytes.saturating_mul(SECOND) / bandwidth;
+        }
+    }
+
+    /// Unblocks the node and completes the disk operation that it was waiting for, if any.
+    fn effect_done(&mut self, world: &mut World<'_, S::Message>) {
+        self.busy = false;
+        if let Some(effect) = self.current.take() {
+            self.complete_disk(world, &effect);
+        }
+        self.run_until_blocked(world);
+    }
+
+    fn record_raft_event(&mut self, world: &mut World<'_, S::Message>, raft_event: RaftEvent) {
+        if self.enforce(world, world.bounds().raft_event(&raft_event)).is_break() {
+            return;
+        }
+        match raft_event {
+            RaftEvent::Role { role, term, .. } => {
+                (self.role, self.term) = (role, term);
+                (self.reported.role_events, self.reported.role) = (true, true);
+            }
+            RaftEvent::Persisted { term: 1.., .. }
+            | RaftEvent::Recovered { term: Some(1..), .. } => self.has_durable_term = true,
+            _ => {}
+        }
+        let seq = world.record_raft_event(self.cause, self.id, raft_event);
+        if let RaftEvent::Role { role: Role::Leader, .. } = raft_event {
+            self.cause = seq;
+        }
+    }
+
+    fn perform_disk(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: Effect<S::Message>,
+    ) -> ControlFlow<()> {
+        if !is_resolved(&effect)
+            && let Some(failure) = self.submissions.failure.clone()
+        {
+            self.drop_effects(failure);
+            return ControlFlow::Continue(());
+        }
+        if let Effect::Append { data, .. } | Effect::Write { data, .. } = &effect {
+            self.charge_cpu(world, data.len() as u64);
+        }
+        let pending_latency = self.pending_latency;
+        let (latency, blocks) = self.disk_latency(world, &effect, pending_latency);
+        if blocks && latency + self.pending_latency > 0 {
+            self.current = Some(effect);
+            return self.wait(world, latency);
+        }
+        self.pending_latency += latency;
+        self.complete_disk(world, &effect);
+        ControlFlow::Continue(())
+    }
+
+    /// Applies a disk operation whose latency has elapsed. If it fails, the remaining effects are
+    /// dropped.
+    fn complete_disk(&mut self, world: &mut World<'_, S::Message>, effect: &Effect<S::Message>) {
+        let cause = self.cause;
+        if let Err(error) = self.apply_to_disk(world, effect, cause)
+            && !is_resolved(effect)
+        {
+            self.drop_effects(DiskFailure::new(effect, error));
+        }
+    }
+
+    /// Samples the latency of a disk operation that starts `pending_latency` nanoseconds from now.
+    /// Returns the latency and whether the operation blocks the node. Syncs always block, and other
+    /// operations block only during a disk stall.
+    fn disk_latency<M>(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<M>,
+        pending_latency: Nanos,
+    ) -> (Nanos, bool) {
+        let now = world.now();
+        let latency = self.disk.borrow_mut().sample_latency(effect);
+        let (until, fault) = self.stall;
+        let stalled = until.saturating_sub(now + pending_latency);
+        if stalled > 0 {
+            let (cause, path, what) = (self.cause, effect.path().clone(), DiskFault::Stall);
+            world
+                .record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes: 0 });
+        }
+        (latency + stalled, stalled > 0 || effect.is_sync())
+    }
+
+    /// Applies an operation to the disk and records the result.
+    fn apply_to_disk<M>(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<M>,
+        cause: u64,
+    ) -> Result<(), DiskError> {
+        let result = self.disk.borrow_mut().perform(effect);
+        let result = self.disk.borrow_mut().record_if_error(result);
+        if self.disk.borrow().has_injected_faults() {
+            self.record_disk_faults(world, 0);
+        }
+        let (bytes, error) = (result.unwrap_or(0), result.err());
+        let path = effect.path().clone();
+        world.record(
+            cause,
+            EventKind::Disk { node: self.id, act: effect.kind(), path, bytes, error },
+        );
+        result.map(|_| ())
+    }
+
+    /// Records a trace event for each fault that the disk has injected since the last call. Events
+    /// that have no fault ID of their own are given the ID `number`.
+    pub(crate) fn record_disk_faults(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        number: FaultId,
+    ) {
+        let cause = self.cause;
+        let injected = self.disk.borrow_mut().take_injected_faults();
+        for squall_environment::InjectedDiskFault { kind: what, fault, path, bytes } in injected {
+            let fault = if fault == 0 { number } else { fault };
+            world.record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes });
+        }
+    }
+
+    /// Discards the effects queued behind a failed disk operation, and delivers the failure as the
+    /// node's next input.
+    fn drop_effects(&mut self, failure: DiskFailure) {
+        let dropped = self.effects.len();
+        self.effects.clear();
+        let input = Input::DiskFailed(DiskFailure { dropped, ..failure });
+        let cause = self.cause;
+        self.mailbox.push_front(QueuedInput { input, cause });
+    }
+
+    /// Notifies the node, through its mailbox, that a batch of asynchronous disk operations has
+    /// completed or failed.
+    fn post_completion(&mut self, submission: &Submission, failure: Option<DiskFailure>) {
+        self.post(Input::Completed { token: submission.token, failure }, submission.cause);
+    }
+
+    /// Blocks the node until all of its asynchronous disk operations have completed.
+    fn await_submissions(&mut self) {
+        assert!(
+            self.submissions.is_busy() && !self.busy,
+            "n{} cannot wait for submissions in this state",
+            self.id
+        );
+        self.busy = true;
+        self.submissions.is_awaited = true;
+    }
+
+    /// Queues a batch of asynchronous disk operations. The batch fails immediately if an earlier
+    /// disk failure has not yet been reported to the node.
+    fn submit(&mut self, world: &mut World<'_, S::Message>, token: u64, effects: Vec<FileEffect>) {
+        let submission = Submission { token, effects: effects.into(), cause: self.cause };
+        if let Some(failure) = self.submissions.failure.clone() {
+            let dropped = submission.effects.len();
+            return self.post_completion(&submission, Some(DiskFailure { dropped, ..failure }));
+        }
+        let is_idle = !self.submissions.is_busy();
+        self.submissions.waiting.push_back(submission);
+        self.effects.set_batch_in_flight(true);
+        if is_idle {
+            self.drive_submissions(world);
+        }
+    }
+
+    /// Resumes the queue of asynchronous disk operations once the current operation's latency has
+    /// elapsed.
+    fn submitted_done(&mut self, world: &mut World<'_, S::Message>) {
+        if let Some(effect) = self.submissions.current.take() {
+            self.complete_submitted(world, &effect);
+        }
+        self.drive_submissions(world);
+        self.run_until_blocked(world);
+    }
+
+    /// Performs the queued asynchronous disk operations in order, until one of them has to wait for
+    /// its latency.
+    fn drive_submissions(&mut self, world: &mut World<'_, S::Message>) {
+        while let Some(first) = self.submissions.waiting.front_mut() {
+            let next = first.effects.pop_front();
+            let pending_latency = self.submissions.pending_latency;
+            if let Some(effect) = next {
+                if self.crash.is_some() && self.crashes_at(world, &effect) {
+                    return;
+                }
+                let (latency, blocks) = self.disk_latency(world, &effect, pending_latency);
+                let submissions = &mut self.submissions;
+                submissions.pending_latency += latency;
+                if blocks && submissions.pending_latency > 0 {
+                    submissions.current = Some(effect);
+                    return self.wait_for_submission(world);
+                }
+                self.complete_submitted(world, &effect);
+            } else if pending_latency > 0 {
+                return self.wait_for_submission(world);
+            } else {
+                let ended =
+                    self.submissions.waiting.pop_front().expect("a submission is in flight");
+                self.post_completion(&ended, None);
+            }
+        }
+        self.effects.set_batch_in_flight(false);
+        if std::mem::take(&mut self.submissions.is_awaited) {
+            self.busy = false;
+        }
+    }
+
+    fn wait_for_submission(&mut self, world: &mut World<'_, S::Message>) {
+        let after = std::mem::take(&mut self.submissions.pending_latency);
+        self.schedule(world, after, ScheduledNodeEvent::Submitted);
+    }
+
+    /// Applies an asynchronous operation to the disk. If the operation fails, all pending batches
+    /// of asynchronous operations fail too.
+    fn complete_submitted(&mut self, world: &mut World<'_, S::Message>, effect: &FileEffect) {
+        let cause = self.submissions.waiting.front().expect("a submission is in flight").cause;
+        let Err(error) = self.apply_to_disk(world, effect, cause) else { return };
+        let failure = DiskFailure::new(effect, error);
+        for submission in std::mem::take(&mut self.submissions.waiting) {
+            let dropped = submission.effects.len();
+            self.post_completion(&submission, Some(DiskFailure { dropped, ..failure.clone() }));
+        }
+        self.submissions.failure = Some(failure);
+    }
+
+    fn set_timer(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        timer: Timer,
+        after: Nanos,
+        is_periodic: bool,
+    ) {
+        let generation = self.timers.set(timer, is_periodic.then_some(after));
+        self.schedule(
+            world,
+            self.clock.to_virtual(after),
+            ScheduledNodeEvent::Timer { generation },
+        );
+    }
+
+    /// Fires the timer with this generation, unless it was cancelled or replaced.
+    fn fire_timer(&mut self, world: &mut World<'_, S::Message>, generation: u64) {
+        let Some((timer, period)) = self.timers.find(generation) else { return };
+        if self.timers.count_firing(world.now()) {
+            let message = format!(
+                "livelock: the timers of n{} fired {MAX_BURST_FIRINGS} times within {}, most \
+                 recently `{}`",
+                self.id,
+                format_duration(BURST_WINDOW),
+                timer.0
+            );
+            let failure = LivenessFailure::new(Liveness::Livelock, message).with_nodes([self.id]);
+            return world.fail_liveness(failure.with_stall_event(Some(world.events() - 1)));
+        }
+        let mut next = period.map(|period| self.clock.to_virtual(period));
+        if let Some(after) = next
+            && self.timers_stalled_by == 0
+            && self.is_idle()
+        {
+            self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
+            return self.handle_immediately(
+                world,
+                || Input::Timer(timer),
+                Some(timer),
+                Event::NO_CAUSE,
+            );
+        }
+        if self.timers_stalled_by > 0 {
+            // During a stall, a periodic timer drops its ticks and a one-shot timer is delayed.
+            next = next.or(Some(STALLED_RETRY));
+            world.misses_mut().confirm(self.timers_stalled_by);
+        } else if self.timers.fire(generation) {
+            self.post(Input::Timer(timer), Event::NO_CAUSE);
+        }
+        if let Some(after) = next {
+            self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
+        }
+        self.run_until_blocked(world);
+    }
+
+    /// Counts `effect` toward the node's pending crash, and crashes the node if the countdown
+    /// reaches zero. Returns `true` if the node crashed.
+    fn crashes_at<M>(&mut self, world: &mut World<'_, S::Message>, effect: &Effect<M>) -> bool {
+        let Some(armed) = self.count_down(effect) else { return false };
+        let mut next_is_immediate = false;
+        if effect.is_disk_effect() {
+            let mut disk = self.disk.borrow_mut();
+            match armed.stage {
+                EffectStage::Before => {}
+                EffectStage::Inside => {
+                    disk.perform_interrupted(effect);
+                }
+                // A sync takes time, so the next effect would not have started at the same instant.
+                EffectStage::After => {
+                    next_is_immediate = disk.perform(effect).is_ok() && !effect.is_sync()
+                }
+            }
+        }
+        self.fire_crash(world, armed, effect, next_is_immediate);
+        true
+    }
+
+    /// Counts an effect from the node's main effect queue toward the pending crash. Returns `true`
+    /// if the node crashed.
+    ///
+    /// If the crash is set to occur just after a message is sent, the message is sent first.
+    fn crashes_at_queued_effect(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        effect: &Effect<S::Message>,
+    ) -> bool {
+        let Effect::Send { to, message, .. } = effect else {
+            return self.crashes_at(world, effect);
+        };
+        let Some(armed) = self.count_down(effect) else { return false };
+        // With pending latency, the send would have happened at a later instant.
+        let is_late = self.pending_latency > 0;
+        if armed.stage == EffectStage::After {
+            self.send(world, *to, message.clone(), None);
+            if !self.is_up() {
+                return true;
+            }
+        }
+        self.fire_crash(world, armed, effect, armed.stage == EffectStage::After && !is_late);
+        true
+    }
+
+    /// Decrements the pending crash's countdown if `effect` belongs to the class being counted.
+    /// Returns the crash when the countdown reaches zero.
+    fn count_down<M>(&mut self, effect: &Effect<M>) -> Option<ArmedCrash> {
+        let armed = self.crash.as_mut().expect("a crash is armed");
+        if !is_in_class(armed.class, effect) {
+            return None;
+        }
+        armed.remaining -= 1;
+        (armed.remaining == 0).then_some(*armed)
+    }
+
+    /// Crashes the node at `effect` and schedules its restart.
+    ///
+    /// `next_is_immediate` indicates that the next effect would have started at the same instant.
+    /// The exhaustive crash test uses this to skip equivalent crash points.
+    fn fire_crash<M>(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        armed: ArmedCrash,
+        effect: &Effect<M>,
+        next_is_immediate: bool,
+    ) {
+        if next_is_immediate && armed.outcome.is_some() {
+            let is_submitting = self.submissions.is_busy();
+            let next = self.effects.pop().filter(|next| {
+                is_in_class(EffectClass::Any, next) && !(is_submitting && next.is_disk_effect())
+            });
+            world.set_next_effect(next.map(|next| next.kind()));
+        }
+        self.terminate(world, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
+        self.restart_after(world, armed.downtime);
+    }
+
+    /// Delivers a client request. A node that is down refuses the connection, and a node with a
+    /// full mailbox drops the request silently.
+    pub(crate) fn handle_request(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        id: RequestId,
+        request: Request,
+        cause: u64,
+    ) {
+        if !self.is_up() {
+            world.reply(self.id, id, Reply::Failed(Refusal::Stopping), cause);
+        } else if !self.is_full(world) {
+            self.handle_input(world, Input::Request { id, request }, cause);
+        }
+    }
+
+    /// Sends a message to a peer.
+    fn send(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        to: NodeId,
+        message: S::Message,
+        report: Option<u64>,
+    ) {
+        self.has_prior_state = true;
+        if let Err(error) = world.bounds().node("its message", to) {
+            // Without checksums, the address may come from a corrupted message.
+            if world.scenario().net.checksum {
+                self.halt(world, error.into());
+            }
+            return;
+        }
+        let summary = match catch_panic(|| S::summary(&message)) {
+            Ok(summary) => summary,
+            Err(panic) => return self.panicked(world, panic),
+        };
+        self.charge_cpu(world, summary.bytes.into());
+        let description = (summary, world.message_contents::<S>(&message));
+        if let Some(loss) = world.send((self.id, to), message, description, report, self.cause) {
+            self.report_delivery(world, to, report, false, loss);
+        }
+    }
+
+    /// Schedules a delivery report, if the sender requested one.
+    #[inline]
+    pub(super) fn report_delivery(
+        &self,
+        world: &mut World<'_, S::Message>,
+        to: NodeId,
+        report: Option<u64>,
+        delivered: bool,
+        cause: u64,
+    ) {
+        let Some(token) = report else { return };
+        let input = Box::new(Input::Delivery { to, token, delivered });
+        let after = if delivered { DELIVERY_REPORT_DELAY } else { LOSS_REPORT_DELAY };
+        self.schedule(world, after, ScheduledNodeEvent::Notice { input, cause });
+    }
+
+    /// Notifies the node if the state of its connection to `peer` has changed.
+    #[inline(always)]
+    pub(super) fn notify_link_state(
+        &self,
+        world: &mut World<'_, S::Message>,
+        peer: NodeId,
+        up: bool,
+        cause: u64,
+    ) {
+        if world.transport.update_link_state(self.id, peer, up) {
+            let input = Box::new(Input::Link { peer, up });
+            self.schedule(
+                world,
+                DELIVERY_REPORT_DELAY,
+                ScheduledNodeEvent::Notice { input, cause },
+            );
+        }
+    }
+
+    /// Returns `true` if the mailbox is at capacity.
+    pub(super) fn is_full(&self, world: &World<'_, S::Message>) -> bool {
+        self.mailbox.len() >= world.scenario().net.mailbox as usize
+    }
+
+    /// Encodes a message, flips bits in the frame and decodes it again. Returns `None` if the
+    /// checksum or the decoder rejects it.
+    pub(super) fn corrupt_message(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        message: &S::Message,
+        random: u64,
+    ) -> Option<S::Message> {
+        let mut frame = Vec::new();
+        if let Err(panic) = catch_panic(|| S::encode(message, &mut frame)) {
+            self.panicked(world, panic);
+            return None;
+        }
+        let sum = crc32fast::hash(&frame).to_le_bytes();
+        frame.extend_from_slice(&sum);
+        squall_environment::corrupt_bytes(&mut frame, random);
+        let (bytes, sum) = frame.split_last_chunk().expect("a frame ends with its checksum");
+        let is_intact = crc32fast::hash(bytes) == u32::from_le_bytes(*sum);
+        if world.scenario().net.checksum && !is_intact {
+            return None;
+        }
+        match world.call_node(self.id, || S::decode(bytes)) {
+            Ok(decoded) => decoded.ok(),
+            Err(panic) => {
+                self.panicked(world, panic);
+                None
+            }
+        }
+    }
+
+    /// Crashes or gracefully stops the node, and restarts it after it has been down for `downtime`.
+    pub(crate) fn take_down(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        how: CrashMode,
+        number: FaultId,
+        downtime: Nanos,
+        cause: u64,
+    ) {
+        match how {
+            CrashMode::Power | CrashMode::Kill => self.crash(world, how, number, downtime),
+            CrashMode::Stop => {
+                self.request_stop(world, Stopping { fault: number, downtime }, cause)
+            }
+        }
+    }
+
+    /// Crashes the node immediately and schedules its restart. A disk operation in flight is partly
+    /// applied.
+    pub(crate) fn crash(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        how: CrashMode,
+        fault: u32,
+        downtime: u64,
+    ) {
+        assert!(self.is_up(), "n{} is not up", self.id);
+        let mut during = None;
+        {
+            let mut disk = self.disk.borrow_mut();
+            if let Some(effect) = &self.current {
+                during = Some(effect.kind());
+                disk.perform_interrupted(effect);
+            } else if let Some(effect) = &self.submissions.current {
+                during = Some(effect.kind());
+                disk.perform_interrupted(effect);
+            }
+        }
+        self.terminate(world, how, fault, during, None);
+        self.restart_after(world, downtime);
+    }
+
+    /// Kills the node if it is running, and prevents it from ever starting again.
+    pub(crate) fn destroy(&mut self, world: &mut World<'_, S::Message>, fault: FaultId) {
+        if self.is_up() {
+            self.terminate(world, CrashMode::Kill, fault, None, None);
+        }
+        (self.lifecycle, self.is_destroyed) = (NodeLifecycle::Halted, true);
+    }
+
+    /// Schedules a restart after `downtime` nanoseconds.
+    pub(crate) fn restart_after(&mut self, world: &mut World<'_, S::Message>, downtime: Nanos) {
+        let incarnation = self.incarnation;
+        world.schedule(
+            world.now() + downtime,
+            ScheduledEvent::Restart { node: self.id, incarnation },
+        );
+    }
+
+    /// Terminates the process and records the crash. A power failure also loses unsynced data:
+    /// `outcome` selects which data survives, and `None` makes the choice random.
+    fn terminate(
+        &mut self,
+        world: &mut World<'_, S::Message>,
+        how: CrashMode,
+        fault: u32,
+        during: Option<EffectKind>,
+        outcome: Option<u64>,
+    ) {
+        self.clear();
+        self.lifecycle = NodeLifecycle::Down;
+        let (kind, loss) = match how {
+            CrashMode::Power => {
+                let mut disk = self.disk.borrow_mut();
+                let loss = match outcome {
+                    Some(outcome) => disk.simulate_power_loss_with(outcome),
+                    None => disk.simulate_power_loss(),
+                };
+                (CrashKind::Power, loss)
+            }
+            // A stop that interrupts an effect cannot be graceful, so it counts as a kill.
+            CrashMode::Kill | CrashMode::Stop => {
+                (CrashKind::Kill, squall_environment::PowerLossReport::default())
+            }
+        };
+        world.count_loss(&loss);
+        self.cause = world.record(
+            self.cause,
+            EventKind::Crash {
+                node: self.id,
+                how: kind,
+                fault,
+                during,
+                lost_bytes: loss.lost_bytes,
+                torn_writes: loss.torn_writes,
+            },
+        );
+    }
+
+    /// Handles a node that exited on its own. Depending on the halt reason, this may schedule a
+    /// restart.
+    pub(super) fn halt(&mut self, world: &mut World<'_, S::Message>, mut halt: Halt) {
+        let is_planned = matches!(halt.reason, HaltReason::Stopped | HaltReason::Removed);
+        let is_violation = halt.reason == HaltReason::ProtocolError;
+        if !is_planned && !is_violation && self.may_stop_on_disk_error(world) {
+            halt.reason = HaltReason::DiskFailed;
+        }
+        let stopping = self.stopping;
+        self.clear();
+        self.lifecycle = NodeLifecycle::Halted;
+        let (cause, incarnation) = (self.cause, self.incarnation);
+        let detail = format_truncated(&halt.detail, MAX_DETAIL_BYTES).into_boxed_str();
+        world.has_protocol_error |= is_violation;
+        let cause =
+            world.record(cause, EventKind::Halt { node: self.id, reason: halt.reason, detail });
+        match (halt.reason, stopping) {
+            (HaltReason::Stopped, Some(stopping)) => {
+                self.lifecycle = NodeLifecycle::Down;
+                self.cause = cause;
+                self.restart_after(world, stopping.downtime);
+            }
+            (HaltReason::DiskFailed, _) if world.effective_plan.allows_restarts() => {
+                self.lifecycle = NodeLifecycle::Down;
+                self.restart_after(world, SUPERVISOR_DELAY);
+            }
+            (HaltReason::Removed, _) if world.effective_plan.allows_restarts() => {
+                self.lifecycle = NodeLifecycle::Removed;
+                world.schedule(
+                    world.now() + RECALL_INTERVAL,
+                    ScheduledEvent::Recall { node: self.id, incarnation },
+                );
+            }
+            _ => {}
+        }
+    }
+
+    /// Keeps the node down permanently, because it has silently lost data.
+    pub(super) fn keep_down(&mut self, world: &mut World<'_, S::Message>) {
+        self.clear();
+        self.lifecycle = NodeLifecycle::Halted;
+        let cause = self.cause;
+        let path = String::new().into();
+        let what = DiskFault::Quarantined;
+        world.record(cause, EventKind::DiskFault { node: self.id, fault: 0, what, path, bytes: 0 });
+    }
+
+    /// Returns `true` if the system's contract allows stopping on a disk error, and the node has
+    /// received such an error since it started. Call this only when the node is stopping.
+    pub(super) fn may_stop_on_disk_error(&mut self, world: &World<'_, S::Message>) -> bool {
+        world.effective_plan.contract.stops_on_disk_error && self.disk_mut().take_error_flag()
+    }
+
+    /// Handles a panic while the node is processing input.
+    ///
+    /// If the panic is an acceptable response to a disk error, the node first performs its queued
+    /// effects, including the failed disk operation, and then exits.
+    fn turn_panicked(&mut self, world: &mut World<'_, S::Message>, panic: Panic) {
+        if self.may_stop_on_disk_error(world) {
+            self.effects.halt(disk_error_panic(panic));
+        } else {
+            self.panicked(world, panic);
+        }
+    }
+
+    /// Records a panic in the node's code, which fails the run. The node is not restarted.
+    pub(super) fn panicked(&mut self, world: &mut World<'_, S::Message>, panic: Panic) {
+        if self.effects.len() >= protocol::MAX_QUEUED_EFFECTS {
+            return self.halt(world, ProtocolError::TooManyEffects.into());
+        }
+        self.clear();
+        self.lifecycle = NodeLifecycle::Halted;
+        world.record_panic(self.cause, self.id, panic);
+    }
+
+    /// Requests a graceful stop, unless one is already in progress.
+    fn request_stop(&mut self, world: &mut World<'_, S::Message>, stopping: Stopping, cause: u64) {
+        assert!(self.is_up(), "n{} is not up", self.id);
+        if self.stopping.is_some() {
+            return;
+        }
+        self.stopping = Some(stopping);
+        self.schedule(world, STOP_TIMEOUT, ScheduledNodeEvent::StopOverdue);
+        self.handle_input(world, Input::Stop, cause);
+    }
+
+    /// Kills the node if its graceful stop is still in progress.
+    fn stop_overdue(&mut self, world: &mut World<'_, S::Message>) {
+        if let Some(Stopping { fault, downtime }) = self.stopping {
+            self.crash(world, CrashMode::Kill, fault, downtime);
+        }
+    }
+
+    /// Prepares the node to restart when `fault` ends. `cause` is the event that ended the fault.
+    ///
+    /// If the fault has not taken the node down yet, its pending crash is cancelled. If a graceful
+    /// stop is in progress, the node restarts as soon as it exits.
+    pub(crate) fn end_downtime(&mut self, fault: FaultId, cause: u64) {
+        self.crash.take_if(|armed| armed.fault == fault);
+        if let Some(stopping) = self.stopping.as_mut().filter(|stopping| stopping.fault == fault) {
+            stopping.downtime = 0;
+        }
+        if self.lifecycle == NodeLifecycle::Down {
+            self.cause = cause;
+        }
+    }
+
+    /// Ends the node's crash loop and cancels its pending crash, if `fault` started the loop.
+    pub(crate) fn end_crash_loop(&mut self, fault: FaultId) {
+        if self.crash_loop.take_if(|state| state.fault == fault).is_some() {
+            self.crash.take_if(|armed| armed.fault == fault);
+        }
+    }
+
+    /// Sets up the next crash of a node in a crash loop, just before the node restarts. The node
+    /// will crash at one of its first effects or after a random uptime, whichever comes first.
+    pub(super) fn prepare_crash_loop(&mut self, world: &mut World<'_, S::Message>) {
+        let now = world.now();
+        let Some(mut state) = self.crash_loop.filter(|state| now < state.until) else {
+            return;
+        };
+        state.iteration += 1;
+        let CrashLoopState { how, fault, up, iteration, .. } = state;
+        let mut stream = iteration_stream(world, fault, self.id, iteration);
+        let next = now + stream.uniform_between(up.0, up.1);
+        let downtime = stream.uniform_between(up.0, up.1);
+        let remaining = 1 + stream.uniform_below(CRASH_POINT_CANDIDATES) as u32;
+        // A graceful stop is only triggered by the uptime, never by an effect.
+        let remaining = if how == CrashMode::Stop { u32::MAX } else { remaining };
+        let stage = *stream.choose(&[EffectStage::Before, EffectStage::Inside, EffectStage::After]);
+        self.crash_loop = Some(state);
+        self.crash = Some(ArmedCrash {
+            remaining,
+            class: EffectClass::Any,
+            stage,
+            outcome: None,
+            how,
+            fault,
+            downtime,
+        });
+        // The upcoming start increments the incarnation.
+        let incarnation = self.incarnation + 1;
+        world.schedule(
+            next,
+            ScheduledEvent::Node {
+                node: self.id,
+                incarnation,
+                event: ScheduledNodeEvent::CrashAgain,
+            },
+        );
+    }
+
+    /// Takes down a node in a crash loop whose uptime has expired.
+    fn crash_loop_expired(&mut self, world: &mut World<'_, S::Message>) {
+        let (Some(state), Some(armed)) = (self.crash_loop, self.crash) else { return };
+        if armed.fault == state.fault {
+            self.take_down(world, state.how, state.fault, armed.downtime, Event::NO_CAUSE);
+        }
+    }
+
+    /// Resumes the process if it was suspended by `fault`.
+    pub(crate) fn resume(&mut self, world: &mut World<'_, S::Message>, fault: FaultId) {
+        if self.paused_by == fault {
+            self.paused_by = 0;
+            self.run_until_blocked(world);
+        }
+    }
+
+    /// Moves the node's clock by `by` nanoseconds, and notifies the system of the actual size of
+    /// the jump.
+    pub(crate) fn jump_clock(&mut self, world: &mut World<'_, S::Message>, by: i64) {
+        let before = self.clock.read(world.now());
+        self.clock.jump(world.now(), by);
+        let by = self.clock.read(world.now()).wrapping_sub(before).cast_signed();
+        if let Some(system) = &mut self.system
+            && let Err(panic) = world.call_node(self.id, || system.clock_jumped(by))
+        {
+            self.panicked(world, panic);
+        }
+    }
+
+    /// Lets the timers fire again if they were stalled by `fault`.
+    pub(crate) fn resume_timers(&mut self, fault: FaultId) {
+        if self.timers_stalled_by == fault {
+            self.timers_stalled_by = 0;
+        }
+    }
+
+    pub(crate) fn disk(&self) -> Ref<'_, Disk> {
+        self.disk.borrow()
+    }
+
+    pub(crate) fn disk_mut(&mut self) -> RefMut<'_, Disk> {
+        self.disk.borrow_mut()
+    }
+
+    /// Erases the node's disk. If `unnoticed` is true, the node is not told that it has lost state,
+    /// so it restarts as if it were new.
+    pub(crate) fn wipe(&mut self, unnoticed: bool) {
+        self.disk_mut().wipe();
+        // The checks treat a durable term as binding even if the node has never sent anything.
+        self.has_prior_state |= std::mem::take(&mut self.has_durable_term);
+        if unnoticed {
+            self.has_prior_state = false;
+            self.allows_silent_loss = true;
+        }
+    }
+
+    /// Returns `true` if a graceful stop is in progress.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stopping.is_some()
+    }
+
+    /// Returns `true` if the node is running on a healthy disk and is not paused, stopping or about
+    /// to crash.
+    pub(crate) fn is_available(&self, now: Nanos) -> bool {
+        let is_healthy =
+            !self.may_have_lost_data && self.stall.0 <= now && !self.disk().is_faulty();
+        let is_awake = self.paused_by == 0 && !self.is_stopping();
+        self.is_up() && is_healthy && is_awake && self.crash.is_none() && self.crash_loop.is_none()
+    }
+
+    /// Returns `true` if the node's disk is faulty or its timers are stalled.
+    pub(crate) fn is_impaired(&self, now: Nanos) -> bool {
+        self.stall.0 > now || self.disk().is_faulty() || self.timers_stalled_by != 0
+    }
+
+    /// Ends all faults that are active on this node. Damage that they have already caused remains.
+    pub(crate) fn clear_faults(&mut self, now: Nanos) {
+        self.crash = None;
+        self.crash_loop = None;
+        if let Some(stopping) = &mut self.stopping {
+            stopping.downtime = 0;
+        }
+        self.stall = (0, 0);
+        self.disk_mut().clear_all_faults();
+        self.paused_by = 0;
+        self.timers_stalled_by = 0;
+        self.clock.drift(now, 0, 0);
+    }
+}
+
+/// Creates the `Halt` that describes a node's panic in response to a disk error.
+pub(super) fn disk_error_panic(Panic { place, message, .. }: Panic) -> Halt {
+    let panic = squall_trace::PanicInfo { place, message };
+    let detail = format!("panicked{}: {}", panic.location_suffix(), panic.message);
+    Halt { reason: HaltReason::DiskFailed, detail }
+}
+
+impl<S: System> Drop for SimNode<S> {
+    fn drop(&mut self) {
+        // A panic in the system's destructor must not take the simulator with it.
+        let _ = catch_panic(|| self.system = None);
+    }
+}
+
+/// Returns `true` if the effect represents a synchronous disk call that has already returned its
+/// result to the node.
+fn is_resolved<M>(effect: &Effect<M>) -> bool {
+    matches!(effect, Effect::Resolved(called) if called.is_result_returned)
+}
+
+/// Returns `true` if `effect` belongs to `class`.
+fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
+    match (class, effect) {
+        (_, Effect::Resolved(called)) => is_in_class(class, &called.effect),
+        (EffectClass::Any, effect) => {
+            !matches!(effect, Effect::RaftEvent(_) | Effect::Submit { .. })
+        }
+        (EffectClass::Write, effect) => {
+            matches!(effect, Effect::Append { .. } | Effect::Write { .. })
+        }
+        (EffectClass::Sync, effect) => effect.is_sync(),
+        (EffectClass::Name, effect) => {
+            matches!(effect, Effect::Rename { .. } | Effect::Remove { .. })
+        }
+        (EffectClass::Send, effect) => {
+            matches!(effect, Effect::Send { .. } | Effect::Reply { .. })
+        }
+    }
+}
+
+fn iteration_stream<M>(
+    world: &World<'_, M>,
+    fault: FaultId,
+    id: NodeId,
+    iteration: u64,
+) -> RngStream {
+    let number = plan::fault(world.plan, fault).rng_stream_id(fault);
+    let mut stream = world.rng.for_source(RandomSource::Nemesis).stream(StreamKey::Target(number));
+    stream.seek((id * MAX_ITERATIONS + iteration % MAX_ITERATIONS) * WORDS_PER_ITERATION);
+    stream
+}
+
+/// A node's queue of asynchronous disk operations.
+#[derive(Default)]
+struct Submissions {
+    waiting: VecDeque<Submission>,
+    /// The disk operation that is currently in flight.
+    current: Option<FileEffect>,
+    /// The accumulated latency of buffered writes, which must elapse before the batch completes.
+    pending_latency: Nanos,
+    /// A disk failure that has not been reported to the node yet. No further disk operation starts
+    /// until it has been reported.
+    failure: Option<DiskFailure>,
+    /// Whether the node is blocked until the queue is empty.
+    is_awaited: bool,
+}
+
+/// A batch of asynchronous disk operations. The node receives a single completion input for the
+/// whole batch.
+struct Submission {
+    token: u64,
+    effects: VecDeque<FileEffect>,
+    /// The sequence number of the event that caused the node to submit this batch.
+    cause: u64,
+}
+
+impl Submissions {
+    /// Returns `true` if any batch of asynchronous disk operations is in flight.
+    #[inline]
+    fn is_busy(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+}

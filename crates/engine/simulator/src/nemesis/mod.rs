@@ -1,0 +1,394 @@
+//! The nemesis, which starts and ends the faults of a plan.
+//!
+//! Every kind of fault implements [`Inject`], so declaring a fault in `squall-scenario` without
+//! implementing it here is a compile error.
+//!
+//! Targets such as "the leader" are resolved when the fault starts, from a random stream that
+//! belongs to that fault alone. The victims are then filtered by the scenario's budget, which
+//! bounds how many nodes can be unavailable at once. A fault that is left without a victim is
+//! recorded as missed.
+
+mod admin;
+mod clock;
+pub(crate) mod conditions;
+mod disk;
+pub(crate) mod members;
+pub(crate) mod missed;
+pub(crate) mod network;
+mod process;
+
+use squall_environment::partition::DirectedLink;
+use squall_environment::{RngStream, StreamKey};
+use squall_scenario::{Fault, FaultTarget, RandomSource, for_fault};
+use squall_system::{Nanos, NodeId, NodeSet, System};
+use squall_trace::{EventKind, FaultDetail, FaultId};
+
+use crate::client::Client;
+use crate::cluster::{Cluster, NodeLifecycle, SimNode};
+use crate::plan;
+use crate::world::{ScheduledEvent, World};
+use admin::AdminRequests;
+use conditions::Action;
+use disk::Backups;
+use missed::MissReason;
+use network::Cuts;
+
+pub use admin::describe_admin_request;
+pub(crate) use disk::backup_times;
+
+/// The state that the nemesis keeps between events.
+#[derive(Default)]
+pub(crate) struct Nemesis {
+    cuts: Cuts,
+    backups: Backups,
+    admin: AdminRequests,
+    /// The active faults that have an `until` condition.
+    open_ended: Vec<FaultId>,
+    /// The nodes that a crash or restart fault keeps down until its `until` condition is met.
+    downtimes: Vec<process::Downtime>,
+}
+
+/// The context for injecting faults: the nemesis, with mutable access to the parts of the
+/// simulation that faults affect.
+pub(crate) struct Injector<'r, 'a, S: System> {
+    nemesis: &'r mut Nemesis,
+    world: &'r mut World<'a, S::Message>,
+    cluster: &'r mut Cluster<S>,
+    clients: &'r mut [Client],
+}
+
+impl Nemesis {
+    /// Returns the active faults that have an `until` condition, and therefore no fixed end time.
+    pub(crate) fn open_ended_faults(&self) -> &[FaultId] {
+        &self.open_ended
+    }
+
+    /// Creates an [`Injector`] that borrows the nemesis and the rest of the simulation.
+    pub(crate) fn on<'r, 'a, S: System>(
+        &'r mut self,
+        world: &'r mut World<'a, S::Message>,
+        cluster: &'r mut Cluster<S>,
+        clients: &'r mut [Client],
+    ) -> Injector<'r, 'a, S> {
+        Injector { nemesis: self, world, cluster, clients }
+    }
+}
+
+/// The behavior of one kind of fault.
+pub(crate) trait Inject<S: System> {
+    /// Whether the fault can block progress even though all nodes and links appear healthy to the
+    /// liveness monitor. The cluster isn't required to make progress while such a fault is active.
+    const SUSPENDS_LIVENESS: bool;
+
+    /// Starts the fault, or returns the reason why it has no effect.
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult;
+
+    /// Ends the fault. Only called if [`Fault::has_duration`] is true or the fault has an `until`
+    /// condition.
+    fn end(&self, _injector: &mut Injector<'_, '_, S>, _number: FaultId) {}
+}
+
+/// Whether a fault took effect, and if not, the reason.
+type StartResult = Result<(), MissReason>;
+
+/// The parameters of a fault that is being started.
+pub(crate) struct Injection {
+    /// The fault's 1-based position in the plan.
+    number: FaultId,
+    duration: Nanos,
+    /// Whether an `until` condition may end the fault before `duration` has elapsed.
+    may_end_early: bool,
+    /// The random stream for this fault's choices.
+    stream: RngStream,
+}
+
+impl<S: System> Injector<'_, '_, S> {
+    /// Starts a planned fault and schedules its end, or records why it had no effect. Returns
+    /// `true` if the fault started.
+    pub(crate) fn start_fault(&mut self, number: FaultId) -> bool {
+        if self.world.effective_plan.skip_reason(number).is_some() {
+            return false;
+        }
+        let planned = plan::fault(self.world.plan, number);
+        let name = StreamKey::Target(planned.rng_stream_id(number));
+        let mut stream = self.world.rng.for_source(RandomSource::Nemesis).stream(name);
+        let (mut fault, duration) = (planned.fault.clone(), planned.duration);
+        self.name_targets(&mut fault, number, &mut stream);
+        let fault = &fault;
+        let mut injection =
+            Injection { number, duration, may_end_early: planned.until.is_some(), stream };
+        self.world.misses_mut().start(number, fault);
+        let started = match self.world.phases.is_fault_phase() {
+            true => for_fault!(fault, one => one.begin(self, &mut injection)),
+            false => Err(MissReason::FaultPhaseEnded),
+        };
+        if let Err(reason) = started {
+            self.world.misses_mut().record(number, reason);
+            return false;
+        }
+        if fault.has_duration() || planned.until.is_some() {
+            self.world.schedule(self.world.now() + duration, ScheduledEvent::FaultEnd(number));
+        }
+        if let Some(until) = &planned.until {
+            self.nemesis.open_ended.push(number);
+            self.world.wait_for(Action::EndFault(number), until, self.world.now());
+        }
+        true
+    }
+
+    /// Replaces the targets `subject`, `peer` and `non-voter` with the nodes that they stand for.
+    fn name_targets(&self, fault: &mut Fault, number: FaultId, stream: &mut RngStream) {
+        let mut involved = None;
+        for target in fault.targets_mut() {
+            let node = match *target {
+                FaultTarget::Subject | FaultTarget::Peer => {
+                    let (subject, peer) =
+                        *involved.get_or_insert_with(|| self.involved_nodes(number, stream));
+                    if *target == FaultTarget::Subject { subject } else { peer }
+                }
+                FaultTarget::NonVoter => {
+                    let up = self.cluster.ids(SimNode::is_up);
+                    pick_one(up.difference(self.members().voters), stream)
+                }
+                _ => continue,
+            };
+            *target = node.map_or(*target, FaultTarget::Node);
+        }
+    }
+
+    /// Returns the subject and the peer of the event that triggered a fault.
+    fn involved_nodes(
+        &self,
+        number: FaultId,
+        stream: &mut RngStream,
+    ) -> (Option<NodeId>, Option<NodeId>) {
+        let event = self.world.triggering_event(Action::StartFault(number));
+        let (up, leader) = (self.cluster.ids(SimNode::is_up), self.cluster.leader());
+        let exists = |id: &NodeId| (1..=self.cluster.len()).contains(id);
+        let subject = event.and_then(|event| event.subject).filter(exists);
+        let subject = subject.or_else(|| pick_one(up, stream));
+        let named = [event.and_then(|event| event.peer), leader];
+        let peer = named.into_iter().flatten().filter(exists).find(|id| Some(*id) != subject);
+        (subject, peer.or_else(|| pick_one(up.difference(subject.into_iter().collect()), stream)))
+    }
+
+    fn fault_started(&mut self, fault: FaultId, name: &'static str, detail: FaultDetail) -> u64 {
+        let detail = Box::new(detail);
+        let cause = self.world.cause_of(Action::StartFault(fault));
+        self.world.record(cause, EventKind::FaultStart { fault, name: name.into(), detail })
+    }
+
+    /// Ends a fault. Does nothing after the fault phase, because healing has already ended all
+    /// faults.
+    pub(crate) fn end_fault(&mut self, number: FaultId) {
+        if !self.world.phases.is_fault_phase() {
+            return;
+        }
+        let planned = plan::fault(self.world.plan, number);
+        if planned.until.is_some() {
+            // Both the condition and the time limit schedule the end. The earlier one applies.
+            if !self.nemesis.open_ended.contains(&number) {
+                return;
+            }
+            self.nemesis.open_ended.retain(|other| *other != number);
+        }
+        self.nemesis.cuts.end(number);
+        let fault = &planned.fault;
+        for_fault!(fault, one => one.end(self, number));
+        let cause = self.world.record_fault_end(number, fault.kind());
+        // Resume only now, so that the nodes' events follow the end of the fault in the trace.
+        match fault {
+            Fault::Pause(_) => {
+                self.cluster.iter_mut().for_each(|node| node.resume(self.world, number));
+            }
+            Fault::Crash(_) | Fault::Restart(_) => self.end_downtime(number, cause),
+            _ => {}
+        }
+    }
+
+    /// Returns `true` if the fault can block progress even though all nodes and links appear
+    /// healthy to the liveness monitor.
+    pub(crate) fn suspends_liveness(fault: &Fault) -> bool {
+        fn of<S: System, F: Inject<S>>(_: &F) -> bool {
+            F::SUSPENDS_LIVENESS
+        }
+        // If only a copy is held, the original message and its delivery report arrive on time.
+        if matches!(fault, Fault::Hold(hold) if hold.copy) {
+            return false;
+        }
+        // The monitor only tracks the links between nodes.
+        let cuts_off_clients =
+            fault.link_selector().is_some_and(|shape| !shape.clients().is_empty());
+        cuts_off_clients || for_fault!(fault, one => of::<S, _>(one))
+    }
+
+    /// Ends all faults on nodes and clients. The network is healed separately.
+    pub(crate) fn clear_faults(&mut self) {
+        let now = self.world.now();
+        self.nemesis.cuts = Cuts::default();
+        self.clients.iter_mut().for_each(|client| client.clear_override());
+        self.cluster.iter_mut().for_each(|node| node.clear_faults(now));
+    }
+
+    /// Resolves a fault target to a non-empty set of running nodes. If no running node matches,
+    /// returns the reason.
+    fn require_targets(
+        &self,
+        target: FaultTarget,
+        stream: &mut RngStream,
+    ) -> Result<NodeSet, MissReason> {
+        let targets = self.targets(target, stream);
+        if targets.is_empty() { Err(self.miss_reason(target)) } else { Ok(targets) }
+    }
+
+    /// Returns why no running node matches `target`.
+    fn miss_reason(&self, target: FaultTarget) -> MissReason {
+        let FaultTarget::Node(node) = target else { return MissReason::NoRunningTarget };
+        match self.cluster[node].lifecycle {
+            NodeLifecycle::Up | NodeLifecycle::Down => MissReason::Down(node),
+            NodeLifecycle::Halted => MissReason::Halted(node),
+            NodeLifecycle::New | NodeLifecycle::Removed => MissReason::NotMember(node),
+        }
+    }
+
+    /// Resolves a fault target to the running nodes that it matches. The set may be empty.
+    fn targets(&self, target: FaultTarget, stream: &mut RngStream) -> NodeSet {
+        let up = self.cluster.ids(SimNode::is_up);
+        resolve_target(target, up, || self.cluster.leader(), stream)
+    }
+
+    /// Returns the nodes in `victims` that can be made unavailable without exceeding
+    /// `budget.unavailable`. If not all of them fit, a random subset is chosen.
+    fn within_budget(&self, victims: NodeSet, stream: &mut RngStream) -> NodeSet {
+        let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
+        let unavailable_now = self.unavailable(&[]);
+        let room = budget.saturating_sub(unavailable_now.len() as u64);
+        let taken = victims.intersection(unavailable_now).union(pick_many(
+            victims.difference(unavailable_now),
+            room,
+            stream,
+        ));
+        // Taking a node down can also cut others off from a majority.
+        if self.unavailable_without(taken, &[]).len() as u64
+            > budget.max(unavailable_now.len() as u64)
+        {
+            return victims.intersection(unavailable_now);
+        }
+        taken
+    }
+
+    /// Returns `true` if the given links can be cut, in addition to the active faults, without
+    /// exceeding `budget.unavailable`.
+    fn budget_allows_cut(&self, pairs: &[DirectedLink]) -> bool {
+        let Some(budget) = self.world.scenario().budget.unavailable else { return true };
+        let unavailable_now = self.unavailable(pairs).len() as u64;
+        unavailable_now <= budget || unavailable_now == self.unavailable(&[]).len() as u64
+    }
+
+    /// Returns the members that would be unavailable if the links in `cut` were cut in addition to
+    /// the active faults. These members count toward `budget.unavailable`.
+    ///
+    /// A member is unavailable if it is down, paused, about to stop, on a faulty disk, or unable to
+    /// reach a majority.
+    fn unavailable(&self, cut: &[DirectedLink]) -> NodeSet {
+        self.unavailable_without(NodeSet::EMPTY, cut)
+    }
+
+    fn unavailable_without(&self, taken: NodeSet, cut: &[DirectedLink]) -> NodeSet {
+        let members = self
+            .cluster
+            .ids(|node| !matches!(node.lifecycle, NodeLifecycle::New | NodeLifecycle::Removed));
+        let now = self.world.now();
+        let works = |id: NodeId| self.cluster[id].is_available(now);
+        let up: NodeSet = members.iter().filter(|&id| works(id) && !taken.contains(id)).collect();
+        unavailable_nodes(members, up, |pair| {
+            cut.contains(&pair) || self.nemesis.cuts.contains(pair)
+        })
+    }
+}
+
+/// Resolves a fault target, given the running nodes and the current leader. The result is empty if
+/// no running node matches. Targets that depend on the membership or on a trigger fall back to a
+/// random node.
+pub fn resolve_target(
+    target: FaultTarget,
+    up: NodeSet,
+    leader: impl FnOnce() -> Option<NodeId>,
+    stream: &mut RngStream,
+) -> NodeSet {
+    let picked = match target {
+        FaultTarget::All => return up,
+        FaultTarget::Node(id) => return up.intersection([id].into_iter().collect()),
+        FaultTarget::Leader => leader().or_else(|| pick_one(up, stream)),
+        FaultTarget::Follower | FaultTarget::NonVoter => {
+            pick_one(up.difference(leader().into_iter().collect()), stream)
+        }
+        FaultTarget::Any | FaultTarget::Subject | FaultTarget::Peer => pick_one(up, stream),
+    };
+    picked.into_iter().collect()
+}
+
+/// Returns the nodes in a random order.
+pub(crate) fn shuffled(nodes: NodeSet, stream: &mut RngStream) -> Vec<NodeId> {
+    let mut order: Vec<NodeId> = nodes.iter().collect();
+    for i in (1..order.len()).rev() {
+        order.swap(i, stream.uniform_below(i as u64 + 1) as usize);
+    }
+    order
+}
+
+/// Picks a random node, or returns `None` if the set is empty.
+fn pick_one(set: NodeSet, stream: &mut RngStream) -> Option<NodeId> {
+    if set.is_empty() {
+        return None;
+    }
+    set.iter().nth(stream.uniform_below(set.len() as u64) as usize)
+}
+
+/// Picks `count` random nodes, or all of them if there are fewer.
+fn pick_many(mut from: NodeSet, count: u64, stream: &mut RngStream) -> NodeSet {
+    let mut picked = NodeSet::EMPTY;
+    for _ in 0..count {
+        let Some(id) = pick_one(from, stream) else { break };
+        from.remove(id);
+        picked.insert(id);
+    }
+    picked
+}
+
+/// Returns the members that are unavailable, either because they are not in `up` or because they
+/// lack two-way connections to a majority of the members.
+pub fn unavailable_nodes(
+    members: NodeSet,
+    up: NodeSet,
+    is_cut: impl Fn(DirectedLink) -> bool,
+) -> NodeSet {
+    let reaches = |id, other| id == other || !is_cut((id, other)) && !is_cut((other, id));
+    let works = |id: NodeId| {
+        let reached = up.iter().filter(|&other| reaches(id, other)).count();
+        up.contains(id) && reached >= members.majority()
+    };
+    members.iter().filter(|&id| !works(id)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_without_majority_is_unavailable() {
+        let away = |members, up, cut: &[DirectedLink]| {
+            unavailable_nodes(members, up, |pair| cut.contains(&pair))
+        };
+        let all = NodeSet::first_n(5);
+        let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
+        assert_eq!(away(all, all, &[]), NodeSet::EMPTY);
+        assert_eq!(away(all, set(&[1, 2, 3, 5]), &[]), set(&[4]));
+        let isolated = squall_environment::partition::isolate(2, all);
+        assert_eq!(away(all, all, &isolated), set(&[2]));
+        assert_eq!(away(all, set(&[1, 2, 3, 4]), &isolated), set(&[2, 5]));
+        assert_eq!(away(all, set(&[1, 2, 3]), &isolated), all);
+        // A link that is cut in one direction counts as broken.
+        assert_eq!(away(set(&[1, 2]), set(&[1, 2]), &[(1, 2)]), set(&[1, 2]));
+    }
+}

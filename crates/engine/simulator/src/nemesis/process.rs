@@ -1,0 +1,247 @@
+//! Injection of process faults (crashes, restarts, pauses and permanent losses) and of client load
+//! changes.
+
+use squall_environment::RngStream;
+use squall_scenario::{
+    Crash, CrashLoop, CrashMode, CrashPoint, Destroy, EffectClass, FaultTarget, Load, Pacing,
+    PacingOverride, Pause, Restart,
+};
+use squall_system::options::OptionValue;
+use squall_system::{ConfigOverrides, NodeId, NodeSet, System};
+use squall_trace::{Event, FaultDetail, FaultId};
+
+use super::{Inject, Injection, Injector, StartResult};
+use crate::client::LoadOverride;
+use crate::cluster::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
+use crate::nemesis::missed::MissReason;
+
+/// A node, identified with its incarnation, that a fault keeps down until the fault's `until`
+/// condition is met.
+pub(super) struct Downtime {
+    fault: FaultId,
+    node: NodeId,
+    incarnation: u64,
+}
+
+impl<S: System> Inject<S> for Crash {
+    const SUSPENDS_LIVENESS: bool = false;
+
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        let (how, fault, downtime) = (self.how, injection.number, injection.duration);
+        let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
+        let detail = FaultDetail::for_nodes(crash_label(how), victims);
+        let detail = match self.point {
+            CrashPoint::Now => detail,
+            CrashPoint::Effect { n, class, stage, outcome } => {
+                let effect = if class == EffectClass::Any { "effect" } else { class.name() };
+                let detail = detail.with_number(effect, n).with_text("crash", stage.name());
+                outcome.map_or(detail.clone(), |outcome| detail.with_number("outcome", outcome))
+            }
+        };
+        let cause = injector.fault_started(fault, "crash", detail);
+        injector.track_downtime(injection, victims);
+        for id in victims.iter() {
+            match self.point {
+                CrashPoint::Now => {
+                    injector.cluster[id].take_down(injector.world, how, fault, downtime, cause)
+                }
+                CrashPoint::Effect { n, class, stage, outcome } => {
+                    let remaining = n.max(1);
+                    let armed =
+                        ArmedCrash { remaining, class, stage, outcome, how, fault, downtime };
+                    injector.cluster[id].crash = Some(armed);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<S: System> Inject<S> for Destroy {
+    const SUSPENDS_LIVENESS: bool = false;
+
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        let stopped = injector
+            .cluster
+            .ids(|node| matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed));
+        let victims = match self.target {
+            FaultTarget::Node(id) if stopped.contains(id) => [id].into_iter().collect(),
+            target => injector.victims(target, None, &mut injection.stream)?,
+        };
+        injector.fault_started(injection.number, "destroy", FaultDetail::for_nodes("", victims));
+        for id in victims.iter() {
+            injector.cluster[id].destroy(injector.world, injection.number);
+        }
+        Ok(())
+    }
+}
+
+impl<S: System> Inject<S> for Restart {
+    const SUSPENDS_LIVENESS: bool = false;
+
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        // A node that has exited after its removal can still be forced to become a member again.
+        let is_forced = self.setup.get(ConfigOverrides::MEMBERS_KEY).is_some();
+        let victims = match self.target {
+            FaultTarget::Node(id)
+                if is_forced && injector.cluster[id].lifecycle == NodeLifecycle::Removed =>
+            {
+                [id].into_iter().collect()
+            }
+            target => injector.victims(target, Some(self.how), &mut injection.stream)?,
+        };
+        let detail =
+            with_setup(FaultDetail::for_nodes(crash_label(self.how), victims), &self.setup);
+        let (fault, downtime) = (injection.number, injection.duration);
+        let cause = injector.fault_started(fault, "restart", detail);
+        injector.track_downtime(injection, victims);
+        for id in victims.iter() {
+            let node = &mut injector.cluster[id];
+            node.setup = self.setup.clone();
+            if node.is_up() {
+                node.take_down(injector.world, self.how, fault, downtime, cause);
+            } else {
+                node.lifecycle = NodeLifecycle::Down;
+                node.restart_after(injector.world, downtime);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Pauses the targeted nodes. [`Injector::end_fault`] resumes them after it has recorded the end of
+/// the fault.
+impl<S: System> Inject<S> for Pause {
+    const SUSPENDS_LIVENESS: bool = true;
+
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        let victims = injector.victims(self.target, None, &mut injection.stream)?;
+        for id in victims.iter() {
+            injector.cluster[id].paused_by = injection.number;
+        }
+        injector.fault_started(injection.number, "pause", FaultDetail::for_nodes("", victims));
+        Ok(())
+    }
+}
+
+impl<S: System> Inject<S> for CrashLoop {
+    const SUSPENDS_LIVENESS: bool = false;
+
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        let (how, fault, up) = (self.how, injection.number, self.up);
+        let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
+        injector.fault_started(fault, "crash-loop", FaultDetail::for_nodes("", victims));
+        let until = injector.world.now() + injection.duration;
+        for id in victims.iter() {
+            injector.cluster[id].crash_loop =
+                Some(CrashLoopState { how, fault, up, until, iteration: 0 });
+            let downtime = injection.stream.uniform_between(up.0, up.1);
+            injector.cluster[id].take_down(injector.world, how, fault, downtime, Event::NO_CAUSE);
+        }
+        Ok(())
+    }
+
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        injector.cluster.iter_mut().for_each(|node| node.end_crash_loop(number));
+    }
+}
+
+impl<S: System> Injector<'_, '_, S> {
+    /// If a crash or restart fault has an `until` condition, records the nodes that it took down so
+    /// that they can be restarted when the condition is met.
+    fn track_downtime(&mut self, injection: &Injection, victims: NodeSet) {
+        for node in victims.iter().filter(|_| injection.may_end_early) {
+            let (fault, incarnation) = (injection.number, self.cluster[node].incarnation);
+            self.nemesis.downtimes.push(Downtime { fault, node, incarnation });
+        }
+    }
+
+    /// Restarts the nodes that a fault took down. `cause` is the event that ended the fault.
+    pub(super) fn end_downtime(&mut self, fault: FaultId, cause: u64) {
+        let ended = self.nemesis.downtimes.extract_if(.., |downtime| downtime.fault == fault);
+        for Downtime { node, incarnation, .. } in ended {
+            if self.cluster[node].incarnation == incarnation {
+                self.cluster[node].end_downtime(fault, cause);
+                self.cluster.restart(self.world, node, incarnation);
+            }
+        }
+    }
+
+    /// Resolves a fault's target to the nodes that can be taken down within `budget.unavailable`.
+    /// For a graceful stop, nodes that are already stopping are excluded.
+    fn victims(
+        &self,
+        target: FaultTarget,
+        how: Option<CrashMode>,
+        stream: &mut RngStream,
+    ) -> Result<NodeSet, MissReason> {
+        let mut targets = self.require_targets(target, stream)?;
+        if how == Some(CrashMode::Stop) {
+            targets = targets.difference(self.cluster.ids(SimNode::is_stopping));
+            if targets.is_empty() {
+                return Err(MissReason::Stopping);
+            }
+        }
+        let allowed = self.within_budget(targets, stream);
+        if allowed.is_empty() { Err(MissReason::Budget) } else { Ok(allowed) }
+    }
+}
+
+/// Returns the name that traces use for this kind of crash.
+fn crash_label(how: CrashMode) -> &'static str {
+    match how {
+        CrashMode::Power => "power failure",
+        CrashMode::Kill => "kill",
+        CrashMode::Stop => "stop",
+    }
+}
+
+/// Adds the overridden settings to a fault's description.
+fn with_setup(detail: FaultDetail, setup: &ConfigOverrides) -> FaultDetail {
+    setup.0.iter().fold(detail, |detail, (name, value)| match value {
+        OptionValue::Int(bits) if *name == ConfigOverrides::MEMBERS_KEY => {
+            detail.with_text(name.clone(), NodeSet::from_bits(*bits).to_string())
+        }
+        OptionValue::Int(number) | OptionValue::Duration(number) => {
+            detail.with_number(name.clone(), *number)
+        }
+        OptionValue::Flag(flag) => detail.with_text(name.clone(), flag.to_string()),
+        _ => detail,
+    })
+}
+
+impl<S: System> Inject<S> for Load {
+    const SUSPENDS_LIVENESS: bool = true;
+
+    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+        let orders = &self.orders;
+        let until = (injector.world.now() + injection.duration).min(injector.world.phases.deadline);
+        let load =
+            LoadOverride { fault: injection.number, pace: orders.pace, to: orders.to, until };
+        for (id, client) in (1..).zip(injector.clients.iter_mut()) {
+            if orders.clients.is_empty() || orders.clients.contains(&id) {
+                client.apply_override(injector.world, load);
+            }
+        }
+        let how = match orders.pace {
+            PacingOverride::Unchanged => "",
+            PacingOverride::Paused => "paused",
+            PacingOverride::Custom(Pacing::Closed { .. }) => "closed",
+            PacingOverride::Custom(Pacing::Open { .. }) => "open",
+        };
+        let mut detail = FaultDetail::for_nodes(how, orders.to.into_iter().collect::<NodeSet>());
+        if let PacingOverride::Custom(pace) = orders.pace {
+            detail = detail.with_number("every_ns", pace.mean_interval());
+        }
+        if !orders.clients.is_empty() {
+            let names: Vec<String> = orders.clients.iter().map(|id| format!("c{id}")).collect();
+            detail = detail.with_text("clients", names.join(" "));
+        }
+        injector.fault_started(injection.number, "load", detail);
+        Ok(())
+    }
+
+    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+        injector.clients.iter_mut().for_each(|client| client.end_override(injector.world, number));
+    }
+}

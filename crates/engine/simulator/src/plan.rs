@@ -1,0 +1,223 @@
+//! Planning: resolves a scenario's random choices for one seed, before the run starts.
+//!
+//! # Swarm testing
+//!
+//! Enabling every fault in every run explores surprisingly little, because faults suppress each
+//! other. Frequent crashes, for example, keep a leader from ever building up the long log that a
+//! snapshot bug needs. Swarm testing (Groce et al., *Swarm Testing*, ISSTA 2012) instead gives each
+//! run a random subset of the features. For each `[[swarm]]` entry, a seed
+//!
+//! 1. enables the entry with probability `on`,
+//! 2. samples its *knobs*, such as the mean gap between faults or the loss rate, once for the whole
+//!    run, and
+//! 3. samples individual occurrences with those knobs until the fault phase is filled.
+//!
+//! With `links = { on = 0.5, every = ["100ms", "4s"], loss = [0.1, 0.3], for = "1s" }`, half of the
+//! seeds have no link faults at all. One of the others might lose 12% of messages every few
+//! seconds, and another 28% almost constantly.
+//!
+//! An entry with `aimed` makes some of its occurrences wait for a protocol event; see [`Aim`].
+//!
+//! Every entry has its own random streams, keyed by its position, so disabling one entry doesn't
+//! change the faults that the others generate.
+//!
+//! Client operations are not stored in the plan. They are generated on demand from the seed, the
+//! client id and the operation number (see [`crate::workload`]).
+
+use std::collections::BTreeSet;
+
+use squall_environment::{KeyedRng, RngStream, StreamKey};
+use squall_history::OpId;
+use squall_scenario::{
+    Aim, Crash, CrashMode, CrashPoint, Fault, FaultDistribution, KnobValues, Plan,
+    RandomFaultGenerator, Scenario, ScriptedFault,
+};
+use squall_system::{Nanos, Op};
+
+use crate::workload::WorkloadGenerator;
+
+/// Creates the plan for one seed: resolves the scenario's `[[draw]]` entries, samples its
+/// `[[swarm]]` entries, and merges the result with the scripted faults.
+///
+/// Each entry uses its own random streams, so disabling one doesn't change the faults that the
+/// others generate.
+#[must_use]
+pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
+    let rng = KeyedRng::new(seed);
+    let (scenario, sampled) = scenario.resolve_sampled_options(|entry, choices| {
+        rng.stream(StreamKey::Swarm(entry as u64)).uniform_below(choices as u64) as usize
+    });
+    let mut faults: Vec<ScriptedFault> =
+        scenario.faults.iter().flat_map(expand_repetitions).collect();
+    let mut knobs: Vec<(String, u64)> = sampled.into_iter().map(|message| (message, 1)).collect();
+    for (kind, swarm) in scenario.swarm.iter().enumerate() {
+        let sampled = sample_swarm(swarm, kind as u64, &rng, &scenario);
+        let name = scenario.swarm_entry_name(kind);
+        knobs.push((name.clone(), u64::from(sampled.is_some())));
+        if let Some((values, occurrences)) = sampled {
+            knobs.extend(values.iter().map(|(knob, at)| (format!("{name}.{knob}"), *at)));
+            faults.extend(occurrences);
+        }
+    }
+    knobs.sort();
+    faults.sort_by_cached_key(|fault| fault.at);
+    for fault in faults.iter_mut().filter(|fault| fault.until.is_some()) {
+        // Without `for`, the fault may last for the whole fault phase.
+        fault.duration = fault.duration.min(scenario.limits.duration);
+    }
+    assign_unique_ids(&mut faults);
+    Plan { scenario, seed, faults, knobs, reseed: None }
+}
+
+/// Assigns a unique ID to every fault whose ID is missing or duplicates an earlier one.
+///
+/// The new ID is the fault's position, such as `f3`. If that ID is taken, a number beyond the end
+/// of the plan is used instead, so that the two faults also get different random streams.
+pub(crate) fn assign_unique_ids(faults: &mut [ScriptedFault]) {
+    let mut used = BTreeSet::new();
+    let mut unnamed = Vec::new();
+    for (position, fault) in faults.iter().enumerate() {
+        if fault.id.is_empty() || !used.insert(fault.id.clone()) {
+            unnamed.push(position);
+        }
+    }
+    for position in unnamed {
+        let numbers = [position + 1].into_iter().chain(faults.len() + 1..);
+        let id = numbers.map(|number| format!("f{number}")).find(|id| used.insert(id.clone()));
+        faults[position].id = id.expect("the numbers are unbounded");
+    }
+}
+
+/// Expands a triggered fault that repeats into one fault per repetition, with the IDs `f1`, `f1-2`
+/// and so on.
+fn expand_repetitions(fault: &ScriptedFault) -> Vec<ScriptedFault> {
+    let Some(when) = &fault.when else { return vec![fault.clone()] };
+    let once = |time| {
+        let id = if time == 1 { fault.id.clone() } else { format!("{}-{time}", fault.id) };
+        ScriptedFault { id, when: Some(when.for_repetition(time)), ..fault.clone() }
+    };
+    (1..=when.times).map(once).collect()
+}
+
+/// A client operation that a plan specifies, computed without running the plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedOp {
+    /// The client and the operation's sequence number.
+    pub id: OpId,
+    /// When the operation starts. For a scripted operation, this is the earliest start time. For a
+    /// generated one, it is a delay, measured from the previous operation's completion (closed-loop
+    /// workload) or scheduled start (open-loop workload).
+    pub at: Nanos,
+    /// Whether the operation is scripted, which determines the meaning of `at`.
+    pub scripted: bool,
+    /// The operation. A generated compare-and-swap has no expected value here, because that depends
+    /// on what the client reads during the run.
+    pub op: Op,
+}
+
+/// Returns the first `count` operations that a client would issue, or fewer if its script is
+/// shorter. The plan is not run.
+///
+/// # Panics
+///
+/// Panics if `client` is not between 1 and the scenario's number of clients.
+#[must_use]
+pub fn planned_operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
+    let (workload, clients) = (&plan.scenario.workload, plan.scenario.cluster.clients);
+    assert!((1..=clients).contains(&client), "the client must be one of c1 to c{clients}");
+    let id = |number| OpId { client, number };
+    if !workload.script.is_empty() {
+        let own = workload.script.iter().filter(|op| op.client == client);
+        let planned = (1..=count).zip(own);
+        return planned
+            .map(|(n, op)| PlannedOp { id: id(n), at: op.at, scripted: true, op: op.op.clone() })
+            .collect();
+    }
+    let mut generator = WorkloadGenerator::new(workload, client, &KeyedRng::new(plan.seed));
+    let mut planned = |number| {
+        let sampled = generator.generate(workload, number);
+        PlannedOp { id: id(number), at: sampled.pause, scripted: false, op: sampled.op }
+    };
+    (1..=count).map(&mut planned).collect()
+}
+
+/// Returns the fault at this 1-based position in the plan.
+pub(crate) fn fault(plan: &Plan, number: u32) -> &ScriptedFault {
+    &plan.faults[number as usize - 1]
+}
+
+/// Generates the faults for one `[[swarm]]` entry of a scenario. Returns the parameters sampled for
+/// the whole run and the individual faults, or `None` if this seed disables the entry.
+pub(crate) fn sample_swarm(
+    swarm: &RandomFaultGenerator,
+    kind: u64,
+    rng: &KeyedRng,
+    scenario: &Scenario,
+) -> Option<(KnobValues, Vec<ScriptedFault>)> {
+    let mut stream = rng.stream(StreamKey::Nemesis(kind));
+    let scaled = u64::from(swarm.probability) * u64::from(scenario.budget.swarm_share) / 1_000_000;
+    if !stream.with_probability(scaled as u32) {
+        return None;
+    }
+    let mut knobs = rng.stream(StreamKey::Knob(kind));
+    let every = knobs.uniform_between(swarm.every.0, swarm.every.1);
+    let (mut fault, mut values) = (swarm.fault.clone(), Vec::new());
+    fault.sample_knobs(&mut knobs, &mut values);
+    values.push(("every", every));
+    let (mut at, mut faults) = (0, Vec::new());
+    let mut aim = None;
+    loop {
+        at += stream.uniform_between(every / 2, every + every / 2).max(1);
+        let duration = stream.uniform_between(swarm.duration.0, swarm.duration.1);
+        if at >= scenario.limits.duration {
+            return Some((values, faults));
+        }
+        let fault = sample_occurrence(&fault, &mut stream);
+        let when = (!swarm.when.is_empty()).then(|| stream.choose(&swarm.when).clone());
+        let id = String::new();
+        let mut planned =
+            ScriptedFault { id, at, when, duration, until: None, optional: true, fault };
+        // Use the knobs' random stream, so that setting `aimed` doesn't change the faults that are
+        // not aimed.
+        if knobs.with_probability(swarm.aimed) {
+            let aim = aim.get_or_insert_with(|| Aim::sample(&planned.fault, &mut knobs));
+            aim.apply(&mut planned, &mut knobs);
+        }
+        faults.push(planned);
+        at += duration;
+    }
+}
+
+fn sample_occurrence(fault: &FaultDistribution, stream: &mut RngStream) -> Fault {
+    let mut fault = fault.draw(stream);
+    // A graceful stop cannot interrupt an effect.
+    if let Fault::Crash(Crash { how: CrashMode::Stop, point, .. }) = &mut fault {
+        *point = CrashPoint::Now;
+    }
+    fault
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fault_ids_are_unique() {
+        let text = r#"
+            about = "x"
+            swarm = [{ pause = { every = "1s", for = "100ms", target = "any" } }]
+            fault = [
+                { pause = { at = "5s", for = "1s", node = "n1" } },
+                { pause = { at = "6s", for = "1s", node = "n2", when = { event = "k:raft.role", times = 2 } } },
+                { id = "f2-2", pause = { at = "7s", for = "1s", node = "n3" } },
+            ]
+        "#;
+        let scenario =
+            squall_scenario::parse_scenario("s.toml", text, &[]).expect("valid scenario");
+        let faults = build_plan(&scenario, 1).faults;
+        let ids: BTreeSet<&str> = faults.iter().map(|fault| fault.id.as_str()).collect();
+        assert_eq!(ids.len(), faults.len(), "{ids:?}");
+        let scripted = faults.iter().find(|fault| fault.id == "f1");
+        assert_eq!(scripted, Some(&scenario.faults[0]), "a scripted fault keeps its ID");
+    }
+}

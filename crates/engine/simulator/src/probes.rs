@@ -1,0 +1,123 @@
+//! Connects the `always!`, `sometimes!` and `buggify!` macros in application code to a run.
+//!
+//! The macros are called from deep inside a node, possibly on another thread, so they can't record
+//! events themselves. Their results are queued here and recorded when the node's turn ends.
+
+#![allow(clippy::disallowed_types, reason = "only one of a node's threads runs at a time")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use squall_environment::{KeyedRng, RngStream, StreamKey};
+use squall_system::{Digest, NodeId};
+use squall_trace::EventKind;
+
+/// The probability that an enabled `buggify!` fault point fires, in parts per million. FoundationDB
+/// uses the same value.
+const FIRE_PROBABILITY: u32 = 250_000;
+
+/// Collects the results of the `always!`, `sometimes!` and `buggify!` macros during one run.
+pub(crate) struct Probes {
+    rng: KeyedRng,
+    /// The probability that a fault point is enabled in this run, in parts per million.
+    enable_probability: u32,
+    /// The node whose code is currently running, or 0 between turns.
+    ///
+    /// Macro calls are ignored between turns. The only node code that runs then is a crashed node's
+    /// destructors and the final durability check.
+    node: AtomicU64,
+    is_fault_phase: AtomicBool,
+    has_events: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    events: Vec<EventKind>,
+    /// The coverage points that have been recorded at least once.
+    evaluated: BTreeSet<&'static str>,
+    /// The random stream of each fault point on each node, or `None` if the point is disabled.
+    fault_points: BTreeMap<(&'static str, NodeId), Option<RngStream>>,
+}
+
+impl Probes {
+    pub(crate) fn new(rng: KeyedRng, enable_probability: u32) -> Self {
+        Probes {
+            rng,
+            enable_probability,
+            node: AtomicU64::new(0),
+            is_fault_phase: AtomicBool::new(false),
+            has_events: AtomicBool::new(false),
+            state: Mutex::default(),
+        }
+    }
+
+    /// Starts a turn of `node`, so that subsequent macro calls are attributed to that node.
+    #[inline]
+    pub(crate) fn begin_turn(&self, node: NodeId, is_fault_phase: bool) {
+        self.node.store(node, Relaxed);
+        self.is_fault_phase.store(is_fault_phase, Relaxed);
+    }
+
+    /// Ends the current node's turn, and returns the events from its `always!` and `sometimes!` calls.
+    #[inline]
+    pub(crate) fn end_turn(&self) -> Option<Vec<EventKind>> {
+        self.node.store(0, Relaxed);
+        self.has_events.load(Relaxed).then(|| {
+            self.has_events.store(false, Relaxed);
+            std::mem::take(&mut self.state().events)
+        })
+    }
+
+    fn current_node(&self) -> Option<NodeId> {
+        Some(self.node.load(Relaxed)).filter(|node| *node != 0)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn push(&self, event: EventKind) {
+        self.state().events.push(event);
+        self.has_events.store(true, Relaxed);
+    }
+}
+
+impl squall_assert::AssertionHandler for Probes {
+    fn violated(&self, name: &'static str, message: fmt::Arguments<'_>) {
+        if let Some(node) = self.current_node() {
+            let message = message.to_string().into();
+            self.push(EventKind::AssertionFailed { node, name: name.into(), message });
+        }
+    }
+
+    fn evaluated(&self, name: &'static str, reached: bool) {
+        let Some(node) = self.current_node() else { return };
+        let is_first = self.state().evaluated.insert(name);
+        if reached || is_first {
+            self.push(EventKind::Sometimes { node, name: name.into(), reached });
+        }
+    }
+
+    fn should_inject(&self, name: &'static str) -> bool {
+        let Some(node) = self.current_node().filter(|_| self.is_fault_phase.load(Relaxed)) else {
+            return false;
+        };
+        let stream = |node| {
+            let point = Digest::new().add_bytes(name.as_bytes()).finish();
+            self.rng.stream(StreamKey::FaultPoint { point, node })
+        };
+        let create = || stream(0).with_probability(self.enable_probability).then(|| stream(node));
+        let mut state = self.state();
+        let random = state.fault_points.entry((name, node)).or_insert_with(create);
+        let fires = random.as_mut().is_some_and(|random| random.with_probability(FIRE_PROBABILITY));
+        drop(state);
+        if fires {
+            self.push(EventKind::Buggify { node, name: name.into() });
+        }
+        fires
+    }
+}

@@ -1,0 +1,320 @@
+//! Generation of random client operations.
+//!
+//! Each operation reads from a fixed position in its client's random stream. The n-th operation of
+//! a client is therefore the same regardless of timing and faults, except for the expected value of
+//! a compare-and-swap, which is the value that the client saw last.
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+
+use bytes::Bytes;
+use squall_environment::{KeyedRng, RngStream, StreamKey};
+use squall_scenario::{KeyDistribution, Pacing, Workload};
+use squall_system::model::READ_CALL;
+use squall_system::{ClientId, Key, Model, Nanos, Op, OpKind, Output, Value, ValueChange};
+
+/// The number of random values reserved for each operation in the client's random stream.
+const WORDS_PER_OP: u64 = 4;
+/// The number of random values reserved for each operation if the workload sends requests to random
+/// nodes or writes small values. Replaces [`WORDS_PER_OP`] in that case.
+const WORDS_PER_LONG_OP: u64 = 8;
+
+/// The number of keys up to which the final reads include those that no operation has used.
+const MAX_UNCONDITIONAL_READS: usize = 100;
+
+/// Generates the random operations of one client.
+#[derive(Debug)]
+pub struct WorkloadGenerator {
+    client: ClientId,
+    stream: RngStream,
+    /// The cumulative selection weights of the keys, used to sample a key for each operation.
+    weights: Vec<u64>,
+    /// The precomputed key names.
+    keys: Vec<Key>,
+    /// The value that the client last saw for each key, used as the expected value of a
+    /// compare-and-swap.
+    seen: Vec<Option<Value>>,
+    /// The indexes of the keys of all generated operations, if there are more than
+    /// [`MAX_UNCONDITIONAL_READS`] keys.
+    used: BTreeSet<usize>,
+    /// The minimum value length for the operation being generated.
+    value_bytes: usize,
+    /// Whether the operation being generated writes an empty or one-byte value.
+    is_small: bool,
+    /// The next operation and its number, cached because `pause` has to generate the operation in
+    /// advance. The cache is cleared when the RNG or the client's last seen values change.
+    next: Option<(u64, GeneratedOp)>,
+}
+
+/// A randomly generated client operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GeneratedOp {
+    /// The operation to send.
+    pub op: Op,
+    /// The index of the operation's key.
+    pub key_index: usize,
+    /// A random number that selects the node to try first. If `None`, the client starts with the
+    /// node that responded last.
+    pub random_node_pick: Option<u64>,
+    /// The delay before the operation starts, in nanoseconds. It is measured from the previous
+    /// operation's completion (closed-loop workload) or scheduled start (open-loop workload).
+    pub pause: Nanos,
+}
+
+impl WorkloadGenerator {
+    /// Creates the generator for one client, using that client's stream of the run's RNG.
+    #[must_use]
+    pub fn new(workload: &Workload, client: ClientId, rng: &KeyedRng) -> Self {
+        WorkloadGenerator {
+            client,
+            stream: rng.stream(StreamKey::Client(client)),
+            weights: cumulative_key_weights(workload),
+            keys: (0..workload.keys).map(|key| key_name(key, workload.key_bytes)).collect(),
+            seen: vec![None; workload.keys as usize],
+            used: BTreeSet::new(),
+            value_bytes: 0,
+            is_small: false,
+            next: None,
+        }
+    }
+
+    /// Switches to another RNG for all further operations.
+    pub(crate) fn reseed(&mut self, rng: &KeyedRng) {
+        self.next = None;
+        self.stream = rng.stream(StreamKey::Client(self.client));
+    }
+
+    /// Returns the delay before the client starts the operation with the given number.
+    pub(crate) fn pause(&mut self, workload: &Workload, number: u64) -> Nanos {
+        let generated = self.generate(workload, number);
+        self.next.insert((number, generated)).1.pause
+    }
+
+    /// Generates the client's operation with this 1-based number.
+    pub fn generate(&mut self, workload: &Workload, number: u64) -> GeneratedOp {
+        if let Some((_, generated)) = self.next.take().filter(|(of, _)| *of == number) {
+            return generated;
+        }
+        let may_roam = workload.roam > 0;
+        let is_long = may_roam || workload.small_values > 0;
+        let words = if is_long { WORDS_PER_LONG_OP } else { WORDS_PER_OP };
+        self.stream.seek(number * words);
+        let roams = (may_roam && self.stream.with_probability(workload.roam))
+            .then(|| self.stream.next_u64());
+        let large =
+            workload.large_values.filter(|large| self.stream.with_probability(large.probability));
+        self.value_bytes = large.map_or(workload.value_bytes, |large| large.bytes) as usize;
+        self.is_small =
+            workload.small_values > 0 && self.stream.with_probability(workload.small_values);
+        let key = self.draw_key();
+        if self.keys.len() > MAX_UNCONDITIONAL_READS {
+            self.used.insert(key);
+        }
+        let op = self.draw_op(workload, key, number);
+        GeneratedOp {
+            op,
+            key_index: key,
+            random_node_pick: roams,
+            pause: self.draw_pause(workload.pace),
+        }
+    }
+
+    fn draw_key(&mut self) -> usize {
+        let total = *self.weights.last().expect("a workload has at least one key");
+        let at = self.stream.uniform_below(total);
+        self.weights.partition_point(|&sum| sum <= at)
+    }
+
+    fn draw_op(&mut self, workload: &Workload, key: usize, number: u64) -> Op {
+        let shares = OpKind::ALL.map(|kind| (kind, workload.mix.weight(kind)));
+        let mut at =
+            self.stream.uniform_below(shares.iter().map(|share| u64::from(share.1)).sum()) as u32;
+        let name = self.keys[key].clone();
+        if self.client <= workload.readers {
+            return read_op(model_of(workload), name);
+        }
+        let falls_in = |share: &(OpKind, u32)| {
+            let inside = at < share.1;
+            at = at.wrapping_sub(share.1);
+            inside
+        };
+        let kind =
+            shares.into_iter().find(falls_in).expect("the sample is below the total weight").0;
+        if let Some(model) = model_of(workload) {
+            return self.call(model, name, kind == OpKind::Get, number);
+        }
+        self.op(kind, name, self.seen[key].clone(), number)
+    }
+
+    fn draw_pause(&mut self, pace: Pacing) -> Nanos {
+        let mean = pace.mean_interval();
+        self.stream.uniform_between(mean / 2, mean + mean / 2)
+    }
+
+    /// Generates the write that the client performs at the end of a run to show that the cluster
+    /// can still commit. No other client writes the same key. Returns `None` if the workload is
+    /// read-only.
+    #[must_use]
+    pub fn final_write(&mut self, workload: &Workload, number: u64) -> Option<Op> {
+        let has = |kind: &OpKind| match &workload.script[..] {
+            [] => workload.mix.weight(*kind) > 0,
+            script => script.iter().any(|scripted| scripted.op.kind() == *kind),
+        };
+        (self.value_bytes, self.is_small) = (workload.value_bytes as usize, false);
+        let key = final_write_key(workload, self.client);
+        if let Some(model) = final_write_model(workload) {
+            return Some(self.call(model, key, false, number));
+        }
+        let kinds = OpKind::ALL.into_iter().filter(|kind| *kind != OpKind::Call).filter(has);
+        let ops = kinds.map(|kind| self.op(kind, key.clone(), None, number));
+        // Prefer an unconditional write that leaves a value, because its loss is easiest to detect.
+        let rank = |op: &Op| (op.value().is_none(), op.expected_value().is_some());
+        ops.filter(|op| !op.is_read()).min_by_key(rank)
+    }
+
+    /// Generates an operation on an object of the given model, such as a queue. The operation is a
+    /// read if `reads` is true, and a randomly chosen call otherwise.
+    fn call(&mut self, model: &'static dyn Model, key: Key, reads: bool, number: u64) -> Op {
+        let call = match reads {
+            true => READ_CALL.name.to_owned(),
+            false => model.generate(&mut self.stream, self.client, number),
+        };
+        Op::from_model_call(key, model, &call)
+    }
+
+    fn op(&self, kind: OpKind, key: Key, expect: Option<Value>, number: u64) -> Op {
+        let value = match kind {
+            OpKind::Append => Bytes::from(format!("{}.{number};", self.client)),
+            kind if kind.takes_value() => self.value(number),
+            _ => Value::new(),
+        };
+        kind.to_op(key, expect, value)
+    }
+
+    /// Returns the value to write for an operation. The value identifies its writer, as in `4.1___`
+    /// for client 4's first operation. Empty and one-byte values are the exception: they are not
+    /// unique.
+    fn value(&self, number: u64) -> Value {
+        if self.is_small {
+            let byte = char::from(b'a' + (number / 2 % 26) as u8).to_string();
+            return if number.is_multiple_of(2) { Value::new() } else { Bytes::from(byte) };
+        }
+        let mut text = Vec::with_capacity(self.value_bytes);
+        write!(text, "{}.{number}", self.client).expect("writing to a Vec cannot fail");
+        text.resize(text.len().max(self.value_bytes), b'_');
+        Bytes::from(text)
+    }
+
+    /// Records the value that a completed operation read or wrote, for use by later
+    /// compare-and-swap operations. Keys outside the workload's range are ignored.
+    pub fn observe_result(&mut self, key: usize, op: &Op, output: &Output) {
+        if key >= self.seen.len() {
+            return;
+        }
+        self.next = None;
+        match (op.value_change(), output) {
+            (_, Output::Value(value)) => self.seen[key] = value.clone(),
+            (ValueChange::Set(value), Output::Done | Output::Swapped(true)) => {
+                self.seen[key] = value.cloned();
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns one read for every key that the clients with these `generators` may have used.
+///
+/// A random workload uses `k0`, `k1` and so on. The keys of a script are listed in order of first
+/// use, so that their names don't affect the run, and objects are read through the model that the
+/// script calls on them.
+#[must_use]
+pub fn final_reads<'a>(
+    workload: &Workload,
+    generators: impl Iterator<Item = &'a WorkloadGenerator>,
+) -> Vec<Op> {
+    if workload.script.is_empty() {
+        let keys: BTreeSet<usize> = match workload.keys as usize {
+            count @ ..=MAX_UNCONDITIONAL_READS => (0..count).collect(),
+            _ => generators.flat_map(|generator| &generator.used).copied().collect(),
+        };
+        let names = keys.into_iter().map(|number| key_name(number as u64, workload.key_bytes));
+        return names.map(|key| read_op(model_of(workload), key)).collect();
+    }
+    let mut seen = BTreeSet::new();
+    let ops = workload.script.iter().map(|scripted| &scripted.op);
+    ops.filter(|op| seen.insert(op.key()))
+        .map(|op| read_op(called_model(op), op.key().clone()))
+        .collect()
+}
+
+/// Returns an operation that reads back the end-of-run write of `client`.
+pub(crate) fn final_write_read(workload: &Workload, client: ClientId) -> Op {
+    read_op(final_write_model(workload), final_write_key(workload, client))
+}
+
+/// Returns the object model (such as a queue) used for the end-of-run writes: the workload's model
+/// if it has one, or else that of the first scripted call.
+fn final_write_model(workload: &Workload) -> Option<&'static dyn Model> {
+    model_of(workload)
+        .or_else(|| workload.script.iter().find_map(|scripted| called_model(&scripted.op)))
+}
+
+/// Returns the object model (such as a queue) that an operation uses, or `None` for a key-value
+/// operation.
+fn called_model(op: &Op) -> Option<&'static dyn Model> {
+    Some(op.as_model_call()?.model)
+}
+
+/// Returns an operation that reads `key`. The key holds an object of the given `model`, or a plain
+/// value if `model` is `None`.
+fn read_op(model: Option<&'static dyn Model>, key: Key) -> Op {
+    match model {
+        Some(model) => Op::from_model_call(key, model, READ_CALL.name),
+        None => Op::Get { key },
+    }
+}
+
+/// Returns the workload's object model (such as a queue), or `None` for a key-value workload. A
+/// custom model must be resolved before the simulation starts.
+fn model_of(workload: &Workload) -> Option<&'static dyn Model> {
+    let model = workload.model.as_ref()?;
+    Some(model.resolve().unwrap_or_else(|| panic!("model `{}` was not resolved", model.name())))
+}
+
+/// Returns the name of the key with this index, such as `k0`. The name is padded to at least
+/// `bytes` bytes, as in `k____0`.
+#[must_use]
+pub fn key_name(number: u64, bytes: u32) -> Key {
+    let width = (bytes as usize).saturating_sub(1);
+    Bytes::from(format!("k{number:_>width$}"))
+}
+
+/// Returns the key of a client's final write: `end1`, `end2` and so on.
+///
+/// If the script uses that name, underscores are appended. Overwriting a scripted key could hide the
+/// loss of an earlier write.
+fn final_write_key(workload: &Workload, client: ClientId) -> Key {
+    let mut name = format!("end{client}");
+    while workload.script.iter().any(|scripted| *scripted.op.key() == name) {
+        name.push('_');
+    }
+    Bytes::from(name)
+}
+
+fn cumulative_key_weights(workload: &Workload) -> Vec<u64> {
+    const SCALE: u64 = 1_000_000;
+    let mut sum = 0;
+    (0..workload.keys)
+        .map(|key| {
+            sum += match workload.distribution {
+                KeyDistribution::Uniform => 1,
+                KeyDistribution::Zipf => SCALE / (key + 1),
+                KeyDistribution::Hot(share) if key == 0 => {
+                    (u64::from(share) * (workload.keys - 1)).max(1)
+                }
+                KeyDistribution::Hot(share) => SCALE - u64::from(share),
+            };
+            sum
+        })
+        .collect()
+}

@@ -1,0 +1,1086 @@
+//! The environment shared by nodes, clients and the nemesis: virtual time, the event queue,
+//! randomness, the transport and the recorder.
+//!
+//! The world holds no references to its users. They call it to read the time, schedule events, send
+//! messages and record what happened. It also enforces the run's limits and produces the final
+//! [`RunReport`].
+
+mod transport;
+
+use std::backtrace::Backtrace;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use squall_checker::availability::{
+    Availability, AvailabilityMeter, ClusterHealth, ProgressWaiver,
+};
+use squall_checker::liveness::{Liveness, LivenessFailure, LivenessMonitor};
+use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint, SystemProfile};
+use squall_environment::network::{FIRST_CLIENT_ADDRESS, MessageInfo};
+use squall_environment::{EventQueue, KeyedRng, Network, StreamKey};
+use squall_history::linearizability::SearchLimits;
+use squall_history::{History, OpId, Violation};
+use squall_scenario::{DiskOptions, Plan, RandomSource, Reseed, Scenario, TriggerCondition};
+use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
+use squall_system::panics::{Panic, catch_panic};
+use squall_system::{
+    ClientId, EffectKind, Input, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent, RaftEventKinds,
+    Reply, Request, RequestId, System,
+};
+use squall_trace::{DropReason, Event, EventKind, FaultId, MessageId, PanicInfo, Verdict};
+
+use crate::assertions::{AssertionMonitor, AssertionResults};
+use crate::cluster::Bounds;
+use crate::contract::{EffectivePlan, UnsupportedFeature};
+use crate::counters::Counters;
+use crate::deadlines::Deadlines;
+use crate::nemesis::conditions::{Action, TriggeringEvent};
+use crate::nemesis::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
+use crate::phase::{Phase, PhaseState};
+use crate::probes::Probes;
+use crate::recorder::{Prefix, Recorder};
+use crate::timing::obstacle_to_progress;
+use transport::Transport;
+
+pub(crate) use transport::{Arrival, MessageHold};
+
+/// The nominal size of a request or reply, for bandwidth accounting.
+const REQUEST_BYTES: u32 = 100;
+
+/// The maximum length of a message's contents in a trace, in bytes. Longer contents are truncated.
+const MAX_CONTENTS_BYTES: usize = 512;
+
+/// The maximum number of steps that a run may take without virtual time advancing. Exceeding it is
+/// reported as a livelock.
+const MAX_INSTANT_STEPS: u64 = 1_000_000;
+
+/// The maximum number of scheduled events, which bounds the memory that a flood of timers or
+/// messages can use.
+const MAX_SCHEDULED_EVENTS: usize = 1 << 22;
+
+/// The virtual time after which a run starts discarding already checked history to save memory.
+const PRUNE_AFTER: Nanos = 60_000_000_000;
+
+/// The interval, in virtual time, at which already checked history is discarded.
+const PRUNE_INTERVAL: Nanos = 5_000_000_000;
+
+/// The message for a run that is inconclusive because it produced nothing for the checks to verify.
+const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded, and no node reported a vote or \
+    a log entry; check that `workload.mix` includes writes";
+
+/// The shared environment of a simulation whose nodes exchange messages of type `M`.
+pub(crate) struct World<'a, M> {
+    /// The plan, without the faults and settings that the system doesn't support.
+    pub(crate) plan: &'a Plan,
+    pub(crate) effective_plan: &'a EffectivePlan<'a>,
+    pub(crate) rng: RunRng,
+    queue: EventQueue<ScheduledEvent<M>>,
+    recorder: Recorder<'a>,
+    pub(crate) phases: PhaseState,
+    pub(crate) deadlines: Deadlines,
+    pub(crate) transport: Transport<M>,
+    /// The requests and replies that a clog is holding back, in order of arrival.
+    held_client_messages: Vec<ScheduledEvent<M>>,
+    /// Whether any planned fault affects the links of particular clients.
+    has_client_link_faults: bool,
+    pub(crate) probes: Arc<Probes>,
+    steps: Steps,
+    chosen_loss: ChosenLoss,
+    /// The first liveness violation.
+    liveness: Option<Violation>,
+    /// The first recovery that exceeded `expect.recovery.max`.
+    slow_recovery: Option<Violation>,
+    /// A message describing the event or step limit that stopped the run, if any.
+    cut_off: Option<String>,
+    /// Whether the final durability check was unable to verify some acknowledged writes, either on
+    /// the disks or by reading them back.
+    is_durability_unverified: bool,
+    /// Whether a node has violated its interface with the simulator, which ends the run after the
+    /// current step.
+    pub(crate) has_protocol_error: bool,
+    /// The earliest time at which the history is next pruned.
+    prune_at: Nanos,
+    /// The debugging output that the caller has requested.
+    session: DiagnosticsContext,
+    /// The backtrace of the first panic.
+    backtrace: Option<Arc<Backtrace>>,
+}
+
+impl<'a, M> World<'a, M> {
+    /// Creates a world at time 0 that passes every event to `observer`.
+    pub(crate) fn new(
+        effective_plan: &'a EffectivePlan<'a>,
+        observer: &'a mut dyn FnMut(&Event),
+    ) -> Self {
+        let (plan, contract) = (&*effective_plan.plan, &effective_plan.contract);
+        let rng = KeyedRng::new(plan.seed);
+        let members =
+            InitialMembers { voters: initial_voters(plan), learners: initial_learners(plan) };
+        let cluster = &plan.scenario.cluster;
+        let election_timeout = effective_plan.election_timeout();
+        let deadlines = Deadlines::new(&plan.scenario.limits, election_timeout);
+        let meter = AvailabilityMeter::new(
+            members.into(),
+            cluster.clients,
+            election_timeout,
+            plan.scenario.recovery.max,
+        )
+        .with_progress_required(plan.scenario.limits.require_progress);
+        let monitor = LivenessMonitor::new(
+            members.into(),
+            cluster.total_nodes(),
+            cluster.clients,
+            deadlines.progress(),
+            contract.capabilities.tolerates_partial_partitions,
+        );
+        let mut recorder = Recorder::new(members, contract.files, monitor, meter, observer);
+        let profile = SystemProfile::new(contract, &plan.scenario.node)
+            .with_cpu_bandwidth(plan.scenario.cluster.cpu_bandwidth);
+        recorder.checker.set_system_profile(profile);
+        if plan.scenario.exempt.contains_key("linearizable") {
+            recorder.checker.allow_zero_successful_ops();
+        }
+        let disk @ DiskOptions { write, sync, sector_bytes, survive, tear, .. } =
+            plan.scenario.disk;
+        if disk != DiskOptions::fault_free(write, sync, sector_bytes, survive, tear) {
+            recorder.checker.allow_disk_errors();
+        }
+        recorder.misses = MissTracker::new(effective_plan);
+        recorder.assertions = AssertionMonitor::new(plan);
+        World {
+            plan,
+            effective_plan,
+            queue: EventQueue::default(),
+            recorder,
+            held_client_messages: Vec::new(),
+            deadlines,
+            phases: PhaseState::new(plan.scenario.limits.duration),
+            transport: Transport::new(&plan.scenario, contract.link, &rng),
+            has_client_link_faults: plan
+                .faults
+                .iter()
+                .filter_map(|planned| planned.fault.link_selector())
+                .any(|shape| !shape.clients().is_empty()),
+            probes: Arc::new(Probes::new(rng.clone(), cluster.buggify)),
+            steps: Steps::default(),
+            chosen_loss: ChosenLoss::default(),
+            liveness: None,
+            slow_recovery: None,
+            cut_off: None,
+            is_durability_unverified: false,
+            has_protocol_error: false,
+            // A forced membership needs the whole history.
+            prune_at: if effective_plan.forces_membership() { Nanos::MAX } else { PRUNE_AFTER },
+            session: DiagnosticsContext::current(),
+            backtrace: None,
+            rng: RunRng::new(rng, plan.reseed),
+        }
+    }
+
+    /// Removes the next scheduled event from the queue and advances the clock to its time.
+    #[inline]
+    pub(crate) fn step(&mut self) -> Option<ScheduledEvent<M>> {
+        let (now, event) = self.queue.pop()?;
+        self.steps.count(now);
+        self.recorder.set_now(now);
+        Some(event)
+    }
+
+    pub(crate) fn now(&self) -> Nanos {
+        self.queue.now()
+    }
+
+    /// Schedules an event for time `at`, which must not be in the past.
+    #[inline(always)]
+    pub(crate) fn schedule(&mut self, at: Nanos, event: ScheduledEvent<M>) {
+        self.queue.push(at, event);
+    }
+
+    /// Records an event and returns its sequence number, for use as the cause of later events.
+    pub(crate) fn record(&mut self, cause: u64, kind: EventKind) -> u64 {
+        self.record_by(|recorder| recorder.record(cause, kind))
+    }
+
+    /// Marks the start of a call into the code of `node`.
+    #[inline]
+    pub(crate) fn begin_turn(&self, node: NodeId) {
+        self.probes.begin_turn(node, self.phases.is_fault_phase());
+    }
+
+    /// Marks the end of a call into a node's code, and records the results of the assertions,
+    /// coverage points and fault points that it evaluated.
+    #[inline]
+    pub(crate) fn end_turn(&mut self, cause: u64) {
+        if let Some(events) = self.probes.end_turn() {
+            events.into_iter().for_each(|event| _ = self.record(cause, event));
+        }
+    }
+
+    /// Records a Raft event reported by a node, and returns its sequence number.
+    pub(crate) fn record_raft_event(
+        &mut self,
+        cause: u64,
+        node: NodeId,
+        raft_event: RaftEvent,
+    ) -> u64 {
+        self.record_by(|recorder| recorder.record_raft_event(cause, node, raft_event))
+    }
+
+    /// Records an event and schedules the actions that it triggers.
+    #[inline]
+    fn record_by(&mut self, record: impl FnOnce(&mut Recorder<'a>) -> u64) -> u64 {
+        let seq = record(&mut self.recorder);
+        while let Some(triggered) = self.recorder.conditions.take_triggered() {
+            let event = match triggered.action {
+                Action::StartFault(fault) => ScheduledEvent::FaultStart(fault),
+                Action::EndFault(fault) => ScheduledEvent::FaultEnd(fault),
+                Action::StartOperation(index) => ScheduledEvent::OperationTriggered { index },
+            };
+            self.schedule(self.now() + triggered.after, event);
+        }
+        seq
+    }
+
+    /// Calls into the code of `node`, attributing its log records to it and capturing any panic.
+    #[inline(always)]
+    pub(crate) fn call_node<T>(&self, node: NodeId, call: impl FnOnce() -> T) -> Result<T, Panic> {
+        let is_tracked = self.session.tracks_turns() && self.recorder.events.is_observed();
+        if is_tracked {
+            self.session.begin_turn(Turn { node, at: self.now(), events: self.events() });
+        }
+        let result = catch_panic(call);
+        if is_tracked {
+            self.session.end_turn();
+        }
+        result
+    }
+
+    /// Records a panic in the code of `node`.
+    pub(crate) fn record_panic(&mut self, cause: u64, node: NodeId, panic: Panic) {
+        let Panic { place, message, backtrace } = panic;
+        self.backtrace = self.backtrace.take().or(backtrace);
+        self.record(
+            cause,
+            EventKind::Panic { node, panic: Box::new(PanicInfo { place, message }) },
+        );
+    }
+
+    /// Returns the text of a message to include in its send event, or `None` if the caller has not
+    /// requested message contents.
+    #[inline(always)]
+    pub(crate) fn message_contents<S: System<Message = M>>(&self, message: &M) -> Option<Box<str>> {
+        struct Contents<'a, S: System>(&'a S::Message);
+
+        impl<S: System> fmt::Display for Contents<'_, S> {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                S::describe(self.0, f)
+            }
+        }
+
+        if !self.session.wants_message_contents() {
+            return None;
+        }
+        // Recording a trace must not change the run, so a panic here is not a failure.
+        let text = catch_panic(|| format_truncated(Contents::<S>(message), MAX_CONTENTS_BYTES));
+        let text = text.unwrap_or_else(|panic| format!("<`describe` panicked: {}>", panic.message));
+        (!text.is_empty()).then(|| text.into())
+    }
+
+    /// Returns the number of events recorded so far.
+    pub(crate) fn events(&self) -> u64 {
+        self.recorder.events.count()
+    }
+
+    /// Returns the range of node IDs and log indexes that a node may currently use.
+    #[inline]
+    pub(crate) fn bounds(&self) -> Bounds {
+        Bounds { nodes: self.nodes(), events: self.events() }
+    }
+
+    /// Returns `true` if the run will end after the current step, in which case no more node code
+    /// needs to run.
+    #[inline]
+    pub(crate) fn is_aborting(&self) -> bool {
+        self.has_protocol_error || self.events() > self.plan.scenario.limits.events_max
+    }
+
+    /// Advances to `phase` and records the transition.
+    pub(crate) fn enter(&mut self, phase: Phase) {
+        self.phases.enter(phase);
+        let event = self.record(Event::NO_CAUSE, EventKind::Phase { name: phase });
+        self.phases.start_event = event;
+    }
+
+    /// Extends the phase's deadline to at least `time` nanoseconds from now.
+    pub(crate) fn extend_deadline(&mut self, time: Nanos) {
+        self.phases.deadline = self.phases.deadline.max(self.now().saturating_add(time));
+    }
+
+    /// Schedules every planned fault, or registers its trigger.
+    pub(crate) fn schedule_faults(&mut self) {
+        for (number, fault) in (1..).zip(&self.plan.faults) {
+            match &fault.when {
+                Some(when) => self.wait_for(Action::StartFault(number), when, fault.at),
+                None => self.schedule(fault.at, ScheduledEvent::FaultStart(number)),
+            }
+        }
+    }
+
+    /// Arranges for `action` to be performed once `condition` is met. Only future matches at or
+    /// after time `from` count.
+    pub(crate) fn wait_for(&mut self, action: Action, condition: &TriggerCondition, from: Nanos) {
+        self.recorder.conditions.wait(action, condition.clone(), from, &self.recorder.coverage);
+    }
+
+    /// Returns the event that triggered an action, or [`Event::NO_CAUSE`] if none did.
+    pub(crate) fn cause_of(&self, action: Action) -> u64 {
+        self.triggering_event(action).map_or(Event::NO_CAUSE, |event| event.seq)
+    }
+
+    pub(crate) fn triggering_event(&self, action: Action) -> Option<TriggeringEvent> {
+        self.recorder.conditions.triggering_event(action)
+    }
+
+    /// Records the end of a planned fault, and returns the event's sequence number.
+    pub(crate) fn record_fault_end(&mut self, fault: FaultId, name: &'static str) -> u64 {
+        let is_timeout = self.recorder.conditions.cancel(Action::EndFault(fault)).is_some();
+        self.recorder.misses.end(fault, is_timeout);
+        let cause = self.cause_of(Action::EndFault(fault));
+        self.record(cause, EventKind::FaultEnd { fault, name: name.into() })
+    }
+
+    /// Ends the fault phase by healing the network and entering the settle phase. Faults and
+    /// operations whose conditions were never met are recorded as having had no effect.
+    pub(crate) fn end_fault_phase(&mut self) {
+        self.enter(Phase::Settle);
+        self.phases.healed_at = self.now();
+        self.network_mut().heal_all();
+        self.transport.holds.clear();
+        let misses = &mut self.recorder.misses;
+        for (action, seen) in self.recorder.conditions.end_fault_phase() {
+            let reason = MissReason::NotTriggered { seen };
+            match action {
+                Action::StartFault(fault) => misses.record(fault, reason),
+                Action::EndFault(fault) => misses.end(fault, true),
+                Action::StartOperation(index) => misses.record_operation(index, reason),
+            }
+        }
+    }
+
+    /// Switches to the plan's second seed, if it has one and the switch time has been reached.
+    /// Returns `true` if this call made the switch.
+    #[inline]
+    pub(crate) fn switch_seed_if_due(&mut self) -> bool {
+        let switched = self.rng.switch_if_due(self.now());
+        if switched && self.rng.reseeds(RandomSource::Links) {
+            self.transport.network_mut().reseed(self.rng.for_source(RandomSource::Links));
+        }
+        switched
+    }
+
+    /// Reports the current link states, and the nodes that are `paused` or `impaired`, to the
+    /// liveness monitor and the availability meter.
+    pub(crate) fn update_health(&mut self, mut paused: NodeSet, impaired: NodeSet) {
+        let (now, nodes, network) = (self.now(), self.nodes(), self.transport.network());
+        let is_blocked = |from, to| network.is_blocked(now, from, to);
+        self.recorder.liveness.update_link_states(now, nodes, is_blocked);
+        let peers = |node| {
+            (1..=nodes).filter(|&peer| !is_blocked(node, peer) && !is_blocked(peer, node)).collect()
+        };
+        let peers = (1..=nodes).map(peers).collect();
+        let mut is_network_degraded = network.is_degraded();
+        if self.has_client_link_faults {
+            let clients = (1..=self.scenario().cluster.clients).map(client_endpoint);
+            let links = clients.flat_map(|client| (1..=nodes).map(move |node| (client, node)));
+            let mut cuts =
+                links.map(|(client, node)| is_blocked(client, node) || is_blocked(node, client));
+            is_network_degraded |= cuts.clone().any(|is_cut| is_cut);
+            if cuts.all(|is_cut| is_cut) {
+                // To the clients, a cluster that they can't reach is not running.
+                paused = NodeSet::first_n(nodes);
+            }
+        }
+        let health = ClusterHealth { peers, paused, impaired, is_network_degraded };
+        self.recorder.availability.set_health(now, health);
+    }
+
+    pub(crate) fn scenario(&self) -> &'a Scenario {
+        &self.plan.scenario
+    }
+
+    /// Returns the number of nodes, including spares that have not started.
+    pub(crate) fn nodes(&self) -> NodeId {
+        self.transport.nodes()
+    }
+
+    pub(crate) fn network_mut(&mut self) -> &mut Network {
+        self.transport.network_mut()
+    }
+
+    pub(crate) fn monitor(&self) -> &LivenessMonitor {
+        &self.recorder.liveness
+    }
+
+    pub(crate) fn monitor_mut(&mut self) -> &mut LivenessMonitor {
+        &mut self.recorder.liveness
+    }
+
+    pub(crate) fn availability_mut(&mut self) -> &mut AvailabilityMeter {
+        &mut self.recorder.availability
+    }
+
+    pub(crate) fn checker(&self) -> &Checker {
+        &self.recorder.checker
+    }
+
+    pub(crate) fn misses_mut(&mut self) -> &mut MissTracker {
+        &mut self.recorder.misses
+    }
+
+    pub(crate) fn counters_mut(&mut self) -> &mut Counters {
+        &mut self.recorder.counters
+    }
+
+    /// Sends a peer message. If it is dropped immediately, returns the sequence number of the drop
+    /// event.
+    #[inline]
+    pub(crate) fn send(
+        &mut self,
+        (from, to): (NodeId, NodeId),
+        message: M,
+        (summary, contents): (MessageSummary, Option<Box<str>>),
+        report: Option<u64>,
+        cause: u64,
+    ) -> Option<u64>
+    where
+        M: Clone,
+    {
+        let info = self.transport.message_info(&summary);
+        let sent = self.transport.network_mut().send(self.queue.now(), from, to, info);
+        self.confirm_network_faults(from, to, Some(info));
+        let id = MessageId { from, to, number: sent.number };
+        let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary, contents));
+        let (kind, name, corruption) = (summary.kind, summary.name, sent.outcome.corruption);
+        let arrival = Arrival { message: id, kind, name, body: message, cause, report, corruption };
+        let max_bytes = self.plan.scenario.net.message_bytes_max.unwrap_or(u64::MAX);
+        if u64::from(summary.bytes)
+            > max_bytes.min(self.effective_plan.contract.link.max_message_bytes.into())
+        {
+            return Some(self.drop_message(&arrival, DropReason::Size, 0));
+        }
+        if let Some(lost) = sent.outcome.lost {
+            let (reason, fault) = match lost {
+                squall_environment::LossCause::Random => (DropReason::Loss, 0),
+                squall_environment::LossCause::Partition(fault) => (DropReason::Partition, fault),
+                squall_environment::LossCause::Backlog => (DropReason::Queue, 0),
+            };
+            return Some(self.drop_message(&arrival, reason, fault));
+        }
+        if let Some(at) = sent.outcome.duplicate {
+            self.record(cause, EventKind::Duplicate { message: id, kind, name });
+            let copy =
+                Arrival { body: arrival.body.clone(), report: None, corruption: None, ..arrival };
+            self.queue.push(at, ScheduledEvent::Arrival(copy));
+        }
+        if corruption.is_some() {
+            self.record(cause, EventKind::Corrupt { message: id, kind, name });
+        }
+        let at = sent.outcome.arrival.expect("a message that is not lost has an arrival time");
+        self.queue.push(at, ScheduledEvent::Arrival(arrival));
+        None
+    }
+
+    /// Records that the network faults on a link have affected a message. `message` describes a
+    /// message that is being sent; pass `None` for a message that is arriving.
+    #[inline]
+    pub(crate) fn confirm_network_faults(
+        &mut self,
+        from: u64,
+        to: u64,
+        message: Option<MessageInfo>,
+    ) {
+        let (network, misses) = (self.transport.network(), &mut self.recorder.misses);
+        if misses.awaits_message() {
+            network.faults_on_link(from, to, message).for_each(|fault| misses.confirm(fault));
+            if let Some(message) = message {
+                let links = network.permanent_conditions_on_link(from, to, message);
+                links.for_each(|index| misses.confirm_link(index));
+            }
+        }
+    }
+
+    /// Applies `hold` faults to an arriving message. Returns `None` if the message is held back.
+    #[inline]
+    pub(crate) fn apply_holds(&mut self, arrival: Arrival<M>) -> Option<Arrival<M>>
+    where
+        M: Clone,
+    {
+        let Arrival { message, kind, name, cause, .. } = arrival;
+        let Some(hold) = self.transport.holds.iter_mut().find(|hold| hold.message == message)
+        else {
+            return Some(arrival);
+        };
+        let (fault, needs_copy) = (hold.fault, std::mem::take(&mut hold.needs_copy));
+        self.recorder.misses.confirm(fault);
+        if !needs_copy {
+            self.transport.hold(arrival);
+            return None;
+        }
+        self.record(cause, EventKind::Duplicate { message, kind, name });
+        let body = arrival.body.clone();
+        self.transport.hold(Arrival { body, report: None, corruption: None, ..arrival });
+        Some(arrival)
+    }
+
+    /// Records that a message was dropped, and returns the event's sequence number.
+    pub(crate) fn drop_message(
+        &mut self,
+        lost: &Arrival<M>,
+        reason: DropReason,
+        fault: FaultId,
+    ) -> u64 {
+        let Arrival { message, kind, name, cause, .. } = *lost;
+        self.record(cause, EventKind::Drop { message, kind, name, why: reason, fault })
+    }
+
+    /// Records that a message was received, and returns the event's sequence number.
+    pub(crate) fn receive(&mut self, arrival: &Arrival<M>) -> u64 {
+        let Arrival { message, kind, name, cause, .. } = *arrival;
+        self.recorder.counters.reordered += u64::from(self.transport.is_overtaken(message));
+        self.record_by(|recorder| recorder.record_receive(cause, message, kind, name))
+    }
+
+    /// Sends a client's request to a node.
+    pub(crate) fn send_request(
+        &mut self,
+        client: u64,
+        to: NodeId,
+        id: RequestId,
+        request: Request,
+        cause: u64,
+    ) {
+        if let Some(at) = self.send_client_message(client_endpoint(client), to) {
+            self.queue
+                .push(at, ScheduledEvent::Request { to, id, request: Box::new(request), cause });
+        }
+    }
+
+    /// Sends a node's reply to the client that made the request.
+    pub(crate) fn reply(&mut self, from: NodeId, id: RequestId, reply: Reply, cause: u64) {
+        if let Some(at) = self.send_client_message(from, requester_endpoint(id)) {
+            self.queue.push(at, ScheduledEvent::Reply { id, from, reply: Box::new(reply), cause });
+        }
+    }
+
+    /// Sends a request or reply over the network. Returns its arrival time, or `None` if it is
+    /// lost.
+    fn send_client_message(&mut self, from: u64, to: u64) -> Option<Nanos> {
+        self.confirm_network_faults(from, to, Some(REQUEST_BYTES.into()));
+        let now = self.now();
+        self.transport.network_mut().send(now, from, to, REQUEST_BYTES).outcome.arrival
+    }
+
+    /// Applies clogs and partitions to a request or reply that is arriving. Returns `None` if it is
+    /// held back or dropped. Other events are returned unchanged.
+    #[inline(always)]
+    pub(crate) fn filter_client_message(
+        &mut self,
+        event: ScheduledEvent<M>,
+    ) -> Option<ScheduledEvent<M>> {
+        let (from, to) = match event {
+            ScheduledEvent::Request { to, id, .. } => (requester_endpoint(id), to),
+            ScheduledEvent::Reply { from, id, .. } => (from, requester_endpoint(id)),
+            _ => return Some(event),
+        };
+        self.confirm_network_faults(from, to, None);
+        if self.transport.is_delivery_blocked(from, to) {
+            self.held_client_messages.push(event);
+            return None;
+        }
+        self.transport.cut_by(from, to).is_none().then_some(event)
+    }
+
+    /// Retries the delivery of the requests and replies that clogs have held back.
+    pub(crate) fn release_held_client_messages(&mut self) {
+        for event in std::mem::take(&mut self.held_client_messages) {
+            self.schedule(self.now(), event);
+        }
+    }
+
+    /// Returns `true` if the run may continue. Otherwise, ends the run and returns `false`. A run
+    /// ends early if it exceeds an event or step limit (inconclusive), livelocks (a failure), has a
+    /// protocol error, or has any violation while `stop-on-violation` is set.
+    pub(crate) fn is_within_limits(&mut self) -> bool {
+        let limits = &self.plan.scenario.limits;
+        if self.has_protocol_error
+            || limits.stop_on_violation
+                && (self.slow_recovery.is_some() || self.recorder.has_violation(limits.check_max))
+        {
+            return self.cut_off(None);
+        }
+        if self.queue.len() > MAX_SCHEDULED_EVENTS {
+            return self.cut_off(Some(format!(
+                "the nodes scheduled more than {MAX_SCHEDULED_EVENTS} timers and messages at once"
+            )));
+        }
+        let now = || squall_trace::text::format_time(self.queue.now());
+        if self.steps.within_instant > MAX_INSTANT_STEPS {
+            let message = format!(
+                "livelock: the simulation took {MAX_INSTANT_STEPS} steps at {} without time \
+                     advancing",
+                now()
+            );
+            let newest = self.recorder.events.count() - 1;
+            self.fail_liveness(
+                LivenessFailure::new(Liveness::Livelock, message).with_stall_event(Some(newest)),
+            );
+            return false;
+        }
+        let (what, max) = if self.recorder.events.count() > limits.events_max {
+            ("events", limits.events_max)
+        } else if self.steps.total > limits.steps_max {
+            ("steps", limits.steps_max)
+        } else {
+            return true;
+        };
+        let reason = format!(
+            "the run exceeded its limit of {max} {what} at {}; increase `limits.{what}-max`",
+            now()
+        );
+        self.cut_off(Some(reason))
+    }
+
+    /// Ends the run early. Always returns `false`, so that callers can return the result directly.
+    fn cut_off(&mut self, reason: Option<String>) -> bool {
+        self.cut_off = reason;
+        self.recorder.checker.mark_stopped_early();
+        self.phases.enter(Phase::Finished);
+        false
+    }
+
+    /// Records a liveness violation and ends the run.
+    ///
+    /// The violation cites one event as evidence. In order of preference, this is the event at
+    /// which the stall was detected, the invocation of the affected operation, or the start of the
+    /// phase.
+    ///
+    /// If the scenario's baseline conditions can also stall a correct system, the run is
+    /// inconclusive instead, unless the scenario sets `limits.require-progress`.
+    pub(crate) fn fail_liveness(&mut self, failure: LivenessFailure) {
+        let scenario = self.scenario();
+        let is_stall = !matches!(failure.kind, Liveness::Backlog | Liveness::Livelock);
+        let timeout = self.effective_plan.election_timeout();
+        if is_stall
+            && !scenario.limits.require_progress
+            && let Some(obstacle) = obstacle_to_progress(scenario, timeout, &self.rng.original)
+        {
+            let reason =
+                format!("the cluster stalled, but a correct system could also stall: {obstacle}");
+            self.cut_off(Some(reason));
+            return;
+        }
+        if self.recorder.checker.is_history_pruned() {
+            // The invocation to cite may have been pruned, so the run has to be repeated.
+            self.recorder.events.abandon();
+        }
+        let LivenessFailure { kind, message, with_stall_event: since, nodes, ops } = failure;
+        let invoked = |id: &OpId| Some(self.recorder.history.find_operation(*id)?.invoked_seq);
+        let since = since.or_else(|| ops.first().and_then(invoked));
+        let core = vec![since.unwrap_or(self.phases.start_event)];
+        let at = self.now();
+        let violation = Violation { at, ops, nodes, core, ..Violation::new(kind, message) };
+        self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
+        self.liveness.get_or_insert(violation);
+        self.phases.enter(Phase::Finished);
+    }
+
+    /// Records that the final durability check had to read the keys back, but no quorum was left.
+    pub(crate) fn mark_durability_unverified(&mut self) {
+        self.is_durability_unverified = true;
+    }
+
+    /// Records a violation if a recovery has exceeded `expect.recovery.max`. The run continues.
+    pub(crate) fn check_recovery_time(&mut self) {
+        let Some(violation) = self.recorder.availability.take_slow_recovery() else { return };
+        // A failing run must have its full history.
+        if self.recorder.checker.is_history_pruned() {
+            self.recorder.events.abandon();
+        }
+        self.prune_at = Nanos::MAX;
+        self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
+        self.slow_recovery = Some(violation);
+    }
+
+    /// Returns the limits for the linearizability search. These include whether the search may try
+    /// the Raft log order as a candidate linearization, which is chosen at random for each seed.
+    fn check_limits(&self) -> SearchLimits {
+        let limits = &self.plan.scenario.limits;
+        let witness =
+            self.rng.original.stream(StreamKey::LogOrder).with_probability(limits.witness);
+        SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
+    }
+
+    /// Disables history pruning, because this run repeats one that was abandoned after `observed`
+    /// events.
+    pub(crate) fn disable_pruning(&mut self, observed: u64) {
+        self.recorder.events.already_observed = observed;
+        self.prune_at = Nanos::MAX;
+    }
+
+    /// Drops checked operations and compacted log entries from the checker, if pruning is due.
+    ///
+    /// Without pruning, memory use would grow with the length of the run. Pruning records no events
+    /// and doesn't affect any random choice, so the trace is the same with and without it. If an
+    /// already pruned run can no longer pass, this ends it early so that it can be repeated with
+    /// its full history.
+    pub(crate) fn prune(&mut self) {
+        if self.now() <= self.prune_at || self.scenario().limits.stop_on_violation {
+            return;
+        }
+        self.prune_at = self.now() + PRUNE_INTERVAL;
+        let limits = self.check_limits();
+        // Compacted entries can reappear, because the log is deleted in whole segments and a crash
+        // can undo the last compaction.
+        let compacted_max = self.effective_plan.compacted_entries_max();
+        let checker = &mut self.recorder.checker;
+        if checker.can_still_pass() {
+            checker.prune_history(&mut self.recorder.history, limits, compacted_max);
+        } else if checker.is_history_pruned() {
+            self.recorder.events.abandon();
+            self.phases.enter(Phase::Finished);
+        }
+    }
+
+    /// Updates the statistics after a crash.
+    pub(crate) fn count_loss(&mut self, loss: &squall_environment::PowerLossReport) {
+        self.chosen_loss.outcomes = self.chosen_loss.outcomes.max(loss.outcomes);
+        self.recorder.counters.lost_names += u64::from(loss.lost_names);
+    }
+
+    /// Records which effect the node would have performed next had it not lost power. The
+    /// exhaustive crash test uses this to skip equivalent crash points.
+    pub(crate) fn set_next_effect(&mut self, next: Option<EffectKind>) {
+        self.chosen_loss.next_effect = next;
+    }
+
+    /// Returns the name of each invariant and liveness check, and whether the run exercised it. The
+    /// `recovery` check is only included if the scenario limits recovery times.
+    fn exercised_checks(
+        &self,
+        seen: ExercisedChecks,
+        availability: &Availability,
+    ) -> Vec<(&'static str, bool)> {
+        let mut checks = self.recorder.checker.exercise_status_by_check(seen);
+        for (check, was_exercised) in &mut checks {
+            *was_exercised &= !(self.is_durability_unverified && *check == "durability");
+        }
+        let has_lost_quorum = availability.waivers.contains_key(&ProgressWaiver::QuorumLost);
+        let had_to_settle = self.phases.healed_at > 0 && !has_lost_quorum;
+        let was_required = had_to_settle || self.recorder.counters.demands > 0;
+        checks.push(("liveness", was_required && !availability.has_excused_outage));
+        if self.scenario().recovery.iter().next().is_some() {
+            let was_timed = availability.recoveries.count() > 0;
+            checks.push(("recovery", was_timed && !availability.has_untimed_recovery));
+        }
+        checks
+    }
+
+    /// Runs the final checks and builds the report. If the run must be repeated without pruning the
+    /// history, also returns the length and hash of the events that the observer has already
+    /// received.
+    pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
+        let at = self.queue.now();
+        let availability = self.recorder.availability.finish(at);
+        self.check_recovery_time();
+        let may_test_nothing = self.scenario().exempt.contains_key("linearizable");
+        let history = std::mem::take(&mut self.recorder.history).finish();
+        let is_complete = self.phases.healed_at > 0;
+        let misses =
+            std::mem::take(&mut self.recorder.misses).finish(self.effective_plan, is_complete);
+        let mut counters = self.recorder.counters.clone();
+        for fault in misses.faults.iter().filter(|fault| !fault.partial) {
+            match (fault.unsupported, fault.optional) {
+                (true, _) => counters.outside += 1,
+                (false, true) => counters.missed_optional += 1,
+                (false, false) => counters.missed += 1,
+            }
+        }
+        let mut exercised = self.recorder.exercised;
+        exercised.finish(&history);
+        let mut checks = self.exercised_checks(exercised, &availability);
+        let raft_events = self.recorder.checker.reported_raft_events();
+        let undetectable = self.recorder.checker.undetectable_signatures().collect();
+        counters.mark_reported(raft_events);
+        let limits = self.check_limits();
+        let has_pruned = self.recorder.checker.is_history_pruned();
+        let checked = self.recorder.checker.finish(&history, limits);
+        let AssertionResults { violations: failed_assertions, undecided } =
+            std::mem::take(&mut self.recorder.assertions).finish();
+        if has_pruned && (checked != Verdict::Pass || !failed_assertions.is_empty()) {
+            self.recorder.events.abandon();
+        }
+        let (mut found, unchecked) = match checked {
+            Verdict::Pass => (Vec::new(), None),
+            Verdict::Fail(found) => (found, None),
+            Verdict::Unknown(reason) => (Vec::new(), Some(reason)),
+        };
+        self.recorder.events.add_violations(&found);
+        self.recorder.events.add_violations(&failed_assertions);
+        let (hash, events) = (self.recorder.events.hash(), self.recorder.events.count());
+        found.extend(self.liveness.into_iter().chain(self.slow_recovery).chain(failed_assertions));
+        let has_assertions = !self.plan.scenario.assertions.is_empty();
+        checks.extend(has_assertions.then_some(("assertion", undecided.is_none())));
+        let verdict = if found.is_empty() {
+            let is_vacuous = exercised.is_nothing_exercised() && !may_test_nothing;
+            let vacuous = || is_vacuous.then(|| NOTHING_TESTED_MESSAGE.to_owned());
+            let reason = self.cut_off.or_else(|| misses.inconclusive_reason());
+            reason
+                .or(unchecked)
+                .or(undecided)
+                .or_else(vacuous)
+                .map_or(Verdict::Pass, Verdict::Unknown)
+        } else {
+            Verdict::Fail(found)
+        };
+        let report = RunReport {
+            verdict,
+            hash,
+            events,
+            steps: self.steps.total,
+            end_time: at,
+            counters,
+            coverage: self.recorder.coverage.reached_points(),
+            application_coverage: self.recorder.coverage.application_points().clone(),
+            exercised: checks,
+            raft_events,
+            undetectable,
+            backtrace: self.backtrace,
+            history: (!has_pruned).then_some(history),
+            recovery: self.phases.recovery,
+            availability,
+            missed: misses.faults,
+            missed_operations: misses.operations,
+            fault_kinds: misses.fault_kinds,
+            crash_outcomes: self.chosen_loss.outcomes,
+            next_effect: self.chosen_loss.next_effect,
+            unsupported: self.effective_plan.unsupported.clone(),
+            knobs: self.plan.knobs.clone(),
+        };
+        (report, self.recorder.events.abandoned)
+    }
+}
+
+/// Returns the initial voters.
+pub(crate) fn initial_voters(plan: &Plan) -> NodeSet {
+    NodeSet::first_n(plan.scenario.cluster.nodes)
+}
+
+/// Returns the initial learners.
+pub(crate) fn initial_learners(plan: &Plan) -> NodeSet {
+    let cluster = &plan.scenario.cluster;
+    NodeSet::first_n(cluster.nodes + cluster.learners).difference(initial_voters(plan))
+}
+
+/// An entry in the simulation's event queue.
+pub(crate) enum ScheduledEvent<M> {
+    /// A peer message reaches its receiver.
+    Arrival(Arrival<M>),
+    /// A request reaches a node.
+    Request { to: NodeId, id: RequestId, request: Box<Request>, cause: u64 },
+    /// A reply reaches a client or the nemesis.
+    Reply { id: RequestId, from: NodeId, reply: Box<Reply>, cause: u64 },
+    /// An event for one incarnation of a node. It is ignored if that incarnation has ended.
+    Node { node: NodeId, incarnation: u64, event: ScheduledNodeEvent<M> },
+    /// A client wakes up to start an operation, retry or time out.
+    Client { client: ClientId },
+    /// The `when` condition of the scripted operation at this index has been met.
+    OperationTriggered { index: usize },
+    /// The nemesis retries an administrative request.
+    Admin { index: usize },
+    /// The disks are backed up for a later `restore` fault.
+    Backup(FaultId),
+    /// A planned fault starts.
+    FaultStart(FaultId),
+    /// A planned fault ends.
+    FaultEnd(FaultId),
+    /// A flapping partition toggles.
+    Flap { fault: FaultId },
+    /// A crashed node restarts.
+    Restart { node: NodeId, incarnation: u64 },
+    /// A node that was removed from the cluster restarts, provided that another node still
+    /// considers it a member.
+    Recall { node: NodeId, incarnation: u64 },
+    /// The simulation checks whether the current phase is complete.
+    PhaseCheck,
+    /// The periodic liveness check runs.
+    LivenessCheck,
+}
+
+/// A scheduled event for a running node.
+pub(crate) enum ScheduledNodeEvent<M> {
+    /// A timer fires.
+    Timer { generation: u64 },
+    /// The node resumes, because a blocking disk operation has completed or its accumulated write
+    /// and CPU latency has elapsed.
+    EffectDone,
+    /// The latency of an asynchronous disk operation has elapsed.
+    Submitted,
+    /// The transport reports a delivery result or a change in link state.
+    Notice { input: Box<Input<M>>, cause: u64 },
+    /// A node in a crash loop is due to crash again.
+    CrashAgain,
+    /// The deadline for a graceful stop expires.
+    StopOverdue,
+}
+
+/// Returns a client's network address. Client addresses are higher than all node IDs.
+pub(crate) fn client_endpoint(client: u64) -> u64 {
+    FIRST_CLIENT_ADDRESS + client
+}
+
+/// Returns the network address of the client that made a request.
+fn requester_endpoint(id: RequestId) -> u64 {
+    client_endpoint(OpId::from_request_id(id).client)
+}
+
+/// Packs a client id, an operation number and an attempt number into a request id.
+pub(crate) fn request_id(client: u64, number: u64, attempt: u32) -> RequestId {
+    assert!(client < 1 << 24 && number < 1 << 28, "too many clients or operations");
+    OpId { client, number }.request_id(attempt)
+}
+
+/// Unpacks a request id into its client id, operation number and attempt number.
+pub(crate) fn split_request_id(id: RequestId) -> (u64, u64, u32) {
+    let OpId { client, number } = OpId::from_request_id(id);
+    (client, number, (id & 0xfff) as u32)
+}
+
+/// Counts simulation steps, in total and at the current instant.
+#[derive(Default)]
+struct Steps {
+    total: u64,
+    /// The virtual time of the latest step.
+    instant: Nanos,
+    within_instant: u64,
+}
+
+impl Steps {
+    fn count(&mut self, now: Nanos) {
+        self.total += 1;
+        self.within_instant = if now == self.instant { self.within_instant + 1 } else { 0 };
+        self.instant = now;
+    }
+}
+
+/// The verdict and statistics of a run.
+#[derive(Clone, Debug)]
+pub struct RunReport {
+    /// Whether the run passed, failed or was inconclusive.
+    pub verdict: Verdict,
+    /// The hash of all events. Identical runs have identical hashes.
+    pub hash: u64,
+    /// The number of events recorded.
+    pub events: u64,
+    /// The number of simulation steps, one per entry taken from the event queue.
+    pub steps: u64,
+    /// The virtual time at which the run ended, in nanoseconds.
+    pub end_time: Nanos,
+    /// Counts of notable events in the run, such as crashes, elections and lost messages.
+    pub counters: Counters,
+    /// The coverage points that the run reached.
+    pub coverage: Vec<ReachedPoint>,
+    /// The hit count of each `sometimes!` and `buggify!` macro in application code, keyed by
+    /// `app/NAME` and `buggify/NAME` respectively. A `sometimes!` that was evaluated but never true
+    /// has a count of 0.
+    pub application_coverage: BTreeMap<String, u32>,
+    /// The name of each check, and whether the run produced anything for it to verify.
+    pub exercised: Vec<(&'static str, bool)>,
+    /// The kinds of Raft event that the system declared or emitted.
+    pub raft_events: RaftEventKinds,
+    /// The failure signatures that this run could not have detected, because they depend on Raft
+    /// events that the system doesn't report.
+    pub undetectable: Vec<String>,
+    /// The backtrace of the first panic in a node, if there was one and `RUST_BACKTRACE` is set.
+    pub backtrace: Option<Arc<Backtrace>>,
+    /// The client history, or `None` if it was pruned to save memory. Failing runs always keep
+    /// their full history.
+    pub history: Option<History>,
+    /// The virtual time, in nanoseconds, that the cluster took to converge after the faults ended,
+    /// or 0 if it did not converge.
+    pub recovery: Nanos,
+    /// The outages and recoveries that the clients observed.
+    pub availability: Availability,
+    /// The planned faults that had no effect.
+    pub missed: Vec<MissedFault>,
+    /// The scripted operations that never started or are unsupported.
+    pub missed_operations: Vec<MissedOperation>,
+    /// For each kind of fault in the plan, such as `clog` or `disk/bit-rot`, whether at least one
+    /// fault of that kind had an effect. Faults that the system doesn't support are omitted.
+    pub fault_kinds: BTreeMap<String, bool>,
+    /// The number of disk states that the power failure under test could have left. Used by the
+    /// exhaustive crash test.
+    ///
+    /// This is 0 unless the plan specifies the disk state that results from a power failure.
+    pub crash_outcomes: u64,
+    /// The effect that the node would have performed immediately after the power failure under
+    /// test, if any. The exhaustive crash test uses this to skip equivalent crash points.
+    ///
+    /// This is set only if the plan specifies the disk state that results from the power failure.
+    pub next_effect: Option<EffectKind>,
+    /// The settings and faults that were skipped because the system doesn't support them, with
+    /// their counts.
+    pub unsupported: BTreeMap<UnsupportedFeature, u64>,
+    /// The parameters that were randomly chosen for this seed, such as fault rates. Copied from
+    /// [`squall_scenario::Plan::knobs`].
+    pub knobs: Vec<(String, u64)>,
+}
+
+/// Details of a power failure for which the plan specified the resulting disk state. Used by the
+/// exhaustive crash test.
+#[derive(Default)]
+struct ChosenLoss {
+    outcomes: u64,
+    next_effect: Option<EffectKind>,
+}
+
+/// The run's source of randomness, which can switch to a second seed partway through (see
+/// [`crate::explore`]).
+pub(crate) struct RunRng {
+    /// The RNG for the run's original seed, even after a switch.
+    pub(crate) original: KeyedRng,
+    /// The RNG for the second seed, once the switch has happened.
+    branch: Option<KeyedRng>,
+    reseed: Option<Reseed>,
+}
+
+impl RunRng {
+    pub(crate) fn new(original: KeyedRng, reseed: Option<Reseed>) -> Self {
+        RunRng { original, branch: None, reseed }
+    }
+
+    /// Returns the RNG that is currently in use for the given source of randomness.
+    pub(crate) fn for_source(&self, source: RandomSource) -> &KeyedRng {
+        match &self.branch {
+            Some(branch) if self.reseeds(source) => branch,
+            _ => &self.original,
+        }
+    }
+
+    /// Switches to the second seed if the switch time has been reached. Returns `true` if this call
+    /// made the switch.
+    #[inline]
+    pub(crate) fn switch_if_due(&mut self, now: Nanos) -> bool {
+        let due = self.reseed.filter(|reseed| self.branch.is_none() && now >= reseed.at);
+        if let Some(reseed) = due {
+            self.branch = Some(KeyedRng::new(reseed.seed));
+        }
+        due.is_some()
+    }
+
+    /// Returns `true` if the plan switches the given source of randomness to a second seed during
+    /// the run.
+    pub(crate) fn reseeds(&self, source: RandomSource) -> bool {
+        self.reseed.is_some_and(|reseed| reseed.only.is_none_or(|only| only == source))
+    }
+}

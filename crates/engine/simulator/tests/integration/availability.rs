@@ -1,0 +1,344 @@
+//! Tests of outage and recovery reporting, of when the cluster is required to make progress, and of
+//! permanently lost nodes.
+
+use squall_bugs::{InjectionPoint, NodeEffect};
+use squall_node::RaftNode;
+use squall_scenario::{Plan, parse_scenario};
+use squall_simulator::{ProgressWaiver, RunReport};
+use squall_system::options::{MILLISECOND, SECOND};
+use squall_system::{MessageKind, Nanos, NodeId, RaftEventKind, Reply, System};
+use squall_trace::{EventKind, Phase, Verdict};
+
+use crate::partial_reports::Reticent;
+
+/// Scenario settings for three nodes and two slow clients, which keep the runs fast.
+const SMALL: &str = r#"
+    about = "A test."
+    cluster.nodes = 3
+    cluster.clients = 2
+    workload.pace = { closed = { think = "30ms" } }
+"#;
+
+/// A scenario that raises the followers' election timeout to 2 s and then crashes the leader.
+const SLOW_FAILOVER: &str = r#"
+    limits = { duration = "8s" }
+    fault = [
+        { transfer = { at = "1s", to = "n1" }, optional = true },
+        { restart = { at = "1500ms", for = "10ms", node = "n2", setup = { election-ticks = 200 } } },
+        { restart = { at = "2s", for = "10ms", node = "n3", setup = { election-ticks = 200 } } },
+        { crash = { at = "3s", for = "5s", node = "n1", how = "kill" } },
+    ]
+"#;
+
+/// Drops all vote responses after the first term, so that no failover succeeds.
+const NO_FAILOVER: InjectionPoint = InjectionPoint::Effects(|_, effects| {
+    effects.retain(|effect| match effect {
+        NodeEffect::Send { message, .. } => {
+            RaftNode::summary(message).kind != MessageKind::VoteResponse || message.term == 1
+        }
+        _ => true,
+    });
+});
+
+fn plan(text: &str, seed: u64) -> Plan {
+    let scenario = parse_scenario("test.toml", &format!("{SMALL}\n{text}"), &[]);
+    squall_simulator::build_plan(
+        &scenario.unwrap_or_else(|error| panic!("{}", error.render(false))),
+        seed,
+    )
+}
+
+fn run(text: &str, seed: u64) -> RunReport {
+    squall_bugs::run(&plan(text, seed), &mut |_| {})
+}
+
+fn run_with(bug: InjectionPoint, text: &str) -> RunReport {
+    squall_bugs::run_with_injection(bug, &plan(text, 1), &mut |_| {})
+}
+
+fn signature(report: &RunReport) -> String {
+    report.verdict.signature().unwrap_or_else(|| format!("{:?}", report.verdict))
+}
+
+fn outages(report: &RunReport) -> [Nanos; 2] {
+    let availability = &report.availability;
+    [availability.longest_read_outage, availability.longest_write_outage]
+        .map(|outage| outage.expect("clients sent reads and writes").duration)
+}
+
+fn waived(report: &RunReport, waiver: ProgressWaiver) -> Nanos {
+    report.availability.waivers.get(&waiver).copied().unwrap_or(0)
+}
+
+fn is_exercised(report: &RunReport, check: &'static str) -> bool {
+    report.exercised.contains(&(check, true))
+}
+
+#[test]
+fn failover_is_an_outage_and_a_recovery() {
+    let report = run(SLOW_FAILOVER, 1);
+    assert_eq!(report.verdict, Verdict::Pass);
+    let longest = outages(&report).into_iter().max();
+    assert!((Some(2 * SECOND)..Some(5 * SECOND)).contains(&longest), "{:?}", report.availability);
+    assert!(report.availability.recoveries.quantile_lower_bound(1_000) > Some(1_500 * MILLISECOND));
+}
+
+#[test]
+fn slow_recovery_fails_its_run_and_can_be_shrunk() {
+    let plan = plan(&format!("expect.recovery.max = '1s'\n{SLOW_FAILOVER}"), 1);
+    let mut run = squall_bugs::run;
+    let small = squall_simulator::shrink::shrink(
+        &plan,
+        "recovery/slow",
+        u64::MAX,
+        &mut run,
+        &mut |progress| progress.runs < 40,
+    );
+    let small = small.expect("the run exceeds the bound");
+    assert!(small.size[1].events < small.size[0].events, "{:?}", small.size);
+}
+
+#[test]
+fn link_faults_do_not_silently_disable_the_recovery_bound() {
+    let with = |conditions: &str, limits: &str| {
+        let links =
+            format!("fault = [{{ links = {{ at = '2500ms', for = '5s', {conditions} }} }},");
+        let text = SLOW_FAILOVER.replace("fault = [", &links).replace("limits = {", limits);
+        run(&format!("expect.recovery.max = '1s'\n{text}"), 1)
+    };
+    for harmless in ["duplicate = 0.01", "delay = '2ms'"] {
+        assert_eq!(signature(&with(harmless, "limits = {")), "recovery/slow", "{harmless}");
+    }
+    let lossy = with("loss = 0.01", "limits = {");
+    assert!(lossy.verdict == Verdict::Pass && !is_exercised(&lossy, "recovery"));
+    let required = with("loss = 0.01", "limits = { require-progress = true,");
+    assert_eq!(signature(&required), "recovery/slow");
+}
+
+#[test]
+fn durability_is_not_exercised_if_no_quorum_can_read_the_writes_back() {
+    let text = "limits.duration = '2s'\nfault = [\
+        { destroy = { at = '1s', node = 'n1' } }, { destroy = { at = '1s', node = 'n2' } }]";
+    assert!(is_exercised(&run(text, 1), "durability"), "the disks account for every write");
+    // This profile acknowledges writes without their log index.
+    let text = format!(
+        "profile = 'raftexample'\nworkload.sessions = false\nworkload.mix = {{ put = 1 }}\n{text}"
+    );
+    let report = run(&text, 1);
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert!(!is_exercised(&report, "durability"));
+}
+
+#[test]
+fn waiting_without_a_quorum_is_not_an_outage() {
+    for fault in [
+        "crash = { at = '1s', for = '2s', target = 'all' }",
+        "pause = { at = '1s', for = '2s', target = 'all' }",
+        "partition = { at = '1s', for = '2s', groups = [['n1'], ['n2'], ['n3']] }",
+        "clog = { at = '1s', for = '2s', groups = [['n1'], ['n2'], ['n3']] }",
+        "partition = { at = '1s', for = '2s', groups = [['c1', 'c2'], ['n1', 'n2', 'n3']] }",
+        "links = { at = '1s', for = '2s', loss = 1.0 }",
+    ] {
+        let text =
+            format!("limits.duration = '4s'\nexpect.recovery.max = '1s'\n[[fault]]\n{fault}");
+        let report = run(&text, 1);
+        assert_eq!(report.verdict, Verdict::Pass, "{fault}");
+        assert!(outages(&report).iter().all(|t| *t < SECOND), "{fault}: {:?}", outages(&report));
+    }
+}
+
+#[test]
+fn excused_outage_is_reported_and_can_be_made_a_failure() {
+    // The leader keeps its connection to no follower, and every later election fails.
+    let partition = "partition = { at = '1s', for = '5s', shape = 'isolate-leader' }";
+    let restart =
+        "restart = { at = '0s', for = '1ms', target = 'all', setup = { pre-vote = false } }";
+    let stall = "disk = { at = '1s', for = '5s', target = 'all', what = 'stall' }";
+    for (text, waiver) in [
+        (format!("node.pre-vote = false\nfault = [{{ {partition} }}]"), ProgressWaiver::Contract),
+        (format!("fault = [{{ {restart} }}, {{ {partition} }}]"), ProgressWaiver::Settings),
+        (format!("fault = [{{ {stall} }}]"), ProgressWaiver::Fault),
+    ] {
+        let text = format!("{text}\n[limits]\nduration = '6s'\nsettle = '2s'\n");
+        let excused = run_with(NO_FAILOVER, &text);
+        assert!(excused.end_time > 6 * SECOND, "{waiver:?}: {:?}", excused.verdict);
+        assert!(outages(&excused)[1] > 4 * SECOND, "{waiver:?}: {:?}", outages(&excused));
+        assert!(waived(&excused, waiver) > 4 * SECOND, "{:?}", excused.availability);
+        assert!(excused.availability.has_excused_outage && !is_exercised(&excused, "liveness"));
+        let required = run_with(NO_FAILOVER, &format!("{text}require-progress = true"));
+        assert!(signature(&required).starts_with("liveness/no-"), "{:?}", required.verdict);
+        assert!(required.end_time < 5 * SECOND && required.availability.waivers.is_empty());
+    }
+}
+
+#[test]
+fn long_downtime_does_not_excuse_a_system_without_pre_vote() {
+    let text = "node.pre-vote = false\nlimits.duration = '12s'\n\
+                fault = [{ crash = { at = '1s', for = '11s', target = 'leader' } }]";
+    let stuck = run_with(NO_FAILOVER, text);
+    assert!(signature(&stuck).starts_with("liveness/no-") && stuck.end_time < 11 * SECOND);
+    assert_eq!(run(text, 1).verdict, Verdict::Pass);
+}
+
+#[test]
+fn deadlines_follow_a_longer_election_timeout() {
+    for (ticks, crash, duration) in [(100, "4s", "6s"), (1_500, "35s", "36s")] {
+        let text = format!(
+            "limits.duration = '{duration}'\nworkload.mix = {{ get = 1, put = 1 }}\nfault = [\n\
+             {{ restart = {{ at = '100ms', for = '10ms', target = 'all', setup = {{ election-ticks = {ticks} }} }} }},\n\
+             {{ crash = {{ at = '{crash}', for = '2s', target = 'leader', how = 'kill' }} }}]"
+        );
+        assert_eq!(run(&text, 1).verdict, Verdict::Pass, "{ticks} ticks");
+    }
+}
+
+#[test]
+fn later_restart_does_not_relax_the_current_bound() {
+    let text = "limits.duration = '8s'\nfault = [\n\
+        { crash = { at = '1s', for = '6s', target = 'leader' } },\n\
+        { restart = { at = '7500ms', for = '1ms', target = 'all', setup = { election-ticks = 900 } } }]";
+    let report = run_with(NO_FAILOVER, text);
+    assert!(signature(&report).starts_with("liveness/no-"), "{:?}", report.verdict);
+    assert!(report.end_time < 5 * SECOND, "{}", report.end_time);
+}
+
+/// Runs a plan, and returns its report and the nodes that started after the time `after`.
+fn starts_after(plan: &Plan, after: Nanos) -> (RunReport, Vec<NodeId>) {
+    let mut started = Vec::new();
+    let report = squall_bugs::run(plan, &mut |event| match event.kind {
+        EventKind::Start { node, .. } if event.at > after => started.push(node),
+        _ => {}
+    });
+    (report, started)
+}
+
+#[test]
+fn destroyed_node_is_not_restarted() {
+    let crash = "{ crash = { at = '900ms', for = '500ms', node = 'n2' } }, ";
+    for earlier in ["", crash] {
+        let text = format!(
+            "limits.duration = '2s'\nfault = [{earlier}{{ destroy = {{ at = '1s', node = 'n2' }} }}]"
+        );
+        let (report, started) = starts_after(&plan(&text, 1), 0);
+        assert_eq!((report.verdict, started), (Verdict::Pass, Vec::new()));
+    }
+}
+
+#[test]
+fn healing_does_not_rescue_a_cluster_that_needs_a_destroyed_node() {
+    // Only n1 can win an election.
+    let needs_n1 = InjectionPoint::Effects(|_, effects| {
+        effects.retain(|effect| match effect {
+            NodeEffect::Send { message, .. } => {
+                RaftNode::summary(message).kind != MessageKind::PreVoteResponse || message.to == 1
+            }
+            _ => true,
+        });
+    });
+    let settings = "limits.duration = '2s'\nnode.check-spec = false";
+    let with = |fault| run_with(needs_n1, &format!("{settings}\n[[fault]]\n{fault}"));
+    assert_eq!(with("crash = { at = '1s', for = '9s', node = 'n1' }").verdict, Verdict::Pass);
+    assert_eq!(signature(&with("destroy = { at = '1s', node = 'n1' }")), "liveness/no-leader");
+}
+
+#[test]
+fn losing_the_quorum_waives_progress() {
+    let text = "limits.duration = '2s'\nfault = [\n\
+        { destroy = { at = '1s', node = 'n1' } }, { destroy = { at = '1s', node = 'n2' } }]";
+    let report = run(text, 1);
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert!(waived(&report, ProgressWaiver::QuorumLost) > 0 && !is_exercised(&report, "liveness"));
+}
+
+#[test]
+fn partial_heal_waives_progress_if_the_quorum_needs_a_damaged_node() {
+    let text = "budget.data-loss = 1\n\
+        limits = { duration = '2s', heal = 'quorum' }\nfault = [\n\
+        { disk = { at = '500ms', for = '100ms', node = 'n2', what = 'unreadable' } },\n\
+        { reconfigure = { at = '1s', for = '500ms', remove = ['n3'] } }]";
+    let report = run(text, 1);
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert!(waived(&report, ProgressWaiver::QuorumLost) > 0);
+}
+
+#[test]
+fn removed_node_that_disrupts_elections_is_isolated_before_the_run_fails() {
+    let text = "limits = { duration = '3s', settle = '3s' }\n\
+        node = { pre-vote = false, check-quorum = false }\nfault = [\n\
+        { restart = { at = '500ms', for = '2s', node = 'n3', setup = { election-ticks = 2, heartbeat-ticks = 1 } } },\n\
+        { reconfigure = { at = '1s', for = '1s', remove = ['n3'] } }]";
+    assert_eq!(run(text, 1).verdict, Verdict::Pass);
+}
+
+#[test]
+fn disruptive_node_is_also_isolated_if_restarts_disabled_pre_vote() {
+    let text = "limits = { duration = '6s', settle = '3s' }\nfault = [\n\
+        { restart = { at = '100ms', for = '50ms', node = 'n1', setup = { pre-vote = false, check-quorum = false } } },\n\
+        { restart = { at = '200ms', for = '50ms', node = 'n2', setup = { pre-vote = false, check-quorum = false } } },\n\
+        { restart = { at = '1500ms', for = '2s', node = 'n3', setup = { pre-vote = false, check-quorum = false, election-ticks = 2, heartbeat-ticks = 1 } } },\n\
+        { reconfigure = { at = '2s', for = '1s', remove = ['n3'] } }]";
+    assert_eq!(run(text, 1).verdict, Verdict::Pass);
+}
+
+#[test]
+fn stall_is_inconclusive_if_most_messages_are_held_longer_than_an_election() {
+    let text = "limits = { duration = '1ms', settle = '1s' }\n\
+        net = { reorder = 1.0, reorder-hold = '5s' }";
+    let verdict = run(text, 1).verdict;
+    assert!(matches!(&verdict, Verdict::Unknown(why) if why.contains("too slow")), "{verdict:?}");
+}
+
+#[test]
+fn forced_member_takes_over_from_the_lost_nodes() {
+    let removal = "{ reconfigure = { at = '1s', remove = 'n3' } }";
+    let partition = "{ partition = { at = '1s', for = '1s', shape = 'isolate-n3' } }";
+    for (earlier, seed) in [(removal, 1), (removal, 2), (partition, 1), (partition, 2)] {
+        let text = format!(
+            "limits.duration = '4s'\nfault = [{earlier},\n\
+             {{ crash = {{ at = '1900ms', for = '1s', node = 'n1' }} }},\n\
+             {{ crash = {{ at = '1900ms', for = '1s', node = 'n2' }} }},\n\
+             {{ restart = {{ at = '2s', for = '100ms', node = 'n3', setup = {{ members = ['n3'] }} }} }}]"
+        );
+        let (report, started) = starts_after(&plan(&text, seed), 0);
+        assert_eq!((&report.verdict, started), (&Verdict::Pass, vec![3]), "{earlier}, seed {seed}");
+        assert!(is_exercised(&report, "liveness"));
+    }
+}
+
+#[test]
+fn forced_membership_does_not_excuse_later_violations() {
+    let text = "inject-bug = 'send-before-persist'\ndisk.sync = '20ms'\nlimits.duration = '2s'\nfault = [\n\
+        { restart = { at = '1ms', for = '1ms', target = 'all', setup = { members = ['n1', 'n2'] } } }]";
+    assert_eq!(signature(&run(text, 1)), "commit-quorum/not-durable");
+}
+
+#[test]
+fn membership_follows_requests_if_the_system_does_not_report_it() {
+    let text = "cluster.spares = 2\nlimits.duration = '4s'\nfault = [\n\
+        { reconfigure = { at = '1s', add = ['n4', 'n5'] } },\n\
+        { reconfigure = { at = '2s', remove = ['n1', 'n2'] } }]";
+    let report = Reticent::run(&plan(text, 1), &[RaftEventKind::Role]);
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert!(is_exercised(&report, "liveness") && is_exercised(&report, "durability"));
+}
+
+#[test]
+fn write_without_an_index_is_read_back_after_a_power_failure() {
+    let hide_indexes = InjectionPoint::Effects(|_, effects| {
+        for effect in effects {
+            if let NodeEffect::Reply { reply: Reply::Ok { index, .. }, .. } = effect {
+                *index = 0;
+            }
+        }
+    });
+    let (mut phase, mut reads) = (Phase::Faults, 0);
+    let plan = plan("limits.duration = '1s'", 1);
+    let report =
+        squall_bugs::run_with_injection(hide_indexes, &plan, &mut |event| match event.kind {
+            EventKind::Phase { name } => phase = name,
+            EventKind::Invoke { .. } if phase == Phase::DurabilityCheck => reads += 1,
+            _ => {}
+        });
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert!(reads > 0 && is_exercised(&report, "durability"));
+}

@@ -1,0 +1,76 @@
+//! Tests that a run correctly reports which checks it exercised. Covers both the reference node and
+//! a node that emits almost no Raft events.
+
+use squall_bugs::{InjectionPoint, NodeEffect};
+use squall_scenario::Scenario;
+use squall_system::RaftEvent;
+use squall_trace::Verdict;
+
+/// Suppresses all Raft events except role changes.
+const NO_NOTES: InjectionPoint = InjectionPoint::Effects(|_, effects| {
+    effects.retain(|effect| match effect {
+        NodeEffect::RaftEvent(raft_event) => matches!(raft_event, RaftEvent::Role { .. }),
+        _ => true,
+    });
+});
+
+fn report(text: &str, bug: Option<InjectionPoint>) -> squall_simulator::RunReport {
+    let text = format!("about = \"a test\"\n{text}");
+    let scenario: Scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    let plan = squall_simulator::build_plan(&scenario, 1);
+    match bug {
+        None => squall_bugs::run(&plan, &mut |_| {}),
+        Some(bug) => squall_bugs::run_with_injection(bug, &plan, &mut |_| {}),
+    }
+}
+
+fn idle(report: &squall_simulator::RunReport) -> Vec<&'static str> {
+    report.exercised.iter().filter(|(_, fed)| !fed).map(|(check, _)| *check).collect()
+}
+
+#[test]
+fn faults_exercise_checks_that_fault_free_run_does_not() {
+    let quiet = report("[limits]\nduration = \"2s\"", None);
+    let waits = ["config-safety", "log-persistence", "lease", "admin-responses"];
+    assert_eq!(quiet.verdict, Verdict::Pass);
+    assert!(waits.iter().all(|check| idle(&quiet).contains(check)), "{:?}", idle(&quiet));
+    assert!(!idle(&quiet).contains(&"linearizable"), "{:?}", idle(&quiet));
+    let chaos = report(
+        "[cluster]\nspares = 1\n[workload]\nread = \"lease\"\n[node]\nsnapshot-every = 50\n\
+         [[fault]]\ncrash = { at = \"1s\", for = \"1s\", target = \"all\" }\n\
+         [[fault]]\nreconfigure = { at = \"3s\", for = \"3s\", add = [\"n6\"] }",
+        None,
+    );
+    assert_eq!((&chaos.verdict, idle(&chaos)), (&Verdict::Pass, Vec::new()));
+}
+
+#[test]
+fn truncated_run_does_not_exercise_liveness() {
+    let is_idle =
+        |limits: &str| idle(&report(&format!("[limits]\n{limits}"), None)).contains(&"liveness");
+    assert!(!is_idle("duration = \"1s\""));
+    // The run hits its event limit before healing.
+    assert!(is_idle("duration = \"1s\"\nevents-max = 500"));
+}
+
+#[test]
+fn node_without_raft_events_is_checked_by_history() {
+    let mute = report("[limits]\nduration = \"2s\"", Some(NO_NOTES));
+    let idle = idle(&mute);
+    for check in ["vote-persistence", "log-matching", "commit-quorum", "convergence"] {
+        assert!(idle.contains(&check), "{check}: {idle:?}");
+    }
+    assert!(!idle.contains(&"linearizable") && !idle.contains(&"durability"), "{idle:?}");
+}
+
+#[test]
+fn vacuous_run_is_inconclusive() {
+    let text =
+        "node.check-spec = false\n[workload]\nmix = { get = 1 }\n[limits]\nduration = \"2s\"";
+    let Verdict::Unknown(reason) = report(text, Some(NO_NOTES)).verdict else {
+        panic!("a run that only reads an empty store should be inconclusive");
+    };
+    assert!(reason.starts_with("the run tested nothing"), "{reason}");
+    assert_eq!(report(text, None).verdict, Verdict::Pass);
+}

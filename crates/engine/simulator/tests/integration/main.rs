@@ -1,0 +1,46 @@
+//! Tests of complete simulation runs. They form one binary, because linking takes longer than most
+//! of them.
+
+mod application_macros;
+mod assertions;
+mod async_persist;
+mod availability;
+mod calls;
+mod conditions;
+mod contract;
+mod crash_test;
+mod custom_system;
+mod disks;
+mod exercised;
+mod explore;
+mod fault_coverage;
+mod faults;
+mod final_keys;
+mod forward;
+mod hostile;
+#[path = "../../../../reference/binary/examples/keeper/keeper.rs"]
+mod keeper;
+mod links;
+mod livelock;
+mod liveness;
+mod long;
+mod missed;
+mod node_model;
+mod partial_reports;
+mod redb_engine;
+mod releases;
+mod reported;
+mod runs;
+mod scripted;
+mod settings;
+mod shrink;
+mod storage_engine;
+mod swarm;
+mod walogs;
+
+/// Multiplies the size of a randomized test by `SQUALL_TEST_SCALE`, which defaults to 1.
+#[expect(clippy::disallowed_methods, reason = "the variable is read outside the simulation")]
+fn scaled(size: u64) -> u64 {
+    let Ok(scale) = std::env::var("SQUALL_TEST_SCALE") else { return size };
+    size * scale.parse::<u64>().expect("SQUALL_TEST_SCALE must be a positive integer")
+}

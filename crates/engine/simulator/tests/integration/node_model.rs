@@ -1,0 +1,212 @@
+//! Tests that the checker's model of each node matches the node's real state whenever no effects
+//! are pending. The model is built only from events.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use super::forward::forward_to_node;
+use squall_checker::{Checker, InitialMembers};
+use squall_node::{Config, RaftNode};
+use squall_scenario::{Plan, Scenario};
+use squall_system::{
+    BootContext, ConfigOverrides, Contract, EntryFingerprint, Halt, MessageSummary, Nanos, NodeId,
+    NodeSet, NodeStatus, RaftEvent, System,
+};
+use squall_trace::{Event, EventKind};
+
+type Message = <RaftNode as System>::Message;
+type Effects = squall_system::Effects<Message>;
+type Input = squall_system::Input<Message>;
+
+/// The number of trailing log entries to compare when a log has only been appended to.
+const TAIL: u64 = 8;
+
+/// A checker and the results of comparing its model with the real nodes.
+struct ModelComparison {
+    checker: Checker,
+    /// The nodes whose logs were changed by something other than an append, and must therefore be
+    /// compared in full.
+    changed: NodeSet,
+    compared: u64,
+    /// The counts of snapshot installations, truncations, recoveries, compactions and configuration
+    /// changes.
+    seen: [u64; 5],
+    wrong: Option<String>,
+}
+
+impl ModelComparison {
+    fn new(plan: &Plan) -> ModelComparison {
+        let cluster = &plan.scenario.cluster;
+        let (nodes, learners) = (cluster.nodes, cluster.learners);
+        let voters = NodeSet::first_n(nodes - learners);
+        let initial_nodes = NodeSet::first_n(nodes);
+        let initial_members = InitialMembers { voters, learners: initial_nodes.difference(voters) };
+        let checker = Checker::new(initial_members);
+        ModelComparison { checker, changed: NodeSet::EMPTY, compared: 0, seen: [0; 5], wrong: None }
+    }
+
+    fn observe(&mut self, event: &Event) {
+        self.checker.observe(event);
+        let EventKind::Raft { node, raft_event } = &event.kind else { return };
+        let index = match raft_event {
+            RaftEvent::SnapshotInstalled { .. } => 0,
+            RaftEvent::Truncate { .. } => 1,
+            RaftEvent::Recovered { .. } => 2,
+            RaftEvent::Compact { .. } => 3,
+            RaftEvent::Conf { .. } => 4,
+            _ => return,
+        };
+        self.seen[index] += 1;
+        self.changed.insert(*node);
+    }
+
+    fn compare(&mut self, id: NodeId, node: &RaftNode) {
+        if self.wrong.is_some() {
+            return;
+        }
+        self.compared += 1;
+        let (mut modeled, view) = (self.checker.node_status(id), node.raft_status());
+        if modeled.digest == 0 {
+            modeled.digest = view.digest;
+        }
+        if modeled != view {
+            self.wrong =
+                Some(format!("n{id} has the state {view:?}, but the model has {modeled:?}"));
+            return;
+        }
+        let mut first = view.first_index;
+        if !self.changed.contains(id) {
+            first = first.max(view.last_index.saturating_sub(TAIL));
+        }
+        self.changed.remove(id);
+        // Also check one index on either side of the log, which must be absent from both.
+        for index in (first - 1..=view.last_index + 1).filter(|index| *index > 0) {
+            let (checked, held) = (self.checker.log_entry(id, index), node.entry(index));
+            let is_outside = index < view.first_index || index > view.last_index;
+            if checked != held || checked.is_none() != is_outside {
+                self.wrong = Some(format!(
+                    "n{id} has {held:?} at index {index}, but the model has {checked:?}"
+                ));
+                return;
+            }
+        }
+    }
+}
+
+#[derive(Clone)]
+struct Mirror {
+    node: Config,
+    pictures: Rc<RefCell<ModelComparison>>,
+}
+
+/// A node that compares itself with the checker's model before each batch of inputs.
+struct Mirrored {
+    id: NodeId,
+    node: RaftNode,
+    pictures: Rc<RefCell<ModelComparison>>,
+    /// Whether the node is in the middle of a batch, with effects that have not been performed.
+    is_under_way: bool,
+}
+
+impl System for Mirrored {
+    type Config = Mirror;
+    type Message = Message;
+
+    fn contract(config: &Mirror) -> Contract {
+        RaftNode::contract(&config.node)
+    }
+
+    fn apply_overrides(config: &Mirror, setup: &ConfigOverrides) -> Mirror {
+        Mirror { node: RaftNode::apply_overrides(&config.node, setup), ..config.clone() }
+    }
+
+    fn boot(config: &Mirror, boot: BootContext, effects: &Effects) -> Result<Self, Halt> {
+        let id = boot.id;
+        let node = RaftNode::boot(&config.node, boot, effects)?;
+        Ok(Mirrored { id, node, pictures: config.pictures.clone(), is_under_way: false })
+    }
+
+    fn handle(&mut self, now: Nanos, input: Input, effects: &Effects) {
+        // After a disk failure, queued events were dropped and the node is about to exit.
+        let is_end = matches!(input, Input::DiskFailed(_));
+        if !self.is_under_way && !is_end {
+            self.pictures.borrow_mut().compare(self.id, &self.node);
+        }
+        self.is_under_way = true;
+        self.node.handle(now, input, effects);
+    }
+
+    fn flush(&mut self, now: Nanos, effects: &Effects) {
+        self.node.flush(now, effects);
+        self.is_under_way = false;
+    }
+
+    forward_to_node!();
+}
+
+#[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
+fn built_in(name: &str) -> Scenario {
+    let path = format!("{}/../../../scenarios/{name}.toml", env!("CARGO_MANIFEST_DIR"));
+    let text = std::fs::read_to_string(path).expect("the scenario file exists");
+    let scenario = squall_scenario::parse_scenario(name, &text, &[]);
+    scenario.unwrap_or_else(|problems| panic!("{}", problems.render(false)))
+}
+
+/// Runs `seeds` while comparing each node with the checker's model of it. Returns how often each
+/// kind of log change occurred.
+fn mirror(scenario: &Scenario, seeds: impl IntoIterator<Item = u64>) -> [u64; 5] {
+    let name = &scenario.name;
+    let mut seen = [0; 5];
+    for seed in seeds {
+        let plan = squall_simulator::build_plan(scenario, seed);
+        let pictures = Rc::new(RefCell::new(ModelComparison::new(&plan)));
+        let node = squall_node::Config::from_settings(&plan.scenario.node_settings());
+        let config = Mirror { node, pictures: pictures.clone() };
+        let observer = &mut |event: &Event| pictures.borrow_mut().observe(event);
+        let report = squall_simulator::run_system::<Mirrored>(&plan, &config, observer);
+        let pictures = pictures.borrow();
+        assert_eq!(pictures.wrong, None, "{name} seed {seed}");
+        assert_eq!(report.verdict.name(), "pass", "{name} seed {seed}");
+        assert!(pictures.compared > 1_000, "{name} seed {seed}: {}", pictures.compared);
+        for (sum, count) in seen.iter_mut().zip(pictures.seen) {
+            *sum += count;
+        }
+    }
+    seen
+}
+
+#[test]
+fn checker_model_matches_node_state() {
+    let names = [
+        "swarm",
+        "membership-storm",
+        "grow-and-shrink",
+        "snapshot-storm",
+        "disk-storm",
+        "crashes",
+        "partitions",
+        "chaos",
+    ];
+    let mut seen = [0; 5];
+    for name in names {
+        for (sum, count) in seen.iter_mut().zip(mirror(&built_in(name), 0..crate::scaled(2))) {
+            *sum += count;
+        }
+    }
+    // Make sure that every kind of log change was exercised.
+    assert!(seen.iter().all(|&count| count >= 5), "{seen:?}");
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the test reads a case file")]
+fn snapshot_clears_pending_conf_change() {
+    // n3 appends a membership change at index 745, a snapshot at 716 replaces its log, and it then
+    // becomes leader and appends another change at 750.
+    let name = "swarm-pass-1a53c2.case.toml";
+    let path = format!("{}/../../../traces/regressions/{name}", env!("CARGO_MANIFEST_DIR"));
+    let text = std::fs::read(path).expect("the case file exists");
+    let case = squall_scenario::parse_case_bytes(name, &text, &[], &mut |_| Err(String::new()));
+    let case = case.unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    let [installed, ..] = mirror(&case.scenario, [case.seed]);
+    assert!(installed > 0);
+}

@@ -1,0 +1,62 @@
+//! Helpers for tests that run a short, scripted scenario on the reference node.
+
+use squall_scenario::Scenario;
+use squall_simulator::RunReport;
+use squall_trace::{Event, Query};
+
+/// Parses a scenario with three nodes, two slow clients and a one-second fault phase. Keys in
+/// `overrides` replace these settings.
+pub(crate) fn scenario(text: &str, overrides: &[(&str, &str)]) -> Scenario {
+    let defaults = [
+        ("about", "A test."),
+        ("cluster.nodes", "3"),
+        ("cluster.clients", "2"),
+        ("workload.pace", "{ closed = { think = '30ms' } }"),
+        ("limits.duration", "1s"),
+    ];
+    let pairs = defaults.iter().chain(overrides);
+    let pairs: Vec<_> = pairs.map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
+    squall_scenario::parse_scenario("test.toml", text, &pairs)
+        .unwrap_or_else(|errors| panic!("{}", errors.render(false)))
+}
+
+/// The report and the events of a run.
+pub(crate) struct Run {
+    pub(crate) report: RunReport,
+    events: Vec<Event>,
+}
+
+impl Run {
+    /// Runs seed 1 of a scenario.
+    pub(crate) fn of(scenario: &Scenario) -> Run {
+        let mut events = Vec::new();
+        let plan = squall_simulator::build_plan(scenario, 1);
+        let report = squall_bugs::run(&plan, &mut |event| events.push(event.clone()));
+        Run { report, events }
+    }
+
+    /// Parses a scenario as [`scenario`] does, and runs it.
+    pub(crate) fn new(text: &str, overrides: &[(&str, &str)]) -> Run {
+        Run::of(&scenario(text, overrides))
+    }
+
+    /// Returns the events that match a filter.
+    pub(crate) fn all(&self, filter: &str) -> Vec<&Event> {
+        let query = Query::parse(filter).expect("the filter is valid");
+        self.events.iter().filter(|event| query.matches(event)).collect()
+    }
+
+    /// Returns the first event that matches a filter.
+    pub(crate) fn first(&self, filter: &str) -> &Event {
+        self.all(filter).first().unwrap_or_else(|| panic!("no event matches `{filter}`"))
+    }
+
+    /// Returns the reason why the run is inconclusive.
+    #[track_caller]
+    pub(crate) fn inconclusive_reason(&self) -> &str {
+        match &self.report.verdict {
+            squall_trace::Verdict::Unknown(reason) => reason,
+            other => panic!("expected an inconclusive run, found {other:?}"),
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Tests that the shrinker reduces failures caused by various injected bugs to a few faults and
+//! operations.
+
+use squall_scenario::{Plan, Scenario, parse_scenario};
+use squall_simulator::shrink::{DEFAULT_BUDGET, ShrinkResult, shrink};
+
+/// Returns the built-in `swarm` scenario with the given bug injected.
+fn swarm(bug: &str) -> Scenario {
+    let text = include_str!("../../../../../scenarios/swarm.toml");
+    let bug = ("inject-bug".to_owned(), bug.to_owned());
+    // The specification would end most runs before any fault, leaving little to shrink.
+    let late = ("node.check-spec".to_owned(), "false".to_owned());
+    parse_scenario("swarm.toml", text, &[bug, late]).expect("valid built-in scenario")
+}
+
+/// Returns the plan and signature of the first failing seed.
+fn failing(scenario: &Scenario) -> (Plan, String) {
+    let fails = |seed| {
+        let plan = squall_simulator::build_plan(scenario, seed);
+        let signature = squall_bugs::run(&plan, &mut |_| {}).verdict.signature()?;
+        Some((plan, signature))
+    };
+    (0..50).find_map(fails).expect("one of 50 seeds fails")
+}
+
+fn shrunk(plan: &Plan, signature: &str, budget: u64) -> ShrinkResult {
+    shrink(plan, signature, budget, &mut squall_bugs::run, &mut |_| true).expect("the run fails")
+}
+
+#[test]
+fn shrinks_failures_to_few_entries() {
+    // Each bug, with the maximum numbers of faults, operations, nodes and events after shrinking.
+    let cases = [
+        ("send-before-persist", [2, 0, 2, 100]),
+        ("blank-disk-accepted", [1, 1, 3, 100]),
+        ("joiner-knows-nobody", [2, 1, 3, 150]),
+    ];
+    for (bug, [faults, operations, nodes, events]) in cases {
+        let (plan, signature) = failing(&swarm(bug));
+        let small = shrunk(&plan, &signature, DEFAULT_BUDGET);
+        let size = small.size[1];
+        assert!(size.faults <= faults && size.operations <= operations, "{bug}: {size:?}");
+        assert!(size.nodes <= nodes && size.events <= events, "{bug}: {size:?}");
+        assert!(small.is_minimal, "{bug}");
+        // The result reproduces the failure. Removing any one fault loses the failure or delays it.
+        let run = |scenario: &Scenario| {
+            let report = squall_bugs::run(
+                &squall_simulator::build_plan(scenario, small.best.seed),
+                &mut |_| {},
+            );
+            report.verdict.signature().filter(|_| report.events <= size.events)
+        };
+        assert_eq!(run(&small.best.scenario), Some(signature.clone()), "{bug}");
+        for fault in 0..small.best.scenario.faults.len() {
+            let mut without = small.best.scenario.clone();
+            without.faults.remove(fault);
+            assert_ne!(run(&without), Some(signature.clone()), "{bug} without fault {fault}");
+        }
+    }
+}
+
+/// The shrinker must not weaken the cluster or the network to the point where a correct system
+/// fails.
+#[test]
+fn shrunk_runs_pass_without_the_bug() {
+    let (plan, signature) = failing(&swarm("read-never-retried"));
+    assert!(signature.starts_with("liveness/"), "{signature}");
+    let small = shrunk(&plan, &signature, 250_000);
+    for (signature, found) in small.other_failures.into_iter().chain([(signature, small.best)]) {
+        let without_bug = squall_simulator::build_plan(
+            &Scenario { injected_bug: None, ..found.scenario },
+            found.seed,
+        );
+        assert_eq!(
+            squall_bugs::run(&without_bug, &mut |_| {}).verdict.signature(),
+            None,
+            "{signature}"
+        );
+    }
+}
+
+#[test]
+fn generic_failure_shrinks_to_named_anomaly() {
+    let text = include_str!("../../../../../scenarios/single-node.toml");
+    let bug = ("inject-bug".to_owned(), "single-voter-early-ack".to_owned());
+    let scenario =
+        parse_scenario("single-node.toml", text, &[bug]).expect("valid built-in scenario");
+    let unnamed = "linearizable/not-linearizable";
+    let fails = |seed: &u64| {
+        let report = squall_bugs::run(&squall_simulator::build_plan(&scenario, *seed), &mut |_| {});
+        report.verdict.signature().as_deref() == Some(unnamed)
+    };
+    let seed = (0..50).find(fails).expect("one of 50 seeds fails with the generic signature");
+    let plan = squall_simulator::build_plan(&scenario, seed);
+    let small = shrunk(&plan, unnamed, 150_000);
+    assert_ne!(small.signature, unnamed);
+    assert!(small.signature.starts_with("linearizable/"), "{}", small.signature);
+    assert!(small.size[1].operations <= 6, "{:?}", small.size);
+}
+
+#[test]
+fn cancellation_returns_best_so_far() {
+    let (plan, signature) = failing(&swarm("send-before-persist"));
+    let mut runs = 0;
+    let mut best = None;
+    let small = shrink(&plan, &signature, u64::MAX, &mut squall_bugs::run, &mut |progress| {
+        runs = progress.runs;
+        best = Some(progress.best.clone());
+        runs < 5
+    });
+    let small = small.expect("the run fails");
+    assert_eq!((runs, small.is_minimal), (5, false));
+    assert_eq!(Some(small.best), best);
+}
+
+#[test]
+fn exhausted_budget_stops_the_search_at_the_same_point() {
+    const BUDGET: u64 = 5_000;
+    let (plan, signature) = failing(&swarm("send-before-persist"));
+    let once = || {
+        let small = shrunk(&plan, &signature, BUDGET);
+        // The run that exhausts the budget is allowed to finish.
+        let expected = BUDGET..BUDGET + 2 * small.size[0].events;
+        assert!(!small.is_minimal && expected.contains(&small.events), "{}", small.events);
+        (small.best, small.runs, small.size)
+    };
+    assert_eq!(once(), once());
+}
+
+#[test]
+fn wrong_signature_is_rejected() {
+    let (plan, _) = failing(&swarm("send-before-persist"));
+    let refused =
+        shrink(&plan, "liveness/no-leader", u64::MAX, &mut squall_bugs::run, &mut |_| true);
+    assert!(
+        refused.is_err_and(|now| now.contains('/')),
+        "the error should be the actual signature"
+    );
+}

@@ -1,0 +1,224 @@
+//! Tests of `--help`, `list`, `explain`, `schema`, completions and color output.
+
+use squall_history::linearizability::AnomalyKind;
+use squall_history::violation::ViolationKind;
+
+use crate::test_dir::{CompletedProcess, TestDir};
+
+#[test]
+fn help_is_short_and_lists_exit_codes() {
+    let tmp = TestDir::empty("help");
+    let result = tmp.run(&["--help"]);
+    assert_eq!(result.code, 0);
+    assert!(result.stdout.lines().count() <= 60, "{}", result.stdout);
+    for word in ["Exit codes", "100  a failure was found", "  8  nondeterminism", "run", "replay"] {
+        assert!(result.stdout.contains(word), "{word}: {}", result.stdout);
+    }
+    assert!(!result.stdout.contains("__hash"));
+    let run = tmp.run(&["run", "--help"]);
+    assert!(run.stdout.lines().count() <= 60, "{}", run.stdout);
+    assert!(!run.stdout.contains("timeout"));
+}
+
+#[test]
+fn color_follows_flag_and_environment() {
+    let tmp = TestDir::with_scenarios("colour");
+    let arguments = ["run", "steady", "--seed", "3"];
+    let with = |name: &str, value: &str| {
+        CompletedProcess::from_output(
+            tmp.squall(&arguments).env(name, value).output().expect("cannot start squall"),
+        )
+    };
+    let plain = tmp.run(&arguments);
+    assert!(
+        !plain.stdout.contains('\x1b') && !plain.stderr.contains('\x1b'),
+        "piped output should have no color: {plain:?}"
+    );
+    let forced = with("CLICOLOR_FORCE", "1");
+    assert!(forced.stdout.contains('\x1b'), "{forced:?}");
+    let never = CompletedProcess::from_output(
+        tmp.squall(&arguments)
+            .env("CLICOLOR_FORCE", "1")
+            .env("NO_COLOR", "1")
+            .output()
+            .expect("cannot start squall"),
+    );
+    assert!(!never.stdout.contains('\x1b'), "{never:?}");
+    let always = tmp.run(&["run", "steady", "--seed", "3", "--color", "always"]);
+    assert!(always.stdout.contains('\x1b'), "{always:?}");
+}
+
+#[test]
+fn list_schema_and_explain_cover_each_topic() {
+    let tmp = TestDir::with_scenarios("lists");
+    let scenarios = tmp.run(&["list", "scenarios"]);
+    assert!(scenarios.stdout.contains("steady ") && scenarios.code == 0, "{scenarios:?}");
+    assert!(!scenarios.stdout.contains("invalid; for details"), "{scenarios:?}");
+    let checks = tmp.run(&["list", "checks"]).stdout;
+    assert!(checks.contains("election-safety ") && checks.contains("determinism "), "{checks}");
+    let faults = tmp.run(&["list", "faults"]).stdout;
+    assert!(
+        faults.contains("partition ") && faults.contains("specific node. (scripted only)"),
+        "{faults}"
+    );
+    let coverage = tmp.run(&["list", "coverage"]).stdout;
+    assert!(coverage.lines().count() >= 40, "{coverage}");
+    for what in ["scenario", "trace", "summary"] {
+        let schema = tmp.run(&["schema", what]);
+        assert!(schema.json().is_object(), "{schema:?}");
+    }
+    let explained = tmp.run(&["explain", "s021"]);
+    assert!(explained.stdout.contains("A node does not exist"), "{explained:?}");
+    assert_eq!(tmp.run(&["explain", "S999"]).code, 2);
+    let explained = tmp.run(&["explain", "coverage/snapshot-installed"]).stdout;
+    assert!(explained.contains("needs node.snapshot-every above 0"), "{explained}");
+    let unknown = tmp.run(&["explain", "coverage/snapshot-instaled"]);
+    assert_eq!(unknown.code, 2);
+    assert!(unknown.stderr.contains("`snapshot-installed`"), "{unknown:?}");
+    assert!(tmp.run(&["explain", "check/durability"]).stdout.contains("acknowledged"));
+    assert_eq!(tmp.run(&["explain", "check/taste"]).code, 2);
+    // Both a check and its signatures explain when the check is not exercised.
+    for word in ["vote-persistence", "vote-persistence/forgotten"] {
+        let explained = tmp.run(&["explain", word]).stdout;
+        let needs = "  needs  a granted vote; otherwise the check is reported as `not exercised`";
+        assert!(explained.contains(needs), "{explained}");
+    }
+    assert!(
+        tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a quorum that is required")
+    );
+    for (kind, about) in AnomalyKind::CHECK.kinds {
+        let signature = format!("linearizable/{kind}");
+        let explained = tmp.run(&["explain", &signature]);
+        let words = explained.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words.starts_with(&format!("{signature}: {about} ")), "{explained:?}");
+    }
+    assert_eq!(tmp.run(&["explain", "linearizable/taste"]).code, 2);
+}
+
+#[test]
+fn rules_and_variations_refer_to_each_other() {
+    let tmp = TestDir::empty("variations");
+    let explain = |word: &str| tmp.run(&["explain", word]).stdout;
+    assert!(explain("spec/snapshot-redundant").contains("variation `redundant-snapshots`"));
+    assert!(!explain("spec/vote-not-durable").contains("variation"));
+    assert!(explain("redundant-snapshots").contains("turns off spec/snapshot-redundant"));
+}
+
+#[test]
+fn keys_and_events_are_explained() {
+    let tmp = TestDir::empty("keys");
+    let explain = |word: &str| tmp.run(&["explain", word]).stdout;
+    let key = "cluster.nodes = 5  (1 to 63)\n    The number of initial voters";
+    assert!(explain("cluster.nodes").starts_with(key), "{}", explain("cluster.nodes"));
+    let table = explain("cluster");
+    assert!(table.contains("\ncluster.spares = 0  (0 to 62)\n") && !table.contains("\nnode"));
+    assert!(explain("raft.vote").contains("  for        The candidate that received the vote."));
+    for text in [&table, &explain("check/commit-quorum"), &tmp.run(&["list", "keys"]).stdout] {
+        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+    }
+}
+
+/// Completions and man pages cover the visible commands and omit the hidden ones.
+#[test]
+fn completions_and_man_pages_cover_visible_commands() {
+    let tmp = TestDir::empty("completions");
+    for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
+        let script = tmp.run(&["completions", shell]).stdout;
+        assert!(script.contains("wall-limit") && !script.contains("__worker"), "{shell}");
+    }
+    assert_eq!(tmp.run(&["man", "man1"]).code, 0);
+    let page =
+        std::fs::read_to_string(tmp.path("man1/squall-sweep.1")).expect("cannot read the man page");
+    assert!(page.contains("wall\\-limit"), "{page}");
+    assert!(!tmp.path("man1/squall-__worker.1").exists());
+}
+
+#[test]
+fn json_result_is_a_single_object() {
+    let tmp = TestDir::with_scenarios("json");
+    let result = tmp.run(&["run", "steady", "--seed", "3", "--format", "json"]);
+    let output = result.json();
+    assert_eq!(output["verdict"], "pass");
+    assert_eq!(output["exit"], 0);
+    assert_eq!(output["seed"], 3);
+    assert!(output["counters"]["ops-ok"].as_u64().is_some_and(|ok| ok > 0), "{output}");
+    assert_eq!(result.stdout.lines().count(), 1);
+}
+
+#[test]
+fn every_signature_and_verdict_can_be_explained() {
+    let tmp = TestDir::empty("explain");
+    let signatures = squall_simulator::all_signatures().map(|(signature, _)| signature);
+    let others = squall_torture::SIGNATURES.iter().chain(squall_sweep::WORKER_FAILURE_SIGNATURES);
+    let others = others.map(|(signature, _)| (*signature).to_owned());
+    let words = "sut/aborted sut/hung sut/panic#raft-0.7.0/src/raft_log.rs:292 sut/halt#corrupt \
+                 PASS FAIL UNKNOWN NONDET VACUOUS INCOMPLETE NO-REPRO 0 100 exit/75 130 durability";
+    let words = words.split(' ').map(str::to_owned);
+    for word in signatures.chain(others).chain(words) {
+        let result = tmp.run(&["explain", &word]);
+        assert_eq!(result.code, 0, "{word}: {result:?}");
+        assert!(result.stdout.contains(": "), "{word}: {result:?}");
+    }
+    for (typo, words) in [
+        ("vote-persistence/chagned", "did you mean `vote-persistence/changed`?"),
+        (
+            "vote-persistence/eaten",
+            "expected one of vote-persistence/changed, vote-persistence/forgotten",
+        ),
+        ("vote-not-durable", "did you mean `spec/vote-not-durable`?"),
+        ("hold", "a key such as `fault.hold` or `swarm.hold`?"),
+        ("exit/77", "exit/CODE"),
+    ] {
+        let result = tmp.run(&["explain", typo]);
+        assert!(result.code == 2 && result.stderr.contains(words), "{typo}: {result:?}");
+    }
+}
+
+#[test]
+fn explain_lists_the_events_that_one_rule_reads() {
+    let result = TestDir::empty("explain-rule").run(&["explain", "spec/not-leader"]);
+    assert!(result.stdout.contains("  reads  raft.role\n"), "{result:?}");
+}
+
+#[test]
+fn unknown_signature_cannot_be_expected() {
+    let tmp = TestDir::empty("expect-kind");
+    for (signature, words) in [
+        ("vote-persistence/forgoten", "s.toml:4: `vote-persistence/forgoten`"),
+        ("vote-persistence/forgoten", "did you mean `vote-persistence/forgotten`?"),
+        ("vote-persistance/*", "did you mean the check `vote-persistence`?"),
+        ("canary/not-caught", "applies to a whole sweep"),
+    ] {
+        let text =
+            format!("about = 'x'\n[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\n");
+        tmp.write("s.toml", text);
+        let result = tmp.run(&["run", "s.toml", "--dry-run"]);
+        assert!(result.code == 2 && result.stderr.contains(words), "{signature}: {result:?}");
+    }
+    for signature in ["vote-persistence/*", "sut/halt#corrupt", "liveness/no-write"] {
+        let text =
+            format!("about = 'x'\n[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\n");
+        tmp.write("s.toml", text);
+        assert_eq!(tmp.run(&["run", "s.toml", "--dry-run"]).code, 0, "{signature}");
+    }
+}
+
+#[test]
+fn former_names_are_accepted_but_hidden() {
+    let tmp = TestDir::empty("former-names");
+    for (old, new) in [
+        ("list flaws", "list bugs"),
+        ("explain situation/torn-tail-cut", "explain coverage/torn-tail-discarded"),
+        ("explain limits.storm", "explain limits.duration"),
+        ("run snapshots --seed 1 --dry-run", "run snapshot-storm --seed 1 --dry-run"),
+        ("--color never certify --help", "--color never crash-test --help"),
+        (
+            "plan steady --seed 1 --flaw=no-fsync",
+            "sweep plan steady --seed 1 --inject-bug no-fsync",
+        ),
+    ] {
+        let [old, new] = [old, new].map(|line| tmp.run(&line.split(' ').collect::<Vec<_>>()));
+        assert_eq!((old.code, &old.stdout), (0, &new.stdout), "{old:?}");
+    }
+    assert!(!tmp.run(&["run", "--help"]).stdout.contains("--flaw"));
+}

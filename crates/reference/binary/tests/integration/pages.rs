@@ -1,0 +1,308 @@
+//! Checks the examples and links in the README and the book.
+//!
+//! The language of a code block determines how it is checked:
+//!
+//! * `console`: each `$ ` line is run in a shell, and its stdout must match the lines that follow.
+//!   The blocks of a page share a directory. A `[...]` line matches any number of lines, and values
+//!   that depend on the build or the machine are ignored. Set `SQUALL_RECORD=1` to update the pages.
+//! * `toml`: the block must be a valid scenario, case, scenario fragment or list of faults.
+//! * `rust`: the block is a doctest of the `squall-book` crate.
+//!
+//! Blocks marked `console,no_run` or `toml,ignore` are skipped.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
+
+use crate::test_dir::{CompletedProcess, TestDir};
+
+/// The command prefix with which the README runs `squall` from a checkout.
+const CARGO_RUN: &str = "cargo run -p squall-cli -- ";
+
+/// The pages whose Rust code is quoted from the example applications.
+const QUOTING_PAGES: [&str; 3] =
+    ["README.md", "crates/book/src/guide/openraft.md", "crates/book/src/guide/raft-rs.md"];
+
+/// A line that matches any number of output lines.
+const WILDCARD: &str = "[...]";
+
+/// Exit codes that indicate a broken example: an environment error, invalid input, a panic, or a
+/// missing program.
+const ERROR_CODES: [i32; 4] = [1, 2, 101, 127];
+
+/// A parsed Markdown file.
+#[derive(Default)]
+struct Page {
+    /// The path relative to the repository root.
+    path: PathBuf,
+    text: String,
+    /// The language and the byte range of the contents of each fenced code block.
+    blocks: Vec<(String, Range<usize>)>,
+    /// The destinations of all links and images.
+    links: Vec<String>,
+    /// The anchors of all headings.
+    anchors: BTreeSet<String>,
+}
+
+impl Page {
+    fn read(path: &Path) -> Page {
+        let text = fs::read_to_string(root().join(path)).expect("cannot read the page");
+        let mut page = Page { path: path.to_owned(), ..Page::default() };
+        let mut heading = String::new();
+        for (event, range) in Parser::new_ext(&text, Options::ENABLE_TABLES).into_offset_iter() {
+            match event {
+                Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(language))) => {
+                    let block = text[range.clone()].trim_end();
+                    let (first, last) = (block.find('\n').unwrap(), block.rfind('\n').unwrap());
+                    let contents = range.start + first + 1..range.start + last + 1;
+                    page.blocks.push((language.to_string(), contents));
+                }
+                Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
+                    page.links.push(dest_url.to_string());
+                }
+                Event::Start(Tag::Heading { .. }) => heading.clear(),
+                Event::Text(part) | Event::Code(part) => heading.push_str(&part),
+                Event::End(TagEnd::Heading(_)) => page.add_anchor(&heading),
+                _ => {}
+            }
+        }
+        Page { text, ..page }
+    }
+
+    /// Adds the anchor that mdBook and GitHub generate for a heading.
+    fn add_anchor(&mut self, heading: &str) {
+        let mut base = heading.to_lowercase().replace(' ', "-");
+        base.retain(|c| c.is_alphanumeric() || "-_".contains(c));
+        let (mut anchor, mut duplicates) = (base.clone(), 0);
+        while !self.anchors.insert(anchor) {
+            duplicates += 1;
+            anchor = format!("{base}-{duplicates}");
+        }
+    }
+
+    fn blocks(&self, language: &str) -> impl Iterator<Item = (Range<usize>, &str)> {
+        let blocks = self.blocks.iter().filter(move |(found, _)| found == language);
+        blocks.map(|(_, range)| (range.clone(), &self.text[range.clone()]))
+    }
+
+    /// Formats a byte offset as `path:line`.
+    fn location(&self, offset: usize) -> String {
+        format!("{}:{}", self.path.display(), self.text[..offset].lines().count() + 1)
+    }
+}
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
+}
+
+/// Returns the README and every chapter of the book.
+fn pages() -> Vec<Page> {
+    let mut paths = vec![PathBuf::from("README.md")];
+    let mut directories = vec![PathBuf::from("crates/book/src")];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(root().join(&directory)).expect("cannot list the book") {
+            let path = directory.join(entry.expect("cannot list the book").file_name());
+            if root().join(&path).is_dir() {
+                directories.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "md") {
+                paths.push(path);
+            }
+        }
+    }
+    paths.sort();
+    paths.iter().map(|path| Page::read(path)).collect()
+}
+
+/// Splits a line into words, and masks the ones that depend on the build or the machine.
+fn normalize(line: &str) -> Vec<&str> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let mask = |(index, &word): (usize, &&'_ str)| {
+        let previous = index.checked_sub(1).map_or("", |index| words[index]);
+        let is_elapsed_time = ["wall", "in"].contains(&previous)
+            && word.starts_with(|c: char| c.is_ascii_digit())
+            && word.trim_end_matches([',', ';', '.']).ends_with('s');
+        let is_version = word.starts_with(concat!(env!("CARGO_PKG_VERSION"), "+"));
+        let is_plan_id = previous == "plan" && word.len() >= 16 || word.contains(".squall/sweeps/");
+        if is_elapsed_time || is_version || is_plan_id { "*" } else { words[index] }
+    };
+    words.iter().enumerate().map(mask).collect()
+}
+
+/// Returns whether the expected lines, which may contain wildcards, match the actual ones.
+fn output_matches(expected: &[&str], actual: &[&str]) -> bool {
+    match expected.split_first() {
+        None => actual.is_empty(),
+        Some((line, rest)) if line.trim() == WILDCARD => {
+            (0..=actual.len()).any(|skipped| output_matches(rest, &actual[skipped..]))
+        }
+        Some((line, rest)) => actual.split_first().is_some_and(|(first, others)| {
+            normalize(line) == normalize(first) && output_matches(rest, others)
+        }),
+    }
+}
+
+/// Runs the commands of a `console` block, and returns the block updated with their actual output.
+/// Failures that updating the output cannot fix are added to `errors`.
+fn run_block(directory: &TestDir, block: &str, errors: &mut Vec<String>) -> String {
+    let lines: Vec<&str> = block.lines().collect();
+    let mut updated = String::new();
+    for example in lines.chunk_by(|_, next| !next.starts_with("$ ")) {
+        let (prompt, expected) = (example[0], &example[1..]);
+        let Some(command) = prompt.strip_prefix("$ ") else {
+            errors.push("a console block must start with `$ `, without indentation".to_owned());
+            return block.to_owned();
+        };
+        let output = directory.shell(&command.replacen(CARGO_RUN, "squall ", 1)).output();
+        let result = CompletedProcess::from_output(output.expect("cannot start a shell"));
+        let actual: Vec<&str> = result.stdout.lines().collect();
+        let mut output = expected;
+        if ERROR_CODES.contains(&result.code) {
+            errors.push(format!("`{command}` exited with {}:\n{}", result.code, result.stderr));
+        } else if !output_matches(expected, &actual) {
+            if expected.iter().any(|line| line.trim() == WILDCARD) {
+                errors
+                    .push(format!("update the output of `{command}` by hand:\n{}", result.stdout));
+            } else {
+                output = &actual;
+            }
+        }
+        updated.extend([prompt].iter().chain(output).map(|line| format!("{line}\n")));
+    }
+    updated
+}
+
+#[test]
+fn documented_output_matches_real_output() {
+    let is_recording = std::env::var_os("SQUALL_RECORD").is_some();
+    let (mut blocks, mut failures) = (0, Vec::new());
+    for page in pages() {
+        let directory = TestDir::empty("page");
+        let (mut text, mut copied) = (String::new(), 0);
+        for (range, block) in page.blocks("console") {
+            blocks += 1;
+            let mut errors = Vec::new();
+            let updated = run_block(&directory, block, &mut errors);
+            if updated != block && !is_recording {
+                errors
+                    .push(format!("outdated; set SQUALL_RECORD=1 to replace it with:\n{updated}"));
+            }
+            let location = page.location(range.start);
+            failures.extend(errors.iter().map(|error| format!("{location}: {error}")));
+            text.extend([&page.text[copied..range.start], &updated]);
+            copied = range.end;
+        }
+        text.push_str(&page.text[copied..]);
+        if is_recording && text != page.text {
+            fs::write(root().join(&page.path), text).expect("cannot write the page");
+        }
+    }
+    assert!(blocks > 10, "found only {blocks} console blocks");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn wildcard_and_volatile_values_match() {
+    let actual = ["PASS  wall 0.25s", "a", "b", "done in 3.60s;"];
+    assert!(output_matches(&["PASS wall 1.00s", WILDCARD, "done in 0.10s;"], &actual));
+    assert!(!output_matches(&["FAIL wall 0.25s", WILDCARD], &actual));
+    assert!(!output_matches(&[WILDCARD, "a"], &actual));
+}
+
+/// Expands a `toml` code block, which may be only a fragment, into complete scenario or case files.
+fn scenario_files(block: &str) -> Vec<String> {
+    let has_key = |key: &str| block.lines().any(|line| line.starts_with(&format!("{key} = ")));
+    if has_key("about") || has_key("squall-case") {
+        vec![block.to_owned()]
+    } else if block.lines().any(|line| line.starts_with('[')) {
+        vec![format!("about = 'A fragment.'\n{block}")]
+    } else {
+        let header = "about = 'One fault.'\ncluster = { nodes = 3, spares = 1 }\n\
+                      budget = { data-loss = 1, silent-loss = 1 }\n[[fault]]";
+        block.lines().map(|fault| format!("{header}\n{fault}")).collect()
+    }
+}
+
+#[test]
+fn documented_scenarios_are_valid() {
+    let directory = TestDir::empty("page-scenarios");
+    let (mut files, mut failures) = (0, Vec::new());
+    for page in pages() {
+        for (range, block) in page.blocks("toml") {
+            for file in scenario_files(block) {
+                files += 1;
+                directory.write("page.toml", file);
+                let result = directory.run(&["run", "page.toml", "--dry-run", "--seed", "1"]);
+                if result.code != 0 {
+                    failures.push(format!("{}: {}", page.location(range.start), result.stderr));
+                }
+            }
+        }
+    }
+    assert!(files > 10, "found only {files} scenarios");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn relative_links_resolve() {
+    let book = root().join("crates/book/src").canonicalize().expect("the book exists");
+    let mut failures = Vec::new();
+    for page in pages() {
+        let source = root().join(&page.path).canonicalize().expect("the page exists");
+        for link in page.links.iter().filter(|link| !link.contains("://")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let directory = source.parent().expect("a file is in a directory");
+            let target = if file.is_empty() { source.clone() } else { directory.join(file) };
+            let problem = match target.canonicalize() {
+                Err(_) => "no such file",
+                Ok(target) if source.starts_with(&book) && !target.starts_with(&book) => {
+                    "the target is not part of the published book"
+                }
+                Ok(target) if anchor.is_empty() || Page::read(&target).anchors.contains(anchor) => {
+                    continue;
+                }
+                Ok(_) => "no such heading",
+            };
+            failures.push(format!("{}: {link}: {problem}", page.path.display()));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn every_chapter_is_in_the_summary_and_its_rust_code_is_tested() {
+    let summary = Page::read(Path::new("crates/book/src/SUMMARY.md"));
+    let doctests = include_str!("../../../../book/doctests.rs");
+    for page in pages() {
+        let Ok(chapter) = page.path.strip_prefix("crates/book/src") else { continue };
+        let chapter = chapter.to_string_lossy().into_owned();
+        let is_listed = page.path == summary.path || summary.links.contains(&chapter);
+        assert!(is_listed, "add {chapter} to SUMMARY.md");
+        let is_quoting = QUOTING_PAGES.iter().any(|path| page.path == Path::new(path));
+        if !is_quoting && page.blocks.iter().any(|(language, _)| language.starts_with("rust")) {
+            assert!(doctests.contains(&chapter), "add {chapter} to crates/book/doctests.rs");
+        }
+    }
+}
+
+/// Some book pages quote the example applications, because their code needs too much context to be
+/// a doctest. The quotes must match the source, with `// ...` standing for omitted lines.
+#[test]
+fn quoted_code_matches_the_example_applications() {
+    let examples = concat!(
+        include_str!("../../../../examples/openraft-kv/tests/simulation/sut.rs"),
+        include_str!("../../../../examples/openraft-kv/tests/simulation/main.rs"),
+        include_str!("../../../../examples/raft-rs-kv/src/server.rs"),
+        include_str!("../../../../examples/raft-rs-kv/tests/simulation/sut.rs"),
+    );
+    let lines = |text: &str| text.lines().map(|line| line.trim().to_owned()).collect::<Vec<_>>();
+    let examples = lines(examples);
+    for path in QUOTING_PAGES {
+        let page = Page::read(Path::new(path));
+        for line in page.blocks("rust,ignore").flat_map(|(_, block)| lines(block)) {
+            assert!(line == "// ..." || examples.contains(&line), "{path} misquotes `{line}`");
+        }
+    }
+}

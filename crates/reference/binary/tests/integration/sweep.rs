@@ -1,0 +1,528 @@
+//! Tests of `squall sweep`: results are independent of chunking, sharding and parallelism, and
+//! seeds that kill their worker are handled.
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::test_dir::{CompletedProcess, TestDir};
+
+/// A passing scenario that runs in a few milliseconds.
+pub(crate) const SHORT: &str = "about = 'short'
+[cluster]
+nodes = 3
+clients = 2
+[workload]
+pace = { closed = { think = '20ms' } }
+[limits]
+duration = '500ms'
+";
+
+/// A scenario with raftexample's bugs, which fails on some seeds.
+pub(crate) const WRONG: &str = "about = 'wrong'
+profile = 'raftexample'
+[workload]
+keys = 3
+mix = { get = 50, put = 50 }
+read = 'local'
+sessions = false
+[[swarm]]
+crash = { on = 1, every = '400ms', for = ['100ms', '500ms'], target = 'leader', how = 'power' }
+[[swarm]]
+partition = { on = 0.6, every = '500ms', for = ['200ms', '600ms'], shape = ['isolate-leader', 'halves'] }
+[limits]
+duration = '1s'
+";
+
+/// Creates a directory with `short.toml` and `wrong.toml`.
+pub(crate) fn sweep_dir(name: &str) -> TestDir {
+    let tmp = TestDir::empty(&format!("sweep-{name}"));
+    tmp.write("short.toml", SHORT);
+    tmp.write("wrong.toml", WRONG);
+    tmp
+}
+
+/// Runs `squall` with a whitespace-separated argument string.
+pub(crate) fn run(tmp: &TestDir, line: &str) -> CompletedProcess {
+    tmp.run(&line.split_whitespace().collect::<Vec<_>>())
+}
+
+/// Parses the JSON summary from the last line of stdout.
+pub(crate) fn summary(result: &CompletedProcess) -> Value {
+    let line = result.stdout.lines().last().unwrap_or_else(|| panic!("no output: {result:?}"));
+    serde_json::from_str(line).unwrap_or_else(|error| panic!("{error} in {result:?}"))
+}
+
+/// Returns the name and contents of every chunk file in a directory, sorted by name.
+pub(crate) fn chunks(tmp: &TestDir, directory: &str) -> Vec<(String, Vec<u8>)> {
+    let entries = fs::read_dir(tmp.path(directory)).expect("cannot read directory").flatten();
+    let named = entries.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry));
+    let mut found: Vec<(String, Vec<u8>)> = named
+        .filter(|(name, _)| name.starts_with("chunk-"))
+        .map(|(name, entry)| (name, fs::read(entry.path()).expect("cannot read the chunk")))
+        .collect();
+    found.sort();
+    found
+}
+
+#[test]
+fn expected_failures_pass_the_sweep() {
+    let tmp = sweep_dir("expected");
+    let expect = |signature: &str, within: u64| {
+        format!(
+            "{WRONG}[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\nwithin = {within}\n"
+        )
+    };
+    tmp.write("known.toml", expect("linearizable/*", 20));
+    tmp.write("other.toml", expect("election-safety/*", 20));
+    let line = "sweep short.toml known.toml -n 20 --seed 1 --junit j.xml --progress none";
+    let result = run(&tmp, line);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(
+        result.stdout.contains("0 failed, ") && result.stdout.contains(" failed as expected"),
+        "{result:?}"
+    );
+    assert!(!result.stdout.contains("reproduce"), "{result:?}");
+    let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
+    assert!(!junit.contains("<failure"), "{junit}");
+    let result = run(&tmp, "sweep other.toml -n 20 --seed 1 --progress none");
+    assert_eq!(result.code, 100, "{result:?}");
+    assert!(
+        result.stdout.contains("! missed  other is expected to fail with election-safety/*"),
+        "{result:?}"
+    );
+}
+
+#[test]
+fn passing_sweep_catches_canary_and_reuses_results() {
+    let tmp = sweep_dir("pass");
+    let result = run(&tmp, "sweep short.toml --seeds 0..20 --chunk 5 --format json");
+    assert_eq!(result.code, 0, "{result:?}");
+    let first = summary(&result);
+    assert_eq!(first["run"], 20);
+    assert_eq!(first["conclusion"], "pass");
+    assert_eq!(first["canary"]["caught"], true);
+    assert_eq!(first["repeated"], 1, "the first seed of every hundred is rerun");
+    let kept =
+        fs::read_dir(tmp.path(".squall/sweeps")).expect("cannot read the sweeps directory").count();
+    assert_eq!(kept, 1);
+    let again = run(&tmp, "sweep short.toml --seeds 0..20 --chunk 5 --format json");
+    assert_eq!(summary(&again), first);
+    assert!(again.stderr.contains("20 of 20 runs were already complete"), "{again:?}");
+    let status = run(&tmp, "sweep status");
+    assert_eq!(status.code, 0, "{status:?}");
+    assert!(status.stdout.contains("5 of 5 chunks, 20 of 20 runs"), "{status:?}");
+}
+
+#[test]
+fn baseline_makes_known_failures_expected() {
+    let tmp = sweep_dir("baseline");
+    let line = "sweep wrong.toml --seeds 0..12 --format json";
+    let first = run(&tmp, line);
+    assert_eq!(first.code, 100, "{first:?}");
+    tmp.write("known.json", &first.stdout);
+    let again = run(&tmp, &format!("{line} --baseline known.json"));
+    assert_eq!(again.code, 0, "{again:?}");
+    let [before, after] = [summary(&first), summary(&again)];
+    assert_eq!((&after["fail"], &after["expected"]), (&0.into(), &before["fail"]));
+    // A signature that isn't in the baseline still fails the sweep.
+    tmp.write("none.json", run(&tmp, "sweep short.toml --seeds 0..3 --format json").stdout);
+    assert_eq!(run(&tmp, &format!("{line} --baseline none.json")).code, 100);
+    let result = run(&tmp, &format!("{line} --baseline short.toml"));
+    assert!(
+        result.code == 2 && result.stderr.contains("--baseline short.toml: expected"),
+        "{result:?}"
+    );
+}
+
+#[test]
+fn results_are_independent_of_jobs_and_shards() {
+    let tmp = sweep_dir("same");
+    let what = "wrong.toml short.toml --seeds 100..115 --chunk 2";
+    let mut results = Vec::new();
+    for jobs in [1, 2, 4] {
+        let result = run(&tmp, &format!("sweep {what} --max-fail 0 -j {jobs} --out j{jobs}"));
+        assert_eq!(result.code, 100, "{result:?}");
+        results.push((result.stdout, chunks(&tmp, &format!("j{jobs}"))));
+    }
+    assert!(results.windows(2).all(|pair| pair[0] == pair[1]), "results depend on -j");
+    let plan = run(&tmp, &format!("sweep plan {what} --out plan.json"));
+    assert_eq!(plan.code, 0, "{plan:?}");
+    // Run three shards, then retry with different shard counts.
+    for line in [
+        "--out s1 --shard 1/3",
+        "--out s2 --shard-index 1 --shards 3",
+        "--out s3 --shard 3/3",
+        "--out s3 --shard 2/5",
+        "--out s3 --shard 17/18",
+    ] {
+        let result = run(&tmp, &format!("sweep --plan plan.json --worker {line}"));
+        assert_eq!(result.code, 0, "a failing seed must not fail the worker: {result:?}");
+    }
+    let all = run(&tmp, "sweep merge --plan plan.json s1 s2 s3");
+    assert_eq!(all.code, 100, "{all:?}");
+    assert_eq!(all.stdout, results[0].0);
+    let whole = results[0].1.len();
+    let mut shared: Vec<(String, Vec<u8>)> =
+        ["s1", "s2", "s3"].iter().flat_map(|dir| chunks(&tmp, dir)).collect();
+    shared.sort();
+    shared.dedup();
+    assert_eq!(shared, results[0].1);
+    assert_eq!(whole, 17);
+    let partial = run(&tmp, "sweep merge --plan plan.json s1 s2 --format json");
+    assert_eq!(partial.code, 100, "a failure takes precedence over missing chunks: {partial:?}");
+    assert!(summary(&partial)["chunks"]["missing"][0].is_array(), "{partial:?}");
+}
+
+#[test]
+fn records_can_be_merged_from_logs_and_stdin() {
+    let tmp = sweep_dir("pipe");
+    let plan = run(&tmp, "sweep plan short.toml --seeds 0..6 --chunk 2 --out plan.json");
+    assert_eq!(plan.code, 0, "{plan:?}");
+    let printed = run(&tmp, "sweep --plan plan.json --out - --worker");
+    assert_eq!(printed.code, 0, "{printed:?}");
+    tmp.write("log", format!("pod started\n{}pod ended\n", printed.stdout));
+    let merged = run(&tmp, "sweep merge --plan plan.json log");
+    assert_eq!(
+        (merged.code, merged.stdout.contains("6 of 6 runs: 6 passed")),
+        (0, true),
+        "{merged:?}"
+    );
+    let mut command = tmp.squall(&["sweep", "merge", "--plan", "plan.json", "-"]);
+    command.stdin(fs::File::open(tmp.path("log")).expect("cannot open the log"));
+    let piped = CompletedProcess::from_output(command.output().expect("cannot start squall"));
+    assert_eq!((piped.code, piped.stdout), (0, merged.stdout));
+}
+
+#[test]
+fn corrupt_chunks_are_rerun_and_other_plans_rejected() {
+    let tmp = sweep_dir("torn");
+    let line = "sweep wrong.toml --seeds 0..12 --chunk 3 --out out";
+    let first = run(&tmp, line);
+    assert_eq!(first.code, 100, "{first:?}");
+    let before = chunks(&tmp, "out");
+    let torn = tmp.path("out/chunk-000001.jsonl");
+    let bytes = fs::read(&torn).expect("cannot read the chunk");
+    fs::write(&torn, &bytes[..bytes.len() / 2]).expect("written");
+    let altered = tmp.path("out/chunk-000002.jsonl");
+    let mut bytes = fs::read(&altered).expect("cannot read the chunk");
+    let at = bytes
+        .windows(7)
+        .position(|text| text == b"\"pass\":")
+        .expect("the footer has a pass count")
+        + 7;
+    bytes[at] ^= 1;
+    fs::write(&altered, &bytes).expect("written");
+    let merged = run(&tmp, "sweep merge out --format json");
+    assert_eq!(summary(&merged)["chunks"]["missing"], serde_json::json!([[1, 2]]));
+    assert!(merged.stderr.contains("truncated record (no footer)"), "{merged:?}");
+    assert!(merged.stderr.contains("checksum mismatch"), "{merged:?}");
+    let again = run(&tmp, line);
+    assert_eq!((again.code, &again.stdout), (100, &first.stdout));
+    assert_eq!(chunks(&tmp, "out"), before);
+    // Try a different plan in the same directory, and then a stray record from a different plan.
+    let other = run(&tmp, "sweep wrong.toml --seeds 0..13 --chunk 3 --out out");
+    assert_eq!(other.code, 2, "{other:?}");
+    assert!(other.stderr.contains("contains results for a different plan"), "{other:?}");
+    assert_eq!(run(&tmp, "sweep short.toml --seeds 0..3 --chunk 3 --out b").code, 0);
+    fs::copy(tmp.path("b/chunk-000000.jsonl"), tmp.path("out/chunk-000000.jsonl")).expect("copied");
+    for line in [line, "merge out"] {
+        let mixed = run(&tmp, line);
+        assert_eq!(mixed.code, 2, "{mixed:?}");
+        assert!(mixed.stderr.contains("belongs to a different plan"), "{mixed:?}");
+    }
+}
+
+#[test]
+fn worker_crash_is_a_failure_and_sweep_continues() {
+    let tmp = sweep_dir("fault");
+    for (fault, sig, words) in [
+        ("abort", "sut/aborted", "SIGABRT"),
+        ("hang", "sut/hung", "--wall-limit"),
+        ("panic", "simulator/panicked", "injected panic at seed 7"),
+    ] {
+        let line = format!(
+            "sweep short.toml --seeds 0..12 --chunk 6 --worker-fault {fault}:7 --format json --out {fault} \
+             --wall-limit 2s"
+        );
+        let result = run(&tmp, &line);
+        assert_eq!(result.code, 100, "{result:?}");
+        let summary = summary(&result);
+        let counts = (&summary["run"], &summary["pass"], &summary["fail"]);
+        assert_eq!(counts, (&12.into(), &11.into(), &1.into()), "{fault}");
+        let found = &summary["signatures"][0];
+        assert_eq!((&found["sig"], &found["first"]["seed"]), (&sig.into(), &7.into()), "{fault}");
+        let message = found["message"].as_str().expect("expected a message");
+        assert!(message.contains(words), "{message}");
+        assert!(!tmp.path(&format!("{fault}/inflight-0-1")).exists());
+    }
+}
+
+/// A SIGKILL from outside the process must not be blamed on the seed that was running.
+#[test]
+fn repeatedly_killed_seed_is_inconclusive() {
+    let tmp = sweep_dir("outside");
+    let line =
+        "sweep short.toml --seeds 0..12 --chunk 6 --worker-fault kill:7 --format json --out out";
+    let result = run(&tmp, line);
+    assert_eq!(result.code, 5, "{result:?}");
+    let summary = summary(&result);
+    let counts = (&summary["pass"], &summary["fail"], &summary["unknown"]);
+    assert_eq!(counts, (&11.into(), &0.into(), &1.into()), "{summary}");
+    let reason = summary["unknowns"][0]["reason"].as_str().expect("expected a reason");
+    assert!(reason.contains("killed by an external signal on every attempt: SIGKILL"), "{reason}");
+    assert_eq!(summary["unknowns"][0]["examples"][0]["seed"], 7);
+}
+
+#[test]
+fn recovery_bounds_are_enforced() {
+    let tmp = sweep_dir("slow");
+    let short = fs::read_to_string(tmp.path("short.toml")).expect("cannot read the scenario");
+    let bounded = |bounds: &str| {
+        let text = format!("{short}\n[expect]\nrecovery = {{ {bounds} }}\n");
+        tmp.write("bounded.toml", &text);
+        run(&tmp, "sweep bounded.toml -n 30 --seed 1 --junit j.xml")
+    };
+    let result = bounded("p50 = \"1ms\"");
+    assert_eq!(result.code, 100, "{result:?}");
+    assert!(result.stdout.contains("!   slow  bounded: p50 of "), "{result:?}");
+    assert!(result.stdout.contains(", above the limit of 0.001s"), "{result:?}");
+    assert!(result.stdout.contains("\n          squall run bounded.toml --seed "), "{result:?}");
+    let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
+    assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
+    // The suggested command makes the slowest seed fail on its own.
+    let rerun = result.stdout.lines().find_map(|line| line.trim().strip_prefix("squall "));
+    let alone = run(&tmp, rerun.expect("the summary suggests a command"));
+    assert!(alone.code == 100 && alone.stdout.contains("FAIL  recovery/slow"), "{alone:?}");
+    let result = bounded("max = \"1ms\"");
+    assert!(result.code == 100 && result.stdout.contains("recovery/slow"), "{result:?}");
+    let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
+    assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
+    let result = bounded("max = \"30s\"");
+    assert!(result.stdout.contains("  outage  longest for reads: 0."), "{result:?}");
+    assert_eq!(result.code, 0, "{result:?}");
+    let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
+    assert!(junit.contains("<testcase name=\"recovery\" classname=\"bounded\"/>"), "{junit}");
+    tmp.write("few.toml", format!("{short}\n[expect]\nrecovery = {{ p99 = \"1ms\" }}\n"));
+    let result = run(&tmp, "sweep few.toml -n 2 --seed 1");
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(result.stdout.contains("few: p99 was not checked: "), "{result:?}");
+}
+
+#[test]
+fn slow_recovery_bug_fails_sweep() {
+    let tmp = TestDir::with_scenarios("sweep-slowed");
+    let sweep = "sweep power-cuts -n 20 --seed 1 --format json --junit j.xml";
+    let without_bug = run(&tmp, sweep);
+    assert_eq!(without_bug.code, 0, "{without_bug:?}");
+    let slowed = run(&tmp, &format!("{sweep} --inject-bug reconnect-backoff"));
+    assert_eq!(slowed.code, 100, "{slowed:?}");
+    let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
+    assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
+}
+
+#[test]
+fn hash_mismatch_in_fresh_process_is_nondeterminism() {
+    let tmp = sweep_dir("differ");
+    // By default, seed 0 is sampled for verification and seed 3 is not.
+    let result = run(&tmp, "sweep short.toml --seeds 0..5 --worker-fault differ:0");
+    assert_eq!(result.code, 8, "{result:?}");
+    assert!(result.stdout.contains("NONDET  short seed 0"), "{result:?}");
+    assert_eq!(run(&tmp, "sweep short.toml --seeds 0..5 --worker-fault differ:3").code, 0);
+    let all = run(&tmp, "sweep short.toml --seeds 0..5 --worker-fault differ:3 --verify all");
+    assert_eq!(all.code, 8, "{all:?}");
+    let none = run(&tmp, "sweep short.toml --seeds 0..5 --worker-fault differ:0 --verify none");
+    assert_eq!(none.code, 0, "{none:?}");
+}
+
+#[test]
+fn conflicting_chunk_records_are_nondeterminism() {
+    let tmp = sweep_dir("twofold");
+    let plan = "plan short.toml --seeds 0..4 --chunk 4 --worker-fault differ:2 --out plan.json";
+    assert_eq!(run(&tmp, plan).code, 0);
+    assert_eq!(run(&tmp, "sweep --plan plan.json --out one --worker").code, 0);
+    // Simulate a machine with faulty memory: a different digest, but a valid checksum.
+    let text =
+        fs::read_to_string(tmp.path("one/chunk-000000.jsonl")).expect("cannot read the chunk");
+    let plan = squall_sweep::SweepPlan::from_json(
+        &fs::read_to_string(tmp.path("plan.json")).expect("cannot read the plan"),
+    );
+    let plan = plan.expect("cannot read the plan");
+    let mut set = squall_sweep::RecordSet::new(&plan);
+    set.read_records("one", text.as_bytes()).expect("reading from memory cannot fail");
+    let mut record = set.get(0).expect("chunk 0 has a record");
+    record.footer.digest = "0123456789abcdef".to_owned();
+    fs::create_dir(tmp.path("two")).expect("cannot create directory");
+    tmp.write("two/chunk-000000.jsonl", record.to_json_lines());
+    let merged = run(&tmp, "sweep merge --plan plan.json one two");
+    assert_eq!(merged.code, 8, "{merged:?}");
+    assert!(merged.stdout.contains("2 conflicting records for chunk 0"), "{merged:?}");
+    assert_eq!(run(&tmp, "sweep merge --plan plan.json one one").code, 0);
+}
+
+#[test]
+fn passing_canary_exits_with_6() {
+    let tmp = sweep_dir("canary");
+    let result = run(&tmp, "sweep short.toml --seeds 0..3 --canary short.toml");
+    assert_eq!(result.code, 6, "{result:?}");
+    assert!(
+        result.stdout.contains("! canary  short has a known bug, but passed all 50 seeds"),
+        "{result:?}"
+    );
+}
+
+#[test]
+fn max_fail_cutoff_is_independent_of_jobs() {
+    let tmp = sweep_dir("max-fail");
+    let results: Vec<String> = [1, 4]
+        .iter()
+        .map(|jobs| {
+            let result = run(
+                &tmp,
+                &format!("sweep wrong.toml --seeds 0..60 --chunk 1 -x -j {jobs} --out x{jobs}"),
+            );
+            assert_eq!(result.code, 100, "{result:?}");
+            result.stdout
+        })
+        .collect();
+    assert_eq!(results[0], results[1]);
+    assert!(results[0].contains("after 1 signature (--max-fail)"), "{results:?}");
+    // A trace is saved for each signature, and one chunk may contain several signatures.
+    let files = fs::read_dir(tmp.path("x1/traces")).expect("traces").flatten();
+    let mut traces =
+        files.map(|file| file.path()).filter(|path| path.extension() == Some("zst".as_ref()));
+    let trace = traces.next().expect("a trace should be saved");
+    assert!(
+        trace.with_extension("").with_extension("html").exists(),
+        "a report should be saved with the trace"
+    );
+    let replayed = run(&tmp, &format!("replay {}", trace.display()));
+    assert_eq!(replayed.code, 100, "{replayed:?}");
+}
+
+#[test]
+fn budget_stop_passes_but_empty_sweep_does_not() {
+    let tmp = sweep_dir("budget");
+    let result = run(&tmp, "sweep short.toml --seeds 0..100000 --budget 300ms --format json");
+    assert_eq!(result.code, 0, "{result:?}");
+    let summary = summary(&result);
+    let run_count = summary["run"].as_u64().expect("expected a number");
+    assert!((1..100_000).contains(&run_count), "{summary}");
+    assert!(
+        summary["stopped"].as_str().is_some_and(|reason| reason.contains("--budget")),
+        "{summary}"
+    );
+    let none = run(&tmp, "sweep short.toml --seeds 5..5");
+    assert_eq!(none.code, 4, "{none:?}");
+    assert_eq!(run(&tmp, "sweep short.toml --seeds 5..5 --no-seeds pass").code, 0);
+    let warned = run(&tmp, "sweep short.toml --seeds 5..5 --no-seeds warn");
+    assert_eq!((warned.code, warned.stderr.contains("no seeds to run")), (0, true), "{warned:?}");
+}
+
+#[test]
+fn seed_file_keeps_order_and_overrides_reproduce() {
+    let tmp = sweep_dir("file");
+    tmp.write("seeds", "# from last night\n17\n 4 # again\n\n23\n");
+    let result =
+        run(&tmp, "sweep wrong.toml --seeds @seeds --set limits.duration=1200ms --format json");
+    let summary = summary(&result);
+    assert_eq!(summary["seeds"], serde_json::json!([17, 4, 23]));
+    let reproduce = summary["signatures"][0]["reproduce"].as_str().expect("expected a command");
+    assert!(reproduce.ends_with("--set limits.duration=1200ms"), "{reproduce}");
+    let again = run(
+        &tmp,
+        reproduce.strip_prefix("squall ").expect("the command starts with the program name"),
+    );
+    assert_eq!(again.code, 100, "{again:?}");
+    let sig = summary["signatures"][0]["sig"].as_str().expect("expected a signature");
+    assert!(again.stdout.contains(sig), "{again:?}");
+}
+
+#[test]
+fn shard_is_detected_from_environment() {
+    let tmp = sweep_dir("auto");
+    let auto = |env: &[(&str, &str)], line: &str| {
+        let mut command = tmp.squall(&line.split(' ').collect::<Vec<_>>());
+        command.envs(env.iter().copied());
+        CompletedProcess::from_output(command.output().expect("cannot start squall"))
+    };
+    let line = "sweep short.toml --seeds 0..4 --chunk 1 --out auto --worker --shard auto";
+    let kubernetes = [("JOB_COMPLETION_INDEX", "2")];
+    assert_eq!(auto(&kubernetes, line).code, 2, "Kubernetes doesn't provide the shard count");
+    let output = auto(&kubernetes, &format!("{line} --shards 3"));
+    assert_eq!(output.code, 0, "{output:?}");
+    assert!(output.stderr.contains("shard 3/3 (Kubernetes Indexed Job"), "{output:?}");
+    // Of chunks 0 to 4, this shard owns only chunk 2. The canary is chunk 4.
+    let names: Vec<String> = chunks(&tmp, "auto").into_iter().map(|(name, _)| name).collect();
+    assert_eq!(names, ["chunk-000002.jsonl"]);
+    assert_eq!(auto(&[], line).code, 2, "no CI variables are set");
+    let gitlab = [("GITLAB_CI", "true"), ("CI_NODE_INDEX", "1"), ("CI_NODE_TOTAL", "2")];
+    let unasked = auto(&gitlab, "sweep short.toml --seeds 0..4 --chunk 1 --out all");
+    assert!(unasked.stderr.contains("warning: this looks like one of several"), "{unasked:?}");
+    assert_eq!(chunks(&tmp, "all").len(), 5, "without --shard, every chunk should run");
+}
+
+#[test]
+fn invalid_arguments_are_rejected_before_writing() {
+    let tmp = sweep_dir("refused");
+    tmp.write("bad", "17\nseventeen\n");
+    for (line, words) in [
+        ("sweep short.toml --seeds nine", "invalid --seeds value `nine`"),
+        ("sweep short.toml --seeds 0..3 --seed 7", "conflicts with --seed 7"),
+        ("sweep short.toml --seeds 9..3", "invalid seed range"),
+        ("sweep short.toml --seeds @bad", "bad:2: invalid seed `seventeen`"),
+        ("sweep short.toml short.toml -n 3", "is listed twice"),
+        ("sweep short.toml --shard 0/3", "from 1/N to N/N"),
+        ("sweep short.toml --shards 3", "--shard-index"),
+        ("sweep short.toml --seed 18446744073709551615 -n 2", "would exceed the largest seed"),
+        ("sweep short.toml --budget soon", "invalid duration"),
+        ("sweep shrot.toml", "does not exist"),
+        ("sweep --plan nowhere.json", "cannot read plan"),
+        ("sweep merge nowhere", "specify the plan with --plan"),
+        ("sweep status nowhere", "specify the plan with --plan"),
+    ] {
+        let result = run(&tmp, line);
+        assert_eq!(result.code, 2, "{line}: {result:?}");
+        assert!(result.stderr.contains(words), "{line}: {result:?}");
+    }
+    assert_eq!(tmp.entries(), ["bad", "short.toml", "wrong.toml"]);
+}
+
+#[test]
+fn plan_from_another_build_is_rejected() {
+    let tmp = sweep_dir("build");
+    assert_eq!(run(&tmp, "sweep plan short.toml --seeds 0..2 --out plan.json").code, 0);
+    let text = fs::read_to_string(tmp.path("plan.json")).expect("cannot read the plan");
+    let other = squall_sweep::SweepPlan::from_json(&text)
+        .expect("cannot read the plan")
+        .with_build("another one");
+    tmp.write("plan.json", other.to_json());
+    let result = run(&tmp, "sweep --plan plan.json --out out");
+    assert_eq!(result.code, 2, "{result:?}");
+    assert!(result.stderr.contains("created by build another one"), "{result:?}");
+}
+
+#[test]
+fn listed_shard_seeds_partition_the_sweep() {
+    let tmp = sweep_dir("list-seeds");
+    let listed = |arguments: &str| {
+        let result = run(&tmp, &format!("sweep short.toml --chunk 3 --list-seeds {arguments}"));
+        assert_eq!(result.code, 0, "{result:?}");
+        result.stdout
+    };
+    let whole = listed("--seeds 5..15");
+    assert_eq!(
+        whole.lines().collect::<Vec<_>>(),
+        ["5", "6", "7", "8", "9", "10", "11", "12", "13", "14"]
+    );
+    let shards = [listed("--seeds 5..15 --shard 1/2"), listed("--seeds 5..15 --shard 2/2")];
+    assert!(shards.iter().all(|shard| !shard.is_empty()), "{shards:?}");
+    let mut seeds: Vec<u64> =
+        shards.iter().flat_map(|shard| shard.lines()).map(|line| line.parse().unwrap()).collect();
+    seeds.sort_unstable();
+    assert_eq!(seeds, (5..15).collect::<Vec<_>>());
+    tmp.write("seeds.txt", &shards[0]);
+    assert_eq!(listed("--seeds @seeds.txt"), shards[0]);
+    let several = listed("wrong.toml --seeds 2");
+    assert!(several.starts_with("# short\n") && several.contains("\n# wrong\n"), "{several}");
+}

@@ -1,0 +1,348 @@
+//! Tests that the built-in scenarios detect every injected bug within its seed limit, and that one
+//! of the expected checks reports it. Also verifies the explanation of each failure.
+
+use std::path::Path;
+
+use squall::InjectedBug;
+use squall_bugs::InjectionPoint;
+use squall_report::why::{ExplainTarget, explain_failure};
+use squall_scenario::Scenario;
+use squall_trace::{Event, EventKind, Histogram, Verdict};
+use squall_verifier as explanations;
+
+#[expect(clippy::disallowed_methods, reason = "the tests read the scenario files")]
+fn scenario(name: &str) -> Scenario {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
+    let file = format!("{name}.toml");
+    let text = std::fs::read_to_string(root.join(&file)).expect("cannot read the scenario");
+    let mut scenario = squall_scenario::parse_scenario(&file, &text, &[])
+        .unwrap_or_else(|p| panic!("{}", p.render(false)));
+    scenario.add_declared_options(&squall_node::Config::SUPPORT);
+    scenario
+}
+
+/// Runs one seed and returns the signatures of its violations.
+fn signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
+    observed_signatures(scenario, seed, &mut |_| {})
+}
+
+fn observed_signatures(
+    scenario: &Scenario,
+    seed: u64,
+    observer: &mut dyn FnMut(&Event),
+) -> Vec<String> {
+    match squall_bugs::run(&squall_simulator::build_plan(scenario, seed), observer).verdict {
+        Verdict::Fail(violations) => {
+            violations.iter().map(squall_history::Violation::signature).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Runs one seed, verifies the explanation of each violation, and returns their signatures.
+fn explained_signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
+    let mut events = Vec::new();
+    let signatures = observed_signatures(scenario, seed, &mut |event| events.push(event.clone()));
+    if let Err(error) = explanations::verify_violations(&events) {
+        panic!("{:?}, seed {seed} of {}: {error}", scenario.injected_bug, scenario.name);
+    }
+    signatures
+}
+
+/// Returns the first seed that detected `bug` in `scenario`, according to the recorded benchmark
+/// results.
+fn recorded_seed(bug: &str, scenario: &str) -> Option<u64> {
+    let table: serde_json::Value = serde_json::from_str(include_str!("../detection.json")).ok()?;
+    let rows = table["rows"].as_array()?;
+    let row = rows.iter().find(|row| row["bug"] == bug && row["scenario"] == scenario)?;
+    row["trials"][0]["found"]["seed"].as_u64()
+}
+
+/// Runs the `swarm` scenario and the scenario that targets this bug until the bug is detected. If
+/// the seed limit is reached first, returns an error that lists any other violations.
+fn check_detected(bug: &InjectedBug<InjectionPoint>) -> Result<(), String> {
+    let scenarios = ["swarm", bug.scenario]
+        .map(|name| Scenario { injected_bug: Some(bug.id.to_owned()), ..scenario(name) });
+    // The benchmark's recorded seeds usually still work, which saves the search.
+    for scenario in &scenarios {
+        let seed = recorded_seed(bug.id, &scenario.name).filter(|seed| *seed < bug.max_seeds);
+        if seed.is_some_and(|seed| {
+            explained_signatures(scenario, seed).iter().any(|s| bug.is_expected_signature(s))
+        }) {
+            return Ok(());
+        }
+    }
+    let mut others = Vec::new();
+    for seed in 0..bug.max_seeds {
+        for scenario in &scenarios {
+            let found = explained_signatures(scenario, seed);
+            if found.iter().any(|signature| bug.is_expected_signature(signature)) {
+                return Ok(());
+            }
+            others.extend(found);
+        }
+    }
+    others.sort();
+    others.dedup();
+    Err(format!(
+        "{} was not detected within {} seeds; other signatures: {others:?}",
+        bug.id, bug.max_seeds
+    ))
+}
+
+#[test]
+fn every_bug_is_detected_within_its_seed_limit() {
+    let bugs = squall_bugs::all().filter(|bug| !bug.only_slows_recovery());
+    let missed: Vec<String> = bugs.filter_map(|bug| check_detected(bug).err()).collect();
+    assert!(missed.is_empty(), "{missed:#?}");
+}
+
+/// Runs the scenario that targets a bug, and returns the events of the first run that detects it.
+fn failing_run(id: &str) -> Vec<Event> {
+    let bug = squall_bugs::all().find(|bug| bug.id == id).expect("the bug exists");
+    let mut scenario = Scenario { injected_bug: Some(id.to_owned()), ..scenario(bug.scenario) };
+    scenario.limits.stop_on_violation = true;
+    let mut seeds = recorded_seed(id, bug.scenario).into_iter().chain(0..bug.max_seeds);
+    let run = |seed| {
+        let mut events = Vec::new();
+        let found = observed_signatures(&scenario, seed, &mut |event| events.push(event.clone()));
+        found
+            .first()
+            .is_some_and(|signature| bug.is_expected_signature(signature))
+            .then_some(events)
+    };
+    seeds.find_map(run).expect("the bug is detected")
+}
+
+#[test]
+fn leak_is_not_explained_as_a_stall() {
+    let events = failing_run("answered-requests-kept");
+    let explanation = explanations::verify_violations(&events).unwrap().remove(0);
+    let text = explanation.render(8);
+    assert!(explanation.findings.is_empty() && !text.contains("Last changes"), "{text}");
+}
+
+#[test]
+fn lease_reads_are_not_a_bug_without_clock_errors() {
+    let injected_bug = Some("lease-read-drift".to_owned());
+    let scenario = Scenario { injected_bug, ..scenario("crashes") };
+    for seed in 0..3 {
+        assert_eq!(signatures(&scenario, seed), [""; 0], "seed {seed}");
+    }
+}
+
+#[test]
+fn explanations_name_the_faulty_step_and_stay_true_with_fewer_raft_events() {
+    let cases: [(&str, &[&str]); 3] = [
+        ("send-before-persist-appends", &["AckNotPersisted"]),
+        ("ack-before-apply", &["ReadBeforeApply", "ReadBelowReadIndex"]),
+        ("snapshot-before-apply", &["StateDiverged", "StatesTied"]),
+    ];
+    for (bug, claims) in cases {
+        let events = failing_run(bug);
+        let explanation = explanations::verify_violations(&events).unwrap().remove(0);
+        let found = explanation.findings.iter().find(|fact| claims.contains(&fact.claim.name()));
+        let mut fact = found.unwrap_or_else(|| panic!("{bug}: {}", explanation.render(8))).clone();
+
+        // The verifier rejects the same claim about another step.
+        let same_kind = |event: &&Event| {
+            let step = &events[fact.step as usize].kind;
+            (event.kind.name(), event.kind.subject().node) == (step.name(), fact.node)
+        };
+        let other = events.iter().filter(same_kind).find(|event| event.seq != fact.step);
+        let start = events.iter().find(|event| event.kind.subject().node == fact.node);
+        fact.step = other.or(start).expect("the node has started").seq;
+        fact.evidence = vec![fact.step];
+        assert!(!explanations::fact_holds(&events, events.len() as u64, &fact), "{fact:?}");
+
+        // Whatever the system doesn't report, the remaining facts are true of the complete run.
+        for hidden in
+            ["raft.", "raft.role", "raft.append", "raft.persisted", "raft.commit", "raft.conf"]
+        {
+            let hide = |event: &Event| match event.kind {
+                EventKind::Raft { node, .. } if event.kind.name().starts_with(hidden) => Event {
+                    kind: EventKind::Timer { node, timer: "hidden".into() },
+                    ..event.clone()
+                },
+                _ => event.clone(),
+            };
+            let partial: Vec<Event> = events.iter().map(hide).collect();
+            for fact in explain_failure(&partial, &ExplainTarget::Violation(None)).unwrap().facts()
+            {
+                assert!(
+                    explanations::fact_holds(&events, events.len() as u64, fact),
+                    "{bug} without {hidden}: {fact}"
+                );
+            }
+        }
+    }
+}
+
+/// Returns the first seed at which the recovery times of all runs so far exceed the scenario's
+/// limits. Panics if a run fails for any other reason.
+fn first_seed_over_bounds(scenario: &Scenario, seeds: u64) -> Option<u64> {
+    let mut all = Histogram::default();
+    (0..seeds).find(|&seed| {
+        let report = squall_bugs::run(&squall_simulator::build_plan(scenario, seed), &mut |_| {});
+        if report.verdict.signature().as_deref() == Some("recovery/slow") {
+            return true;
+        }
+        assert_eq!(report.verdict, Verdict::Pass, "{:?} seed {seed}", scenario.injected_bug);
+        all.merge(&report.availability.recoveries);
+        !squall_sweep::recovery::check_recovery_bounds(scenario.recovery, &all).0.is_empty()
+    })
+}
+
+#[test]
+fn slow_recovery_bugs_exceed_only_the_recovery_bounds() {
+    for bug in squall_bugs::all().filter(|bug| bug.only_slows_recovery()) {
+        let without_bug = scenario(bug.scenario);
+        let with_bug = Scenario { injected_bug: Some(bug.id.to_owned()), ..without_bug.clone() };
+        let seeds = first_seed_over_bounds(&with_bug, bug.max_seeds);
+        assert!(seeds.is_some(), "{} was not detected within {} seeds", bug.id, bug.max_seeds);
+        assert_eq!(
+            first_seed_over_bounds(&without_bug, seeds.unwrap() + 1),
+            None,
+            "the bounds should hold without {}",
+            bug.id
+        );
+    }
+}
+
+#[test]
+fn identity_filter_preserves_the_trace() {
+    for name in ["swarm", "disk-storm", "membership-storm"] {
+        let scenario = scenario(name);
+        for seed in 0..5 {
+            let plan = squall_simulator::build_plan(&scenario, seed);
+            let bare = squall_bugs::run(&plan, &mut |_| {});
+            let wrapped = squall_bugs::run_with_injection(
+                InjectionPoint::Scenario(|_| {}),
+                &plan,
+                &mut |_| {},
+            );
+            assert_eq!((bare.hash, bare.events), (wrapped.hash, wrapped.events), "{name} {seed}");
+        }
+    }
+}
+
+#[test]
+fn scenario_key_injects_the_bug() {
+    let without_bug = scenario("crashes");
+    let with_bug = Scenario { injected_bug: Some("no-fsync".to_owned()), ..without_bug.clone() };
+    assert_eq!(signatures(&without_bug, 1), Vec::<String>::new());
+    assert_ne!(signatures(&with_bug, 1), Vec::<String>::new());
+}
+
+#[test]
+fn unknown_bug_is_rejected_with_a_suggestion() {
+    let error = squall_bugs::reference_node().injected_bug("no-fsink").unwrap_err().to_string();
+    assert_eq!(error, "unknown bug `no-fsink`; did you mean `no-fsync`?");
+}
+
+#[test]
+fn protocol_bugs_fail_at_the_faulty_step_without_any_fault() {
+    for (bug, rule) in [
+        ("send-before-persist-votes", "spec/candidacy-not-durable"),
+        ("send-before-persist-appends", "spec/ack-not-durable"),
+        ("vote-not-persisted", "spec/sync-skipped"),
+        ("apply-before-commit", "spec/commit-unjustified"),
+    ] {
+        let mut steady = Scenario { injected_bug: Some(bug.to_owned()), ..scenario("steady") };
+        steady.limits.stop_on_violation = true;
+        assert_eq!(explained_signatures(&steady, 0).first().map(String::as_str), Some(rule));
+    }
+}
+
+/// Runs the scenario that targets `bug` until the bug has changed the traces of `runs` seeds, and
+/// returns the number of those runs in which an expected check fails.
+fn detections_in_affected_runs(bug: &InjectedBug<InjectionPoint>, runs: usize) -> usize {
+    let mut without_bug = scenario(bug.scenario);
+    without_bug.limits.stop_on_violation = true;
+    let with_bug = Scenario { injected_bug: Some(bug.id.to_owned()), ..without_bug.clone() };
+    let run = |scenario, seed| {
+        squall_bugs::run(&squall_simulator::build_plan(scenario, seed), &mut |_| {})
+    };
+    let affected = (0..1_000).filter_map(|seed| {
+        let (report, control) = (run(&with_bug, seed), run(&without_bug, seed));
+        assert_eq!(control.verdict.signature(), None, "{}, seed {seed}", bug.scenario);
+        (report.hash != control.hash).then(|| report.verdict.signature())
+    });
+    affected.take(runs).flatten().filter(|signature| bug.is_expected_signature(signature)).count()
+}
+
+#[test]
+#[ignore = "takes several minutes"]
+fn protocol_bugs_fail_in_half_of_the_runs_that_they_affect() {
+    const RUNS: usize = 40;
+    let breaks_rule = |bug: &&InjectedBug<InjectionPoint>| {
+        // `lease-read-drift` changes every read, but breaks no rule unless a lease has expired.
+        bug.expected[0].starts_with("spec") && bug.id != "lease-read-drift"
+    };
+    let mut rare = Vec::new();
+    for bug in squall_bugs::all().filter(breaks_rule) {
+        let detections = detections_in_affected_runs(bug, RUNS);
+        println!("{}: {detections} of {RUNS} in {}", bug.id, bug.scenario);
+        rare.extend((detections < RUNS / 2).then_some(bug.id));
+    }
+    assert!(rare.is_empty(), "detected in less than half of the affected runs: {rare:?}");
+}
+
+#[test]
+fn damage_is_detected_without_the_specification() {
+    for (bug, name, check) in [
+        ("send-before-persist", "steady", "commit-quorum/not-durable"),
+        ("no-fsync", "crashes", "sut/halt"),
+    ] {
+        let mut scenario = Scenario { injected_bug: Some(bug.to_owned()), ..scenario(name) };
+        scenario.system_options.set("check-spec", squall_system::options::OptionValue::Flag(false));
+        scenario.limits.stop_on_violation = true;
+        let found = signatures(&scenario, 1);
+        assert!(found.first().is_some_and(|first| first.starts_with(check)), "{bug}: {found:?}");
+    }
+}
+
+#[test]
+fn chunked_snapshots_fit_in_small_frames() {
+    let mut faulty = scenario("snapshot-storm");
+    faulty.injected_bug = Some("snapshot-above-frame".to_owned());
+    faulty
+        .system_options
+        .set("snapshot-chunk-bytes", squall_system::options::OptionValue::Int(1_000));
+    let mut sent = 0;
+    for seed in 0..40 {
+        let report = squall_bugs::run(&squall_simulator::build_plan(&faulty, seed), &mut |event| {
+            sent += u64::from(matches!(
+                event.kind,
+                squall_trace::EventKind::Raft {
+                    raft_event: squall_system::RaftEvent::SnapshotInstalled { .. },
+                    ..
+                }
+            ));
+        });
+        assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
+    }
+    assert!(sent > 40, "only {sent} snapshots were installed");
+}
+
+#[test]
+fn expected_signatures_exist() {
+    let known: Vec<String> =
+        squall_simulator::all_signatures().map(|(signature, _)| signature).collect();
+    for bug in squall_bugs::all().filter(|bug| !bug.only_slows_recovery()) {
+        for expected in bug.expected.chunks(1) {
+            let single = InjectedBug { expected, ..*bug };
+            let exists = known.iter().any(|signature| single.is_expected_signature(signature))
+                || known.iter().any(|signature| expected[0].starts_with(&format!("{signature}#")));
+            assert!(exists, "{} expects {expected:?}", bug.id);
+        }
+    }
+}
+
+#[test]
+fn public_api_runs_the_same_events_as_the_engine() {
+    let simulation = squall::Simulation::new(squall_bugs::reference_node(), "network-storm");
+    let report = simulation.inject_bug("wrong-crc-accepted").run(1).unwrap();
+    let plan = squall_simulator::build_plan(report.scenario(), 1);
+    assert_eq!(report.hash(), squall_bugs::run(&plan, &mut |_| {}).hash);
+}
