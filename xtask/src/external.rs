@@ -155,7 +155,7 @@ pub(crate) fn etcd(sh: &Shell) -> Result<()> {
     sh.change_dir(&target);
     let lost_writes =
         root.join("crates/third-party/adapters/libraries/raftexample/lost-writes.toml");
-    torture_raftexample(sh, &squall, Path::new("processes"))?;
+    torture_raftexample(sh, &squall, Path::new("process-faults"))?;
     torture_raftexample(sh, &squall, &lost_writes)
 }
 

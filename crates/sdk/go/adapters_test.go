@@ -84,7 +84,7 @@ func TestInjectedBugsAreFound(t *testing.T) {
 	}
 	program := build(t, "./examples/kv")
 	for _, bug := range []struct{ id, scenario string }{
-		{"no-fsync", "power-cuts"},
+		{"no-fsync", "recovery-times"},
 		{"forget-vote", "crashes"},
 		{"lose-last-entry", "crashes"},
 		{"no-dir-sync", "crashes"},

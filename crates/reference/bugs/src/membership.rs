@@ -40,7 +40,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "the etcd outage at Cloudflare, 2020-11-02",
         trigger: "a one-way or partial partition persists",
         expected: &["spec/pre-vote-skipped", "liveness"],
-        scenario: "lasting-cuts",
+        scenario: "partial-partitions",
         max_seeds: 20,
         injection: InjectionPoint::Options(|options| {
             options.pre_vote = false;

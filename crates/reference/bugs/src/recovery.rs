@@ -83,7 +83,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "etcd, fixed by ccf477d12 (the decoder rejected entries above 10 MB)",
         trigger: "a node restarts after writing a record with many or large entries",
         expected: &["sut"],
-        scenario: "large-values",
+        scenario: "boundary-values",
         max_seeds: 10,
         injection: InjectionPoint::Options(|options| options.record_bytes_max = 8 << 10),
     },

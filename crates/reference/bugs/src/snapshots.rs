@@ -77,7 +77,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
             "liveness",
             "sut",
         ],
-        scenario: "long-tails",
+        scenario: "conflicting-snapshots",
         max_seeds: 50,
         injection: InjectionPoint::Filter(|| Box::<KeepsTail>::default()),
     },

@@ -13,7 +13,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "a common design error: using the empty value as a tombstone",
         trigger: "a client writes an empty value",
         expected: &["linearizable"],
-        scenario: "bounds",
+        scenario: "boundary-values",
         max_seeds: 5,
         injection: InjectionPoint::Input(|_, input| {
             if let Some(op) = operation(input)
@@ -30,7 +30,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "a common overflow of a narrow length field",
         trigger: "a key is longer than 255 bytes",
         expected: &["linearizable", "durability"],
-        scenario: "bounds",
+        scenario: "boundary-values",
         max_seeds: 5,
         injection: InjectionPoint::Input(|_, input| {
             if let Some(op) = operation(input) {

@@ -400,11 +400,12 @@ fn a_healed_quorum_must_elect() {
 fn unhealed_nodes_stay_down_or_isolated() {
     let text = std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../../scenarios/quorum-only.toml"
+        "/../../../scenarios/membership-storm.toml"
     ));
     let text = text.expect("the scenario file exists");
-    let scenario =
-        squall_scenario::parse_scenario("quorum-only.toml", &text, &[]).expect("valid scenario");
+    let heal = [("limits.heal".to_owned(), "quorum".to_owned())];
+    let scenario = squall_scenario::parse_scenario("membership-storm.toml", &text, &heal)
+        .expect("valid scenario");
     let (mut ever_down, mut ever_cut) = (0, 0);
     for seed in 0..20 {
         let mut broken: Option<NodeSet> = None;

@@ -90,7 +90,7 @@ fn correct_run_passes_with_any_subset_of_raft_events() {
     #[expect(clippy::disallowed_methods, reason = "the variable only scales the test")]
     let scale = std::env::var("SQUALL_TEST_SCALE").map_or(1, |scale| scale.parse().unwrap());
     let plans =
-        ["chaos", "snapshot-storm", "membership-storm", "lease-storm"].map(|name| plan(name, 1));
+        ["chaos", "snapshot-storm", "membership-storm", "lease-reads"].map(|name| plan(name, 1));
     let recordings = plans.each_ref().map(Recording::new);
     let events = recordings.iter().flat_map(|recording| &recording.events);
     let seen = events.filter_map(|event| match event.kind {

@@ -7,12 +7,13 @@ use squall_scenario::{Scenario, SweepExpectation};
 use squall_simulator::Counters;
 use squall_trace::Verdict;
 
+/// Returns the built-in scenarios, followed by some that break Raft's assumptions on purpose.
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 pub(crate) fn scenarios() -> Vec<Scenario> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut scenarios = Vec::new();
-    for dir in [root.clone(), root.join("known")] {
-        let Ok(files) = std::fs::read_dir(&dir) else { continue };
+    for dir in ["../../../scenarios", "tests/scenarios"] {
+        let files = std::fs::read_dir(package.join(dir)).expect("the directory exists");
         let mut paths: Vec<_> =
             files.map(|file| file.expect("the directory is readable").path()).collect();
         paths.sort();

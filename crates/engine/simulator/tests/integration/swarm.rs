@@ -16,7 +16,7 @@ use crate::scripted::Run;
 const EXCLUDED: &[(&str, &str)] = &[
     ("cluster.spares", "membership changes vary the number of spares during the run"),
     ("cluster.buggify", "each seed already enables a random subset of the fault points"),
-    ("workload.model", "it changes the state machine, which the `objects` scenario tests"),
+    ("workload.model", "it changes the state machine, which the `data-types` scenario tests"),
     ("workload.sessions", "without sessions, a duplicated forwarded write is applied twice"),
     ("net.checksum", "Raft does not tolerate undetected corruption"),
     ("net.message-bytes-max", "a snapshot above the limit can never be delivered"),

@@ -201,8 +201,14 @@ fn interrupted_corpus_verify_prints_completed_results() {
 #[test]
 fn interrupted_shrink_saves_best_case() {
     let tmp = TestDir::empty("interrupted-shrink");
-    let found =
-        ["run", "power-cuts", "--inject-bug", "no-fsync", "--set=node.check-spec=false", "--seed"];
+    let found = [
+        "run",
+        "recovery-times",
+        "--inject-bug",
+        "no-fsync",
+        "--set=node.check-spec=false",
+        "--seed",
+    ];
     let seed = (0..20).find(|seed| {
         let seed = seed.to_string();
         let run = [&found[..], &[seed.as_str(), "--trace", "t.jsonl", "--no-verify"]].concat();

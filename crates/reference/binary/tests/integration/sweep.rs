@@ -312,7 +312,7 @@ fn recovery_bounds_are_enforced() {
 #[test]
 fn slow_recovery_bug_fails_sweep() {
     let tmp = TestDir::with_scenarios("sweep-slowed");
-    let sweep = "sweep power-cuts -n 20 --seed 1 --format json --junit j.xml";
+    let sweep = "sweep recovery-times -n 20 --seed 1 --format json --junit j.xml";
     let without_bug = run(&tmp, sweep);
     assert_eq!(without_bug.code, 0, "{without_bug:?}");
     let slowed = run(&tmp, &format!("{sweep} --inject-bug reconnect-backoff"));

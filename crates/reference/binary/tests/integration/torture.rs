@@ -47,15 +47,15 @@ fn torture_plan_matches_simulator_plan() {
         assert_eq!(result.code, 0, "{result:?}");
         result.stdout
     };
-    let one = plan("3", &["torture", "processes", "--time", "10s"]);
-    assert_eq!(one, plan("3", &["torture", "processes", "--time", "10s"]));
+    let one = plan("3", &["torture", "process-faults", "--time", "10s"]);
+    assert_eq!(one, plan("3", &["torture", "process-faults", "--time", "10s"]));
     assert_eq!(
         one,
         plan("3", &["torture", "--time", "10s"]),
-        "the default scenario is `processes`"
+        "the default scenario is `process-faults`"
     );
-    assert_eq!(one, plan("3", &["run", "processes"]));
-    assert_ne!(one, plan("4", &["torture", "processes", "--time", "10s"]));
+    assert_eq!(one, plan("3", &["run", "process-faults"]));
+    assert_ne!(one, plan("4", &["torture", "process-faults", "--time", "10s"]));
     assert!(one.contains("crash") && one.contains("partition"), "{one}");
 }
 

@@ -141,16 +141,16 @@ fn raft_events() -> String {
 /// The built-in scenarios by topic. Any that are missing here are listed under "Other".
 const SCENARIO_TOPICS: [(&str, &str); 8] = [
     ("Start here", "steady crashes partitions chaos swarm"),
-    ("Network", "network-storm lasting-cuts quorum-only regions long-tails"),
+    ("Network", "network-storm partial-partitions"),
     (
         "Processes and disks",
-        "processes power-cuts crash-points moments disk-storm lost-disks upgrades",
+        "process-faults recovery-times crash-points disk-storm lost-nodes upgrades",
     ),
-    ("Snapshots", "snapshot-storm"),
-    ("Membership", "membership membership-storm grow-and-shrink single-node two-nodes seven-nodes"),
-    ("Reads and clocks", "follower-reads read-storm lease-reads lease-storm clock-storm"),
-    ("Workloads", "bounds large-values objects overload rush-hour patient-clients"),
-    ("Expected to fail", "lease-drift lying-disk no-checksum wiped-majority raftexample"),
+    ("Snapshots", "snapshot-storm conflicting-snapshots"),
+    ("Membership", "membership membership-storm grow-and-shrink single-node cluster-sizes"),
+    ("Reads and clocks", "follower-reads lease-reads clock-storm"),
+    ("Workloads", "boundary-values data-types overload no-retries"),
+    ("Expected to fail", "lying-disk raftexample"),
 ];
 
 /// Lists the built-in scenarios by topic, followed by the local ones. A local file is omitted if it
@@ -161,7 +161,7 @@ fn scenarios(color: Color) -> String {
         let built_in = built_in::source_text(&lookup::stem(file)).map(str::as_bytes);
         built_in.is_none() || lookup::read(file).ok().as_deref() != built_in
     });
-    let row = |name: &str, about: &str| format!("  {name:<18} {}\n", format::one_line(about));
+    let row = |name: &str, about: &str| format!("  {name:<21} {}\n", format::one_line(about));
     let built_in_row = |name: &str| {
         let about = match local.iter().find(|file| lookup::stem(file) == name) {
             Some(file) => format!("(shadowed by {})", file.display()),

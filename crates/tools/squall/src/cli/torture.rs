@@ -36,7 +36,7 @@ use crate::cli::sweep::Signals;
 const DIRECTORY: &str = ".squall/torture";
 
 /// The default scenario.
-const SCENARIO: &str = "processes";
+const SCENARIO: &str = "process-faults";
 
 /// How often to check for a signal while waiting for the linearizability checker.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -269,7 +269,7 @@ fn save_artifacts(
 /// Arguments of `squall torture`.
 #[derive(Debug, Args)]
 pub(crate) struct TortureArgs {
-    /// A scenario name or file. Defaults to `processes`.
+    /// A scenario name or file. Defaults to `process-faults`.
     #[arg(value_name = "SCENARIO")]
     pub(crate) scenario: Option<String>,
     #[command(flatten)]
