@@ -288,16 +288,6 @@ impl Disk {
         loss
     }
 
-    /// Replaces the disk's random streams with those of `rng`, so that future operations use a
-    /// different seed.
-    pub fn reseed(&mut self, node: NodeId, rng: &KeyedRng) {
-        let outcomes = rng.stream(StreamKey::Disk(node));
-        (self.latencies, self.reads) = (outcomes.clone(), outcomes.clone());
-        self.latencies.seek(LATENCY_STREAM_START);
-        self.reads.seek(READ_ERROR_STREAM_START);
-        self.outcomes = outcomes;
-    }
-
     /// Returns the number of bytes that have been written but not synced.
     #[must_use]
     pub fn unsynced_byte_count(&self) -> u64 {

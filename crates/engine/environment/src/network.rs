@@ -337,20 +337,6 @@ impl Network {
         assert!(self.links[row][column].is_none(), "the link from {from} to {to} already exists");
         self.links[row][column] = Some(Box::new(link));
     }
-
-    /// Replaces every link's random streams with those of `rng`, so that future messages use a
-    /// different seed.
-    pub fn reseed(&mut self, rng: &KeyedRng) {
-        self.rng = rng.clone();
-        for (from, row) in (0..).zip(&mut self.links) {
-            for (to, link) in (0..).zip(row) {
-                if let Some(link) = link {
-                    link.stream = rng.stream(StreamKey::Link { from, to });
-                    link.corruption = rng.stream(StreamKey::Corruption { from, to });
-                }
-            }
-        }
-    }
 }
 
 /// Asserts that the bandwidth is positive and that no probability exceeds 100% (1,000,000 ppm).

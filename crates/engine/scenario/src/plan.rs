@@ -1,6 +1,5 @@
 //! Plans: scenarios whose random choices have been resolved for one seed.
 
-use squall_system::Nanos;
 use squall_trace::{BuildInfo, TraceHeader};
 
 use crate::faults::{ScriptedFault, fault_to_json};
@@ -24,39 +23,6 @@ pub struct Plan {
     /// (`crash.every`). Probabilities are in parts per million and durations in nanoseconds. A
     /// `[[draw]]` choice appears as a name such as `cluster.nodes=3` with the value 1.
     pub knobs: Vec<(String, u64)>,
-    /// An optional switch to another seed during the run, used by `squall explore`.
-    pub reseed: Option<Reseed>,
-}
-
-/// A switch to another seed at a point in virtual time.
-///
-/// Runs that differ only in the new seed are identical up to that point. If most of them fail, the
-/// failure was already nearly inevitable at the time of the switch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reseed {
-    /// The virtual time of the switch.
-    pub at: Nanos,
-    /// The seed to use after the switch.
-    pub seed: u64,
-    /// Limits the seed switch to one source of randomness. If `None`, all sources switch to the new
-    /// seed.
-    pub only: Option<RandomSource>,
-}
-
-squall_system::named! {
-    /// A source of randomness in a run.
-    pub enum RandomSource {
-        /// Message delays, losses and reordering.
-        Links = "links",
-        /// Disk latencies and the outcomes of power failures.
-        Disks = "disks",
-        /// The nodes' own random numbers, which mainly determine election timeouts.
-        Timers = "timers",
-        /// Generated client operations and their start times.
-        Clients = "clients",
-        /// The choice of the nodes and links that faults affect.
-        Nemesis = "nemesis",
-    }
 }
 
 impl Plan {
@@ -97,7 +63,6 @@ impl Plan {
             seed: header.seed,
             faults: faults.collect::<Result<_, _>>()?,
             knobs: header.knobs.clone(),
-            reseed: None,
         })
     }
 }

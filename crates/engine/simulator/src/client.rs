@@ -135,11 +135,6 @@ impl Client {
         }
     }
 
-    /// Switches the workload generator to another RNG.
-    pub(crate) fn reseed(&mut self, rng: &KeyedRng) {
-        self.generator.reseed(rng);
-    }
-
     pub(crate) fn generator(&self) -> &WorkloadGenerator {
         &self.generator
     }

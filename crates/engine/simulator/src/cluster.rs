@@ -6,21 +6,18 @@ mod node;
 mod protocol;
 mod timers;
 
-use std::cell::RefCell;
 use std::ops::{Index, IndexMut};
-use std::rc::Rc;
 
-use squall_environment::{Disk, RngStream, StreamKey};
-use squall_scenario::RandomSource;
+use squall_environment::{Disk, StreamKey};
 use squall_system::options::OptionValue;
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
     BootContext, ConfigOverrides, Effect, Effects, Halt, HaltReason, NodeId, NodeSet, NodeStatus,
-    RaftEvent, Random, StartMode, System,
+    RaftEvent, StartMode, System,
 };
 use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId};
 
-use crate::world::{Arrival, RunRng, ScheduledEvent, World, initial_learners, initial_voters};
+use crate::world::{Arrival, ScheduledEvent, World, initial_learners, initial_voters};
 use node::RECALL_INTERVAL;
 
 pub(crate) use node::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
@@ -35,28 +32,12 @@ pub(crate) struct Cluster<S: System> {
 impl<S: System> Cluster<S> {
     /// Creates the scenario's nodes with empty disks. None of them is started.
     pub(crate) fn new(world: &World<'_, S::Message>, config: S::Config) -> Self {
-        let disk = |id| Disk::new(world.scenario().disk, id, &world.rng.original);
+        let disk = |id| Disk::new(world.scenario().disk, id, &world.rng);
         Cluster {
             config,
             nodes: (1..=world.nodes())
                 .map(|id| SimNode::new(id, disk(id), world.bounds()))
                 .collect(),
-        }
-    }
-
-    /// Reseeds the RNGs of the nodes and their disks when a run switches to another seed partway
-    /// through. RNGs that the switch doesn't apply to are left unchanged.
-    pub(crate) fn reseed(&mut self, rng: &RunRng) {
-        for node in &mut self.nodes {
-            if rng.reseeds(RandomSource::Disks) {
-                node.disk.borrow_mut().reseed(node.id, rng.for_source(RandomSource::Disks));
-            }
-            if let Some(random) = &node.random
-                && rng.reseeds(RandomSource::Timers)
-            {
-                let name = StreamKey::Node { id: node.id, incarnation: node.incarnation - 1 };
-                *random.borrow_mut() = rng.for_source(RandomSource::Timers).stream(name);
-            }
         }
     }
 
@@ -215,10 +196,7 @@ impl<S: System> Cluster<S> {
         id: NodeId,
     ) -> (Effects<S::Message>, Booted<S>) {
         let incarnation = self[id].incarnation;
-        let stream = StreamKey::Node { id, incarnation };
-        let random =
-            Rc::new(RefCell::new(world.rng.for_source(RandomSource::Timers).stream(stream)));
-        self[id].random = Some(Rc::clone(&random));
+        let random = world.rng.stream(StreamKey::Node { id, incarnation });
         self[id].bounds = world.bounds();
         let node = &self[id];
         let (voters, learners) = (initial_voters(world.plan), initial_learners(world.plan));
@@ -233,7 +211,7 @@ impl<S: System> Cluster<S> {
                 StartMode::Join
             },
             has_prior_state: node.has_prior_state,
-            random: Box::new(NodeStream(random)),
+            random: Box::new(random),
         };
         let effects = node.new_effects();
         let booted = world.call_node(id, || {
@@ -426,16 +404,3 @@ impl<S: System> IndexMut<NodeId> for Cluster<S> {
 
 /// The result of booting a node: an instance, a refusal to start, or a panic.
 type Booted<S> = Result<Result<S, Halt>, Panic>;
-
-/// A shared handle to a node's random stream, which the simulator can reseed while the node runs.
-struct NodeStream(Rc<RefCell<RngStream>>);
-
-impl Random for NodeStream {
-    fn next_u64(&mut self) -> u64 {
-        self.0.borrow_mut().next_u64()
-    }
-
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0.borrow_mut().uniform_below(bound)
-    }
-}

@@ -77,7 +77,7 @@ impl<'a> EffectivePlan<'a> {
     #[must_use]
     pub fn restrict_settings(scenario: &Scenario, contract: Contract) -> Scenario {
         let scenario = scenario.clone();
-        let plan = Plan { scenario, seed: 0, faults: Vec::new(), knobs: Vec::new(), reseed: None };
+        let plan = Plan { scenario, seed: 0, faults: Vec::new(), knobs: Vec::new() };
         EffectivePlan::new(&plan, contract).plan.into_owned().scenario
     }
 

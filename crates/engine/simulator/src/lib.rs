@@ -13,11 +13,10 @@
 //! that the node requests. Everything that happens is recorded as an event, and events are the only
 //! input to the checkers.
 //!
-//! The same plan and the same build always produce the same events. Three tools build on this by
+//! The same plan and the same build always produce the same events. Two tools build on this by
 //! rerunning variations of a plan:
 //!
 //! * [`shrink`] minimizes a failing run.
-//! * [`explore`] finds the moments at which a failure became likely.
 //! * [`crash_test`] crashes each node at every effect of a short run.
 //!
 //! The crate prints nothing, opens no files and starts no threads. To save a trace, write out the
@@ -31,7 +30,6 @@ mod contract;
 mod counters;
 pub mod crash_test;
 mod deadlines;
-pub mod explore;
 mod nemesis;
 mod phase;
 mod plan;

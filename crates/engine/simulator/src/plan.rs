@@ -66,7 +66,7 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
         fault.duration = fault.duration.min(scenario.limits.duration);
     }
     assign_unique_ids(&mut faults);
-    Plan { scenario, seed, faults, knobs, reseed: None }
+    Plan { scenario, seed, faults, knobs }
 }
 
 /// Assigns a unique ID to every fault whose ID is missing or duplicates an earlier one.

@@ -41,7 +41,7 @@ use squall_checker::availability::ProgressWaiver;
 use squall_checker::liveness::{Liveness, LivenessFailure, ProgressTracker};
 use squall_environment::{StreamKey, partition};
 use squall_history::OpId;
-use squall_scenario::{CrashMode, Fault, HealScope, Plan, RandomSource};
+use squall_scenario::{CrashMode, Fault, HealScope, Plan};
 use squall_system::options::OptionValue;
 use squall_system::{ClientId, MemoryLimit, MemoryUsage, Nanos, NodeId, NodeSet, Op, System};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, RunHash, Verdict};
@@ -102,9 +102,6 @@ fn simulate<S: System>(
         while run.world.phases.phase() != Phase::Finished
             && let Some(event) = run.world.step()
         {
-            if run.world.switch_seed_if_due() {
-                run.reseed();
-            }
             if let Some(event) = run.world.filter_client_message(event) {
                 run.dispatch(event);
             }
@@ -128,7 +125,7 @@ struct Simulator<'a, S: System> {
 impl<'a, S: System> Simulator<'a, S> {
     fn new(world: World<'a, S::Message>, config: S::Config) -> Self {
         let scenario = world.scenario();
-        let client = |id| Client::new(id, &scenario.workload, &world.rng.original);
+        let client = |id| Client::new(id, &scenario.workload, &world.rng);
         let clients = (1..=scenario.cluster.clients).map(client).collect();
         Simulator {
             cluster: Cluster::new(&world, config),
@@ -211,17 +208,6 @@ impl<'a, S: System> Simulator<'a, S> {
 
     fn injector(&mut self) -> Injector<'_, 'a, S> {
         self.nemesis.on(&mut self.world, &mut self.cluster, &mut self.clients)
-    }
-
-    /// Reseeds the nodes and clients when the run switches to another seed partway through (see
-    /// [`crate::explore`]).
-    fn reseed(&mut self) {
-        let run_rng = &self.world.rng;
-        self.cluster.reseed(run_rng);
-        if run_rng.reseeds(RandomSource::Clients) {
-            let rng = run_rng.for_source(RandomSource::Clients);
-            self.clients.iter_mut().for_each(|client| client.reseed(rng));
-        }
     }
 
     /// Advances to the next phase if the current one is complete, and schedules the next check.
@@ -528,7 +514,7 @@ impl<'a, S: System> Simulator<'a, S> {
     /// configuration, picks a majority of both the old and the new voters.
     fn pick_quorum(&self) -> NodeSet {
         let Membership { voters, outgoing, uncertain, .. } = self.world.monitor().membership();
-        let mut stream = self.world.rng.original.stream(StreamKey::Target(0));
+        let mut stream = self.world.rng.stream(StreamKey::Target(0));
         let order = shuffled(voters.union(outgoing), &mut stream);
         let mut quorum = uncertain;
         for half in [voters, outgoing] {

@@ -78,12 +78,6 @@ impl WorkloadGenerator {
         }
     }
 
-    /// Switches to another RNG for all further operations.
-    pub(crate) fn reseed(&mut self, rng: &KeyedRng) {
-        self.next = None;
-        self.stream = rng.stream(StreamKey::Client(self.client));
-    }
-
     /// Returns the delay before the client starts the operation with the given number.
     pub(crate) fn pause(&mut self, workload: &Workload, number: u64) -> Nanos {
         let generated = self.generate(workload, number);

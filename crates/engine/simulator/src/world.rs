@@ -21,7 +21,7 @@ use squall_environment::network::{FIRST_CLIENT_ADDRESS, MessageInfo};
 use squall_environment::{EventQueue, KeyedRng, Network, StreamKey};
 use squall_history::linearizability::SearchLimits;
 use squall_history::{History, OpId, Violation};
-use squall_scenario::{DiskOptions, Plan, RandomSource, Reseed, Scenario, TriggerCondition};
+use squall_scenario::{DiskOptions, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
@@ -74,7 +74,7 @@ pub(crate) struct World<'a, M> {
     /// The plan, without the faults and settings that the system doesn't support.
     pub(crate) plan: &'a Plan,
     pub(crate) effective_plan: &'a EffectivePlan<'a>,
-    pub(crate) rng: RunRng,
+    pub(crate) rng: KeyedRng,
     queue: EventQueue<ScheduledEvent<M>>,
     recorder: Recorder<'a>,
     pub(crate) phases: PhaseState,
@@ -174,7 +174,7 @@ impl<'a, M> World<'a, M> {
             prune_at: if effective_plan.forces_membership() { Nanos::MAX } else { PRUNE_AFTER },
             session: DiagnosticsContext::current(),
             backtrace: None,
-            rng: RunRng::new(rng, plan.reseed),
+            rng,
         }
     }
 
@@ -366,17 +366,6 @@ impl<'a, M> World<'a, M> {
                 Action::StartOperation(index) => misses.record_operation(index, reason),
             }
         }
-    }
-
-    /// Switches to the plan's second seed, if it has one and the switch time has been reached.
-    /// Returns `true` if this call made the switch.
-    #[inline]
-    pub(crate) fn switch_seed_if_due(&mut self) -> bool {
-        let switched = self.rng.switch_if_due(self.now());
-        if switched && self.rng.reseeds(RandomSource::Links) {
-            self.transport.network_mut().reseed(self.rng.for_source(RandomSource::Links));
-        }
-        switched
     }
 
     /// Reports the current link states, and the nodes that are `paused` or `impaired`, to the
@@ -673,7 +662,7 @@ impl<'a, M> World<'a, M> {
         let timeout = self.effective_plan.election_timeout();
         if is_stall
             && !scenario.limits.require_progress
-            && let Some(obstacle) = obstacle_to_progress(scenario, timeout, &self.rng.original)
+            && let Some(obstacle) = obstacle_to_progress(scenario, timeout, &self.rng)
         {
             let reason =
                 format!("the cluster stalled, but a correct system could also stall: {obstacle}");
@@ -716,8 +705,7 @@ impl<'a, M> World<'a, M> {
     /// the Raft log order as a candidate linearization, which is chosen at random for each seed.
     fn check_limits(&self) -> SearchLimits {
         let limits = &self.plan.scenario.limits;
-        let witness =
-            self.rng.original.stream(StreamKey::LogOrder).with_probability(limits.witness);
+        let witness = self.rng.stream(StreamKey::LogOrder).with_probability(limits.witness);
         SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
     }
 
@@ -1042,45 +1030,4 @@ pub struct RunReport {
 struct ChosenLoss {
     outcomes: u64,
     next_effect: Option<EffectKind>,
-}
-
-/// The run's source of randomness, which can switch to a second seed partway through (see
-/// [`crate::explore`]).
-pub(crate) struct RunRng {
-    /// The RNG for the run's original seed, even after a switch.
-    pub(crate) original: KeyedRng,
-    /// The RNG for the second seed, once the switch has happened.
-    branch: Option<KeyedRng>,
-    reseed: Option<Reseed>,
-}
-
-impl RunRng {
-    pub(crate) fn new(original: KeyedRng, reseed: Option<Reseed>) -> Self {
-        RunRng { original, branch: None, reseed }
-    }
-
-    /// Returns the RNG that is currently in use for the given source of randomness.
-    pub(crate) fn for_source(&self, source: RandomSource) -> &KeyedRng {
-        match &self.branch {
-            Some(branch) if self.reseeds(source) => branch,
-            _ => &self.original,
-        }
-    }
-
-    /// Switches to the second seed if the switch time has been reached. Returns `true` if this call
-    /// made the switch.
-    #[inline]
-    pub(crate) fn switch_if_due(&mut self, now: Nanos) -> bool {
-        let due = self.reseed.filter(|reseed| self.branch.is_none() && now >= reseed.at);
-        if let Some(reseed) = due {
-            self.branch = Some(KeyedRng::new(reseed.seed));
-        }
-        due.is_some()
-    }
-
-    /// Returns `true` if the plan switches the given source of randomness to a second seed during
-    /// the run.
-    pub(crate) fn reseeds(&self, source: RandomSource) -> bool {
-        self.reseed.is_some_and(|reseed| reseed.only.is_none_or(|only| only == source))
-    }
 }

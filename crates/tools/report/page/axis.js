@@ -10,8 +10,6 @@ class Axis {
     this.run = run;
     // The collapsed periods. Each lasts from time `from` to time `to`, and starts at coordinate `at`.
     this.pauses = [];
-    // The minimum end coordinate, so that two compared runs can share one scale.
-    this.reach = 0;
     this.byTime = new Float64Array(run.count);
     let saved = 0;
     for (let pos = 0; pos < run.count; pos++) {
@@ -48,7 +46,7 @@ class Axis {
 
   /** The coordinate at which the axis ends. */
   get end() {
-    return Math.max(this.begin + 1, this.reach, this.run.count ? this.at[this.run.count - 1] : 1);
+    return Math.max(this.begin + 1, this.run.count ? this.at[this.run.count - 1] : 1);
   }
 
   /** Converts a time to a coordinate. */

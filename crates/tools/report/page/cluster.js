@@ -2,23 +2,19 @@
 
 /** Renders the state of every node at the cursor, marking the values that have changed. */
 function renderState(page) {
-  const { run, cursor, twin } = page;
+  const { run, cursor } = page;
   find('#cluster').hidden = !run.about.nodes.length;
   find('#moment').textContent = cursor < 0 ? 'the start' : preciseTime(run.time[cursor]);
-  const rows = run.about.nodes.flatMap((id) => {
-    const row = rowOfState(page, twin ? `${id} A` : id, id, stateAfter(run, id, cursor));
-    const has = twin?.run.nodes.has(id);
-    return has ? [row, rowOfState(page, `${id} B`, id, stateAfter(twin.run, id, twin.cursor))] : [row];
-  });
+  const rows = run.about.nodes.map((id) => rowOfState(page, id, stateAfter(run, id, cursor)));
   find('#state tbody').replaceChildren(...rows);
   renderLogs(page);
 }
 
-function rowOfState(page, name, id, state) {
+function rowOfState(page, id, state) {
   const row = element('tr', undefined, page.isMarked(id) ? { class: 'named' } : {});
-  row.append(element('th', name, { scope: 'row' }));
+  row.append(element('th', id, { scope: 'row' }));
   const cells = state ? cellsOf(state) : ['-', '', '', '', '', ''];
-  const before = page.shown.get(name);
+  const before = page.shown.get(id);
   cells.forEach((text, at) => {
     const cell = element('td', text);
     if (at === 1 && state?.term) {
@@ -30,7 +26,7 @@ function rowOfState(page, name, id, state) {
     if (at === 5 && state && (!state.up || state.error)) cell.classList.add('warn');
     row.append(cell);
   });
-  page.shown.set(name, cells);
+  page.shown.set(id, cells);
   return row;
 }
 

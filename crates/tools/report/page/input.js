@@ -96,13 +96,9 @@ function bindButtons(page) {
   }
 }
 
-/**
- * Dragging pans, shift-dragging zooms to a range, and clicking selects the nearest event. `view` is
- * the page itself or run B of a comparison. Clicking in run B selects run A's event at the same
- * time.
- */
-function bindMouse(page, view) {
-  const { canvas } = view;
+/** Dragging pans, shift-dragging zooms to a range, and clicking selects the nearest event. */
+function bindMouse(page) {
+  const { canvas } = page;
   const at = (event) => page.from + (event.offsetX - GUTTER) / page.drawn.pen.scale;
   let drag;
   canvas.addEventListener('pointerdown', (event) => {
@@ -110,7 +106,7 @@ function bindMouse(page, view) {
     canvas.setPointerCapture(event.pointerId);
   });
   canvas.addEventListener('pointermove', (event) => {
-    if (!drag) return showTip(view, event);
+    if (!drag) return showTip(page, event);
     if (event.shiftKey) return;
     const moved = (drag.x - event.offsetX) / drag.scale;
     if (Math.abs(drag.x - event.offsetX) > 3) page.show(drag.from + moved, drag.to + moved);
@@ -119,8 +115,8 @@ function bindMouse(page, view) {
   canvas.addEventListener('pointerup', (event) => {
     const moved = Math.abs(drag.x - event.offsetX) > 3;
     if (moved && event.shiftKey) zoomToRange(page, [drag.at, at(event)].sort((one, other) => one - other));
-    const pos = moved ? -1 : nearest(view, event);
-    if (pos >= 0) page.select(view === page ? pos : posAtTime(page.run, view.run.time[pos]));
+    const pos = moved ? -1 : nearest(page, event);
+    if (pos >= 0) page.select(pos);
     drag = undefined;
   });
   canvas.addEventListener('wheel', (event) => {
@@ -183,7 +179,7 @@ function showTip(page, event) {
   const pos = nearest(page, event);
   const xOf = (pos) => page.drawn.pen.xOf(pos);
   const begin = page.run.about.history && page.run.operations.get(page.run.events[pos]?.op)?.begin;
-  const isNear = page.letter !== 'B' && pos >= 0 && event.offsetX > xOf(begin ?? pos) - 8 && event.offsetX < xOf(pos) + 8;
+  const isNear = pos >= 0 && event.offsetX > xOf(begin ?? pos) - 8 && event.offsetX < xOf(pos) + 8;
   tip.hidden = !isNear;
   if (!isNear) return;
   tip.textContent = `${shortTime(page.run.time[pos])} ${actor(page.run, pos)} ${describe(page.run, pos)}`;

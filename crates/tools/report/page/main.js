@@ -51,12 +51,9 @@ function exposeApi(page) {
 }
 
 async function main() {
-  const { other, ...first } = await unpack(find('#run').textContent);
-  const page = new Page(readRun(first), other);
+  const page = new Page(readRun(await unpack(find('#run').textContent)));
   renderHeader(page);
   renderWhy(page);
-  renderCompared(page);
-  renderExplored(page);
   renderFaults(page);
   renderClients(page);
   renderLegend(page);
@@ -64,8 +61,7 @@ async function main() {
   bindSearch(page);
   bindButtons(page);
   bindKeySelector(page);
-  bindMouse(page, page);
-  if (page.twin) bindMouse(page, page.twin);
+  bindMouse(page);
   bindOverview(page);
   readHash(page);
   page.draw();

@@ -2,11 +2,10 @@
 // state.
 
 class Page {
-  /** `other` is the document of the second run in a comparison, or undefined. */
-  constructor(run, other) {
+  constructor(run) {
     this.run = run;
     [this.canvas, this.stage] = [find('#lanes'), find('#stage')];
-    this.axis = new Axis(run, other || run.about.history ? Infinity : IDLE_THRESHOLD);
+    this.axis = new Axis(run, run.about.history ? Infinity : IDLE_THRESHOLD);
     this.ink = readColors();
     [this.view, this.query] = [run.steps.length && !run.about.history ? 'story' : 'all', ''];
     // The position of the violation, or of the last event if there is none.
@@ -25,8 +24,7 @@ class Page {
     if (!this.relatedFaults.size) this.relatedFaults = activeFaults(run);
     this.table = new Table(this);
     this.table.setRows(this.hits, run.about.logs ?? []);
-    if (other) [this.letter, this.twin] = ['A', createTwin(this, other)];
-    assignTermColors(other ? [run, this.twin.run] : [run]);
+    assignTermColors(run);
     this.fit();
     this.moveTo(this.moment);
     if (run.about.history) this.showAround(0);
@@ -225,7 +223,6 @@ class Page {
   draw() {
     this.frame = undefined;
     drawTimeline(this);
-    if (this.twin) drawTimeline(this.twin);
     drawOverview(this);
     for (const button of document.querySelectorAll('[data-view]')) {
       button.setAttribute('aria-pressed', button.dataset.view === this.view);

@@ -15,13 +15,13 @@ const termColor = (term) => (term ? TERM_COLORS[termColors.get(term) ?? term % T
  * Gives each term the next color that differs from those of its neighbors: the terms that are next
  * to it in a lane or a log, where a node may have skipped any number of terms.
  */
-function assignTermColors(runs) {
+function assignTermColors(run) {
   const neighbors = new Map();
   const link = (terms) => terms.filter(Boolean).forEach((term, at, all) => {
     if (!neighbors.has(term)) neighbors.set(term, new Set());
     [all[at - 1], all[at + 1]].forEach((other) => neighbors.get(term).add(other));
   });
-  for (const states of runs.flatMap((run) => [...run.nodes.values()])) {
+  for (const states of run.nodes.values()) {
     link(states.map(({ term }) => term));
     states.forEach(({ terms }) => terms?.length > 1 && link(terms.map(([, , term]) => term)));
   }

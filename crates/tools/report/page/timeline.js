@@ -1,6 +1,5 @@
-// Lays out and draws the timeline. From top to bottom, it shows the axis, faults, failure
-// probability, nodes and clients. The most important elements are drawn last, so that they end up
-// on top.
+// Lays out and draws the timeline. From top to bottom, it shows the axis, faults, nodes and
+// clients. The most important elements are drawn last, so that they end up on top.
 
 /** The width of the left margin that holds the lane names, in pixels. */
 const GUTTER = 76;
@@ -13,7 +12,7 @@ function drawTimeline(page) {
   probe.xOf = (pos) => GUTTER + ((page.axis.at[pos] - page.from) / (page.to - page.from)) * (probe.right - GUTTER);
   const faults = rowsOfFaults(probe, FAULT_ROWS_MAX);
   const faultsEnd = 26 + faults.count * 18;
-  const top = faultsEnd + heightOfCurve(run) + (run.about.violation ? 24 : 4);
+  const top = faultsEnd + (run.about.violation ? 24 : 4);
   const room = stage.clientHeight - top - 10;
   const [gap, step] = heightsOf(room, run.about.nodes.length, clients.length);
   const nodesEnd = top + gap * run.about.nodes.length;
@@ -30,8 +29,6 @@ function drawTimeline(page) {
   pen.c.beginPath();
   pen.c.rect(pen.left, 0, pen.right - pen.left + 12, height);
   pen.c.clip();
-  drawCurve(pen, faultsEnd);
-  drawDifferences(pen);
   for (const [id, { y }] of pen.nodes) drawLane(pen, id, y);
   drawPartitionLines(pen, pen.nodes);
   page.drawn = { pen, points: 0, messages: drawMessages(pen, run.about.nodes.map((id) => pen.nodes.get(id))) };
@@ -41,7 +38,6 @@ function drawTimeline(page) {
   drawViolation(pen, pen.nodes, top - 14);
   if (page.showsPoints) drawLinearization(pen);
   drawCursor(pen);
-  drawDivergence(pen);
   pen.c.restore();
   drawNames(pen);
   pen.drawLabels();
@@ -85,11 +81,6 @@ function drawNames(pen) {
   const { run } = page;
   const sides = sidesAt(run, page.cursor);
   c.textBaseline = 'middle';
-  if (page.letter) {
-    c.font = `700 13px ${SANS}`;
-    c.fillStyle = ink.pick;
-    c.fillText(`run ${page.letter}`, 8, 12);
-  }
   for (const [id, { y }] of [...pen.nodes, ...pen.clients]) {
     const isNamed = page.isMarked(id);
     c.font = `${isNamed ? '700' : '500'} 13px ${SANS}`;

@@ -16,15 +16,9 @@ use squall_system::{Nanos, NodeId};
 use squall_trace::logs::{EventOrLog, interleave};
 use squall_trace::{Event, EventKind, NodeState, StateTable, format_hash, text, write_line};
 
-use crate::curve;
-use crate::diff::{diff_runs, render_diff};
 use crate::elide::{MAX_REPORT_EVENTS, elide_events};
 use crate::input::ReportInput;
 use crate::why::{ExplainTarget, explain_failure};
-
-/// The maximum number of differences (operations, elections and violations) to list when comparing
-/// two runs.
-const MAX_LINES: usize = 40;
 
 /// The work limit for the linearizability search that finds a counterexample to draw. The verdict
 /// is already known, so if the search reaches this limit, the report only loses the drawing.
@@ -34,32 +28,10 @@ const SEARCH_BUDGET: u64 = 2_000_000;
 /// violation's index and at the end of the log.
 const LOG_WINDOW: u64 = 16;
 
-/// Returns the JSON data for a report that compares two runs. It is the data for run `a`, with the
-/// data for run `b` nested under the key `other`.
-pub(crate) fn build_comparison_document(
-    a: &ReportInput,
-    b: &ReportInput,
-    compared: Comparison,
-) -> String {
-    let moment = failure_time(a);
-    let mut about_both = report_metadata(a, moment);
-    about_both["verdict"] = compared.verdict.into();
-    about_both["signature"] = compared.signature.into();
-    about_both["sentence"] = compared.sentence.into();
-    about_both["others"] = json!([]);
-    about_both["compared"] = compared.about;
-    let (first, second) = (run_fields(a, moment, about_both), build_document(b));
-    format!("{{{first},\n\"other\":{second}}}")
-}
-
-/// Returns the JSON data to embed in the HTML report for a single run.
+/// Returns the JSON data to embed in the HTML report.
 pub(crate) fn build_document(input: &ReportInput) -> String {
     let moment = failure_time(input);
-    format!("{{{}}}", run_fields(input, moment, report_metadata(input, moment)))
-}
-
-/// Returns the JSON fields that describe one run, without the enclosing braces.
-fn run_fields(input: &ReportInput, moment: Nanos, mut about: Value) -> String {
+    let mut about = report_metadata(input, moment);
     let last = input.events.partition_point(|event| event.at <= moment).saturating_sub(1);
     let elided = elide_events(&input.events, last, MAX_REPORT_EVENTS, &input.commands.inspect);
     let mut lines = String::new();
@@ -83,7 +55,9 @@ fn run_fields(input: &ReportInput, moment: Nanos, mut about: Value) -> String {
     about["logs"] = log_records(input, &elided.keep);
     about["elided"] = elided.banner.into();
     let states = states.finish();
-    format!("\"about\":{about},\"states\":{states},\n\"texts\":[{texts}],\n\"events\":[{lines}]")
+    format!(
+        "{{\"about\":{about},\"states\":{states},\n\"texts\":[{texts}],\n\"events\":[{lines}]}}"
+    )
 }
 
 /// Returns the system's log records as JSON, skipping those that follow an omitted event. Each
@@ -146,7 +120,6 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         "clients": clients(&input.events),
         "timed": input.is_timed,
         "reproduce": input.commands.reproduce,
-        "explored": input.curve.as_ref().map(curve::build_curve_document),
         "why": explanation(input),
         "violation": violation,
         "linearizability": linearizability(input),
@@ -183,55 +156,6 @@ fn clients(events: &[Event]) -> Vec<String> {
     });
     let ids: std::collections::BTreeSet<u64> = ids.collect();
     ids.into_iter().map(|id| format!("c{id}")).collect()
-}
-
-/// The headline and summary of a report that compares two runs.
-pub(crate) struct Comparison {
-    /// `same` if the two runs have identical events, and `differ` otherwise.
-    pub(crate) verdict: &'static str,
-    /// A label that gives each run's failure signature, or its verdict if it has no violation.
-    pub(crate) signature: String,
-    /// A description of the common prefix and the first differing events.
-    pub(crate) sentence: String,
-    /// The time of the divergence and the full text diff, for the report's script.
-    pub(crate) about: Value,
-}
-
-impl Comparison {
-    pub(crate) fn new(a: &ReportInput, b: &ReportInput) -> Comparison {
-        let found = diff_runs(&a.events, &b.events);
-        let end = |input: &ReportInput| match input.violations.first() {
-            Some(violation) => violation.signature(),
-            None => input.verdict.clone(),
-        };
-        let first = |position: usize| match found.first_difference[position] {
-            Some(event) => {
-                format!("{} {}", text::actor_name(&event.kind), text::describe_event(&event.kind))
-            }
-            None => "the run has ended".to_owned(),
-        };
-        let at = found.first_difference.iter().flatten().map(|event| event.at).min();
-        let sentence = match at {
-            None => "The two runs have identical events.".to_owned(),
-            Some(at) => format!(
-                "The runs diverge at {} (event {}). Run A: {}. Run B: {}.",
-                text::format_time(at),
-                found.common_prefix_len,
-                first(0),
-                first(1)
-            ),
-        };
-        let end_of_all = a.events.last().map_or(0, |event| event.at);
-        Comparison {
-            verdict: if found.is_identical() { "same" } else { "differ" },
-            signature: format!("A: {}  B: {}", end(a), end(b)),
-            about: json!({
-                "at": at.unwrap_or(end_of_all),
-                "text": render_diff(&found, [&a.events, &b.events], MAX_LINES),
-            }),
-            sentence,
-        }
-    }
 }
 
 /// Returns the log index on which the report centers its table of logs.

@@ -12,8 +12,7 @@ use flate2::write::GzEncoder;
 use squall_system::Digest;
 use squall_trace::format_hash;
 
-use crate::document::Comparison;
-use crate::document::{build_comparison_document, build_document};
+use crate::document::build_document;
 use crate::input::ReportInput;
 
 /// The HTML template, in which `{name}` is a placeholder.
@@ -23,19 +22,17 @@ const STYLE: &str = include_str!("../page/page.css");
 
 /// The JavaScript files of the report, which are concatenated into one module in this order.
 /// Top-level code in each file may refer only to earlier files.
-const SCRIPT: [&str; 21] = [
+const SCRIPT: [&str; 19] = [
     include_str!("../page/format.js"),
     include_str!("../page/history.js"),
     include_str!("../page/run.js"),
     include_str!("../page/axis.js"),
     include_str!("../page/pen.js"),
     include_str!("../page/lanes.js"),
-    include_str!("../page/curve.js"),
     include_str!("../page/messages.js"),
     include_str!("../page/faults.js"),
     include_str!("../page/operations.js"),
     include_str!("../page/violation.js"),
-    include_str!("../page/compare.js"),
     include_str!("../page/timeline.js"),
     include_str!("../page/overview.js"),
     include_str!("../page/query.js"),
@@ -57,23 +54,7 @@ const SCRIPT: [&str; 21] = [
 /// Returns any I/O error from `out`.
 pub fn write_report(input: &ReportInput, out: &mut dyn Write) -> io::Result<()> {
     let title = format!("{} {}: {}", input.verdict, input.name, input.reason);
-    write(&title, &build_document(input), out)
-}
-
-/// Writes an HTML report that shows two runs, one above the other, and marks where they diverge.
-///
-/// # Errors
-///
-/// Returns any I/O error from `out`.
-pub fn write_comparison(a: &ReportInput, b: &ReportInput, out: &mut dyn Write) -> io::Result<()> {
-    let compared = Comparison::new(a, b);
-    let title = format!("{} and {}: {}", a.name, b.name, compared.sentence);
-    write(&title, &build_comparison_document(a, b, compared), out)
-}
-
-/// Fills in the template and writes it to `out`.
-fn write(title: &str, document: &str, out: &mut dyn Write) -> io::Result<()> {
-    let data = compress_and_encode(document);
+    let data = compress_and_encode(&build_document(input));
     // The content security policy allows only scripts with this nonce. It is a hash of the run's
     // data, which keeps the output deterministic and means that no value in the run can contain it.
     let nonce = format_hash(Digest::new().add_bytes(data.as_bytes()).finish());
@@ -83,7 +64,7 @@ fn write(title: &str, document: &str, out: &mut dyn Write) -> io::Result<()> {
             behind.split_once('}').expect("every placeholder in the template is closed");
         out.write_all(before.as_bytes())?;
         match name {
-            "title" => out.write_all(escape_html(title).as_bytes())?,
+            "title" => out.write_all(escape_html(&title).as_bytes())?,
             "nonce" => out.write_all(nonce.as_bytes())?,
             "style" => out.write_all(STYLE.as_bytes())?,
             "script" => SCRIPT.iter().try_for_each(|file| out.write_all(file.as_bytes()))?,

@@ -6,7 +6,6 @@ use squall_history::linearizability::{DetailedVerdict, Linearization};
 use squall_system::diagnostics::LogRecord;
 use squall_trace::{Event, LoadedTrace, TraceHeader};
 
-use crate::curve::FailureCurve;
 use crate::imported::{self, HistoryDetails};
 
 /// Shell commands that a report shows for the reader to copy.
@@ -42,8 +41,6 @@ pub struct ReportInput {
     pub is_timed: bool,
     /// The details of an imported history, or `None` if the report is for a run.
     pub history: Option<HistoryDetails>,
-    /// The failure rate over time as measured by `squall explore`, if that command was used.
-    pub curve: Option<FailureCurve>,
     /// The commands to show in the report.
     pub commands: SuggestedCommands,
 }
@@ -74,7 +71,6 @@ impl ReportInput {
             logs,
             is_timed: true,
             history: None,
-            curve: None,
             commands,
         }
     }
@@ -112,7 +108,6 @@ impl ReportInput {
                 counterexample,
                 linearizations,
             }),
-            curve: None,
             commands: SuggestedCommands::default(),
         }
     }

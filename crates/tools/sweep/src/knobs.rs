@@ -75,7 +75,7 @@ mod tests {
         let scenario =
             squall_scenario::parse_scenario("test", text, &[]).expect("the scenario is valid");
         let knobs = sampled.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect();
-        Plan { seed: 1, faults: scenario.faults.clone(), scenario, knobs, reseed: None }
+        Plan { seed: 1, faults: scenario.faults.clone(), scenario, knobs }
     }
 
     fn links(sampled: &[(&str, u64)]) -> Vec<String> {

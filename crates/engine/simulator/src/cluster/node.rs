@@ -34,7 +34,7 @@ use std::rc::Rc;
 use squall_checker::liveness::{Liveness, LivenessFailure};
 use squall_environment::{Disk, RngStream, SharedDisk, StreamKey};
 use squall_history::OpId;
-use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage, RandomSource};
+use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage};
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
 use squall_system::panics::{Panic, catch_panic};
@@ -214,8 +214,6 @@ pub(crate) struct SimNode<S: System> {
     pub(crate) setup: ConfigOverrides,
     /// The sequence number of the event that caused the queued effects.
     pub(super) cause: u64,
-    /// The random stream of the latest incarnation, shared so that it can be reseeded.
-    pub(super) random: Option<Rc<RefCell<RngStream>>>,
     /// The role that the node most recently reported.
     role: Role,
     pub(super) term: u64,
@@ -266,7 +264,6 @@ impl<S: System> SimNode<S> {
             clock: Clock::default(),
             setup: ConfigOverrides::default(),
             cause: squall_trace::Event::NO_CAUSE,
-            random: None,
             role: Role::Follower,
             term: 0,
             reported: ReportedInfo::default(),
@@ -1549,7 +1546,7 @@ fn iteration_stream<M>(
     iteration: u64,
 ) -> RngStream {
     let number = plan::fault(world.plan, fault).rng_stream_id(fault);
-    let mut stream = world.rng.for_source(RandomSource::Nemesis).stream(StreamKey::Target(number));
+    let mut stream = world.rng.stream(StreamKey::Target(number));
     stream.seek((id * MAX_ITERATIONS + iteration % MAX_ITERATIONS) * WORDS_PER_ITERATION);
     stream
 }

@@ -19,7 +19,7 @@ mod process;
 
 use squall_environment::partition::DirectedLink;
 use squall_environment::{RngStream, StreamKey};
-use squall_scenario::{Fault, FaultTarget, RandomSource, for_fault};
+use squall_scenario::{Fault, FaultTarget, for_fault};
 use squall_system::{Nanos, NodeId, NodeSet, System};
 use squall_trace::{EventKind, FaultDetail, FaultId};
 
@@ -111,7 +111,7 @@ impl<S: System> Injector<'_, '_, S> {
         }
         let planned = plan::fault(self.world.plan, number);
         let name = StreamKey::Target(planned.rng_stream_id(number));
-        let mut stream = self.world.rng.for_source(RandomSource::Nemesis).stream(name);
+        let mut stream = self.world.rng.stream(name);
         let (mut fault, duration) = (planned.fault.clone(), planned.duration);
         self.name_targets(&mut fault, number, &mut stream);
         let fault = &fault;

@@ -12,7 +12,6 @@ mod crash_test;
 mod custom_system;
 mod disks;
 mod exercised;
-mod explore;
 mod fault_coverage;
 mod faults;
 mod final_keys;

@@ -12,7 +12,6 @@ mod columns;
 mod corpus;
 mod crash_test;
 mod debugging;
-mod diff;
 mod help;
 mod html_report;
 mod init;

@@ -17,11 +17,9 @@ const PASSING: &str =
 
 /// The commands that take an output path. Each entry also has the command's input file and the
 /// expected start of its output.
-const COMMANDS: [(&str, &str, &str); 9] = [
+const COMMANDS: [(&str, &str, &str); 7] = [
     ("report t.jsonl -o", "t.jsonl", "<!"),
     ("shrink t.jsonl -o", "t.jsonl", "squall-case"),
-    ("diff t.jsonl t.jsonl --html", "t.jsonl", "<!"),
-    ("explore t.jsonl --branches 1 --budget 1ms --html", "t.jsonl", "<!"),
     ("export t.jsonl --to jepsen-edn -o", "t.jsonl", ";"),
     ("run passing.toml --seed 1 --trace", "passing.toml", "{"),
     ("crash-test passing.toml --seed 1 --operations 1 --part 1/50 -o", "passing.toml", "{"),

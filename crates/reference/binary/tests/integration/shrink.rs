@@ -1,8 +1,7 @@
-//! Tests of `squall shrink` and `squall explore`.
+//! Tests of `squall shrink`.
 
 use std::fs;
 
-use crate::run::failing;
 use crate::test_dir::TestDir;
 
 /// A failure that takes only a few hundred short runs to shrink.
@@ -97,20 +96,4 @@ fn passing_run_cannot_be_shrunk() {
     assert!(result.stderr.contains("cannot use t.jsonl: the run did not fail"), "{result:?}");
     let result = tmp.run(&["shrink", "nowhere"]);
     assert_eq!(result.code, 2, "{result:?}");
-}
-
-#[test]
-fn shrunk_case_can_be_explored() {
-    let tmp = TestDir::with_scenarios("explore");
-    failing(&tmp);
-    assert_eq!(tmp.run(&["shrink", "latest", "-o", "small.toml", "--budget", "400k"]).code, 0);
-    let result = tmp.run(&["explore", "small.toml", "--branches", "16"]);
-    assert_eq!(result.code, 0, "{result:?}");
-    for word in ["sim time   P(fail)", " 100%", "links", "timers", "done  the run fails at"] {
-        assert!(result.stdout.contains(word), "{word}: {result:?}");
-    }
-    let json = tmp.run(&["explore", "small.toml", "--branches", "4", "--format", "json", "-q"]);
-    let output = json.json();
-    let moments = output["moments"].as_array().expect("expected an array");
-    assert!(moments.len() >= 13 && moments[0]["share"]["of"] == 4, "{output}");
 }

@@ -15,8 +15,7 @@ use driver::Browser;
 use serde_json::json;
 use squall_history::formats::{self, FormatHints};
 use squall_history::linearizability::{SearchLimits, explain, linearizations};
-use squall_report::curve::{CurvePoint, FailureCurve, FailureRateJump};
-use squall_report::{ReportInput, SuggestedCommands, write_comparison, write_report};
+use squall_report::{ReportInput, SuggestedCommands, write_report};
 use squall_system::Op;
 use squall_trace::{Event, EventKind, LoadedTrace, Query, StateTable};
 
@@ -204,55 +203,6 @@ fn every_control_has_an_accessible_name() {
         assert!(!is_control || !name.is_empty(), "{node}");
     }
     assert!(has_role("button") > 5 && has_role("row") > 20, "rows and buttons are missing");
-}
-
-#[test]
-#[ignore = "needs Chromium"]
-fn clicking_a_jump_selects_its_event() {
-    let mut browser = Browser::start("curve");
-    let mut input = failing();
-    let moment = |index: usize, percent: u64| CurvePoint {
-        at: input.events[index].at,
-        percent,
-        interval: (percent.saturating_sub(9), (percent + 9).min(100)),
-    };
-    let moments = vec![moment(10, 20), moment(120, 30), moment(160, 90), moment(200, 100)];
-    let (from, to) = (moments[1], moments[2]);
-    let seq = Some(input.events[140].seq);
-    let jumps = vec![FailureRateJump { from, to, seq, text: "<b>n1</b> leads".to_owned() }];
-    input.curve = Some(FailureCurve { points: moments, jumps, sources: vec![("links", 40)] });
-    browser.open(&write(&input, "curve"), "");
-    let jump = browser.evaluate("document.querySelector('#jumps button').textContent");
-    assert!(
-        jump.as_str().is_some_and(|text| text.ends_with("30% → 90%: <b>n1</b> leads")),
-        "{jump}"
-    );
-    browser.evaluate("document.querySelector('#jumps button').click()");
-    assert_eq!(browser.evaluate("squall.selected"), 140);
-    assert_eq!(browser.evaluate("document.querySelector('#parts').textContent"), "links40%");
-    assert_eq!(browser.errors, [""; 0]);
-}
-
-#[test]
-#[ignore = "needs Chromium"]
-fn comparison_draws_both_runs() {
-    let mut browser = Browser::start("two");
-    let (a, mut b) = (failing(), failing());
-    // Make the second run diverge by removing one event.
-    let lost = b.events.remove(150);
-    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("two.html");
-    write_comparison(&a, &b, &mut File::create(&path).expect("failed to create the report file"))
-        .expect("written");
-    browser.open(&path, "");
-    let text = browser.evaluate("document.querySelector('#compared pre').textContent");
-    let first = squall_trace::text::format_exact_time(lost.at);
-    assert!(text.as_str().is_some_and(|text| text.contains(&first)), "{first} in {text}");
-    let sizes =
-        "['#lanes', '#other-lanes'].map((name) => document.querySelector(name).height > 100)";
-    assert_eq!(browser.evaluate(sizes), json!([true, true]));
-    browser.press("f");
-    browser.press("}");
-    assert_eq!(browser.errors, [""; 0]);
 }
 
 /// Opens the report for `input`, runs `script` in it, and returns the result.

@@ -25,9 +25,8 @@ use squall_history::linearizability::{
 use squall_history::{
     History, HistoryBuilder, OpId, Operation, Outcome, UNTIMED_FLAG, Violation, formats,
 };
-use squall_report::export;
 use squall_system::NodeSet;
-use squall_trace::{Event, Verdict, text};
+use squall_trace::{Verdict, text};
 
 use super::{destination, exit, format, inspect, output, progress, record, registry, saved_runs};
 use crate::cli::args::{OutputArgs, parse_duration};
@@ -82,9 +81,7 @@ pub(crate) fn export(args: &ExportArgs, color: Color) -> Result<u8, CommandError
         ExportFormat::JepsenEdn => export_history(args, formats::write_jepsen_edn, color),
         ExportFormat::Porcupine => export_history(args, formats::write_porcupine_json, color),
         ExportFormat::History => export_history(args, formats::write_history_lines, color),
-        ExportFormat::Shiviz => export_events(args, export::shiviz::write_shiviz, color),
-        ExportFormat::Perfetto => export_events(args, export::perfetto::write_perfetto, color),
-        ExportFormat::Mermaid => export_events(args, export::mermaid::write_mermaid, color),
+        ExportFormat::Perfetto => export_perfetto(args, color),
     }
 }
 
@@ -102,15 +99,11 @@ fn export_history(
     write_export(args, &count, &|out| write(&found.history, out), color)
 }
 
-/// Exports the events of a trace.
-fn export_events(
-    args: &ExportArgs,
-    write: fn(&[Event], &mut dyn Write) -> io::Result<()>,
-    color: Color,
-) -> Result<u8, CommandError> {
+/// Exports the events of a trace for Perfetto.
+fn export_perfetto(args: &ExportArgs, color: Color) -> Result<u8, CommandError> {
     let events = inspect::read(&saved_runs::resolve(&args.target)?, color)?;
     let count = format::format_count(events.len() as u64, "event", "events");
-    write_export(args, &count, &|out| write(&events, out), color)
+    write_export(args, &count, &|out| squall_report::write_perfetto(&events, out), color)
 }
 
 fn write_export(
@@ -385,12 +378,8 @@ pub(crate) enum ExportFormat {
     Porcupine,
     /// Squall's own history format: client operations as JSON Lines.
     History,
-    /// Trace events with vector clocks, for ShiViz.
-    Shiviz,
     /// Trace events on a timeline, for Perfetto.
     Perfetto,
-    /// A Mermaid sequence diagram of the last events before the violation.
-    Mermaid,
 }
 
 fn parse_format(text: &str) -> Result<FileFormat, String> {

@@ -13,8 +13,6 @@ use crate::cli::check::{self, CheckArgs, ExportArgs};
 use crate::cli::conformance::{self, ConformanceArgs};
 use crate::cli::corpus::{self, CorpusArgs};
 use crate::cli::crash_test::{self, CrashTestArgs};
-use crate::cli::diff::{self, DiffArgs};
-use crate::cli::explore::{self, ExploreArgs};
 use crate::cli::init::{self, InitArgs};
 use crate::cli::inspect::{self, InspectArgs};
 use crate::cli::list::{self, ListTopic, SchemaFormat};
@@ -64,10 +62,6 @@ enum Command {
     Replay(ReplayArgs),
     /// Minimize a failing run to a small case with the same failure
     Shrink(ShrinkArgs),
-    /// Show where two runs diverge
-    Diff(DiffArgs),
-    /// Find out when a failure became inevitable
-    Explore(ExploreArgs),
     /// Query a trace for events, cluster state or the cause of a failure
     Inspect(InspectArgs),
     /// Write an interactive HTML report for a run or history
@@ -141,18 +135,8 @@ impl Command {
     /// Returns whether the command may run node code in the current process. Sweeps don't, because
     /// they use worker processes.
     fn simulates(&self) -> bool {
-        use Command::{Corpus, CrashTest, Diff, Explore, Replay, Report, Run, Shrink};
-        matches!(
-            self,
-            Run(_)
-                | Replay(_)
-                | Shrink(_)
-                | Diff(_)
-                | Explore(_)
-                | Report(_)
-                | Corpus(_)
-                | CrashTest(_)
-        )
+        use Command::{Corpus, CrashTest, Replay, Report, Run, Shrink};
+        matches!(self, Run(_) | Replay(_) | Shrink(_) | Report(_) | Corpus(_) | CrashTest(_))
     }
 }
 
@@ -169,7 +153,7 @@ enum SweepCommand {
 /// The visible commands, grouped by task for `--help`.
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Find bugs", &["run", "sweep", "crash-test", "torture"]),
-    ("Debug a failure", &["replay", "inspect", "report", "shrink", "diff", "explore"]),
+    ("Debug a failure", &["replay", "inspect", "report", "shrink"]),
     ("Check and keep results", &["check", "export", "corpus"]),
     ("Look things up", &["list", "explain", "schema"]),
     ("Set up", &["init", "conformance", "completions", "man"]),
@@ -228,8 +212,6 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         Command::Run(args) => run::run(&args, color),
         Command::Replay(args) => replay::replay(&args, color),
         Command::Shrink(args) => shrink::shrink(&args, color),
-        Command::Diff(args) => diff::diff(&args, color),
-        Command::Explore(args) => explore::explore(&args, color),
         Command::CrashTest(args) => crash_test::crash_test(&args, color),
         Command::Inspect(args) => inspect::inspect(&args, color),
         Command::Report(args) => report::report(&args, color),

@@ -38,9 +38,6 @@ pub(crate) static CHECKED: ProgressCounter =
 /// The number of files that `squall corpus verify` has checked.
 pub(crate) static VERIFIED: ProgressCounter = ProgressCounter::new("file", "files");
 
-/// The number of points in simulated time at which `squall explore` has measured the failure rate.
-pub(crate) static EXPLORED: ProgressCounter = ProgressCounter::new("branch point", "branch points");
-
 impl ProgressCounter {
     const fn new(one: &'static str, several: &'static str) -> ProgressCounter {
         ProgressCounter {
@@ -77,9 +74,7 @@ pub(crate) fn observe(event: &Event) {
 
 /// Describes the command's progress as a suffix for a message, such as `, after 3 of 10 files`.
 pub(crate) fn describe() -> String {
-    if let Some(words) =
-        [&VERIFIED, &EXPLORED, &CHECKED].into_iter().find_map(|part| part.describe())
-    {
+    if let Some(words) = [&VERIFIED, &CHECKED].into_iter().find_map(|part| part.describe()) {
         return words;
     }
     match EVENTS.load(Ordering::Relaxed) {

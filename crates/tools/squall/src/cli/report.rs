@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args as ClapArgs;
 use squall_history::formats::{FormatHints, HistoryFormat, detect_format};
 use squall_history::linearizability::{DetailedVerdict, linearizations};
-use squall_report::{FailureCurve, ReportInput, SuggestedCommands};
+use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
 use squall_system::diagnostics::LogFilter;
 use squall_trace::{LoadedTrace, TraceHeader};
@@ -18,9 +18,6 @@ use crate::cli::output::{self, Color, CommandError};
 use crate::cli::{case, destination, exit, find, format, logs, record, registry, saved_runs};
 use crate::recording::MAX_BUFFERED_EVENTS;
 pub(crate) use crate::recording::REPORT_FILE as PAGE;
-
-/// The file name of the `squall explore` report in a run directory.
-const EXPLORE_REPORT_FILE: &str = "explore.html";
 
 /// Arguments of `squall report`.
 #[derive(Debug, ClapArgs)]
@@ -105,43 +102,6 @@ pub(crate) fn save_for_trace(trace: &Path, file: &Path, events: u64) -> Option<P
         saved_runs::write_atomically(file, |out| squall_report::write_report(&subject, out))
     });
     written.inspect_err(CommandError::warn).ok().map(|()| file.to_owned())
-}
-
-/// Writes an HTML report that includes the results of `squall explore`, and returns its path. The
-/// report goes to `file` if one is given, or next to `source` if that is in `.squall/runs`.
-/// Otherwise, nothing is written and the result is `None`.
-pub(crate) fn save_explored(
-    source: &Path,
-    explored: FailureCurve,
-    file: Option<&Path>,
-    color: Color,
-) -> Result<Option<PathBuf>, CommandError> {
-    let sibling = source
-        .starts_with(saved_runs::DIRECTORY)
-        .then(|| source.with_file_name(EXPLORE_REPORT_FILE));
-    let Some(file) = file.map(Path::to_owned).or(sibling) else { return Ok(None) };
-    let subject = ReportInput { curve: Some(explored), ..load_report_input(source, color)? };
-    saved_runs::write_atomically(&file, |out| squall_report::write_report(&subject, out))?;
-    Ok(Some(file))
-}
-
-/// Writes a report that shows two runs, one above the other.
-pub(crate) fn save_comparison(
-    sources: [&Path; 2],
-    file: &Path,
-    color: Color,
-) -> Result<(), CommandError> {
-    let [a, b] = [load_report_input(sources[0], color)?, load_report_input(sources[1], color)?];
-    saved_runs::write_atomically(file, |out| squall_report::write_comparison(&a, &b, out))
-}
-
-/// Loads the report data from a trace, or by running a case.
-fn load_report_input(path: &Path, color: Color) -> Result<ReportInput, CommandError> {
-    if find::is_case(path)? {
-        let (_, bytes) = check::read(&path.to_string_lossy())?;
-        return from_case(path, &bytes, color);
-    }
-    from_trace(open(path)?, path, None)
 }
 
 fn open(path: &Path) -> Result<File, CommandError> {

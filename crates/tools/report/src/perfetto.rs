@@ -8,10 +8,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
-use squall_system::{Nanos, NodeId, RaftEvent};
+use squall_system::{MessageKind, Nanos, NodeId, RaftEvent};
 use squall_trace::{Event, EventKind, MessageId, text};
-
-use super::is_routine;
 
 /// The process ID of all tracks. Viewers group tracks by process.
 const CLUSTER: u64 = 1;
@@ -93,13 +91,13 @@ impl Timeline<'_> {
                 self.end_role(*node, at)?;
                 self.instant(at, role_track(*node), &event.kind)
             }
-            EventKind::Send { message, .. } if !is_routine(event) => {
+            EventKind::Send { message, .. } if !is_heartbeat(event) => {
                 self.message(at, message.from, *message, "s", &event.kind)
             }
-            EventKind::Receive { message, .. } if !is_routine(event) => {
+            EventKind::Receive { message, .. } if !is_heartbeat(event) => {
                 self.message(at, message.to, *message, "f", &event.kind)
             }
-            EventKind::Drop { message, .. } if !is_routine(event) => {
+            EventKind::Drop { message, .. } if !is_heartbeat(event) => {
                 self.instant(at, message_track(message.from), &event.kind)
             }
             EventKind::Invoke { id, .. } => {
@@ -164,5 +162,88 @@ impl Timeline<'_> {
         // Viewers pair the two ends of an async event by name, so the description goes into `args`.
         let args = json!({ "what": text::describe_event(&event.kind) });
         self.put(at, end, json!({ "name": id, "cat": category, "id": id, "tid": 0, "args": args }))
+    }
+}
+
+/// Returns `true` for heartbeats and their responses, which would clutter the timeline.
+fn is_heartbeat(event: &Event) -> bool {
+    let kind = event.kind.subject().message_kind;
+    matches!(kind, Some(MessageKind::Heartbeat | MessageKind::HeartbeatResponse))
+}
+
+#[cfg(test)]
+mod tests {
+
+    use serde_json::Value;
+    use squall_history::{OpId, Outcome};
+    use squall_system::{MessageKind, MessageSummary, Op, Output, RaftEvent, ReadPath, Role};
+    use squall_trace::{Event, EventKind, MessageId};
+
+    use super::write_perfetto;
+
+    /// Returns a run in which n1 replicates a client's write to n2 and then responds. One message is
+    /// dropped.
+    fn events() -> Vec<Event> {
+        let id = OpId { client: 2, number: 1 };
+        let message = |number| MessageId { from: 1, to: 2, number };
+        let append = MessageKind::Append;
+        let leads = |node| EventKind::Raft {
+            node,
+            raft_event: RaftEvent::Role { role: Role::Leader, term: 1, leader: 1 },
+        };
+        let outcome = Outcome::Ok { output: Output::Done, path: ReadPath::Log, index: 1 };
+        let summary = MessageSummary::new(append).with_entries(1).with_bytes(60).with_term(1);
+        let why = squall_trace::DropReason::Loss;
+        let kinds = [
+            (leads(1), None),
+            (
+                EventKind::Invoke {
+                    id,
+                    op: Box::new(Op::Put { key: "x;#".into(), value: "1\n".into() }),
+                },
+                None,
+            ),
+            (EventKind::Attempt { id, to: 1, attempt: 1 }, Some(1)),
+            (EventKind::Request { node: 1, id }, Some(2)),
+            (EventKind::Send { message: message(1), summary, contents: None }, Some(3)),
+            (EventKind::Send { message: message(2), summary, contents: None }, Some(3)),
+            (
+                EventKind::Drop { message: message(2), kind: append, name: None, why, fault: 0 },
+                Some(5),
+            ),
+            (EventKind::Receive { message: message(1), kind: append, name: None }, Some(4)),
+            (EventKind::Return { id, outcome: Box::new(outcome), node: 1 }, Some(7)),
+        ];
+        let event = |(seq, (kind, cause)): (u64, (EventKind, Option<u64>))| Event {
+            seq,
+            at: seq * 1_000_500,
+            cause: cause.unwrap_or(Event::NO_CAUSE),
+            kind,
+        };
+        (0..).zip(kinds).map(event).collect()
+    }
+
+    #[test]
+    fn perfetto_flows_are_paired_and_bound_to_slices() {
+        let mut out = Vec::new();
+        write_perfetto(&events(), &mut out).expect("writing to a Vec cannot fail");
+        let document: Value = serde_json::from_slice(&out).expect("JSON");
+        let entries = document["traceEvents"].as_array().expect("`traceEvents` is an array");
+        let of =
+            |phase: &str| entries.iter().filter(|entry| entry["ph"] == phase).collect::<Vec<_>>();
+        let [begins, ends] = [of("s"), of("f")];
+        assert_eq!((begins.len(), ends.len()), (2, 1), "{document}");
+        assert_eq!(begins[0]["id"], ends[0]["id"]);
+        for arrow in begins.iter().chain(&ends) {
+            let holds =
+                |slice: &&&Value| slice["tid"] == arrow["tid"] && slice["ts"] == arrow["ts"];
+            assert!(of("X").iter().any(|slice| holds(&slice)), "{arrow}");
+        }
+        assert_eq!((of("b").len(), of("e").len()), (1, 1), "the operation has a start and an end");
+        let role = of("X")
+            .into_iter()
+            .find(|slice| slice["name"] == "leader in term 1")
+            .expect("the leader has a role slice");
+        assert_eq!(role["dur"], 8_004);
     }
 }
