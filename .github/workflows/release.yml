@@ -22,7 +22,7 @@ jobs:
         run: |
           name="squall-$GITHUB_REF_NAME-$(uname -m)-linux"
           cargo install --locked --no-track --path crates/reference/binary --bin squall --root "$name"
-          "$name/bin/squall" man "$name/share/man/man1"
+          cargo xtask man "$name/bin/squall" "$name/share/man/man1"
           cp LICENSE README.md "$name"
           tar --sort=name --mtime=@0 --owner=0 --group=0 -czf "$name.tar.gz" "$name"
           sha256sum "$name.tar.gz" > "$name.tar.gz.sha256"

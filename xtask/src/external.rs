@@ -165,7 +165,7 @@ pub(crate) fn etcd(sh: &Shell) -> Result<()> {
 fn torture_raftexample(sh: &Shell, squall: &Path, scenario: &Path) -> Result<()> {
     for seed in ["1", "2", "3", "4"] {
         let dir = repo::scratch(sh, "raftexample")?.join("run");
-        let torture = cmd!(sh, "{squall} torture {scenario} --seed {seed} --keep {dir} --time 3s");
+        let torture = cmd!(sh, "{squall} torture {scenario} --seed {seed} --out {dir} --time 3s");
         let torture = torture.args(["--interface=raftexample", "--program=./raftexample"]);
         let (code, output) = repo::verdict(torture)?;
         if code != VIOLATION || !output.contains("linearizable/") {
@@ -196,7 +196,7 @@ pub(crate) fn raft_java(sh: &Shell) -> Result<()> {
 
     let mut output = String::new();
     for attempt in ["1", "2", "3", "4"] {
-        let torture = cmd!(sh, "{squall} torture overwritten-write.toml --keep {build}/{attempt}")
+        let torture = cmd!(sh, "{squall} torture overwritten-write.toml --out {build}/{attempt}")
             .args(["--interface=interface.toml", "--program"])
             .arg(sh.current_dir().join("server.sh"));
         (_, output) = repo::verdict(torture)?;

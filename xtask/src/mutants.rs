@@ -269,10 +269,11 @@ fn sweep(
 ) -> Result<Search> {
     // Request more seeds than any machine can run within the budget.
     let (seed, count) = (seed.to_string(), (budget as u64 * 200 + 200).to_string());
-    let sweep = cmd!(sh, "{squall} sweep {scenario} --seed {seed} -n {count} --chunk 1 -x")
-        .args(["-j1", "--verify=none", "--wall-limit=60s", "--format=json", "--out"])
-        .arg(out)
-        .env("SQUALL_MUTANT", &mutant.name);
+    let sweep =
+        cmd!(sh, "{squall} sweep {scenario} --seed {seed} --seeds {count} --chunk 1 --max-fail 1")
+            .args(["-j1", "--verify=none", "--wall-limit=60s", "--format=json", "--out"])
+            .arg(out)
+            .env("SQUALL_MUTANT", &mutant.name);
     let log = out.with_extension("log");
     let mut child =
         Command::from(sweep).stdout(Stdio::piped()).stderr(fs::File::create(&log)?).spawn()?;

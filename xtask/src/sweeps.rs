@@ -1,9 +1,9 @@
 //! Suites that run many seeds of the built-in scenarios.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use xshell::{Shell, cmd};
 
 use crate::repo;
@@ -36,11 +36,28 @@ pub(crate) fn crash_test(sh: &Shell, seeds: u64) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn detection(sh: &Shell, record: bool) -> Result<()> {
+/// Checks that a sweep detects each injected bug, with other seeds than `cargo test` uses. Detection
+/// is a matter of chance, so a sweep may run three times the bug's seed limit.
+pub(crate) fn detection(sh: &Shell) -> Result<()> {
     let squall = repo::squall(sh)?;
-    let mode = if record { "--json" } else { "--against" };
-    let baseline = "crates/reference/bugs/detection.json";
-    Ok(cmd!(sh, "{squall} bench-detection --both --trials 20 {mode} {baseline}").run()?)
+    let list = cmd!(sh, "{squall} list bugs").read()?;
+    let mut missed = Vec::new();
+    for bug in list.lines().filter_map(|line| line.split(' ').next()).filter(|id| !id.is_empty()) {
+        let about = cmd!(sh, "{squall} explain bug/{bug}").read()?;
+        let words: Vec<&str> = about.split_whitespace().collect();
+        let after = |word| words.windows(2).rfind(|pair| pair[0] == word).map(|pair| pair[1]);
+        let (scenario, limit) = after("sweep").zip(after("within")).context("unexpected text")?;
+        let scenarios = BTreeSet::from(["swarm", scenario]);
+        let seeds = (3 * limit.parse::<u64>()?).to_string();
+        let out = repo::scratch(sh, "detection")?;
+        let sweep = cmd!(sh, "{squall} sweep {scenarios...} --inject-bug {bug} --seeds {seeds}");
+        let sweep = sweep.args(["--seed=1000000", "--max-fail=1", "--out"]).arg(out);
+        let summary = repo::summary(sweep)?;
+        println!("{bug}: {} after {} runs", summary["conclusion"], summary["run"]);
+        missed.extend((summary["conclusion"] != "failure").then_some(bug));
+    }
+    ensure!(missed.is_empty(), "not detected: {}", missed.join(", "));
+    Ok(())
 }
 
 /// Checks that trace hashes are the same whether a seed runs after other seeds in one process,

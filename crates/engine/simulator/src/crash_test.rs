@@ -254,7 +254,7 @@ impl Search<'_, '_> {
             };
             let Some(next) = self.cover_effect(first, known) else { break };
             known = next.filter(|_| shards == 1);
-            effect += shards;
+            effect = effect.saturating_add(shards);
         }
         effect.saturating_sub(shards)
     }

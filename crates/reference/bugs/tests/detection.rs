@@ -49,29 +49,11 @@ fn explained_signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
     signatures
 }
 
-/// Returns the first seed that detected `bug` in `scenario`, according to the recorded benchmark
-/// results.
-fn recorded_seed(bug: &str, scenario: &str) -> Option<u64> {
-    let table: serde_json::Value = serde_json::from_str(include_str!("../detection.json")).ok()?;
-    let rows = table["rows"].as_array()?;
-    let row = rows.iter().find(|row| row["bug"] == bug && row["scenario"] == scenario)?;
-    row["trials"][0]["found"]["seed"].as_u64()
-}
-
 /// Runs the `swarm` scenario and the scenario that targets this bug until the bug is detected. If
 /// the seed limit is reached first, returns an error that lists any other violations.
 fn check_detected(bug: &InjectedBug<InjectionPoint>) -> Result<(), String> {
     let scenarios = ["swarm", bug.scenario]
         .map(|name| Scenario { injected_bug: Some(bug.id.to_owned()), ..scenario(name) });
-    // The benchmark's recorded seeds usually still work, which saves the search.
-    for scenario in &scenarios {
-        let seed = recorded_seed(bug.id, &scenario.name).filter(|seed| *seed < bug.max_seeds);
-        if seed.is_some_and(|seed| {
-            explained_signatures(scenario, seed).iter().any(|s| bug.is_expected_signature(s))
-        }) {
-            return Ok(());
-        }
-    }
     let mut others = Vec::new();
     for seed in 0..bug.max_seeds {
         for scenario in &scenarios {
@@ -102,7 +84,6 @@ fn failing_run(id: &str) -> Vec<Event> {
     let bug = squall_bugs::all().find(|bug| bug.id == id).expect("the bug exists");
     let mut scenario = Scenario { injected_bug: Some(id.to_owned()), ..scenario(bug.scenario) };
     scenario.limits.stop_on_violation = true;
-    let mut seeds = recorded_seed(id, bug.scenario).into_iter().chain(0..bug.max_seeds);
     let run = |seed| {
         let mut events = Vec::new();
         let found = observed_signatures(&scenario, seed, &mut |event| events.push(event.clone()));
@@ -111,7 +92,7 @@ fn failing_run(id: &str) -> Vec<Event> {
             .is_some_and(|signature| bug.is_expected_signature(signature))
             .then_some(events)
     };
-    seeds.find_map(run).expect("the bug is detected")
+    (0..bug.max_seeds).find_map(run).expect("the bug is detected")
 }
 
 #[test]

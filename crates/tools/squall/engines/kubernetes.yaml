@@ -1,5 +1,5 @@
 # A sweep as a Kubernetes Indexed Job. To change the number of shards, update `completions` and
-# `--shards` together. The plan and the results are stored on a ReadWriteMany volume:
+# `--shard` together. The plan and the results are stored on a ReadWriteMany volume:
 #
 #   squall sweep plan chaos --seeds 0..1000000 --out plan.json      # on the volume
 #   kubectl apply -f kubernetes.yaml
@@ -48,9 +48,7 @@ spec:
             - --out
             - /sweep/chunks
             - --shard
-            - auto
-            - --shards
-            - "8"
+            - auto/8
             - --worker
           resources:
             requests:

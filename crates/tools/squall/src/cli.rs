@@ -13,7 +13,6 @@
 //! formats are stable; text meant for people may change in any release.
 
 mod args;
-mod benchmark;
 mod breakpoint;
 mod case;
 mod check;

@@ -38,10 +38,9 @@ impl ScenarioFile {
         if let Some(path) = path_of(name) {
             return ScenarioFile::open(&path);
         }
-        let current = squall_scenario::aliases::canonical_scenario(name);
-        if let Some(text) = built_in::source_text(current) {
+        if let Some(text) = built_in::source_text(name) {
             return Ok(ScenarioFile {
-                file: built_in::display_file_name(current),
+                file: built_in::display_file_name(name),
                 bytes: text.into(),
                 is_built_in: true,
             });
@@ -102,7 +101,7 @@ pub(crate) fn local_scenario_files() -> Vec<PathBuf> {
 }
 
 /// Lists the scenario files in a directory, sorted by name.
-pub(crate) fn scenario_files_in(directory: &Path) -> Vec<PathBuf> {
+fn scenario_files_in(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let mut files: Vec<PathBuf> = entries
         .map(|entry| entry.path())

@@ -71,7 +71,7 @@ const SCHEDULERS: [Scheduler; 7] = [
 ];
 
 /// Detects the shard from the environment, or returns `None` if no supported scheduler is present.
-/// `shards` is the value of `--shards`, if given.
+/// `shards` is the `N` of `--shard auto/N`, if given.
 ///
 /// # Errors
 ///
@@ -109,13 +109,15 @@ fn from_index_and_count(
     let count = match (given, shards) {
         (Some(given), Some(shards)) if given != shards => {
             let count = engine.count.unwrap_or_default();
-            return Err(format!("--shards is {shards}, but {count} is {given} (set by {name})"));
+            return Err(format!(
+                "--shard gives {shards} shards, but {count} is {given} (set by {name})"
+            ));
         }
         (Some(count), _) | (None, Some(count)) => count,
         (None, None) => {
             return Err(format!(
                 "{variable} is set ({name}), but the number of shards is unknown; pass \
-                     --shards N"
+                     --shard auto/N"
             ));
         }
     };
@@ -148,7 +150,7 @@ fn slurm(env: EnvLookup<'_>, task: u64, shards: Option<u64>) -> Result<DetectedS
         None => {
             return Err(format!(
                 "this Slurm array has gaps ({count} tasks from {min} to {max}); pass \
-                     --shards N to use SLURM_ARRAY_TASK_ID as the zero-based shard index"
+                     --shard auto/N to use SLURM_ARRAY_TASK_ID as the zero-based shard index"
             ));
         }
         Some(shards) if regular && shards == count => ((task - min) / step, count),
@@ -221,7 +223,7 @@ mod tests {
     #[test]
     fn kubernetes_requires_explicit_shard_count() {
         let problem = ask(&[("JOB_COMPLETION_INDEX", "2")], None).unwrap_err();
-        assert!(problem.contains("--shards"), "{problem}");
+        assert!(problem.contains("auto/N"), "{problem}");
     }
 
     #[test]
@@ -250,7 +252,7 @@ mod tests {
     #[test]
     fn sparse_slurm_array_requires_shard_count() {
         let sparse = slurm_array("7", "3", "7", "1", "2");
-        assert!(ask_slurm(&sparse, None).unwrap_err().contains("--shards N"));
+        assert!(ask_slurm(&sparse, None).unwrap_err().contains("--shard auto/N"));
         assert_eq!(ask_slurm(&sparse, Some(8)), Ok(Some((7, 8))));
         assert!(ask_slurm(&sparse, Some(2)).unwrap_err().contains("out of range"));
         let incomplete = [("SLURM_ARRAY_TASK_ID", "3"), ("SLURM_ARRAY_TASK_MIN", "0")];
@@ -260,7 +262,7 @@ mod tests {
     #[test]
     fn inconsistent_variables_are_rejected() {
         let aws = [("AWS_BATCH_JOB_ARRAY_INDEX", "1"), ("AWS_BATCH_JOB_ARRAY_SIZE", "4")];
-        assert!(ask(&aws, Some(5)).unwrap_err().contains("--shards is 5"));
+        assert!(ask(&aws, Some(5)).unwrap_err().contains("gives 5 shards"));
         assert_eq!(ask(&aws, Some(4)), Ok(Some((1, 4))));
         let beyond = [("AWS_BATCH_JOB_ARRAY_INDEX", "4"), ("AWS_BATCH_JOB_ARRAY_SIZE", "4")];
         assert!(ask(&beyond, None).unwrap_err().contains("out of range"));
@@ -268,7 +270,7 @@ mod tests {
         let words = [("BATCH_TASK_INDEX", "first"), ("BATCH_TASK_COUNT", "4")];
         assert!(ask(&words, None).unwrap_err().contains("not a number"));
         let uncounted = [("CIRCLE_NODE_INDEX", "1")];
-        assert!(ask(&uncounted, None).unwrap_err().contains("--shards N"));
+        assert!(ask(&uncounted, None).unwrap_err().contains("--shard auto/N"));
     }
 
     #[test]

@@ -28,7 +28,6 @@
 //! Only [`workers`] uses processes, threads, files or the clock. This crate doesn't simulate
 //! anything itself; the worker processes do.
 
-pub mod benchmark;
 pub mod environment;
 pub mod format;
 pub mod github;

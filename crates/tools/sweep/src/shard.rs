@@ -43,7 +43,7 @@ impl Shard {
     ///
     /// Fails if the text is malformed or `M` isn't between 1 and `N`.
     pub fn parse(text: &str) -> Result<Shard, String> {
-        let expected = || format!("invalid shard `{text}`: expected M/N (from 1/N to N/N) or auto");
+        let expected = || format!("invalid shard `{text}`: expected M/N, from 1/N to N/N");
         let (number, count) = text.split_once('/').ok_or_else(expected)?;
         let number: u64 = number.parse().map_err(|_| expected())?;
         let count: u64 = count.parse().map_err(|_| expected())?;

@@ -103,13 +103,6 @@ fn negative_seed_is_rejected() {
     }
 }
 
-#[test]
-fn timeout_flag_suggests_alternatives() {
-    let tmp = TestDir::empty("timeout");
-    let result = tmp.run(&["run", "x", "--timeout", "3s"]);
-    assert_rejected(&tmp, &result, &["limits.duration", "limits.check-max"], &[]);
-}
-
 /// Records a short run and returns its trace.
 fn trace(tmp: &TestDir) -> Vec<u8> {
     let result = tmp.run(&["run", "steady", "--seed", "1", "--trace", "good.jsonl"]);

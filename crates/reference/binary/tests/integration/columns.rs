@@ -11,7 +11,6 @@ const LINES: &[&str] = &[
     "squall run chaos --seed 7",
     "squall run swarm --seed 7 --dry-run",
     "squall run steady --seed -1",
-    "squall run steady --timeout 3s",
     "squall run steady --set net.los=1",
     "squall run nosuch",
     "squall replay latest",
@@ -26,16 +25,13 @@ const LINES: &[&str] = &[
     "squall check nosuch",
     "squall export latest --to perfetto -o run.json",
     "squall corpus add latest",
-    "squall corpus list",
     "squall corpus verify",
-    "squall corpus prune --keep 0",
-    "squall sweep swarm -n 3 --seed 0 --inject-bug no-fsync",
-    "squall sweep chaos -n 2 --seed 0",
-    "squall sweep plan chaos -n 20 --seed 0 --out plan.json",
+    "squall sweep swarm --seeds 3 --seed 0 --inject-bug no-fsync",
+    "squall sweep chaos --seeds 2 --seed 0",
+    "squall sweep plan chaos --seeds 20 --seed 0 --out plan.json",
     "squall sweep merge nosuch",
     "squall sweep status nosuch",
     "squall crash-test steady --seed 1 --operations 1 --disk-states 1",
-    "squall bench-detection no-fsync --trials 2",
     "squall torture --program nosuch",
     "squall conformance --color never",
     "squall init --system Raft",
@@ -44,9 +40,8 @@ const LINES: &[&str] = &[
     "squall init new",
     "squall schema nosuch",
     "squall completions nosuch",
-    "squall man pages",
     "SQUALL_FAVOURITE_COLOUR_OF_THE_DAY=1 squall list systems",
-    "for list in scenarios keys checks faults coverage bugs events raft-events models systems settings no; do \
+    "for list in scenarios keys checks faults coverage bugs events raft-events models systems no; do \
      squall list $list; done",
     "for word in $(squall list checks | cut -d' ' -f1) $(squall list keys | grep -o '^[a-z][a-z.-]*') \
      $(squall list events | cut -d' ' -f1) 0 1 2 4 5 6 7 8 75 100 101 130 S001 recovery/slow x/y; do \

@@ -23,12 +23,6 @@ fn with_case(name: &str) -> (TestDir, String) {
     (tmp, path)
 }
 
-fn list(tmp: &TestDir) -> Vec<serde_json::Value> {
-    let result = tmp.run(&["corpus", "list", "--format", "json"]);
-    assert_eq!(result.code, 0, "{result:?}");
-    result.stdout.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
-}
-
 #[test]
 fn repository_corpus_verifies() {
     let tmp = TestDir::with_scenarios("kept");
@@ -61,15 +55,12 @@ fn added_case_is_self_contained() {
     assert!(replayed.stdout.contains("as expected, same hash"), "{replayed:?}");
     let run = tmp.run(&["run", &path, "--format", "json"]);
     assert_eq!(run.code, 100, "{run:?}");
-    let output = &list(&tmp)[0];
-    let run = run.json();
-    assert!(run["expected"] == true && run["seed"] == output["seed"], "{run} {output}");
+    let (text, run) = (fs::read_to_string(tmp.path(&path)).unwrap(), run.json());
     assert!(
-        run["hash"]
-            .as_str()
-            .expect("expected a hash")
-            .starts_with(output["hash"].as_str().expect("one"))
+        run["expected"] == true && text.contains(&format!("seed = {}\n", run["seed"])),
+        "{run}"
     );
+    assert!(text.contains(&run["hash"].as_str().expect("expected a hash")[..12]), "{text}");
 }
 
 #[test]
@@ -92,9 +83,11 @@ fn fixed_bug_moves_from_known_bugs_to_regressions() {
     assert_eq!(moved.code, 0, "{moved:?}");
     assert!(!tmp.path(&path).exists(), "the case should have moved to regressions");
     assert_eq!(tmp.run(&["corpus", "verify"]).code, 0);
-    let output = &list(&tmp)[0];
-    assert_eq!((&output["expect"], &output["title"]), (&"pass".into(), &"Fixed.".into()));
-    assert!(output["sig"].is_string(), "the case should record its former signature: {output}");
+    let text =
+        fs::read_to_string(tmp.path(moved.stdout.split_whitespace().nth(1).unwrap())).unwrap();
+    for expected in ["title = \"Fixed.\"", "verdict = \"pass\"", "\"linearizable/"] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
 }
 
 #[test]
@@ -147,36 +140,6 @@ fn existing_case_is_not_overwritten() {
     assert_eq!(fs::read(tmp.path(&path)).expect("cannot read the case"), before);
 }
 
-#[test]
-fn prune_deletes_longest_cases_only_with_yes() {
-    let tmp = TestDir::empty("prune");
-    let case = |events: u64, sig: &str| {
-        format!(
-            "squall-case = \"1.1\"\ntitle = \"x\"\nseed = 1\nname = \"s\"\n\
-             expect = {{ verdict = \"fail\", sig = \"{sig}\" }}\nrecorded = {{ squall = \"0\", \
-             system = \"x\", hash = \"0123456789ab\", events = {events} }}\n"
-        )
-    };
-    fs::create_dir_all(tmp.path("traces/known-bugs")).expect("cannot create directory");
-    for (name, events, sig) in
-        [("long", 900, "a/b"), ("short", 10, "a/b"), ("mid", 90, "a/b"), ("other", 9000, "a/c")]
-    {
-        tmp.write(&format!("traces/known-bugs/{name}.case.toml"), case(events, sig));
-    }
-    let names = || list(&tmp).iter().map(|output| output["path"].to_string()).collect::<String>();
-    let shown = tmp.run(&["corpus", "prune", "--keep", "2"]);
-    assert_eq!(shown.code, 0, "{shown:?}");
-    assert!(shown.stdout.contains("long.case.toml") && shown.stdout.contains("--yes"), "{shown:?}");
-    assert!(names().contains("long"), "prune must not delete anything without --yes");
-    let gone = tmp.run(&["corpus", "prune", "--keep", "2", "--yes"]);
-    assert_eq!(gone.code, 0, "{gone:?}");
-    let left = names();
-    assert!(!left.contains("long"), "{left}");
-    for name in ["short", "mid", "other"] {
-        assert!(left.contains(name), "{name} in {left}");
-    }
-}
-
 fn assert_rejected(result: &CompletedProcess, words: &[&str]) {
     assert_eq!((result.code, result.stdout.as_str()), (2, ""), "{result:?}");
     for word in words {
@@ -201,7 +164,6 @@ fn invalid_case_is_rejected_with_line_number() {
             &["run", "traces/bad.case.toml"][..],
             &["replay", "traces/bad.case.toml"],
             &["corpus", "verify"],
-            &["corpus", "list"],
         ] {
             assert_rejected(&tmp.run(command), &["traces/bad.case.toml", at, word]);
         }

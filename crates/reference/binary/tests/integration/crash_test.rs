@@ -35,14 +35,14 @@ fn first_failing_run_is_saved() {
 }
 
 #[test]
-fn failing_scenario_or_invalid_part_is_rejected() {
+fn failing_scenario_or_invalid_shard_is_rejected() {
     let tmp = TestDir::with_scenarios("crash-test-bad");
     let result = tmp.run(&["crash-test", "steady", "--seed", "1", "--inject-bug", "no-fsync"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stderr.contains("fails even without an added crash: "), "{result:?}");
-    for part in ["0/3", "4/3", "half", "1/0"] {
-        let result = tmp.run(&["crash-test", "steady", "--part", part]);
+    for shard in ["0/3", "4/3", "half", "1/0"] {
+        let result = tmp.run(&["crash-test", "steady", "--shard", shard]);
         assert_eq!(result.code, 2, "{result:?}");
-        assert!(result.stderr.contains("expected I/N"), "{result:?}");
+        assert!(result.stderr.contains("expected M/N"), "{result:?}");
     }
 }

@@ -118,19 +118,14 @@ fn keys_and_events_are_explained() {
     }
 }
 
-/// Completions and man pages cover the visible commands and omit the hidden ones.
+/// Completions cover the visible commands and omit the hidden ones.
 #[test]
-fn completions_and_man_pages_cover_visible_commands() {
+fn completions_cover_visible_commands() {
     let tmp = TestDir::empty("completions");
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         let script = tmp.run(&["completions", shell]).stdout;
         assert!(script.contains("wall-limit") && !script.contains("__worker"), "{shell}");
     }
-    assert_eq!(tmp.run(&["man", "man1"]).code, 0);
-    let page =
-        std::fs::read_to_string(tmp.path("man1/squall-sweep.1")).expect("cannot read the man page");
-    assert!(page.contains("wall\\-limit"), "{page}");
-    assert!(!tmp.path("man1/squall-__worker.1").exists());
 }
 
 #[test]
@@ -201,24 +196,4 @@ fn unknown_signature_cannot_be_expected() {
         tmp.write("s.toml", text);
         assert_eq!(tmp.run(&["run", "s.toml", "--dry-run"]).code, 0, "{signature}");
     }
-}
-
-#[test]
-fn former_names_are_accepted_but_hidden() {
-    let tmp = TestDir::empty("former-names");
-    for (old, new) in [
-        ("list flaws", "list bugs"),
-        ("explain situation/torn-tail-cut", "explain coverage/torn-tail-discarded"),
-        ("explain limits.storm", "explain limits.duration"),
-        ("run snapshots --seed 1 --dry-run", "run snapshot-storm --seed 1 --dry-run"),
-        ("--color never certify --help", "--color never crash-test --help"),
-        (
-            "plan steady --seed 1 --flaw=no-fsync",
-            "sweep plan steady --seed 1 --inject-bug no-fsync",
-        ),
-    ] {
-        let [old, new] = [old, new].map(|line| tmp.run(&line.split(' ').collect::<Vec<_>>()));
-        assert_eq!((old.code, &old.stdout), (0, &new.stdout), "{old:?}");
-    }
-    assert!(!tmp.run(&["run", "--help"]).stdout.contains("--flaw"));
 }

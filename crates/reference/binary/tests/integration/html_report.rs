@@ -12,7 +12,7 @@ fn failure_saves_report_next_to_trace() {
     let text = std::fs::read_to_string(tmp.path(page)).expect("cannot read the report");
     assert!(text.starts_with("<!doctype html>") && text.len() < 400_000, "{}", text.len());
     // The same trace always produces the same report.
-    let again = tmp.run(&["report", "latest", "--output", "again.html"]);
+    let again = tmp.run(&["report", "latest", "--out", "again.html"]);
     assert_eq!((again.code, &*again.stdout), (0, "again.html\n"), "{again:?}");
     assert_eq!(
         std::fs::read_to_string(tmp.path("again.html")).expect("cannot read the report"),

@@ -4,8 +4,7 @@ use std::fs;
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
-const WRITTEN: [&str; 3] =
-    ["scenarios/basic.toml", "scenarios/scenario.schema.json", "squall.toml"];
+const WRITTEN: [&str; 2] = ["scenarios/basic.toml", "scenarios/scenario.schema.json"];
 
 const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 const WORKFLOW: &str = ".github/workflows/squall.yml";
@@ -65,7 +64,8 @@ fn workflow_pins_an_existing_revision() {
         let command = step["run"].as_str().unwrap_or_default();
         let sweep = command.split(" |").next().unwrap_or_default();
         if let Some(arguments) = sweep.strip_prefix("squall sweep ") {
-            let line = format!("squall sweep plan {arguments} --seeds 3");
+            let (plan, _) = arguments.split_once(" --budget").expect("the sweep has a budget");
+            let line = format!("squall sweep plan {plan}");
             let result = CompletedProcess::from_output(
                 tmp.shell(&line.replace("git", "7")).output().expect("sh"),
             );
@@ -154,7 +154,7 @@ fn application_templates_have_every_file_of_the_tested_example() {
         let tmp = TestDir::empty(example);
         let result = tmp.run(&["init", flag]);
         assert_eq!(result.code, 0, "{result:?}");
-        let example = std::path::Path::new(CHECKOUT).join("crates/systems").join(example);
+        let example = std::path::Path::new(CHECKOUT).join("crates/examples").join(example);
         for directory in ["src", "examples", "tests/simulation"] {
             for file in fs::read_dir(example.join(directory)).unwrap() {
                 let name = file.unwrap().file_name();

@@ -274,24 +274,3 @@ fn hash_child_exits_when_stdin_closes() {
         std::thread::sleep(Duration::from_millis(10));
     }
 }
-
-#[test]
-fn interrupted_benchmark_writes_no_results() {
-    let tmp = TestDir::empty("interrupted-gauntlet");
-    tmp.write("faults.toml", "about = 'calm'\nnode.check-spec = false\nlimits.duration = '10s'\n");
-    let arguments = [
-        "gauntlet",
-        "send-before-persist-votes",
-        "--scenario",
-        "faults.toml",
-        "--seeds",
-        "1000000",
-        "--json",
-        "t.json",
-    ];
-    let running = RunGuard::start(&tmp, "interrupted-gauntlet", &arguments);
-    let result = running.interrupt("-INT", |running| running.is_busy_after("bench  1 "));
-    assert_eq!(result.code, 130, "{result:?}");
-    assert!(result.stderr.contains("the results are incomplete"), "{result:?}");
-    assert_eq!(tmp.entries(), ["faults.toml"]);
-}

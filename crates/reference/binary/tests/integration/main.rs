@@ -4,7 +4,6 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod bad_input;
-mod benchmark;
 mod built_in;
 mod check;
 #[cfg(target_os = "linux")]

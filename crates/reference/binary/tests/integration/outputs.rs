@@ -22,7 +22,7 @@ const COMMANDS: [(&str, &str, &str); 7] = [
     ("shrink t.jsonl -o", "t.jsonl", "squall-case"),
     ("export t.jsonl --to jepsen-edn -o", "t.jsonl", ";"),
     ("run passing.toml --seed 1 --trace", "passing.toml", "{"),
-    ("crash-test passing.toml --seed 1 --operations 1 --part 1/50 -o", "passing.toml", "{"),
+    ("crash-test passing.toml --seed 1 --operations 1 --shard 1/50 -o", "passing.toml", "{"),
     ("sweep plan passing.toml --seeds 0..1 --out", "passing.toml", "{"),
     ("sweep passing.toml --seeds 0..1 --junit", "passing.toml", "<?xml"),
 ];
@@ -107,7 +107,7 @@ fn assertion_survives_replay_shrinking_and_the_corpus() {
 fn crash_test_without_crash_points_does_not_pass() {
     let tmp = TestDir::empty("no-points");
     tmp.write("passing.toml", PASSING);
-    let result = run(&tmp, "crash-test passing.toml --seed 1 --operations 1 --part 9999/10000");
+    let result = run(&tmp, "crash-test passing.toml --seed 1 --operations 1 --shard 9999/10000");
     assert!(result.code == 4 && result.stdout.contains("NOTHING"), "{result:?}");
     assert!(!result.stdout.contains("PASS"), "{result:?}");
 }
@@ -115,10 +115,9 @@ fn crash_test_without_crash_points_does_not_pass() {
 #[test]
 fn shards_must_agree_on_their_seeds() {
     let tmp = TestDir::empty("shard-seed");
-    for (flags, code) in
-        [("--shard 1/2", 2), ("--shard-index 1 --shards 2", 2), ("--shard 1/2 --seed 7", 0)]
-    {
-        let result = run(&tmp, &format!("sweep steady -n 4 --list-seeds {flags}"));
+    tmp.write("passing.toml", PASSING);
+    for (flags, code) in [("--shard 1/2", 2), ("--shard 1/2 --seed 7", 0)] {
+        let result = run(&tmp, &format!("sweep passing.toml --seeds 4 {flags}"));
         assert_eq!(result.code, code, "{flags}: {result:?}");
     }
 }
@@ -149,7 +148,7 @@ fn baseline_matches_the_scenario_and_the_system() {
         (result.code, ["fail", "expected"].map(|key| summary[key].as_u64().unwrap()))
     };
     // A known failure doesn't stop the sweep early either.
-    assert_eq!(sweep("--baseline known.json -x"), (0, [0, 2]));
+    assert_eq!(sweep("--baseline known.json --max-fail 1"), (0, [0, 2]));
     assert_eq!(sweep("other.toml --baseline known.json"), (100, [2, 2]));
     assert_eq!(sweep("--baseline foreign.json"), (100, [2, 0]));
 }

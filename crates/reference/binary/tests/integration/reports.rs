@@ -83,7 +83,7 @@ fn unreachable_coverage_is_rejected_up_front() {
         ("on-fire", "see `squall list coverage`"),
         ("elected-in-pause", "it needs pauses"),
     ] {
-        let result = run(&tmp, &format!("sweep picky.toml -n 5 --require-coverage {point}"));
+        let result = run(&tmp, &format!("sweep picky.toml --seeds 5 --require-coverage {point}"));
         assert_eq!(result.code, 2, "{result:?}");
         assert!(result.stderr.contains(help), "{result:?}");
     }

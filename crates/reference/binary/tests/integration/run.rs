@@ -51,7 +51,8 @@ fn ineffective_scripted_fault_makes_run_inconclusive() {
     assert_eq!((&missed["id"], &missed["kind"]), (&"leap".into(), &"jump".into()), "{missed}");
     assert_eq!((&missed["optional"], &missed["t"]), (&false.into(), &1_000_000_000_u64.into()));
     // A sweep reports the same problem.
-    let result = tmp.run(&["sweep", "missed.toml", "-n", "3", "--seed", "1", "--junit", "j.xml"]);
+    let result =
+        tmp.run(&["sweep", "missed.toml", "--seeds", "3", "--seed", "1", "--junit", "j.xml"]);
     assert_eq!(result.code, 5, "{result:?}");
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains(message), "{junit}");
@@ -143,17 +144,6 @@ fn reproduce_command_includes_overrides() {
     let command = "squall run steady --seed 5 --set workload.keys=2 --set \
                    'workload.mix={ get = 1, put = 1 }'";
     assert_eq!(changed["reproduce"], command);
-}
-
-#[test]
-fn artifacts_flag_copies_failure_files() {
-    let tmp = TestDir::with_scenarios("artifacts");
-    let (seed, _) = failing(&tmp);
-    let seed = seed.to_string();
-    let result = tmp.run(&["run", "raftexample", "--seed", &seed, "--artifacts", "out", "-q"]);
-    assert_eq!((result.code, result.stderr.as_str()), (100, ""), "{result:?}");
-    let copied = fs::read_dir(tmp.path("out")).expect("cannot read directory").count();
-    assert_eq!(copied, 1);
 }
 
 #[test]

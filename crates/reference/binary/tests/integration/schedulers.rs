@@ -77,11 +77,10 @@ fn kubernetes_manifest_has_correct_retry_policy() {
     let command = strings(&container["command"]);
     assert_eq!(command[..2], ["squall", "sweep"]);
     assert_eq!(
-        flag_value(&command, "--shards"),
-        completions.to_string(),
+        flag_value(&command, "--shard"),
+        format!("auto/{completions}"),
         "there must be one shard per index"
     );
-    assert_eq!(flag_value(&command, "--shard"), "auto");
     assert!(command.iter().any(|word| word == "--worker"), "a failing seed must not cause a retry");
 
     let [mount] = &container["volumeMounts"].as_vec().expect("expected a list")[..] else {

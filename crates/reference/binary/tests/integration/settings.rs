@@ -1,4 +1,4 @@
-//! Tests of flags set through environment variables and `squall.toml`.
+//! Tests of flags set through environment variables.
 
 use crate::test_dir::{CompletedProcess, TestDir};
 
@@ -19,11 +19,6 @@ fn unknown_variable_causes_a_warning() {
     for known in ["SEED", "GIT", "LOCK", "RUSTC", "TARGET", "VERSION"] {
         assert_eq!(with(&format!("SQUALL_{known}")).stderr, "", "{known}");
     }
-}
-
-/// Returns the JSON form of a plan's seed range.
-fn range(first: u64, end: u64) -> serde_json::Value {
-    serde_json::json!({ "first": first, "end": end })
 }
 
 /// Runs `squall` with extra environment variables.
@@ -67,41 +62,7 @@ fn command_line_overrides_environment() {
         "{result:?}"
     );
     // A setting that conflicts with a command-line flag is ignored.
-    let sweep = ["sweep", "plan", "steady", "-n", "3"];
-    let result = with(&tmp, &sweep, &[("SQUALL_SEEDS", "0..9"), ("SQUALL_SEED", "4")]);
-    assert_eq!(result.json()["seeds"], range(4, 7), "{result:?}");
-}
-
-#[test]
-fn settings_file_supplies_defaults_and_profiles() {
-    let tmp = TestDir::empty("settings-file");
-    std::fs::create_dir(tmp.path("mine")).expect("cannot create directory");
-    for name in ["mine/a.toml", "mine/b.toml"] {
-        tmp.write(name, "about = 'mine'\n");
-    }
-    tmp.write(
-        "squall.toml",
-        "[default]\nscenarios = ['mine/*.toml', 'steady']\nseeds = 3\n\
-         [profile.pr]\nseeds = 5\nset = ['limits.duration=1s', 'workload.keys=2']\n",
-    );
-    let plan = |arguments: &[&str]| {
-        let result = tmp.run(&[&["sweep", "plan", "--seed", "10"], arguments].concat());
-        assert_eq!(result.code, 0, "{result:?}");
-        result.json()
-    };
-    assert_eq!(plan(&[])["seeds"], range(10, 13));
-    assert_eq!(plan(&[])["scenarios"].as_array().map(Vec::len), Some(3));
-    let of_profile = plan(&["--profile", "pr"]);
-    assert_eq!(of_profile["seeds"], range(10, 15));
-    assert!(of_profile.to_string().contains("limits.duration"), "{of_profile}");
-    let listed = tmp.run(&["list", "settings", "--profile", "pr"]).stdout;
-    assert!(listed.contains("squall.toml [profile.pr]\n"), "{listed}");
-    assert!(listed.contains("squall.toml [default] (overridden)\n"), "{listed}");
-    let result = tmp.run(&["sweep", "plan", "--profile", "prr"]);
-    assert!(result.code == 2 && result.stderr.contains("cannot find [profile.prr]"), "{result:?}");
-    tmp.write("squall.toml", "about = 'x'\n[cluster]\nnodes = 1\n[limits]\nduration = '1s'\n");
-    let result = tmp.run(&["list", "checks"]);
-    assert!(result.code == 2 && result.stderr.contains("squall.toml: unknown table"), "{result:?}");
-    let result = tmp.run(&["run", "squall.toml", "--seed", "1"]);
-    assert_eq!(result.code, 0, "a scenario named squall.toml should still run: {result:?}");
+    tmp.write("plan.json", tmp.run(&["sweep", "plan", "steady", "--seeds", "5..5"]).stdout);
+    let result = with(&tmp, &["sweep", "--plan", "plan.json"], &[("SQUALL_SEEDS", "0..9")]);
+    assert_eq!(result.code, 4, "{result:?}");
 }

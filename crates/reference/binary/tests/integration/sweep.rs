@@ -75,7 +75,7 @@ fn expected_failures_pass_the_sweep() {
     };
     tmp.write("known.toml", expect("linearizable/*", 20));
     tmp.write("other.toml", expect("election-safety/*", 20));
-    let line = "sweep short.toml known.toml -n 20 --seed 1 --junit j.xml --progress none";
+    let line = "sweep short.toml known.toml --seeds 20 --seed 1 --junit j.xml --progress none";
     let result = run(&tmp, line);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(
@@ -85,7 +85,7 @@ fn expected_failures_pass_the_sweep() {
     assert!(!result.stdout.contains("reproduce"), "{result:?}");
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(!junit.contains("<failure"), "{junit}");
-    let result = run(&tmp, "sweep other.toml -n 20 --seed 1 --progress none");
+    let result = run(&tmp, "sweep other.toml --seeds 20 --seed 1 --progress none");
     assert_eq!(result.code, 100, "{result:?}");
     assert!(
         result.stdout.contains("! missed  other is expected to fail with election-safety/*"),
@@ -151,7 +151,7 @@ fn results_are_independent_of_jobs_and_shards() {
     // Run three shards, then retry with different shard counts.
     for line in [
         "--out s1 --shard 1/3",
-        "--out s2 --shard-index 1 --shards 3",
+        "--out s2 --shard 2/3",
         "--out s3 --shard 3/3",
         "--out s3 --shard 2/5",
         "--out s3 --shard 17/18",
@@ -226,7 +226,7 @@ fn corrupt_chunks_are_rerun_and_other_plans_rejected() {
     assert!(other.stderr.contains("contains results for a different plan"), "{other:?}");
     assert_eq!(run(&tmp, "sweep short.toml --seeds 0..3 --chunk 3 --out b").code, 0);
     fs::copy(tmp.path("b/chunk-000000.jsonl"), tmp.path("out/chunk-000000.jsonl")).expect("copied");
-    for line in [line, "merge out"] {
+    for line in [line, "sweep merge out"] {
         let mixed = run(&tmp, line);
         assert_eq!(mixed.code, 2, "{mixed:?}");
         assert!(mixed.stderr.contains("belongs to a different plan"), "{mixed:?}");
@@ -281,7 +281,7 @@ fn recovery_bounds_are_enforced() {
     let bounded = |bounds: &str| {
         let text = format!("{short}\n[expect]\nrecovery = {{ {bounds} }}\n");
         tmp.write("bounded.toml", &text);
-        run(&tmp, "sweep bounded.toml -n 30 --seed 1 --junit j.xml")
+        run(&tmp, "sweep bounded.toml --seeds 30 --seed 1 --junit j.xml")
     };
     let result = bounded("p50 = \"1ms\"");
     assert_eq!(result.code, 100, "{result:?}");
@@ -304,7 +304,7 @@ fn recovery_bounds_are_enforced() {
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("<testcase name=\"recovery\" classname=\"bounded\"/>"), "{junit}");
     tmp.write("few.toml", format!("{short}\n[expect]\nrecovery = {{ p99 = \"1ms\" }}\n"));
-    let result = run(&tmp, "sweep few.toml -n 2 --seed 1");
+    let result = run(&tmp, "sweep few.toml --seeds 2 --seed 1");
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("few: p99 was not checked: "), "{result:?}");
 }
@@ -312,7 +312,7 @@ fn recovery_bounds_are_enforced() {
 #[test]
 fn slow_recovery_bug_fails_sweep() {
     let tmp = TestDir::with_scenarios("sweep-slowed");
-    let sweep = "sweep recovery-times -n 20 --seed 1 --format json --junit j.xml";
+    let sweep = "sweep recovery-times --seeds 20 --seed 1 --format json --junit j.xml";
     let without_bug = run(&tmp, sweep);
     assert_eq!(without_bug.code, 0, "{without_bug:?}");
     let slowed = run(&tmp, &format!("{sweep} --inject-bug reconnect-backoff"));
@@ -338,7 +338,8 @@ fn hash_mismatch_in_fresh_process_is_nondeterminism() {
 #[test]
 fn conflicting_chunk_records_are_nondeterminism() {
     let tmp = sweep_dir("twofold");
-    let plan = "plan short.toml --seeds 0..4 --chunk 4 --worker-fault differ:2 --out plan.json";
+    let plan =
+        "sweep plan short.toml --seeds 0..4 --chunk 4 --worker-fault differ:2 --out plan.json";
     assert_eq!(run(&tmp, plan).code, 0);
     assert_eq!(run(&tmp, "sweep --plan plan.json --out one --worker").code, 0);
     // Simulate a machine with faulty memory: a different digest, but a valid checksum.
@@ -379,7 +380,9 @@ fn max_fail_cutoff_is_independent_of_jobs() {
         .map(|jobs| {
             let result = run(
                 &tmp,
-                &format!("sweep wrong.toml --seeds 0..60 --chunk 1 -x -j {jobs} --out x{jobs}"),
+                &format!(
+                    "sweep wrong.toml --seeds 0..60 --chunk 1 --max-fail 1 -j {jobs} --out x{jobs}"
+                ),
             );
             assert_eq!(result.code, 100, "{result:?}");
             result.stdout
@@ -414,9 +417,6 @@ fn budget_stop_passes_but_empty_sweep_does_not() {
     );
     let none = run(&tmp, "sweep short.toml --seeds 5..5");
     assert_eq!(none.code, 4, "{none:?}");
-    assert_eq!(run(&tmp, "sweep short.toml --seeds 5..5 --no-seeds pass").code, 0);
-    let warned = run(&tmp, "sweep short.toml --seeds 5..5 --no-seeds warn");
-    assert_eq!((warned.code, warned.stderr.contains("no seeds to run")), (0, true), "{warned:?}");
 }
 
 #[test]
@@ -449,7 +449,7 @@ fn shard_is_detected_from_environment() {
     let line = "sweep short.toml --seeds 0..4 --chunk 1 --out auto --worker --shard auto";
     let kubernetes = [("JOB_COMPLETION_INDEX", "2")];
     assert_eq!(auto(&kubernetes, line).code, 2, "Kubernetes doesn't provide the shard count");
-    let output = auto(&kubernetes, &format!("{line} --shards 3"));
+    let output = auto(&kubernetes, &format!("{line}/3"));
     assert_eq!(output.code, 0, "{output:?}");
     assert!(output.stderr.contains("shard 3/3 (Kubernetes Indexed Job"), "{output:?}");
     // Of chunks 0 to 4, this shard owns only chunk 2. The canary is chunk 4.
@@ -471,10 +471,10 @@ fn invalid_arguments_are_rejected_before_writing() {
         ("sweep short.toml --seeds 0..3 --seed 7", "conflicts with --seed 7"),
         ("sweep short.toml --seeds 9..3", "invalid seed range"),
         ("sweep short.toml --seeds @bad", "bad:2: invalid seed `seventeen`"),
-        ("sweep short.toml short.toml -n 3", "is listed twice"),
+        ("sweep short.toml short.toml --seeds 3", "is listed twice"),
         ("sweep short.toml --shard 0/3", "from 1/N to N/N"),
-        ("sweep short.toml --shards 3", "--shard-index"),
-        ("sweep short.toml --seed 18446744073709551615 -n 2", "would exceed the largest seed"),
+        ("sweep short.toml --shard auto/many", "invalid shard"),
+        ("sweep short.toml --seed 18446744073709551615 --seeds 2", "would exceed the largest seed"),
         ("sweep short.toml --budget soon", "invalid duration"),
         ("sweep shrot.toml", "does not exist"),
         ("sweep --plan nowhere.json", "cannot read plan"),
@@ -500,29 +500,4 @@ fn plan_from_another_build_is_rejected() {
     let result = run(&tmp, "sweep --plan plan.json --out out");
     assert_eq!(result.code, 2, "{result:?}");
     assert!(result.stderr.contains("created by build another one"), "{result:?}");
-}
-
-#[test]
-fn listed_shard_seeds_partition_the_sweep() {
-    let tmp = sweep_dir("list-seeds");
-    let listed = |arguments: &str| {
-        let result = run(&tmp, &format!("sweep short.toml --chunk 3 --list-seeds {arguments}"));
-        assert_eq!(result.code, 0, "{result:?}");
-        result.stdout
-    };
-    let whole = listed("--seeds 5..15");
-    assert_eq!(
-        whole.lines().collect::<Vec<_>>(),
-        ["5", "6", "7", "8", "9", "10", "11", "12", "13", "14"]
-    );
-    let shards = [listed("--seeds 5..15 --shard 1/2"), listed("--seeds 5..15 --shard 2/2")];
-    assert!(shards.iter().all(|shard| !shard.is_empty()), "{shards:?}");
-    let mut seeds: Vec<u64> =
-        shards.iter().flat_map(|shard| shard.lines()).map(|line| line.parse().unwrap()).collect();
-    seeds.sort_unstable();
-    assert_eq!(seeds, (5..15).collect::<Vec<_>>());
-    tmp.write("seeds.txt", &shards[0]);
-    assert_eq!(listed("--seeds @seeds.txt"), shards[0]);
-    let several = listed("wrong.toml --seeds 2");
-    assert!(several.starts_with("# short\n") && several.contains("\n# wrong\n"), "{several}");
 }

@@ -62,8 +62,11 @@ fn init_template_passes_its_scenario() {
     let tmp = TestDir::empty("template");
     let scenario = include_str!("../../../../tools/squall/src/cli/init/scenario.toml");
     tmp.write("faults.toml", scenario.replace("nodes = 3", "nodes = 1"));
-    let result =
-        run(&tmp, "", &["sweep", "faults.toml", "-n", "50", "--seed", "0", "--sut", "my-raft"]);
+    let result = run(
+        &tmp,
+        "",
+        &["sweep", "faults.toml", "--seeds", "50", "--seed", "0", "--sut", "my-raft"],
+    );
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("50 passed, 0 failed"), "{result:?}");
 }
@@ -71,7 +74,7 @@ fn init_template_passes_its_scenario() {
 #[test]
 fn async_system_is_run_and_checked() {
     let tmp = TestDir::empty("quorum");
-    let sweep = ["sweep", "chaos", "partitions", "-n", "1", "--seed", "0", "--sut", "quorum"];
+    let sweep = ["sweep", "chaos", "partitions", "--seeds", "1", "--seed", "0", "--sut", "quorum"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("2 passed, 0 failed"), "{result:?}");
@@ -101,7 +104,7 @@ fn unexercised_checks_are_reported() {
     assert_eq!(checks["linearizable"], "exercised", "{checks}");
     assert_eq!(checks["vote-persistence"], "not exercised", "{checks}");
     assert_eq!(checks["lease"], "exempt: it has no leases", "{checks}");
-    let sweep = ["sweep", "s.toml", "-n", "3", "--seed", "1", "--junit", "j.xml"];
+    let sweep = ["sweep", "s.toml", "--seeds", "3", "--seed", "1", "--junit", "j.xml"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("\n  not exercised: "), "{result:?}");
@@ -117,7 +120,7 @@ fn unexercised_checks_are_reported() {
 fn results_are_not_reused_across_system_options() {
     let tmp = TestDir::empty("modes");
     tmp.write("s.toml", SCENARIO);
-    let sweep = ["sweep", "s.toml", "-n", "5", "--seed", "1"];
+    let sweep = ["sweep", "s.toml", "--seeds", "5", "--seed", "1"];
     assert_eq!(run(&tmp, "", &sweep).code, 0);
     let result = run(&tmp, "forget", &sweep);
     assert_eq!(result.code, 100, "the results of the bug-free sweep were reused: {result:?}");
@@ -127,7 +130,7 @@ fn results_are_not_reused_across_system_options() {
     assert_eq!(run(&tmp, "", &out).code, 0);
     let result = run(&tmp, "forget", &out);
     assert_eq!(result.code, 2, "{result:?}");
-    let plan = ["sweep", "plan", "s.toml", "-n", "5", "--seed", "1", "--out", "plan.json"];
+    let plan = ["sweep", "plan", "s.toml", "--seeds", "5", "--seed", "1", "--out", "plan.json"];
     assert_eq!(run(&tmp, "", &plan).code, 0);
     let result = run(&tmp, "forget", &["sweep", "--plan", "plan.json"]);
     assert_eq!(result.code, 2, "{result:?}");
@@ -176,7 +179,7 @@ fn sweep_summary_counts_a_failure_that_changes_when_it_is_recorded() {
 fn options_that_differ_between_processes_are_an_error_instead_of_a_failure() {
     let tmp = TestDir::empty("process-options");
     tmp.write("s.toml", SCENARIO);
-    let result = run(&tmp, "pid", &["sweep", "s.toml", "--sut", "unruly", "-n", "1"]);
+    let result = run(&tmp, "pid", &["sweep", "s.toml", "--sut", "unruly", "--seeds", "1"]);
     assert!(result.stderr.contains("the system's options have changed"), "{result:?}");
     assert!(result.code != 0 && !result.stdout.contains("sut/aborted"), "{result:?}");
 }
@@ -207,7 +210,7 @@ fn one_binary_tests_several_systems() {
     // The trace names its system, so any binary that includes that system can replay it.
     assert_eq!(run(&tmp, "", &["replay", "t.jsonl"]).code, 0);
     assert_eq!(tmp.run(&["replay", "t.jsonl"]).code, 0);
-    let result = run(&tmp, "", &["sweep", "s.toml", "-n", "3", "--sut", "raft-rs"]);
+    let result = run(&tmp, "", &["sweep", "s.toml", "--seeds", "3", "--sut", "raft-rs"]);
     assert_eq!(result.code, 0, "{result:?}");
 }
 

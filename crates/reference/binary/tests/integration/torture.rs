@@ -66,7 +66,7 @@ fn invalid_arguments_are_rejected_before_starting() {
     tmp.write("kept/file", "");
     for (arguments, words) in [
         (&["--program", "nowhere"][..], "cannot find the --program executable `nowhere`"),
-        (&["--program", raftkv(), "--keep", "kept"], "is not empty"),
+        (&["--program", raftkv(), "--out", "kept"], "is not empty"),
         (&["nothing"], "cannot find scenario `nothing`"),
         (&["--time", "2"], "expected a number and a unit"),
         (&["--nodes", "64"], "64"),
@@ -82,7 +82,7 @@ fn raftkv_survives_kills_partitions_and_pauses() {
     // Six seconds is enough for each fault to fire several times, although not for membership
     // changes.
     let result =
-        torture(&tmp, &["--seed", "2", "--time", "6s", "--keep", "kept", "--format", "json"]);
+        torture(&tmp, &["--seed", "2", "--time", "6s", "--out", "kept", "--format", "json"]);
     assert_eq!(result.code, 0, "{result:?}");
     let output = result.json();
     let count = |name: &str| output[name].as_u64().unwrap_or(0);
@@ -119,7 +119,7 @@ disk = { on = 1, every = '200ms', for = '100ms', target = 'any', what = 'wipe' }
 fn wiped_member_is_replaced_while_clients_use_tls() {
     let tmp = TestDir::empty("torture-wipe");
     tmp.write("wipes.toml", WIPES);
-    let flags = "wipes.toml --seed 1 --client-tls --filler-mib 2 --keep kept --format json";
+    let flags = "wipes.toml --seed 1 --client-tls --filler-mib 2 --out kept --format json";
     let result = torture(&tmp, &flags.split(' ').collect::<Vec<_>>());
     assert_eq!((result.code, result.json()["faults"]["disk"].as_u64()), (0, Some(1)), "{result:?}");
     let spare = fs::read_to_string(tmp.path("kept/n4.log")).expect("the spare should have started");

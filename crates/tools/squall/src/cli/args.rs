@@ -82,22 +82,6 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// A hidden `--timeout` flag. Passing it is always an error, and the message lists the `limits.*`
-/// scenario keys to use instead.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct TimeoutArgs {
-    /// Not supported, because it could mean simulated time or wall-clock time.
-    #[arg(long, hide = true, value_parser = reject_timeout)]
-    timeout: Option<String>,
-}
-
-fn reject_timeout(_: &str) -> Result<String, String> {
-    Err("--timeout is ambiguous in a simulation. Use --set limits.duration=DURATION or --set \
-         limits.settle=DURATION to limit simulated time, --set limits.events-max=N to limit the \
-         length of a run, or --set limits.check-max=N to limit the checker's work"
-        .to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -365,7 +365,7 @@ pub(crate) struct ExportArgs {
     #[arg(long, value_name = "FORMAT", value_parser = parse_format)]
     pub(crate) from: Option<FileFormat>,
     /// Write to this file instead of stdout.
-    #[arg(short, long, value_name = "PATH")]
+    #[arg(short, long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
 

@@ -1,11 +1,9 @@
-//! Generates shell completions and man pages from the clap definitions.
-
-use std::path::Path;
+//! Generates shell completions from the clap definitions.
 
 use clap::Command;
 use clap_complete::Shell;
 
-use crate::cli::output::{self, CommandError, Style};
+use crate::cli::output::{self, CommandError};
 use crate::cli::{exit, registry};
 
 /// Returns a copy of the command without its hidden subcommands.
@@ -24,20 +22,5 @@ pub(crate) fn completions(squall: &Command, shell: Shell) -> Result<u8, CommandE
         &mut text,
     );
     output::print_raw(&String::from_utf8_lossy(&text))?;
-    Ok(exit::PASS)
-}
-
-/// Runs `squall man`, which writes one man page per subcommand.
-pub(crate) fn man(squall: Command, directory: &Path) -> Result<u8, CommandError> {
-    let written = std::fs::create_dir_all(directory)
-        .and_then(|()| clap_mangen::generate_to(squall, directory));
-    written.map_err(|error| {
-        CommandError::environment(format!("cannot write to {}: {error}", directory.display()))
-    })?;
-    let label = output::label("wrote", Style::Success, false);
-    output::eprint_line(&format!(
-        "{label}  man pages; view them with `man -l {}/squall.1`",
-        directory.display()
-    ));
     Ok(exit::PASS)
 }

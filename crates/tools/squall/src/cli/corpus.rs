@@ -54,14 +54,10 @@ pub(crate) struct CorpusArgs {
 pub(crate) enum CorpusCommand {
     /// Save a run as a case, or change the expected verdict of a case
     Add(CorpusAddArgs),
-    /// List all cases and reference (golden) traces
-    List(FormatArgs),
     /// Run all cases and replay all reference (golden) traces
     Verify(CorpusVerifyArgs),
     /// Re-record the cases and reference traces whose events have changed but whose verdict has not
     Update(CorpusUpdateArgs),
-    /// List redundant cases, and delete them if --yes is given
-    Prune(CorpusPruneArgs),
 }
 
 /// The subdirectory for cases that must pass.
@@ -79,13 +75,11 @@ const CASE_SUFFIX: &str = ".case.toml";
 pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError> {
     match &args.command {
         CorpusCommand::Add(what) => add(what, &args.dir, color),
-        CorpusCommand::List(what) => list(what, &args.dir, color),
         CorpusCommand::Verify(what) => {
             let policy = if what.allow_drift { OnDrift::Allow } else { OnDrift::Fail };
             verify(&what.output, policy, &args.dir, color)
         }
         CorpusCommand::Update(what) => verify(what, OnDrift::Record, &args.dir, color),
-        CorpusCommand::Prune(what) => prune(what, &args.dir, color),
     }
 }
 
@@ -127,18 +121,6 @@ fn entries(directory: &Path) -> Result<Vec<CorpusEntry>, CommandError> {
     }
     found.sort_by(|a, b| a.path().cmp(b.path()));
     Ok(found)
-}
-
-/// Loads all cases under `directory`, sorted by path. Fails on the first invalid one.
-fn cases(directory: &Path, color: Color) -> Result<Vec<(PathBuf, Case)>, CommandError> {
-    let mut cases = Vec::new();
-    for entry in entries(directory)? {
-        if let CorpusEntry::Case(path) = entry {
-            let case = case::load(&path, &[], color)?;
-            cases.push((path, case));
-        }
-    }
-    Ok(cases)
 }
 
 /// The expected verdict of a new case.
@@ -342,111 +324,6 @@ fn replaces_source(source: &Path, directory: &Path, case: &Case) -> bool {
     let real = |path: &Path| path.canonicalize().ok();
     let parent = source.parent().and_then(real);
     parent.is_some() && parent == real(&directory.join(old))
-}
-
-/// Prints one line for each case and golden trace.
-pub(crate) fn list(args: &FormatArgs, directory: &Path, color: Color) -> Result<u8, CommandError> {
-    let mut text = String::new();
-    for entry in entries(directory)? {
-        let path = entry.path().display();
-        let line = match (&entry, args.format) {
-            (CorpusEntry::Trace(_), Format::Human) => format!("{path:<60} golden trace"),
-            (CorpusEntry::Trace(_), Format::Json) => {
-                json!({ "type": "golden", "path": path.to_string() }).to_string()
-            }
-            (CorpusEntry::Case(file), format) => {
-                let case = case::load(file, &[], color)?;
-                match format {
-                    Format::Human => format_case(&path.to_string(), &case),
-                    Format::Json => case_json(&path.to_string(), &case),
-                }
-            }
-        };
-        text.push_str(&line);
-        text.push('\n');
-    }
-    output::print_result(&text)?;
-    Ok(exit::PASS)
-}
-
-fn format_case(path: &str, case: &Case) -> String {
-    let (expect, name) = (case::format_expectation(&case.expect), &case.scenario.name);
-    format!("{path:<60} {expect}  {name} seed {}  {}", case.seed, case.title)
-}
-
-fn case_json(path: &str, case: &Case) -> String {
-    json!({
-        "type": "case",
-        "path": path,
-        "title": case.title,
-        "expect": case.expect.name(),
-        "sig": case.expect.signature(),
-        "scenario": case.scenario.name,
-        "seed": case.seed,
-        "faults": case.scenario.faults.len(),
-        "events": case.recorded.as_ref().map(|recorded| recorded.events),
-        "hash": case.recorded.as_ref().map(|recorded| &recorded.hash),
-    })
-    .to_string()
-}
-
-/// Arguments of `squall corpus prune`.
-#[derive(Debug, ClapArgs)]
-pub(crate) struct CorpusPruneArgs {
-    /// Number of cases to keep for each combination of scenario, expected verdict and signature.
-    #[arg(long, value_name = "N", default_value = "4")]
-    pub(crate) keep: usize,
-    /// Delete the redundant cases instead of only listing them.
-    #[arg(long)]
-    pub(crate) yes: bool,
-}
-
-/// Lists the redundant cases, and deletes them if `--yes` was given.
-pub(crate) fn prune(
-    args: &CorpusPruneArgs,
-    directory: &Path,
-    color: Color,
-) -> Result<u8, CommandError> {
-    let cases = cases(directory, color)?;
-    let drop = redundant_cases(&cases, args.keep);
-    let word = if args.yes { "removed" } else { "extra" };
-    let label = output::label(word, Style::Warning, color.on_stdout());
-    for path in &drop {
-        if args.yes {
-            fs::remove_file(path).map_err(|error| {
-                CommandError::environment(format!("cannot remove {}: {error}", path.display()))
-            })?;
-        }
-        output::print_result(&format!("{label}  {}\n", path.display()))?;
-    }
-    let kept = format::format_count((cases.len() - drop.len()) as u64, "case", "cases");
-    let hint = if drop.is_empty() || args.yes { "" } else { "; pass --yes to delete them" };
-    output::print_result(&format!(
-        "{}  {kept} to keep, {} redundant{hint}\n",
-        output::label("corpus", Style::Plain, color.on_stdout()),
-        drop.len(),
-    ))?;
-    Ok(exit::PASS)
-}
-
-/// Groups the cases by scenario, expected verdict and signature, and returns the paths of all but
-/// the `keep` cases with the fewest events in each group.
-fn redundant_cases(cases: &[(PathBuf, Case)], keep: usize) -> Vec<&PathBuf> {
-    let mut kinds: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (path, case) in cases {
-        let expect = &case.expect;
-        let kind = (&case.scenario.name, expect.name(), expect.signature());
-        // A case without a recording was written by hand, so sort it first.
-        let events = case.recorded.as_ref().map_or(0, |recorded| recorded.events);
-        kinds.entry(kind).or_default().push((events, path));
-    }
-    let mut drop = Vec::new();
-    for alike in kinds.values_mut() {
-        alike.sort_unstable();
-        drop.extend(alike.iter().skip(keep).map(|(_, path)| *path));
-    }
-    drop.sort_unstable();
-    drop
 }
 
 /// Arguments of `squall corpus verify`.

@@ -12,6 +12,7 @@ use clap::Args as ClapArgs;
 use serde_json::{Value, json};
 use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, FaultTarget, Plan};
 use squall_simulator::crash_test::{CrashTestOptions, CrashTestPlanError, CrashTestReport};
+use squall_sweep::Shard;
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, parse_duration};
 use crate::cli::find::LoadedScenario;
@@ -46,23 +47,15 @@ pub(crate) struct CrashTestArgs {
     /// How long a crashed node stays down, in simulated time.
     #[arg(long, value_name = "TIME", default_value = "50ms", value_parser = parse_duration)]
     down: Duration,
-    /// Split the crash points into N parts and test only part I, such as 2/8. Use this to spread
-    /// the work across machines.
-    #[arg(long, value_name = "I/N", default_value = "1/1", value_parser = parse_part)]
-    part: (u64, u64),
+    /// Test only shard M of N of the crash points, counting from 1. Use this to spread the work
+    /// across machines.
+    #[arg(long, value_name = "M/N", default_value = "1/1", value_parser = Shard::parse)]
+    shard: Shard,
     /// Also write the result as JSON to this file, or to stdout for `-`.
     #[arg(short, long, value_name = "FILE")]
-    output: Option<PathBuf>,
+    out: Option<PathBuf>,
     #[command(flatten)]
-    print: OutputArgs,
-}
-
-fn parse_part(text: &str) -> Result<(u64, u64), String> {
-    let parts = text.split_once('/').and_then(|(i, n)| Some((i.parse().ok()?, n.parse().ok()?)));
-    let is_one = |(i, n): &(u64, u64)| (1..=*n).contains(i) && *n <= 10_000;
-    parts.filter(is_one).ok_or_else(|| {
-        format!("invalid part `{text}`: expected I/N with 1 <= I <= N <= 10000, such as 1/8")
-    })
+    output: OutputArgs,
 }
 
 /// A failure signature, with the saved trace of the first run that produced it.
@@ -77,7 +70,7 @@ struct SavedFailure {
 pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     destination::prepare_output_path(
-        &[args.output.as_deref()],
+        &[args.out.as_deref()],
         &[lookup::path_of(&args.scenario).as_deref()],
     )?;
     let overrides = args.overrides.to_pairs();
@@ -92,7 +85,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
         &mut run,
     )
     .map_err(|error| unsuitable_scenario(error, &args.scenario, seed.value, &overrides))?;
-    if !args.print.quiet {
+    if !args.output.quiet {
         let label = label("testing", Style::Plain, color.on_stderr());
         output::eprint_line(&format!("{label}  {}", banner(&plan)));
     }
@@ -100,10 +93,10 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
         max_outcomes: args.disk_states,
         pairs: args.pairs,
         downtime: u64::try_from(args.down.as_nanos()).unwrap_or(u64::MAX),
-        shard: args.part,
+        shard: (args.shard.index() + 1, args.shard.count()),
     };
     let started = Instant::now();
-    let mut line = StatusLine::new(args.print.quiet);
+    let mut line = StatusLine::new(args.output.quiet);
     let mut keep_going = |runs: u64| {
         line.draw(|| format!("{} crash points", format::format_thousands(runs)));
         !signals.received()
@@ -116,10 +109,10 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
         .map(|(signature, (count, plan))| save_failure(signature, *count, plan));
     let kept = kept.collect::<Result<Vec<SavedFailure>, CommandError>>()?;
     let document = to_json(&plan, args, &found, &kept);
-    if let Some(path) = &args.output {
+    if let Some(path) = &args.out {
         saved_runs::write_atomically(path, |out| writeln!(out, "{document:#}"))?;
     }
-    output::print_result(&match args.print.result.format {
+    output::print_result(&match args.output.result.format {
         Format::Human => render_text(&found, &kept, started.elapsed(), color.on_stdout()),
         Format::Json => format!("{document}\n"),
     })?;
@@ -217,7 +210,7 @@ fn render_text(
             )
         }
         [] if runs == 0 => format!(
-            "{}  no crash point was tested: the selected part is empty, or the \
+            "{}  no crash point was tested: the selected shard is empty, or the \
                  system\n          doesn't support restarts or performs no I/O\n",
             label("NOTHING", Style::Warning, color)
         ),
@@ -279,7 +272,7 @@ fn to_json(
         "seed": plan.seed,
         "overrides": args.overrides.to_pairs().into_iter().collect::<BTreeMap<_, _>>(),
         "operations": plan.scenario.workload.script.len(),
-        "part": [args.part.0, args.part.1],
+        "shard": args.shard.to_string(),
         "complete": !found.is_cancelled,
         "effects": effects.collect::<BTreeMap<_, _>>(),
         "points": found.points,

@@ -1,6 +1,5 @@
 //! Declares the subcommands and dispatches to the modules that implement them.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -8,7 +7,6 @@ use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::cli::args::parse_duration;
-use crate::cli::benchmark::{self, BenchmarkArgs};
 use crate::cli::check::{self, CheckArgs, ExportArgs};
 use crate::cli::conformance::{self, ConformanceArgs};
 use crate::cli::corpus::{self, CorpusArgs};
@@ -45,9 +43,6 @@ pub(crate) struct Args {
         hide_possible_values = true
     )]
     color: Color,
-    /// Apply the flags in the [profile.NAME] table of squall.toml.
-    #[arg(long, global = true, display_order = 901, value_name = "NAME")]
-    profile: Option<String>,
     /// Report sut/hung if one call into a node takes longer than this in wall-clock time.
     #[arg(long, global = true, hide = true, value_name = "DURATION", default_value = "30s")]
     #[arg(value_parser = parse_duration)]
@@ -78,9 +73,6 @@ enum Command {
     },
     /// Rerun a short workload with a crash at every possible point
     CrashTest(CrashTestArgs),
-    /// Measure how quickly each injected bug is detected
-    #[command(hide = true)]
-    BenchDetection(Box<BenchmarkArgs>),
     /// Run a scenario against real processes and check the history
     Torture(Box<TortureArgs>),
     /// Set up a project with a scenario, a CI workflow or an adapter
@@ -112,11 +104,6 @@ enum Command {
         /// One of bash, elvish, fish, powershell or zsh.
         #[arg(hide_possible_values = true)]
         shell: Shell,
-    },
-    /// Write man pages to a directory
-    Man {
-        /// The output directory, which is created if necessary.
-        directory: PathBuf,
     },
     /// Print trace hashes for comparison with another process (internal)
     #[command(name = "__hash", hide = true)]
@@ -156,7 +143,7 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Debug a failure", &["replay", "inspect", "report", "shrink"]),
     ("Check and keep results", &["check", "export", "corpus"]),
     ("Look things up", &["list", "explain", "schema"]),
-    ("Set up", &["init", "conformance", "completions", "man"]),
+    ("Set up", &["init", "conformance", "completions"]),
 ];
 
 /// Builds the top-level help by hand, because clap can't group subcommands under headings.
@@ -182,10 +169,7 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
         Command::Worker | Command::Hash(_) => return Ok(()),
         // These commands handle signals themselves in order to shut down cleanly. Except for
         // `torture`, they also draw their own progress.
-        Command::Sweep { command: None, .. }
-        | Command::BenchDetection(_)
-        | Command::Shrink(_)
-        | Command::CrashTest(_) => {
+        Command::Sweep { command: None, .. } | Command::Shrink(_) | Command::CrashTest(_) => {
             progress::end();
         }
         Command::Torture(_) => {}
@@ -224,14 +208,12 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         Command::Schema { what } => list::schema(what),
         Command::Explain { code } => explain::explain(&code),
         Command::Completions { shell } => completions::completions(&Args::command(), shell),
-        Command::Man { directory } => completions::man(Args::command(), &directory),
         Command::Sweep { command, args } => match command {
             None => sweep::sweep(&args, color),
             Some(SweepCommand::Plan(args)) => sweep::plan(&args, color),
             Some(SweepCommand::Merge(args)) => sweep::merge(&args),
             Some(SweepCommand::Status(args)) => sweep::status(&args),
         },
-        Command::BenchDetection(args) => benchmark::bench_detection(&args, color),
         Command::Torture(args) => torture::torture(&args, color),
         Command::Worker => sweep::worker(),
         Command::Hash(args) => rerun::print_hashes(&args, color),

@@ -85,7 +85,6 @@ pub(crate) fn exit_codes_help() -> String {
     for ExitCodeInfo { code, about, .. } in EXIT_CODES.iter().filter(|code| code.code < 126) {
         text.push_str(&format!("  {code:>3}  {about}\n"));
     }
-    text + "\nAny flag can also be set in the environment (SQUALL_SEED=7) or in \
-         squall.toml.\nFlags, exit codes, JSON and file formats are stable; text output may \
-         change."
+    text + "\nAny flag can also be set in the environment, as in SQUALL_SEED=7.\nFlags, exit \
+         codes, JSON and file formats are stable; text output may change."
 }

@@ -1,6 +1,6 @@
 //! The `squall init` command, which sets up a project.
 //!
-//! By default it writes a scenario, the scenario schema, `squall.toml`, a `.gitignore` entry and
+//! By default it writes a scenario, the scenario schema, a `.gitignore` entry and
 //! optionally a GitHub workflow. `--openraft` and `--raft-rs` add an example application with
 //! simulation tests, `--system` adds a crate with an adapter template, and
 //! `--histories` writes only a workflow that checks recorded histories. On a terminal, it asks
@@ -171,7 +171,6 @@ fn repository_files(workflow: Option<String>) -> Files {
     let mut files = vec![
         (SCENARIO, include_str!("init/scenario.toml").to_owned()),
         ("scenarios/scenario.schema.json", schema + "\n"),
-        ("squall.toml", include_str!("init/settings.toml").to_owned()),
     ];
     files.extend(workflow.map(|text| (WORKFLOW, text)));
     files

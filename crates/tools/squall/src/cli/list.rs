@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use squall_trace::{CoveragePoint, EventKind};
 
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{built_in, exit, explain, find, format, registry, settings};
+use crate::cli::{built_in, exit, explain, find, format, registry};
 use crate::lookup;
 
 /// The topics of `squall list`.
@@ -33,8 +33,6 @@ pub(crate) enum ListTopic {
     Models,
     /// The systems under test that this binary includes.
     Systems,
-    /// Flags currently set by environment variables or squall.toml.
-    Settings,
 }
 
 /// The file formats that `squall schema` can describe.
@@ -57,7 +55,6 @@ pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
     let text = match what {
         ListTopic::Scenarios => scenarios(color),
         ListTopic::Keys => explain::list_keys(),
-        ListTopic::Settings => settings::list(),
         ListTopic::Checks => rows(squall_simulator::all_checks()),
         ListTopic::Faults => faults(),
         ListTopic::Coverage => {

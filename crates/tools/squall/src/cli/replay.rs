@@ -21,7 +21,7 @@ use squall_simulator::RunReport;
 use squall_trace::{TraceFooter, TraceHeader, Verdict};
 
 use super::{case, exit, find, format, output, record, registry, rerun, saved_runs};
-use crate::cli::args::{OutputArgs, TimeoutArgs};
+use crate::cli::args::OutputArgs;
 use crate::cli::breakpoint::Breakpoint;
 use crate::cli::case::CaseOutcome;
 use crate::cli::logs::{self, LogArgs};
@@ -41,8 +41,6 @@ pub(crate) struct ReplayArgs {
     log: LogArgs,
     #[command(flatten)]
     output: OutputArgs,
-    #[command(flatten)]
-    timeout: TimeoutArgs,
 }
 
 impl ReplayArgs {

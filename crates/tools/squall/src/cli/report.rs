@@ -28,7 +28,7 @@ pub(crate) struct ReportArgs {
     /// The output file, or `-` for stdout. Defaults to report.html, which is written next to the trace for a run in
     /// .squall/runs, and to the current directory otherwise.
     #[arg(short, long, value_name = "FILE")]
-    output: Option<PathBuf>,
+    out: Option<PathBuf>,
     /// Rerun the trace and include the system's log records: a level such as `debug`, or a filter
     /// such as `info,raft=trace`. Defaults to the records stored in the trace.
     #[arg(long, value_name = "LEVEL")]
@@ -57,7 +57,7 @@ pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError
     };
     let sibling = path.parent().filter(|directory| directory.starts_with(saved_runs::DIRECTORY));
     let sibling = sibling.map_or(PathBuf::from(PAGE), |directory| directory.join(PAGE));
-    let file = args.output.as_ref().unwrap_or(&sibling);
+    let file = args.out.as_ref().unwrap_or(&sibling);
     destination::prepare_output_path(&[Some(file)], &[Some(&path)])?;
     saved_runs::write_atomically(file, |out| squall_report::write_report(&subject, out))?;
     if !destination::is_stdio(file) {

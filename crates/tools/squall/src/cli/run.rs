@@ -15,7 +15,7 @@ use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_trace::{TraceHeader, Verdict};
 
-use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, TimeoutArgs};
+use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs};
 use crate::cli::find::LoadedScenario;
 use crate::cli::logs::{self, LogArgs};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
@@ -52,9 +52,6 @@ pub(crate) struct RunArgs {
     /// If the run fails, minimize it as `squall shrink` does.
     #[arg(long)]
     shrink: bool,
-    /// If the run fails, also copy its trace and report to this directory.
-    #[arg(long, value_name = "DIR")]
-    artifacts: Option<PathBuf>,
     /// Don't confirm a failure by rerunning it in a fresh process.
     #[arg(long)]
     no_verify: bool,
@@ -62,8 +59,6 @@ pub(crate) struct RunArgs {
     pub(crate) output: OutputArgs,
     #[command(flatten)]
     log: LogArgs,
-    #[command(flatten)]
-    timeout: TimeoutArgs,
 }
 
 impl RunArgs {
@@ -126,12 +121,6 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
             page = trace.as_deref().and_then(|trace| {
                 report::save_for_trace(trace, &trace.with_file_name(report::PAGE), report.events)
             });
-        }
-        if let Some(directory) = &args.artifacts {
-            let directory = directory.join(&squall_trace::format_hash(report.hash)[..6]);
-            for file in trace.iter().chain(&page) {
-                saved_runs::copy(file, &directory)?;
-            }
         }
     }
     let result = RunResult {

@@ -33,14 +33,14 @@ pub(crate) struct ShrinkArgs {
     pub(crate) target: String,
     /// The output case file, or `-` for stdout. Defaults to shrunk.case.toml next to the trace.
     #[arg(short, long, value_name = "FILE")]
-    pub(crate) output: Option<PathBuf>,
+    pub(crate) out: Option<PathBuf>,
     /// Stop after simulating this many events, such as 500k or 100M, and keep the smallest case
     /// found. A duration such as 30s limits the wall-clock time instead, which makes the result
     /// depend on the machine. [default: 8M, for at most 5 minutes]
     #[arg(long, value_name = "EVENTS", value_parser = parse_budget)]
     pub(crate) budget: Option<Budget>,
     #[command(flatten)]
-    pub(crate) print: OutputArgs,
+    pub(crate) output: OutputArgs,
 }
 
 /// The limits on a search.
@@ -102,12 +102,12 @@ struct ShrinkOutput {
 pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let source = saved_runs::resolve(&args.target)?;
-    let path = args.output.clone().unwrap_or_else(|| default_output_path(&source));
+    let path = args.out.clone().unwrap_or_else(|| default_output_path(&source));
     destination::prepare_output_path(&[Some(&path)], &[Some(&source)])?;
-    let quiet = args.print.quiet;
+    let quiet = args.output.quiet;
     let result =
         shrink_and_save(&source, path, args.budget.unwrap_or_default(), &signals, quiet, color)?;
-    let text = match args.print.result.format {
+    let text = match args.output.result.format {
         Format::Human => render_text(&result, color.on_stdout()),
         Format::Json => format!("{}\n", to_json(&result)),
     };
@@ -261,9 +261,8 @@ pub(crate) fn load_failure(source: &Path, color: Color) -> Result<FailingRun, Co
         )));
     };
     let title = case::title(&footer.reason);
-    let paths =
-        header.overrides.iter().map(|(key, _)| squall_scenario::aliases::canonical_key("", key));
-    let keys = paths.filter_map(|path| Some(path.strip_prefix("node.")?.to_owned()));
+    let keys = header.overrides.iter();
+    let keys = keys.filter_map(|(key, _)| Some(key.strip_prefix("node.")?.to_owned()));
     Ok(FailingRun { title, signature, plan, overridden_keys: keys.collect() })
 }
 

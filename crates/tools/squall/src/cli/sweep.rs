@@ -75,10 +75,6 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
              --plan",
         ));
     }
-    if args.list_seeds {
-        output::print_result(&plan::list_seeds(&plan, shard))?;
-        return Ok(exit::PASS);
-    }
     let mut inputs = args.what.input_files();
     inputs.extend(args.plan.clone());
     inputs.extend(args.out.iter().map(|directory| directory.join(store::PLAN_FILE)));
@@ -137,8 +133,8 @@ pub(super) fn check_same_options(
 fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
     let env = |name: &str| std::env::var(name).ok();
     let detect = |shards| squall_sweep::environment::detect_shard(&env, shards);
-    match (args.shard, args.shard_index, args.shards) {
-        (Some(ShardArg::Auto), _, shards) => match detect(shards) {
+    match args.shard {
+        Some(ShardArg::Auto(shards)) => match detect(shards) {
             Ok(Some(detected)) => {
                 output::eprint_line(&format!("   shard  {detected}"));
                 Ok(detected.shard)
@@ -149,17 +145,8 @@ fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
             )),
             Err(problem) => Err(CommandError::bad_input(format!("--shard auto: {problem}"))),
         },
-        (Some(ShardArg::Explicit(shard)), _, Some(shards)) if shard.count() != shards => Err(
-            CommandError::bad_input(format!("--shard {shard} conflicts with --shards {shards}")),
-        ),
-        (Some(ShardArg::Explicit(shard)), ..) => Ok(shard),
-        (None, Some(index), Some(shards)) => {
-            Shard::new(index, shards).map_err(CommandError::bad_input)
-        }
-        (None, _, Some(_)) => {
-            Err(CommandError::bad_input("--shards requires --shard-index or --shard auto"))
-        }
-        (None, _, None) => {
+        Some(ShardArg::Explicit(shard)) => Ok(shard),
+        None => {
             // Never shard implicitly: a wrong guess would skip seeds without anyone noticing.
             let is_alone =
                 detect(None).is_ok_and(|found| found.is_none_or(|found| found.shard.count() == 1));

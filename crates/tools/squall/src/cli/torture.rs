@@ -76,7 +76,7 @@ pub(crate) fn torture(args: &TortureArgs, color: Color) -> Result<u8, CommandErr
     let signals = Signals::listen_without_forced_exit().map_err(|error| {
         CommandError::environment(format!("cannot install signal handlers: {error}"))
     })?;
-    let place = DataDirectory::new(args.keep.as_deref())?;
+    let place = DataDirectory::new(args.out.as_deref())?;
     if !args.output.quiet {
         banner(&plan, seed, &program, color);
     }
@@ -234,7 +234,7 @@ fn imported_history(report: &TortureReport) -> ImportedHistory {
 }
 
 /// Saves the history, events and process logs, and returns the path of the history file. With
-/// `--keep`, the logs are already in the output directory.
+/// `--out`, the logs are already in the output directory.
 fn save_artifacts(
     place: &DataDirectory,
     seed: u64,
@@ -281,7 +281,7 @@ pub(crate) struct TortureArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=63))]
     pub(crate) nodes: Option<u64>,
     /// The server executable to test. Defaults to `raftkv`, next to squall or in PATH.
-    #[arg(long, alias = "raftkv", value_name = "PATH")]
+    #[arg(long, value_name = "PATH")]
     pub(crate) program: Option<PathBuf>,
     /// How to start and talk to the --program server: raftkv, raftexample (from etcd), or a TOML
     /// file that describes its command line and HTTP API.
@@ -300,8 +300,8 @@ pub(crate) struct TortureArgs {
     pub(crate) filler_mib: u64,
     /// Keep the data, logs and history in this directory, which must be empty. By default, only the
     /// history and logs of a failure are saved.
-    #[arg(long, value_name = "DIR")]
-    pub(crate) keep: Option<PathBuf>,
+    #[arg(short, long, value_name = "DIR")]
+    pub(crate) out: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) keys: SetArgs,
     #[command(flatten)]
@@ -418,7 +418,7 @@ impl TortureArgs {
     }
 }
 
-/// A directory that is deleted on drop, unless it was given with `--keep`.
+/// A directory that is deleted on drop, unless it was given with `--out`.
 #[derive(Debug)]
 struct DataDirectory {
     path: PathBuf,
@@ -426,7 +426,7 @@ struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// Creates the `--keep` directory, which must be empty if it exists, or else a temporary
+    /// Creates the `--out` directory, which must be empty if it exists, or else a temporary
     /// directory.
     fn new(keep: Option<&Path>) -> Result<Self, CommandError> {
         let fail = |path: &Path, error| {
@@ -440,7 +440,7 @@ impl DataDirectory {
             if holds(path) {
                 let path = path.display();
                 return Err(CommandError::bad_input(format!(
-                    "the --keep directory {path} is not empty"
+                    "the --out directory {path} is not empty"
                 )));
             }
             fs::create_dir_all(path).map_err(|error| fail(path, error))?;
@@ -708,7 +708,7 @@ mod tests {
         fs::write(path.join("x"), "x").expect("written");
         let kept = path.join("kept");
         drop(DataDirectory::new(Some(&kept)).expect("made"));
-        fs::write(kept.join("x"), "x").expect("the --keep directory should survive");
+        fs::write(kept.join("x"), "x").expect("the --out directory should survive");
         let refused =
             DataDirectory::new(Some(&kept)).expect_err("a non-empty directory should be rejected");
         assert!(refused.message.contains("not empty"), "{refused:?}");

@@ -43,10 +43,10 @@ jobs:
         run: squall corpus verify
       - name: Sweep seeds derived from the commit
         if: ${{ github.event_name == 'pull_request' }}
-        run: squall sweep --profile pr --seed git | tee sweep.txt
+        run: squall sweep scenarios/*.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
       - name: Sweep a new range of seeds
         if: ${{ github.event_name != 'pull_request' }}
-        run: squall sweep --profile nightly --seed $((GITHUB_RUN_NUMBER * 10000000))
+        run: squall sweep scenarios/*.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: ${{ failure() }}
         with:

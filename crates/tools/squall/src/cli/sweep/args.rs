@@ -7,7 +7,7 @@ use clap::{Args as ClapArgs, ValueEnum};
 use squall_sweep::{Shard, VerifyPolicy};
 
 use super::reports::SweepReportArgs;
-use crate::cli::args::{FormatArgs, OverrideArgs, TimeoutArgs, parse_duration};
+use crate::cli::args::{FormatArgs, OverrideArgs, parse_duration};
 use crate::cli::seed::{self, Seed};
 use crate::lookup;
 
@@ -20,11 +20,8 @@ pub(crate) struct PlanContentArgs {
     pub(crate) scenarios: Vec<String>,
     /// The seeds to run: a count N starting at --seed, a half-open range A..B, or @FILE with one
     /// seed per line. Defaults to 1000.
-    #[arg(long, value_name = "N|A..B|@FILE", conflicts_with = "number")]
+    #[arg(long, value_name = "N|A..B|@FILE")]
     pub(crate) seeds: Option<String>,
-    /// Number of seeds to run. Same as --seeds N.
-    #[arg(short, long = "number", value_name = "N", visible_alias = "n")]
-    pub(crate) number: Option<u64>,
     /// The first seed: a decimal or 0x-prefixed number, a git hash, or `git` for the hash of HEAD.
     /// Defaults to a random seed, which is printed. A sharded sweep has no default.
     #[arg(long, value_parser = seed::parse, allow_negative_numbers = true)]
@@ -93,11 +90,11 @@ pub(crate) struct SweepArgs {
     pub(crate) what: PlanContentArgs,
     /// Run a plan written by `squall sweep plan`.
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["scenarios", "seeds", "number", "set", "inject_bug", "sut", "chunk", "canary", "worker_fault"])]
+    #[arg(conflicts_with_all = ["scenarios", "seeds", "set", "inject_bug", "sut", "chunk", "canary", "worker_fault"])]
     pub(crate) plan: Option<PathBuf>,
     /// The results directory, or `-` for stdout. Rerunning with the same directory resumes the
     /// sweep.
-    #[arg(long, value_name = "DIR")]
+    #[arg(short, long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
     /// Number of worker processes. Doesn't affect the results. Defaults to the number of CPUs.
     #[arg(short, long, value_name = "N")]
@@ -113,24 +110,11 @@ pub(crate) struct SweepArgs {
     /// no limit with --plan or --worker.
     #[arg(long, value_name = "N")]
     pub(crate) max_fail: Option<u64>,
-    /// Stop at the first failure. Short for --max-fail 1.
-    #[arg(short = 'x', conflicts_with = "max_fail")]
-    pub(crate) exit_first: bool,
     /// Run only shard M of N, counting from 1. With `auto`, detect the shard from the environment
-    /// variables of the job scheduler or CI system. Requires --plan, --seed, or a range or file of
-    /// seeds.
-    #[arg(long, value_name = "M/N|auto", value_parser = shard, conflicts_with = "shard_index")]
+    /// variables of the job scheduler or CI system; `auto/N` also gives the number of shards.
+    /// Requires --plan, --seed, or a range or file of seeds.
+    #[arg(long, value_name = "M/N", value_parser = shard)]
     pub(crate) shard: Option<ShardArg>,
-    /// Run only the shard with this index, counting from 0.
-    #[arg(long, value_name = "I", requires = "shards")]
-    pub(crate) shard_index: Option<u64>,
-    /// The total number of shards, for --shard-index or --shard auto.
-    #[arg(long, value_name = "N")]
-    pub(crate) shards: Option<u64>,
-    /// Print this shard's seeds, one per line, instead of running them. The output can be passed to
-    /// --seeds @FILE.
-    #[arg(long, conflicts_with_all = ["worker", "shrink"])]
-    pub(crate) list_seeds: bool,
     /// After the sweep, minimize one failure for each signature, as `squall shrink` does.
     #[arg(long, conflicts_with = "worker")]
     pub(crate) shrink: bool,
@@ -138,9 +122,6 @@ pub(crate) struct SweepArgs {
     /// to `squall sweep merge`.
     #[arg(long)]
     pub(crate) worker: bool,
-    /// What to do if there are no seeds to run: fail (exit code 4), warn or pass.
-    #[arg(long, value_name = "HOW", default_value = "fail", hide_possible_values = true)]
-    pub(crate) no_seeds: NoSeeds,
     /// How to show progress: auto, bar, plain or none.
     #[arg(long, value_name = "HOW", default_value = "auto", hide_possible_values = true)]
     pub(crate) progress: ProgressArg,
@@ -148,8 +129,6 @@ pub(crate) struct SweepArgs {
     pub(crate) reports: SweepReportArgs,
     #[command(flatten)]
     pub(crate) result: FormatArgs,
-    #[command(flatten)]
-    timeout: TimeoutArgs,
 }
 
 impl SweepArgs {
@@ -158,7 +137,7 @@ impl SweepArgs {
     pub(super) fn signatures_max(&self) -> u64 {
         let is_one_of_many = self.worker || self.plan.is_some();
         let default = if is_one_of_many { 0 } else { 10 };
-        if self.exit_first { 1 } else { self.max_fail.unwrap_or(default) }
+        self.max_fail.unwrap_or(default)
     }
 }
 
@@ -168,7 +147,7 @@ pub(crate) struct PlanArgs {
     #[command(flatten)]
     pub(crate) what: PlanContentArgs,
     /// Write the plan to this file instead of stdout.
-    #[arg(long, value_name = "FILE")]
+    #[arg(short, long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
 
@@ -184,9 +163,6 @@ pub(crate) struct MergeArgs {
     /// Report a verdict based on the available results, even if some seeds have not been run.
     #[arg(long)]
     pub(crate) allow_partial: bool,
-    /// What to do if there were no seeds to run: fail (exit code 4), warn or pass.
-    #[arg(long, value_name = "HOW", default_value = "fail", hide_possible_values = true)]
-    pub(crate) no_seeds: NoSeeds,
     #[command(flatten)]
     pub(crate) reports: SweepReportArgs,
     #[command(flatten)]
@@ -207,21 +183,10 @@ pub(crate) struct SweepStatusArgs {
 /// The value of `--shard`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ShardArg {
-    /// Detect the shard from environment variables.
-    Auto,
+    /// Detect the shard from environment variables. Holds the number of shards, if it was given.
+    Auto(Option<u64>),
     /// A shard given as `M/N`.
     Explicit(Shard),
-}
-
-/// The value of `--no-seeds`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum NoSeeds {
-    /// Exit with code 4.
-    Fail,
-    /// Print a warning and succeed.
-    Warn,
-    /// Succeed silently.
-    Pass,
 }
 
 /// The value of `--progress`.
@@ -238,8 +203,9 @@ pub(crate) enum ProgressArg {
 }
 
 fn shard(text: &str) -> Result<ShardArg, String> {
-    match text {
-        "auto" => Ok(ShardArg::Auto),
+    match (text, text.strip_prefix("auto/").map(str::parse)) {
+        ("auto", _) => Ok(ShardArg::Auto(None)),
+        (_, Some(Ok(count))) => Ok(ShardArg::Auto(Some(count))),
         _ => Shard::parse(text).map(ShardArg::Explicit),
     }
 }

@@ -36,7 +36,7 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
     args.reports.apply_requirements(&mut summary)?;
     output::print_result(&result::format_sweep_summary(&summary, args.result.format))?;
     args.reports.write(&summary, true);
-    Ok(result::exit_code(&summary, false, args.no_seeds))
+    Ok(result::exit_code(&summary, false))
 }
 
 /// Runs `squall sweep status`. The exit code is 75 if any sweep is incomplete.

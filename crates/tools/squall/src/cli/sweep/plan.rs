@@ -4,7 +4,7 @@ use std::io::Read;
 use std::path::Path;
 
 use squall_scenario::Scenario;
-use squall_sweep::{BinaryInfo, ChunkSpec, PlannedScenario, Seeds, Shard, SweepPlan};
+use squall_sweep::{BinaryInfo, PlannedScenario, Seeds, SweepPlan};
 use squall_system::Digest;
 
 use super::args::{PlanArgs, PlanContentArgs};
@@ -117,7 +117,7 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
     let number: Option<u64> = text.parse().ok();
     if text.is_empty() || number.is_some() {
         let base = what.seed.unwrap_or_else(Seed::random);
-        let number = what.number.or(number).unwrap_or(DEFAULT_SEED_COUNT);
+        let number = number.unwrap_or(DEFAULT_SEED_COUNT);
         let end = base.value.checked_add(number).ok_or_else(|| {
             CommandError::bad_input(format!(
                 "{number} seeds starting at {} would exceed the largest seed, 2^64 - 1",
@@ -148,27 +148,6 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
     let (first, end) = (number(first)?, number(end)?);
     let description = format!("{} seeds starting at {first}", end.saturating_sub(first));
     Ok((Seeds::Range { first, end }, description))
-}
-
-/// Formats a shard's seeds, one per line. With several scenarios, each group starts with a `# name`
-/// comment.
-pub(super) fn list_seeds(plan: &SweepPlan, shard: Shard) -> String {
-    let mut listed: Vec<Vec<u64>> = vec![Vec::new(); plan.scenarios.len()];
-    for chunk in shard.chunks(plan) {
-        let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
-        if let ChunkSpec::Seeds { scenario, from, to } = work {
-            listed[scenario].extend((from..to).map(|index| plan.seed_at(work, index)));
-        }
-    }
-    let mut lines = Vec::new();
-    for (planned, mut seeds) in plan.scenarios.iter().zip(listed) {
-        seeds.sort_unstable();
-        if plan.scenarios.len() > 1 {
-            lines.push(format!("# {}", planned.name));
-        }
-        lines.extend(seeds.iter().map(u64::to_string));
-    }
-    lines.join("\n")
 }
 
 /// Reads a seed file: one seed per line, with `#` starting a comment.

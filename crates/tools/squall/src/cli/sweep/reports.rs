@@ -57,7 +57,7 @@ pub(crate) enum GitHub {
 }
 
 fn parse_coverage_point(name: &str) -> Result<CoveragePoint, String> {
-    CoveragePoint::from_name(&squall_scenario::aliases::canonical_name(name)).ok_or_else(|| {
+    CoveragePoint::from_name(name).ok_or_else(|| {
         let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
         match squall_trace::closest_match(name, &names) {
             Some(near) => format!("did you mean `{near}`?"),

@@ -10,7 +10,7 @@ use squall_sweep::{
     ChunkRecord, ChunkSpec, RecordSet, Shard, StopCondition, SweepPlan, SweepSummary,
 };
 
-use super::args::{NoSeeds, SweepArgs};
+use super::args::SweepArgs;
 use super::{RecordSink, reports, store, traces};
 use crate::cli::output::{self, Color, CommandError, Format};
 use crate::cli::{exit, format, report};
@@ -124,7 +124,7 @@ pub(crate) fn finish_sweep(
     }
     // In a distributed sweep, only the merge step reports to GitHub.
     args.reports.write(&summary, !args.worker);
-    Ok(exit_code(&summary, args.worker, args.no_seeds))
+    Ok(exit_code(&summary, args.worker))
 }
 
 /// Returns the command line that resumes an incomplete sweep.
@@ -149,7 +149,7 @@ pub(crate) fn format_sweep_summary(summary: &SweepSummary, format: Format) -> St
 ///
 /// With `--worker`, test failures map to 0 so that the job scheduler doesn't retry the job.
 /// Nondeterminism and missing results still map to a nonzero code.
-pub(crate) fn exit_code(summary: &SweepSummary, worker: bool, no_seeds: NoSeeds) -> u8 {
+pub(crate) fn exit_code(summary: &SweepSummary, worker: bool) -> u8 {
     let result = |code| if worker { exit::PASS } else { code };
     match summary.conclusion {
         SweepVerdict::Nondeterminism => exit::NONDETERMINISM,
@@ -158,15 +158,9 @@ pub(crate) fn exit_code(summary: &SweepSummary, worker: bool, no_seeds: NoSeeds)
         SweepVerdict::Failure => result(exit::FAIL),
         SweepVerdict::Unknown => result(exit::UNKNOWN),
         SweepVerdict::Vacuous => result(exit::VACUOUS),
-        SweepVerdict::Nothing if worker || no_seeds == NoSeeds::Pass => exit::PASS,
-        SweepVerdict::Nothing if no_seeds == NoSeeds::Warn => {
-            output::eprint_line("warning: there were no seeds to run");
-            exit::PASS
-        }
+        SweepVerdict::Nothing if worker => exit::PASS,
         SweepVerdict::Nothing => {
-            output::eprint_line(
-                "error: there were no seeds to run; use `--no-seeds pass` to allow this",
-            );
+            output::eprint_line("error: there were no seeds to run");
             exit::NOTHING_TO_RUN
         }
         SweepVerdict::Pass => exit::PASS,

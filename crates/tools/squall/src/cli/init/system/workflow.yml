@@ -35,10 +35,10 @@ jobs:
       - run: cargo test
       - name: Use different seeds for every commit
         if: ${{ github.event_name == 'pull_request' }}
-        run: cargo run --release -- sweep --profile pr --seed git | tee sweep.txt
+        run: cargo run --release -- sweep scenarios/*.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
       - name: Use different seeds every night
         if: ${{ github.event_name != 'pull_request' }}
-        run: cargo run --release -- sweep --profile nightly --seed $((GITHUB_RUN_NUMBER * 10000000))
+        run: cargo run --release -- sweep scenarios/*.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: ${{ failure() }}
         with:
