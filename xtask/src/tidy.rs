@@ -1,5 +1,6 @@
 //! Tests that enforce the layering of the workspace.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use toml::{Table, Value};
@@ -88,4 +89,111 @@ fn upward_and_raft_dependencies_are_reported() {
         krate(5, "adapters", ""),
     ];
     assert_eq!(violations(&crates), ["sim -> raft", "sim -> adapters"]);
+}
+
+/// The source text of each module of the command line, by its path, such as `crate::cli::exit`.
+type Modules = BTreeMap<String, String>;
+
+fn read_modules(sh: &Shell, file: &Path, path: &str, modules: &mut Modules) {
+    let text = sh.read_file(file.with_extension("rs")).unwrap();
+    for line in text.lines() {
+        let declaration = line.trim_start_matches("pub(crate) ").strip_prefix("mod ");
+        if let Some(name) = declaration.and_then(|rest| rest.strip_suffix(';')) {
+            read_modules(sh, &file.join(name), &format!("{path}::{name}"), modules);
+        }
+    }
+    modules.insert(path.to_owned(), text);
+}
+
+/// Returns the paths that the code of `module` refers to, with groups such as `a::{b, c}` expanded
+/// and `super` resolved.
+fn referenced_paths(module: &str, text: &str) -> Vec<String> {
+    let code = text.lines().take_while(|line| *line != "#[cfg(test)]");
+    let code: String = code.filter(|line| !line.trim().starts_with("//")).collect();
+    let (mut paths, mut groups, mut path) = (Vec::new(), Vec::<String>::new(), String::new());
+    for c in code.chars() {
+        if c.is_alphanumeric() || "_:".contains(c) {
+            path.push(c);
+            continue;
+        }
+        let full = groups.last().cloned().unwrap_or_default() + &std::mem::take(&mut path);
+        match c {
+            '{' if full.ends_with("::") => groups.push(full),
+            '}' => paths.extend(groups.pop().map(|_| full)),
+            _ => paths.push(full),
+        }
+    }
+    let resolve = |path: &String| {
+        let (mut base, mut rest) = (module, path.as_str());
+        while let Some(inner) = rest.strip_prefix("super::") {
+            (base, rest) = (base.rsplit_once("::").map_or("", |(parent, _)| parent), inner);
+        }
+        if base == module { path.clone() } else { format!("{base}::{rest}") }
+    };
+    paths.iter().map(resolve).collect()
+}
+
+/// Returns every import that breaks one of the command line's rules:
+///
+/// * Only a command's own modules, and the module that dispatches to it, may import it.
+/// * Imports form no cycles, apart from those between a module and its own children.
+fn import_violations(modules: &Modules) -> Vec<String> {
+    let is_within =
+        |path: &str, module: &str| format!("{path}::").starts_with(&format!("{module}::"));
+    let mut imports = BTreeSet::new();
+    for (from, text) in modules {
+        for path in referenced_paths(from, text) {
+            // The keys are sorted, so the last match is the innermost module.
+            let to = modules.keys().rfind(|module| is_within(&path, module));
+            let to = to.filter(|to| !is_within(from, to) && !is_within(to, from));
+            imports.extend(to.map(|to| (from.as_str(), to.as_str())));
+        }
+    }
+    let reaches = |start: &str, goal: &str| {
+        let (mut seen, mut open) = (BTreeSet::new(), vec![start]);
+        while let Some(next) = open.pop() {
+            let targets = imports.iter().filter(|(from, _)| *from == next).map(|(_, to)| *to);
+            open.extend(targets.filter(|to| seen.insert(*to)));
+        }
+        seen.contains(goal)
+    };
+    let command = |path: &str| {
+        let rest = path.strip_prefix("crate::cli::commands")?;
+        Some(rest.split("::").nth(1).unwrap_or_default().to_owned())
+    };
+    let is_forbidden = |(from, to): &&(&str, &str)| {
+        command(to).is_some() && command(to) != command(from) || reaches(to, from)
+    };
+    let violations = imports.iter().filter(is_forbidden);
+    violations.map(|(from, to)| format!("{from} -> {to}").replace("crate::cli::", "")).collect()
+}
+
+#[test]
+fn commands_are_independent_and_imports_are_acyclic() {
+    let (mut modules, cli) = (Modules::new(), repo::root().join("crates/tools/squall/src/cli"));
+    read_modules(&Shell::new().unwrap(), &cli, "crate::cli", &mut modules);
+    assert!(modules.contains_key("crate::cli::commands::sweep::plan"));
+    assert_eq!(import_violations(&modules), [""; 0]);
+}
+
+#[test]
+fn imported_commands_and_cycles_are_reported() {
+    let modules = [
+        ("commands", "use run::RunArgs;"),
+        ("commands::run", "use crate::cli::{exit, find::{self, Found}}; use super::sweep::Plan;"),
+        ("commands::sweep", "// crate::cli::commands::run"),
+        ("commands::sweep::plan", "use super::{Sink, store};"),
+        ("commands::sweep::store", ""),
+        ("exit", "fn f() { crate::cli::commands::sweep::store::load(); }"),
+        ("find", "use crate::cli::{exit, logs};"),
+        ("logs", "use super::find;"),
+    ];
+    let modules = modules.map(|(path, text)| (format!("crate::cli::{path}"), text.to_owned()));
+    let expected = [
+        "commands::run -> commands::sweep",
+        "exit -> commands::sweep::store",
+        "find -> logs",
+        "logs -> find",
+    ];
+    assert_eq!(import_violations(&modules.into()), expected);
 }

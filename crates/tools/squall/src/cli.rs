@@ -15,37 +15,29 @@
 mod args;
 mod breakpoint;
 mod case;
-mod check;
-mod completions;
-mod conformance;
-mod corpus;
-mod crash_test;
+mod commands;
 mod destination;
-mod dispatch;
 mod dry_run;
 mod exit;
-mod explain;
 mod find;
 mod format;
-mod init;
-mod inspect;
+mod history;
+mod html;
 mod interrupt;
-mod list;
+mod keys;
 mod logs;
 mod output;
 mod progress;
 mod record;
 mod registry;
-mod replay;
-mod report;
 mod rerun;
-mod run;
 mod saved_runs;
 mod settings;
-mod shrink;
+mod shrinking;
+mod signals;
+mod signatures;
 mod supervisor;
-mod sweep;
-mod torture;
+mod traces;
 
 use std::process::ExitCode;
 
@@ -76,7 +68,7 @@ const BUILD: &str = concat!(
 pub fn main(systems: impl Into<Vec<Sut>>) -> ExitCode {
     registry::register_systems(systems.into());
     match settings::parse() {
-        Ok(args) => dispatch::dispatch(args),
+        Ok(args) => commands::dispatch(args),
         Err(code) => code,
     }
 }

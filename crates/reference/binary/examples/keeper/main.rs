@@ -25,7 +25,7 @@ mod bank;
 mod chatty;
 mod counters;
 mod keeper;
-#[path = "../../../../tools/squall/src/cli/init/system/lib.rs"]
+#[path = "../../../../tools/squall/src/cli/commands/init/system/lib.rs"]
 #[allow(unreachable_pub, reason = "these items are public in the generated crate")]
 mod my_raft;
 mod quorum;

@@ -14,7 +14,7 @@ use squall_trace::text::format_event_line;
 use squall_trace::{EventKind, TraceHeader};
 
 use crate::cli::output::{self, CommandError};
-use crate::cli::{registry, rerun};
+use crate::cli::{registry, rerun, supervisor};
 
 /// The point at which to stop in the debugger: the call into a node that handles or produces a
 /// given event.
@@ -78,8 +78,10 @@ impl Breakpoint {
         header: &TraceHeader,
         seq: u64,
     ) -> Result<DiagnosticsContext, CommandError> {
-        let Breakpoint { turn, event } = rerun::locate_breakpoint(header, seq)?;
-        if cfg!(target_os = "linux") && !is_being_debugged() {
+        let found: Result<Breakpoint, String> =
+            rerun::ask_child(header, &["--locate", &seq.to_string()])?;
+        let Breakpoint { turn, event } = found.map_err(CommandError::bad_input)?;
+        if cfg!(target_os = "linux") && !supervisor::is_being_debugged() {
             let arguments: Vec<String> = std::env::args().collect();
             return Err(CommandError::bad_input(format!(
                 "--break-at needs a debugger; run `rust-gdb --args {0}` or `rust-lldb -- {0}`",
@@ -97,9 +99,4 @@ impl Breakpoint {
             }
         }))
     }
-}
-
-fn is_being_debugged() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    status.lines().filter_map(|line| line.strip_prefix("TracerPid:")).any(|pid| pid.trim() != "0")
 }

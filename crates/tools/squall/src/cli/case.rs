@@ -1,17 +1,14 @@
-//! Loads case files, runs them, and compares each verdict with the one that the case expects.
+//! Runs cases, and compares each verdict with the one that the case expects.
 //!
 //! A case is a self-contained scenario plus a seed and an expected verdict.
-
-use std::path::Path;
 
 use squall_history::Violation;
 use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Scenario, signature_matches};
 use squall_simulator::RunReport;
 use squall_trace::Verdict;
 
-use crate::cli::output::{Color, CommandError};
-use crate::cli::{exit, find, record, registry, rerun};
-use crate::lookup;
+use crate::cli::output::CommandError;
+use crate::cli::{exit, format, record, registry, rerun};
 
 /// The result of comparing a saved test case's actual verdict with its expected verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,38 +55,6 @@ impl CaseOutcome {
             CaseOutcome::Nondeterministic => "differs",
         }
     }
-}
-
-/// Reads and validates a case file, applying `overrides` to its scenario.
-pub(crate) fn load(
-    path: &Path,
-    overrides: &[(String, String)],
-    color: Color,
-) -> Result<Case, CommandError> {
-    parse(&path.display().to_string(), &lookup::read(path)?, overrides, color)
-}
-
-/// Parses and validates a case. `file` is the name to use in error messages.
-pub(crate) fn parse(
-    file: &str,
-    bytes: &[u8],
-    overrides: &[(String, String)],
-    color: Color,
-) -> Result<Case, CommandError> {
-    let case =
-        squall_scenario::parse_case_bytes(file, bytes, overrides, &mut lookup::read_base_scenario);
-    let mut case = case.map_err(|errors| CommandError::diagnostics(&errors, color))?;
-    registry::check(&case.scenario)?;
-    find::check_settings(file, bytes, overrides, &case.scenario, color)?;
-    case.scenario.add_declared_options(&registry::contract(&case.scenario).settings);
-    let is_check = |name: &&String| squall_simulator::all_checks().any(|(check, _)| check == *name);
-    if let Some(name) = case.required_checks.iter().find(|name| !is_check(name)) {
-        let program = registry::command_name();
-        return Err(CommandError::bad_input(format!(
-            "{file}: unknown check `{name}` in `expect.checks`; see `{program} list checks`"
-        )));
-    }
-    Ok(case)
 }
 
 /// Runs a case, repeats it in a fresh process to check determinism, and compares the verdict with
@@ -182,7 +147,7 @@ pub(crate) fn origin(scenario: &Scenario, hash: u64, events: u64) -> CaseOrigin 
 
 /// Shortens a violation message to a one-line case title.
 pub(crate) fn title(message: &str) -> String {
-    super::format::truncate(&super::format::one_line(message), 160)
+    format::truncate(&format::one_line(message), 160)
 }
 
 /// Formats an expected verdict, such as `pass` or `fail linearizable/stale-read`.

@@ -1,11 +1,11 @@
-//! Resolves a scenario name or path from the command line, then loads and validates the scenario.
+//! Finds, loads and validates the scenarios and cases that the command line names.
 
 use std::path::Path;
 
-use squall_scenario::{Scenario, SweepExpectation};
+use squall_scenario::{Case, Scenario, SweepExpectation};
 
 use crate::cli::output::{Color, CommandError};
-use crate::cli::{built_in, case, explain, registry};
+use crate::cli::{built_in, registry, signatures};
 use crate::lookup::{self, ScenarioFile};
 
 /// Parses a `--set` argument of the form `key=value`.
@@ -45,7 +45,7 @@ pub(crate) fn load_scenario_or_case(
 ) -> Result<LoadedScenario, CommandError> {
     let ScenarioFile { file, bytes, is_built_in } = ScenarioFile::find(name)?;
     if squall_scenario::is_case_file(&file, &bytes) {
-        let case = case::parse(&file, &bytes, overrides, color)?;
+        let case = parse_case(&file, &bytes, overrides, color)?;
         return Ok(LoadedScenario { scenario: case.scenario, seed: Some(case.seed), is_built_in });
     }
     let mut scenario = parse(&file, &bytes, overrides, color)?;
@@ -88,8 +88,40 @@ pub(crate) fn parse(
     Ok(scenario)
 }
 
+/// Reads and validates a case file, applying `overrides` to its scenario.
+pub(crate) fn load_case(
+    path: &Path,
+    overrides: &[(String, String)],
+    color: Color,
+) -> Result<Case, CommandError> {
+    parse_case(&path.display().to_string(), &lookup::read(path)?, overrides, color)
+}
+
+/// Parses and validates a case. `file` is the name to use in error messages.
+pub(crate) fn parse_case(
+    file: &str,
+    bytes: &[u8],
+    overrides: &[(String, String)],
+    color: Color,
+) -> Result<Case, CommandError> {
+    let case =
+        squall_scenario::parse_case_bytes(file, bytes, overrides, &mut lookup::read_base_scenario);
+    let mut case = case.map_err(|errors| CommandError::diagnostics(&errors, color))?;
+    registry::check(&case.scenario)?;
+    check_settings(file, bytes, overrides, &case.scenario, color)?;
+    case.scenario.add_declared_options(&registry::contract(&case.scenario).settings);
+    let is_check = |name: &&String| squall_simulator::all_checks().any(|(check, _)| check == *name);
+    if let Some(name) = case.required_checks.iter().find(|name| !is_check(name)) {
+        let program = registry::command_name();
+        return Err(CommandError::bad_input(format!(
+            "{file}: unknown check `{name}` in `expect.checks`; see `{program} list checks`"
+        )));
+    }
+    Ok(case)
+}
+
 /// Checks that the system under test supports the node settings in a scenario or case.
-pub(crate) fn check_settings(
+fn check_settings(
     file: &str,
     bytes: &[u8],
     overrides: &[(String, String)],
@@ -110,13 +142,13 @@ fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result
         SweepExpectation::Pass => &[],
     };
     let is_check = |name: &str| squall_simulator::all_checks().any(|(check, _)| check == name);
-    let mut wrong = expected.iter().filter(|signature| !explain::is_signature(signature));
+    let mut wrong = expected.iter().filter(|signature| !signatures::is_signature(signature));
     let wrong = wrong.next().or_else(|| scenario.exempt.keys().find(|name| !is_check(name)));
     let Some(wrong) = wrong else { return Ok(()) };
     let text = String::from_utf8_lossy(bytes);
     let line = text.lines().position(|line| line.contains(wrong));
     let place = line.map_or(String::new(), |line| format!(":{}", line + 1));
-    let hint = explain::signature_hint(wrong);
+    let hint = signatures::hint(wrong);
     let message = "is not a known check or signature";
     Err(CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}")))
 }

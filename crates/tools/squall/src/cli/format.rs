@@ -171,7 +171,6 @@ pub(crate) fn format_skipped(skipped: &BTreeMap<UnsupportedFeature, u64>) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::output::{self, Style};
 
     #[test]
     fn formats_numbers_and_counts() {
@@ -185,7 +184,7 @@ mod tests {
     fn long_lines_wrap_with_hanging_indent() {
         let text = "word ".repeat(16);
         let gap = " ".repeat(10);
-        let label = output::label("FAIL", Style::Failure, true);
+        let label = "\x1b[1;31m    FAIL\x1b[0m";
         let line = wrap_lines(&format!("{label}  {text}end\nshort\n"));
         assert_eq!(
             line,

@@ -2,7 +2,6 @@
 //! was recorded without them, the run is repeated to produce them.
 
 use std::path::Path;
-use std::sync::OnceLock;
 
 use clap::Args as ClapArgs;
 use squall_simulator::RunReport;
@@ -13,14 +12,6 @@ use squall_trace::text::format_log_line;
 use crate::cli::output::{self, CommandError};
 use crate::cli::{record, registry};
 use crate::logging;
-
-/// The log filter that was passed to `--log`.
-static RECORDED: OnceLock<LogFilter> = OnceLock::new();
-
-/// Returns the filter that selects which log records are stored in traces, if one is set.
-pub(crate) fn recorded() -> Option<&'static LogFilter> {
-    RECORDED.get()
-}
 
 /// Parses the value of `--log`. A single word that isn't a level selects a target, so this rejects
 /// misspelled levels, which would silently match nothing.
@@ -52,16 +43,8 @@ impl LogArgs {
             Some(filter) => Some(filter.clone()),
             None => logging::filter_from_env().map_err(CommandError::bad_input)?,
         };
-        record_in_traces(filter.as_ref());
+        record::set_log_filter(filter.as_ref());
         Ok(())
-    }
-}
-
-/// Sets the filter that selects which log records are stored in the traces that this command
-/// writes.
-pub(crate) fn record_in_traces(filter: Option<&LogFilter>) {
-    if let Some(filter) = filter {
-        RECORDED.get_or_init(|| filter.clone());
     }
 }
 
@@ -70,8 +53,10 @@ pub(crate) fn record_in_traces(filter: Option<&LogFilter>) {
 ///
 /// If a command repeats a run, it should use this function for only one of the repetitions.
 pub(crate) fn printing<T>(run: impl FnOnce() -> T) -> T {
-    logging::session(recorded(), |record| output::eprint_unwrapped(&format_log_line(record)))
-        .scope(run)
+    logging::session(record::log_filter(), |record| {
+        output::eprint_unwrapped(&format_log_line(record))
+    })
+    .scope(run)
 }
 
 /// Prints the backtrace of a node's panic, if one was captured.

@@ -2,16 +2,34 @@
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use serde::Serialize;
 use squall_scenario::{Plan, Scenario};
 use squall_simulator::RunReport;
 use squall_system::Nanos;
+use squall_system::diagnostics::LogFilter;
 use squall_trace::{BuildInfo, Event, RunHash, TraceHeader};
 
 use crate::cli::output::{self, CommandError, Style};
 use crate::cli::{exit, format, registry, saved_runs};
 use crate::recording;
+
+/// The log filter that was passed to `--log`.
+static LOG_FILTER: OnceLock<LogFilter> = OnceLock::new();
+
+/// Returns the filter that selects which log records are stored in traces, if one is set.
+pub(crate) fn log_filter() -> Option<&'static LogFilter> {
+    LOG_FILTER.get()
+}
+
+/// Sets the filter that selects which log records are stored in the traces that this command
+/// writes.
+pub(crate) fn set_log_filter(filter: Option<&LogFilter>) {
+    if let Some(filter) = filter {
+        LOG_FILTER.get_or_init(|| filter.clone());
+    }
+}
 
 /// Builds the trace header for a plan.
 pub(crate) fn trace_header(plan: &Plan, overrides: &[(String, String)]) -> TraceHeader {
@@ -46,7 +64,7 @@ pub(crate) fn run_traced<W: Write>(
     header: &TraceHeader,
     out: W,
 ) -> io::Result<(RunReport, W)> {
-    recording::write_trace(header, super::logs::recorded(), out, |write| registry::run(plan, write))
+    recording::write_trace(header, log_filter(), out, |write| registry::run(plan, write))
 }
 
 /// Runs a plan and writes its trace atomically to `path`, compressed if the name ends in `.zst`.

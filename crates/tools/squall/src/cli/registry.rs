@@ -2,9 +2,6 @@
 //! selects.
 
 use std::borrow::Cow;
-use std::io;
-use std::path::PathBuf;
-use std::process::Command;
 use std::sync::{LazyLock, OnceLock};
 
 use squall_scenario::{Plan, Scenario};
@@ -160,18 +157,6 @@ pub(crate) fn reproduce_command(
     overrides: &[(String, String)],
 ) -> String {
     squall_sweep::text::format_run_command(&command_name(), scenario, seed, overrides)
-}
-
-/// Returns the path of the running executable. On Linux, this is `/proc/self/exe`, which still
-/// refers to this build if a newer one has replaced the file.
-pub(crate) fn executable_path() -> io::Result<PathBuf> {
-    let itself = PathBuf::from("/proc/self/exe");
-    if itself.exists() { Ok(itself) } else { std::env::current_exe() }
-}
-
-/// Returns a command that starts another instance of this executable.
-pub(crate) fn new_process() -> io::Result<Command> {
-    executable_path().map(Command::new)
 }
 
 /// Runs a plan on the system that it selects, and passes each event to `observer`.

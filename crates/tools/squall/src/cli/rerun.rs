@@ -6,22 +6,19 @@
 //! the trace hash or the events. It exits when its stdin is closed, so it can't outlive the parent.
 
 use std::fmt::Write as _;
-use std::io;
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
 use std::process::{Child, ChildStdin, Stdio};
 
-use clap::Args as ClapArgs;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use squall_history::Violation;
 use squall_scenario::Plan;
 use squall_system::Nanos;
-use squall_trace::{TraceHeader, TraceReader, Verdict};
+use squall_trace::{TraceHeader, Verdict};
 
-use super::{exit, find, output, record, registry};
-use crate::cli::breakpoint::Breakpoint;
-use crate::cli::output::{Color, CommandError};
+use crate::cli::output::CommandError;
 use crate::cli::record::TraceDifference;
-use crate::cli::run::failure_time;
+use crate::cli::{record, registry, supervisor};
 use crate::explanation::run_and_explain;
 
 /// Runs the plan described by `header` in a fresh process and returns its trace hash.
@@ -66,21 +63,22 @@ impl Rerun {
     }
 }
 
-/// Runs the plan described by `header` in a fresh process and returns the details of its failure.
-pub(crate) fn rerun(header: &TraceHeader) -> Result<Rerun, CommandError> {
-    let text = wait_for_output(spawn_child(header, &["--explain"])?)?;
-    serde_json::from_str(&text).map_err(child_error)
+/// Returns the simulated time at which a violation occurred, or `end` if no time was recorded.
+pub(crate) fn failure_time(violation: &Violation, end: Nanos) -> Nanos {
+    if violation.at == 0 { end } else { violation.at }
 }
 
-/// Runs the plan in a child process to find the call into a node that handles or produces the event
-/// `seq`.
-pub(crate) fn locate_breakpoint(
+/// Runs the plan described by `header` in a fresh process and returns the details of its failure.
+pub(crate) fn rerun(header: &TraceHeader) -> Result<Rerun, CommandError> {
+    ask_child(header, &["--explain"])
+}
+
+/// Runs `squall __hash` with `flags` on the plan described by `header`, and parses its JSON result.
+pub(crate) fn ask_child<T: DeserializeOwned>(
     header: &TraceHeader,
-    seq: u64,
-) -> Result<Breakpoint, CommandError> {
-    let text = wait_for_output(spawn_child(header, &["--locate", &seq.to_string()])?)?;
-    let found: Result<Breakpoint, String> = serde_json::from_str(&text).map_err(child_error)?;
-    found.map_err(CommandError::bad_input)
+    flags: &[&str],
+) -> Result<T, CommandError> {
+    serde_json::from_str(&wait_for_output(spawn_child(header, flags)?)?).map_err(child_error)
 }
 
 /// Runs the plan in both the current process and a child process, and returns the first event that
@@ -106,7 +104,7 @@ pub(crate) fn first_difference_from_child(
 
 /// Spawns the child and sends it the header. The child exits when the returned stdin is dropped.
 fn spawn_child(header: &TraceHeader, flags: &[&str]) -> Result<(Child, ChildStdin), CommandError> {
-    let mut child = registry::new_process()
+    let mut child = supervisor::new_process()
         .map_err(child_error)?
         .arg("__hash")
         .args(flags)
@@ -127,86 +125,4 @@ fn child_error(error: impl std::fmt::Display) -> CommandError {
         "cannot verify the run in a fresh process: {error}; pass --no-verify to skip this \
              step"
     ))
-}
-
-/// Arguments of `squall __hash`.
-#[derive(Debug, ClapArgs)]
-pub(crate) struct HashArgs {
-    /// The scenario to run. If omitted, a trace header is read from stdin.
-    pub(crate) scenario: Option<String>,
-    /// The seeds to run, as a half-open range `A..B`.
-    #[arg(long, value_parser = parse_seeds)]
-    pub(crate) seeds: Option<(u64, u64)>,
-    /// Print the events instead of their hash.
-    #[arg(long)]
-    pub(crate) trace: bool,
-    /// Also print the cause of the failure.
-    #[arg(long, conflicts_with = "trace")]
-    pub(crate) explain: bool,
-    /// Print the breakpoint for the event with this sequence number.
-    #[arg(long, value_name = "SEQ")]
-    pub(crate) locate: Option<u64>,
-}
-
-fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
-    let (first, end) = text.split_once("..").ok_or("expected A..B")?;
-    let number = |text: &str| text.parse().map_err(|_| format!("`{text}` is not a number"));
-    Ok((number(first)?, number(end)?))
-}
-
-/// Prints `SEED HASH` for each seed of a scenario. Without a scenario, runs the plan whose header
-/// is on stdin.
-pub(crate) fn print_hashes(args: &HashArgs, color: Color) -> Result<u8, CommandError> {
-    let Some(scenario) = &args.scenario else {
-        return from_stdin(args);
-    };
-    let scenario = find::load_scenario(scenario, &[], color)?;
-    let (first, end) = args.seeds.unwrap_or((0, 1));
-    for seed in first..end {
-        let report = registry::run(&squall_simulator::build_plan(&scenario, seed), &mut |_| {});
-        output::print_result(&format!("{seed} {:016x}\n", report.hash))?;
-    }
-    Ok(exit::PASS)
-}
-
-fn from_stdin(args: &HashArgs) -> Result<u8, CommandError> {
-    let reader = TraceReader::new(BufReader::new(io::stdin())).map_err(CommandError::bad_input)?;
-    let plan = record::plan(Path::new("stdin"), reader.header())?;
-    exit_when_stdin_closes();
-    if args.trace {
-        print_lines(&plan)?;
-    } else if let Some(seq) = args.locate {
-        let found = serde_json::json!(Breakpoint::locate(&plan, seq));
-        output::print_result(&format!("\n{found}\n"))?;
-    } else if args.explain {
-        output::print_result(&format!("\n{}\n", serde_json::json!(Rerun::run(&plan))))?;
-    } else {
-        let report = registry::run(&plan, &mut |_| {});
-        output::print_result(&format!("\n{:016x}\n", report.hash))?;
-    }
-    Ok(exit::PASS)
-}
-
-/// Exits the process once stdin is closed, which means that the parent no longer needs the result.
-fn exit_when_stdin_closes() {
-    std::thread::spawn(|| {
-        let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
-        std::process::exit(exit::ENVIRONMENT.into());
-    });
-}
-
-/// Prints each event as a trace line, without a header or footer.
-fn print_lines(plan: &Plan) -> Result<(), CommandError> {
-    let mut text = String::new();
-    let mut failed = Ok(());
-    registry::run(plan, &mut |event| {
-        squall_trace::write_line(event, &mut text);
-        text.write_char('\n').expect("writing to a String cannot fail");
-        if text.len() >= 1 << 16 && failed.is_ok() {
-            failed = output::print_result(&text);
-            text.clear();
-        }
-    });
-    failed?;
-    output::print_result(&text)
 }

@@ -13,8 +13,8 @@ use std::process::ExitCode;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Parser};
 
-use super::{exit, output, progress};
 use crate::cli::output::{Color, CommandError};
+use crate::cli::{exit, output, progress};
 
 const ENV_PREFIX: &str = "SQUALL_";
 

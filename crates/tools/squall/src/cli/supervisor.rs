@@ -11,8 +11,8 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt, parent_id};
-use std::path::Path;
-use std::process::ExitStatus;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread;
@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use squall_scenario::Plan;
 
 use crate::cli::output::{self, Color, Format, Style};
-use crate::cli::{exit, format, registry};
+use crate::cli::{exit, format};
 
 /// The environment variable that tells the child process the path of its status file.
 const STATUS_VARIABLE: &str = "_SQUALL_STATUS_FILE";
@@ -48,6 +48,18 @@ static STATUS: OnceLock<File> = OnceLock::new();
 struct RunName {
     scenario: String,
     seed: u64,
+}
+
+/// Returns the path of the running executable. On Linux, this is `/proc/self/exe`, which still
+/// refers to this build if a newer one has replaced the file.
+pub(crate) fn executable_path() -> io::Result<PathBuf> {
+    let itself = PathBuf::from("/proc/self/exe");
+    if itself.exists() { Ok(itself) } else { std::env::current_exe() }
+}
+
+/// Returns a command that starts another instance of this executable.
+pub(crate) fn new_process() -> io::Result<Command> {
+    executable_path().map(Command::new)
 }
 
 /// Returns whether this process is the child of a supervisor.
@@ -97,7 +109,7 @@ pub(crate) fn supervise(hang_limit: Duration, format: Option<Format>, color: Col
 /// the child, and the second kills it.
 fn run_child(status_file: &Path) -> io::Result<ExitStatus> {
     let mut arguments = std::env::args_os();
-    let mut command = registry::new_process()?;
+    let mut command = new_process()?;
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
     let mut child = command.env(STATUS_VARIABLE, status_file).spawn()?;
     let received = Arc::new(AtomicUsize::new(0));
@@ -196,7 +208,8 @@ fn start_watchdog(status: &'static File, hang_limit: Duration) {
     });
 }
 
-fn is_being_debugged() -> bool {
+/// Returns whether a debugger is attached to this process. Always `false` except on Linux.
+pub(crate) fn is_being_debugged() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     status.lines().filter_map(|line| line.strip_prefix("TracerPid:")).any(|pid| pid.trim() != "0")
 }

@@ -1,0 +1,262 @@
+//! Declares the subcommands and dispatches to the modules that implement them.
+//!
+//! A command never imports another command. Code that several commands need belongs in one of the
+//! other modules of [`crate::cli`].
+
+mod check;
+mod completions;
+mod conformance;
+mod corpus;
+mod crash_test;
+mod explain;
+mod export;
+mod hash;
+mod init;
+mod inspect;
+mod list;
+mod replay;
+mod report;
+mod run;
+mod shrink;
+mod sweep;
+mod torture;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{CommandFactory, Parser, Subcommand};
+use clap_complete::Shell;
+
+use crate::cli::args::parse_duration;
+use crate::cli::output::{self, Color, CommandError, Format};
+use crate::cli::{exit, interrupt, progress, settings, supervisor};
+use check::CheckArgs;
+use conformance::ConformanceArgs;
+use corpus::CorpusArgs;
+use crash_test::CrashTestArgs;
+use export::ExportArgs;
+use hash::HashArgs;
+use init::InitArgs;
+use inspect::InspectArgs;
+use list::{ListTopic, SchemaFormat};
+use replay::ReplayArgs;
+use report::ReportArgs;
+use run::RunArgs;
+use shrink::ShrinkArgs;
+use sweep::{MergeArgs, PlanArgs, SweepArgs, SweepStatusArgs};
+use torture::TortureArgs;
+
+/// Deterministic simulation testing for Raft. The same scenario and seed always produce the same
+/// run.
+#[derive(Debug, Parser)]
+#[command(name = "squall", version = crate::VERSION, long_version = crate::cli::BUILD)]
+#[command(help_template = help_template(), after_help = exit::exit_codes_help())]
+#[command(propagate_version = false, disable_help_subcommand = true)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    command: Command,
+    /// When to use color: auto, always or never.
+    #[arg(
+        long,
+        global = true,
+        display_order = 900,
+        value_name = "WHEN",
+        default_value = "auto",
+        hide_possible_values = true
+    )]
+    color: Color,
+    /// Report sut/hung if one call into a node takes longer than this in wall-clock time.
+    #[arg(long, global = true, hide = true, value_name = "DURATION", default_value = "30s")]
+    #[arg(value_parser = parse_duration)]
+    hang_limit: Duration,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run one seed of a scenario, and save its trace if it fails
+    Run(RunArgs),
+    /// Rerun a trace or case and compare it with the recording
+    Replay(ReplayArgs),
+    /// Minimize a failing run to a small case with the same failure
+    Shrink(ShrinkArgs),
+    /// Query a trace for events, cluster state or the cause of a failure
+    Inspect(InspectArgs),
+    /// Write an interactive HTML report for a run or history
+    Report(ReportArgs),
+    /// Manage saved cases and regression tests
+    Corpus(CorpusArgs),
+    /// Run many seeds in parallel and group the failures
+    #[command(args_conflicts_with_subcommands = true)]
+    Sweep {
+        #[command(subcommand)]
+        command: Option<SweepCommand>,
+        #[command(flatten)]
+        args: Box<SweepArgs>,
+    },
+    /// Rerun a short workload with a crash at every possible point
+    CrashTest(CrashTestArgs),
+    /// Run a scenario against real processes and check the history
+    Torture(Box<TortureArgs>),
+    /// Set up a project with a scenario, a CI workflow or an adapter
+    Init(InitArgs),
+    /// Check that a program follows the subprocess protocol
+    Conformance(ConformanceArgs),
+    /// Check a recorded history for linearizability
+    Check(CheckArgs),
+    /// Convert a trace or history to another tool's format
+    Export(ExportArgs),
+    /// List scenarios, keys, checks, faults, bugs, events and more
+    List {
+        /// The topic to list.
+        what: ListTopic,
+    },
+    /// Print the JSON Schema of a file format
+    Schema {
+        /// The file format to describe.
+        what: SchemaFormat,
+    },
+    /// Explain an error code, signature, check, exit code or key
+    Explain {
+        /// The term to explain, such as S012, vote-persistence/changed, check/durability, exit/100,
+        /// coverage/all-down, bug/no-fsync or cluster.nodes.
+        code: String,
+    },
+    /// Print a shell completion script
+    Completions {
+        /// One of bash, elvish, fish, powershell or zsh.
+        #[arg(hide_possible_values = true)]
+        shell: Shell,
+    },
+    /// Print trace hashes for comparison with another process (internal)
+    #[command(name = "__hash", hide = true)]
+    Hash(HashArgs),
+    /// Run batches of seeds for a parent `sweep` process (internal)
+    #[command(name = "__worker", hide = true)]
+    Worker,
+}
+
+impl Command {
+    /// Returns the output format of `squall run`.
+    fn run_format(&self) -> Option<Format> {
+        if let Command::Run(args) = self { Some(args.output.result.format) } else { None }
+    }
+
+    /// Returns whether the command may run node code in the current process. Sweeps don't, because
+    /// they use worker processes.
+    fn simulates(&self) -> bool {
+        use Command::{Corpus, CrashTest, Replay, Report, Run, Shrink};
+        matches!(self, Run(_) | Replay(_) | Shrink(_) | Report(_) | Corpus(_) | CrashTest(_))
+    }
+}
+
+#[derive(Debug, Subcommand)]
+enum SweepCommand {
+    /// Write a sweep plan that several machines can share
+    Plan(PlanArgs),
+    /// Combine the results of a sharded sweep into one verdict
+    Merge(MergeArgs),
+    /// Show the progress of a sweep
+    Status(SweepStatusArgs),
+}
+
+/// The visible commands, grouped by task for `--help`.
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Find bugs", &["run", "sweep", "crash-test", "torture"]),
+    ("Debug a failure", &["replay", "inspect", "report", "shrink"]),
+    ("Check and keep results", &["check", "export", "corpus"]),
+    ("Look things up", &["list", "explain", "schema"]),
+    ("Set up", &["init", "conformance", "completions"]),
+];
+
+/// Builds the top-level help by hand, because clap can't group subcommands under headings.
+fn help_template() -> String {
+    let all = Command::augment_subcommands(clap::Command::new("squall"));
+    let (header, literal) = (all.get_styles().get_header(), all.get_styles().get_literal());
+    let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+    for (title, names) in GROUPS {
+        text.push_str(&format!("\n{header}{title}:{header:#}\n"));
+        for name in names {
+            let about = all.find_subcommand(name).and_then(clap::Command::get_about);
+            let about = about.expect("every grouped command exists and is documented");
+            text.push_str(&format!("  {literal}{name:<12}{literal:#} {about}\n"));
+        }
+    }
+    text + &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}")
+}
+
+/// Sets up signal handling and the progress line, and warns about misspelled `SQUALL_*` variables.
+fn prepare(command: &Command) -> Result<(), CommandError> {
+    match command {
+        // The parent process controls the lifetime of the internal commands.
+        Command::Worker | Command::Hash(_) => return Ok(()),
+        // These commands handle signals themselves in order to shut down cleanly. Except for
+        // `torture`, they also draw their own progress.
+        Command::Sweep { command: None, .. } | Command::Shrink(_) | Command::CrashTest(_) => {
+            progress::end();
+        }
+        Command::Torture(_) => {}
+        _ => interrupt::install_handler().map_err(CommandError::environment)?,
+    }
+    progress::start();
+    settings::warn_unknown_variables(&Args::command());
+    Ok(())
+}
+
+/// Runs the selected subcommand, prints any error, and returns the exit code.
+pub(crate) fn dispatch(args: Args) -> ExitCode {
+    let color = args.color;
+    if args.command.simulates()
+        && let Some(code) = supervisor::supervise(args.hang_limit, args.command.run_format(), color)
+    {
+        return code.into();
+    }
+    if let Err(stop) = prepare(&args.command) {
+        output::eprint_line(&stop.message);
+        return stop.code.into();
+    }
+    let done = match args.command {
+        Command::Run(args) => run::run(&args, color),
+        Command::Replay(args) => replay::replay(&args, color),
+        Command::Shrink(args) => shrink::shrink(&args, color),
+        Command::CrashTest(args) => crash_test::crash_test(&args, color),
+        Command::Inspect(args) => inspect::inspect(&args, color),
+        Command::Report(args) => report::report(&args, color),
+        Command::Corpus(args) => corpus::corpus(&args, color),
+        Command::Init(args) => init::init(args, color),
+        Command::Conformance(args) => conformance::conformance(&args, color),
+        Command::Check(args) => check::check(&args, color),
+        Command::Export(args) => export::export(&args, color),
+        Command::List { what } => list::list(what, color),
+        Command::Schema { what } => list::schema(what),
+        Command::Explain { code } => explain::explain(&code),
+        Command::Completions { shell } => completions::completions(&Args::command(), shell),
+        Command::Sweep { command, args } => match command {
+            None => sweep::sweep(&args, color),
+            Some(SweepCommand::Plan(args)) => sweep::plan(&args, color),
+            Some(SweepCommand::Merge(args)) => sweep::merge(&args),
+            Some(SweepCommand::Status(args)) => sweep::status(&args),
+        },
+        Command::Torture(args) => torture::torture(&args, color),
+        Command::Worker => sweep::worker(),
+        Command::Hash(args) => hash::print_hashes(&args, color),
+    };
+    done.unwrap_or_else(|error: CommandError| {
+        output::eprint_line(&error.message);
+        error.code
+    })
+    .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_visible_command_is_in_a_help_group() {
+        let squall = Args::command();
+        for command in squall.get_subcommands().filter(|command| !command.is_hide_set()) {
+            let name = command.get_name();
+            assert!(GROUPS.iter().any(|(_, names)| names.contains(&name)), "{name}");
+        }
+    }
+}

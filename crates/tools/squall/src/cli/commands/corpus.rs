@@ -1,0 +1,631 @@
+//! The `squall corpus` command, which manages a directory of saved runs under version control.
+//!
+//! | Subdirectory | Contents | Purpose |
+//! |---|---|---|
+//! | `regressions` | cases that must pass | fixed bugs stay fixed |
+//! | `known-bugs` | cases that must fail with a given signature | Squall still detects the bug |
+//! | `golden` | traces that must replay event for event | runs and the trace format are stable |
+//!
+//! The layout is only a convention, since each file states its own expectation. A subdirectory that
+//! contains a `.corpus` file is a separate corpus, for example for another binary, and is skipped
+//! unless `--dir` names it.
+//!
+//! A case can keep its verdict while its run changes so much that it no longer tests anything. Two
+//! mechanisms expose that. A passing case states the conditions that it guards, which `add` derives
+//! from its run. Every case also records its trace hash, and `verify` fails if the hash has drifted
+//! until `update` has confirmed the verdict and the conditions, and recorded the new hash.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use clap::{Args as ClapArgs, Subcommand, ValueEnum};
+use serde::Deserialize;
+use serde_json::json;
+use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict};
+use squall_simulator::RunReport;
+use squall_trace::Verdict;
+use toml::Spanned;
+
+use crate::cli::args::FormatArgs;
+use crate::cli::case::CaseOutcome;
+use crate::cli::output::{Color, CommandError, Format, Style};
+use crate::cli::{case, exit, find, format, output, progress, registry, saved_runs, traces};
+
+/// The name of the JSON Schema file for cases. If the corpus directory contains this file, new
+/// cases link to it for editor validation.
+const SCHEMA: &str = "case.schema.json";
+
+const DEFAULT_DIRECTORY: &str = "traces";
+
+/// Arguments of `squall corpus`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusArgs {
+    /// The corpus operation to perform.
+    #[command(subcommand)]
+    pub(crate) command: CorpusCommand,
+    /// The corpus directory. Subdirectories that contain a `.corpus` file are skipped.
+    #[arg(long, global = true, value_name = "DIR", default_value = DEFAULT_DIRECTORY)]
+    pub(crate) dir: PathBuf,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum CorpusCommand {
+    /// Save a run as a case, or change the expected verdict of a case
+    Add(CorpusAddArgs),
+    /// Run all cases and replay all reference (golden) traces
+    Verify(CorpusVerifyArgs),
+    /// Re-record the cases and reference traces whose events have changed but whose verdict has not
+    Update(CorpusUpdateArgs),
+}
+
+/// The subdirectory for cases that must pass.
+const REGRESSIONS: &str = "regressions";
+
+/// The subdirectory for cases that must fail.
+const KNOWN_BUGS: &str = "known-bugs";
+
+/// The marker file that excludes a subdirectory from the enclosing corpus.
+const CORPUS_MARKER: &str = ".corpus";
+
+const CASE_SUFFIX: &str = ".case.toml";
+
+/// Runs `squall corpus` and returns its exit code.
+pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError> {
+    match &args.command {
+        CorpusCommand::Add(what) => add(what, &args.dir, color),
+        CorpusCommand::Verify(what) => {
+            let policy = if what.allow_drift { OnDrift::Allow } else { OnDrift::Fail };
+            verify(&what.output, policy, &args.dir, color)
+        }
+        CorpusCommand::Update(what) => verify(what, OnDrift::Record, &args.dir, color),
+    }
+}
+
+/// A file in the regression corpus: either a test case or a recorded trace.
+enum CorpusEntry {
+    Case(PathBuf),
+    Trace(PathBuf),
+}
+
+impl CorpusEntry {
+    fn path(&self) -> &Path {
+        match self {
+            CorpusEntry::Case(path) | CorpusEntry::Trace(path) => path,
+        }
+    }
+}
+
+/// Finds all cases and traces under `directory`, recursively, sorted by path.
+fn entries(directory: &Path) -> Result<Vec<CorpusEntry>, CommandError> {
+    let mut found = Vec::new();
+    let mut open = vec![directory.to_owned()];
+    while let Some(directory) = open.pop() {
+        let listed = std::fs::read_dir(&directory).map_err(|error| {
+            CommandError::bad_input(format!(
+                "cannot read corpus directory {}: {error}",
+                directory.display()
+            ))
+        })?;
+        for path in listed.flatten().map(|entry| entry.path()) {
+            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            if path.is_dir() {
+                open.extend(Some(path).filter(|folder| !folder.join(CORPUS_MARKER).exists()));
+            } else if name.ends_with(CASE_SUFFIX) || name.ends_with(".case.json") {
+                found.push(CorpusEntry::Case(path));
+            } else if name.ends_with(".jsonl") || name.ends_with(".jsonl.zst") {
+                found.push(CorpusEntry::Trace(path));
+            }
+        }
+    }
+    found.sort_by(|a, b| a.path().cmp(b.path()));
+    Ok(found)
+}
+
+/// The expected verdict of a new case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ExpectedVerdict {
+    /// The case must pass. Use this for a regression test.
+    Pass,
+    /// The case must fail with the recorded signature. Use this for a known bug.
+    Fail,
+}
+
+/// Arguments of `squall corpus add`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusAddArgs {
+    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
+    #[arg(value_name = "TARGET")]
+    pub(crate) target: String,
+    /// The expected verdict. Defaults to the recorded one.
+    #[arg(long, value_name = "VERDICT")]
+    pub(crate) expect: Option<ExpectedVerdict>,
+    /// A one-sentence description of the case. Defaults to the violation message.
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) title: Option<String>,
+}
+
+/// Runs `squall corpus add` and prints the path of the new case.
+pub(crate) fn add(
+    args: &CorpusAddArgs,
+    directory: &Path,
+    color: Color,
+) -> Result<u8, CommandError> {
+    let source = saved_runs::resolve(&args.target)?;
+    let name = source.display().to_string();
+    let mut case = match find::is_case(&source)? {
+        true => case_from_case(args, &source, color)?,
+        false => case_from_trace(args, &source)?,
+    };
+    let (outcome, report) = round_trip(&case, color)?;
+    if let (ExpectedCaseVerdict::Fail { signature }, CaseOutcome::NotReproduced) =
+        (&case.expect, outcome)
+    {
+        let now = case::verdict_label(&report);
+        let message = format!(
+            "{name} does not reproduce: expected {signature}, but the verdict is now \
+                 {now}; if the bug has been fixed, use --expect pass"
+        );
+        return Err(CommandError::new(exit::NOT_REPRODUCED, message));
+    }
+    if !matches!(outcome, CaseOutcome::AsExpected | CaseOutcome::Failed) {
+        let message =
+            format!("cannot add {name} to the corpus: {}", describe(&case, outcome, &report));
+        return Err(CommandError::new(outcome.exit_code(), message));
+    }
+    record_run(&mut case, outcome, &report);
+    let path = directory.join(case_path(&case, &report));
+    if path.exists() {
+        return Err(CommandError::bad_input(format!("{} already exists", path.display())));
+    }
+    // Editors use the `#:schema` directive for validation and completion.
+    let schema = directory.join(SCHEMA).is_file();
+    let head = if schema { format!("#:schema ../{SCHEMA}\n") } else { String::new() };
+    let text = format!("{head}{}", case.to_toml());
+    saved_runs::write_atomically(&path, |out| out.write_all(text.as_bytes()))?;
+    saved_runs::protect(&source);
+    let mut text = format!(
+        "{}  {}  {}\n",
+        output::label("added", Style::Success, color.on_stdout()),
+        path.display(),
+        case::format_expectation(&case.expect)
+    );
+    if replaces_source(&source, directory, &case) {
+        fs::remove_file(&source)
+            .map_err(|error| CommandError::environment(format!("cannot remove {name}: {error}")))?;
+        text.push_str(&format!("          replaces {name}\n"));
+    }
+    if outcome == CaseOutcome::Failed {
+        let now = case::verdict_label(&report);
+        text.push_str(&format!("          this case does not pass yet: it fails with {now}\n"));
+        let update = corpus_command("update", directory);
+        text.push_str(&format!("          once the bug is fixed, run `{update}`\n"));
+    }
+    output::print_result(&text)?;
+    Ok(exit::PASS)
+}
+
+/// Stores a run's trace hash in its case. If the run passed, also stores the coverage points and
+/// checks that it reached.
+///
+/// Nothing is stored for a case that should pass but still fails, because fixing the bug will
+/// change its run.
+fn record_run(case: &mut Case, outcome: CaseOutcome, report: &RunReport) {
+    let origin = case::origin(&case.scenario, report.hash, report.events);
+    case.recorded = (outcome == CaseOutcome::AsExpected).then_some(origin);
+    if report.verdict == Verdict::Pass {
+        case::add_guard(case, report);
+    }
+}
+
+/// Returns the command line that runs a `corpus` subcommand on `directory`.
+fn corpus_command(subcommand: &str, directory: &Path) -> String {
+    let command = format!("{} corpus {subcommand}", registry::command_name());
+    match directory == Path::new(DEFAULT_DIRECTORY) {
+        true => command,
+        false => format!("{command} --dir {}", format::quote_path(directory)),
+    }
+}
+
+/// Builds a case from the trace at `path`.
+fn case_from_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
+    let (_, plan, footer) = traces::read_metadata(path)?;
+    let (name, seed) = (&plan.scenario.name, plan.seed);
+    let expect = expectation(args, footer.signature.clone())?;
+    let reason = case::title(&footer.reason);
+    let title = match &args.title {
+        Some(title) => title.clone(),
+        None if reason.is_empty() => format!("{name} with seed {seed}"),
+        None => reason,
+    };
+    let run = (seed, plan.faults.as_slice());
+    let report = registry::run(&plan, &mut |_| {});
+    let recorded = case::origin(&plan.scenario, report.hash, report.events);
+    let case = Case::from_run(title, expect, &plan.scenario, run, recorded);
+    Ok(case)
+}
+
+/// Loads the case at `path` and applies the `--expect` and `--title` flags to it.
+fn case_from_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Case, CommandError> {
+    let mut case = find::load_case(path, &[], color)?;
+    if args.expect.is_some() {
+        case.expect = expectation(args, case.expect.signature().map(str::to_owned))?;
+    }
+    if matches!(case.expect, ExpectedCaseVerdict::Fail { .. }) {
+        // The signature is all that a failing case has to reach.
+        case.required_checks.clear();
+        case.scenario.required_coverage.clear();
+    }
+    if let Some(title) = &args.title {
+        case.title.clone_from(title);
+    }
+    let report =
+        registry::run(&squall_simulator::build_plan(&case.scenario, case.seed), &mut |_| {});
+    case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));
+    Ok(case)
+}
+
+fn expectation(
+    args: &CorpusAddArgs,
+    signature: Option<String>,
+) -> Result<ExpectedCaseVerdict, CommandError> {
+    match (args.expect, signature) {
+        (Some(ExpectedVerdict::Pass), was) | (None, was @ None) => {
+            Ok(ExpectedCaseVerdict::Pass { former_signature: was })
+        }
+        (_, Some(signature)) => Ok(ExpectedCaseVerdict::Fail { signature }),
+        (Some(ExpectedVerdict::Fail), None) => Err(CommandError::bad_input(
+            "cannot use --expect fail: the run did not fail, so it has no signature",
+        )),
+    }
+}
+
+/// Checks that a case survives serialization, by writing it as TOML, parsing the TOML and running
+/// the result. Fails if the trace hash differs from that of the original run.
+fn round_trip(case: &Case, color: Color) -> Result<(CaseOutcome, RunReport), CommandError> {
+    let read = find::parse_case("the new case", case.to_toml().as_bytes(), &[], color)?;
+    let (outcome, report) = case::run(&read)?;
+    let hash = squall_trace::format_hash(report.hash);
+    if case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash) {
+        return Err(CommandError::bad_input(
+            "cannot save this run as a case: rerunning it from the case file produces a \
+                 different trace",
+        ));
+    }
+    Ok((outcome, report))
+}
+
+/// Returns the case's path within the corpus, such as
+/// `known-bugs/raftexample-stale-read-d90420.case.toml`.
+fn case_path(case: &Case, report: &RunReport) -> PathBuf {
+    let folder = match case.expect {
+        ExpectedCaseVerdict::Pass { .. } => REGRESSIONS,
+        ExpectedCaseVerdict::Fail { .. } => KNOWN_BUGS,
+    };
+    let kind = case.expect.signature().and_then(|signature| signature.split_once('/'));
+    let kind = match kind {
+        Some((check, "*")) => check,
+        Some((_, kind)) => kind.split('#').next().unwrap_or_default(),
+        None => "pass",
+    };
+    let name = format::slugify(&case.scenario.name);
+    let hash = squall_trace::format_hash(report.hash);
+    Path::new(folder).join(format!("{name}-{kind}-{}{CASE_SUFFIX}", &hash[..6]))
+}
+
+/// Returns whether the new case supersedes the file at `source`. This happens when the expected
+/// verdict changes, so that the case moves between `known-bugs` and `regressions`.
+fn replaces_source(source: &Path, directory: &Path, case: &Case) -> bool {
+    let old = match case.expect {
+        ExpectedCaseVerdict::Pass { .. } => KNOWN_BUGS,
+        ExpectedCaseVerdict::Fail { .. } => REGRESSIONS,
+    };
+    let real = |path: &Path| path.canonicalize().ok();
+    let parent = source.parent().and_then(real);
+    parent.is_some() && parent == real(&directory.join(old))
+}
+
+/// Arguments of `squall corpus verify`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusVerifyArgs {
+    /// Accept a changed trace hash, if the case still has the expected verdict and reaches its
+    /// required coverage points and checks.
+    #[arg(long)]
+    pub(crate) allow_drift: bool,
+    #[command(flatten)]
+    pub(crate) output: CorpusUpdateArgs,
+}
+
+/// Arguments of `squall corpus update`, which `squall corpus verify` also accepts.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct CorpusUpdateArgs {
+    #[command(flatten)]
+    pub(crate) result: FormatArgs,
+    /// Print only the unexpected results and the summary.
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+}
+
+/// What to do with a file that is still valid, but whose trace has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OnDrift {
+    Fail,
+    Allow,
+    Record,
+}
+
+/// The result of verifying one corpus file.
+struct VerifiedFile {
+    path: String,
+    /// A description of the expected result.
+    expect: String,
+    outcome: CaseOutcome,
+    /// The actual verdict or signature.
+    actual: String,
+    /// A human-readable description of the outcome.
+    message: String,
+    /// The coverage points and checks that the case requires but the run did not reach.
+    unreached: Vec<String>,
+    /// Whether the file was rewritten.
+    is_updated: bool,
+    /// A suggested follow-up command, if there is one for this outcome.
+    next: Option<String>,
+}
+
+/// Runs every case and replays every recorded trace in the corpus, and returns the exit code of the
+/// most severe outcome.
+fn verify(
+    args: &CorpusUpdateArgs,
+    on_drift: OnDrift,
+    directory: &Path,
+    color: Color,
+) -> Result<u8, CommandError> {
+    let started = Instant::now();
+    let entries = entries(directory)?;
+    if entries.is_empty() {
+        let message = format!("no cases or traces found in {}", directory.display());
+        return Err(CommandError::new(exit::NOTHING_TO_RUN, message));
+    }
+    let mut outcomes = Vec::new();
+    for (done, entry) in entries.iter().enumerate() {
+        progress::VERIFIED.set(done as u64, entries.len() as u64);
+        let verified = match entry {
+            CorpusEntry::Case(path) => verify_case(path, on_drift, directory, color)?,
+            CorpusEntry::Trace(path) => verify_trace(path, on_drift)?,
+        };
+        outcomes.push(verified.outcome);
+        let is_routine = verified.outcome == CaseOutcome::AsExpected && !verified.is_updated;
+        let text = match args.result.format {
+            Format::Human if args.quiet && is_routine => continue,
+            Format::Human => render_text(&verified, color.on_stdout()),
+            Format::Json => json_line(&verified),
+        };
+        output::print_result(&text)?;
+    }
+    let code = worst_exit_code(&outcomes);
+    let passed = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::AsExpected).count();
+    let text = match args.result.format {
+        Format::Human => format!(
+            "{}  {passed} of {} verified in {}\n",
+            output::label("corpus", Style::Plain, color.on_stdout()),
+            format::format_count(outcomes.len() as u64, "file", "files"),
+            format::format_wall_time(started.elapsed()),
+        ),
+        Format::Json => {
+            let line = json!({ "type": "corpus_end", "files": outcomes.len(), "ok": passed, "exit": code });
+            format!("{line}\n")
+        }
+    };
+    output::print_result(&text)?;
+    Ok(code)
+}
+
+fn verify_case(
+    path: &Path,
+    on_drift: OnDrift,
+    directory: &Path,
+    color: Color,
+) -> Result<VerifiedFile, CommandError> {
+    let mut case = find::load_case(path, &[], color)?;
+    let (mut outcome, report) = case::run(&case)?;
+    let is_valid = outcome == CaseOutcome::AsExpected;
+    let is_updated =
+        is_valid && on_drift == OnDrift::Record && update_case(path, &mut case, &report)?;
+    if is_valid && on_drift == OnDrift::Fail && case::has_drifted(&case, &report) {
+        outcome = CaseOutcome::Drifted;
+    }
+    let has_passed = report.verdict == Verdict::Pass;
+    let quoted = format::quote_path(path);
+    let next = match outcome {
+        CaseOutcome::AsExpected => None,
+        CaseOutcome::Drifted => Some(corpus_command("update", directory)),
+        CaseOutcome::NotReproduced if has_passed => {
+            Some(format!("{} {quoted} --expect pass", corpus_command("add", directory)))
+        }
+        _ => Some(format!("{} replay {quoted}", registry::command_name())),
+    };
+    let mut message = describe(&case, outcome, &report) + &case::hash_change_note(&case, &report);
+    if is_valid && has_passed && !case::has_guard(&case) {
+        message.push_str("  (no required coverage or checks)");
+    }
+    Ok(VerifiedFile {
+        path: path.display().to_string(),
+        expect: case::format_expectation(&case.expect),
+        outcome,
+        actual: case::verdict_label(&report),
+        message,
+        unreached: case::unreached_guards(&case, &report),
+        is_updated,
+        next,
+    })
+}
+
+/// Describes the outcome of running a case.
+fn describe(case: &Case, outcome: CaseOutcome, report: &RunReport) -> String {
+    let expect = case::format_expectation(&case.expect);
+    match (outcome, &report.verdict) {
+        (CaseOutcome::AsExpected | CaseOutcome::Drifted, _) => expect,
+        (CaseOutcome::Nondeterministic, _) => {
+            format!("expected {expect}, but the events differ between runs")
+        }
+        (CaseOutcome::NotReached, _) => {
+            let unreached = case::unreached_guards(case, report).join(", ");
+            format!("the case passes, but no longer reaches {unreached}")
+        }
+        (_, Verdict::Unknown(reason)) => {
+            format!("expected {expect}, but the run was inconclusive: {reason}")
+        }
+        _ => format!("expected {expect}, got {}", case::verdict_label(report)),
+    }
+}
+
+/// Updates the recorded trace hash in the file of a valid case. Returns `true` if the file was
+/// changed.
+///
+/// If the case has no recorded hash, one is only added if `corpus add` created the case before its
+/// bug was fixed. Handwritten cases are left unchanged, because they don't pin a trace.
+fn update_case(path: &Path, case: &mut Case, report: &RunReport) -> Result<bool, CommandError> {
+    let text = String::from_utf8_lossy(&crate::lookup::read(path)?).into_owned();
+    let updated = if case::has_drifted(case, report) {
+        let origin = case::origin(&case.scenario, report.hash, report.events);
+        let updated = replace_origin(&text, &origin).ok_or_else(|| {
+            CommandError::bad_input(format!(
+                "cannot update the `recorded` table in {}",
+                path.display()
+            ))
+        })?;
+        case.recorded = Some(origin);
+        updated
+    } else if let (None, Some(head)) = (&case.recorded, text.strip_suffix(&case.to_toml())) {
+        record_run(case, CaseOutcome::AsExpected, report);
+        format!("{head}{}", case.to_toml())
+    } else {
+        return Ok(false);
+    };
+    saved_runs::write_atomically(path, |out| out.write_all(updated.as_bytes()))?;
+    Ok(true)
+}
+
+/// Returns the text of a case file with new values in its `recorded` table. The comments and the
+/// layout of a TOML file are preserved.
+fn replace_origin(text: &str, origin: &CaseOrigin) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Spans {
+        recorded: BTreeMap<String, Spanned<toml::Value>>,
+    }
+    let CaseOrigin { squall, system, hash, events } = origin;
+    let new = json!({ "squall": squall, "system": system, "hash": hash, "events": events });
+    if let Ok(mut document) = serde_json::from_str::<serde_json::Value>(text) {
+        document["recorded"] = new;
+        return Some(format!("{document:#}\n"));
+    }
+    let mut old: Vec<_> = toml::from_str::<Spans>(text).ok()?.recorded.into_iter().collect();
+    old.sort_by_key(|(_, value)| value.span().start);
+    let mut text = text.to_owned();
+    for (key, value) in old.into_iter().rev() {
+        text.replace_range(value.span(), &toml::Value::try_from(&new[key]).ok()?.to_string());
+    }
+    Some(text)
+}
+
+fn verify_trace(path: &Path, on_drift: OnDrift) -> Result<VerifiedFile, CommandError> {
+    let (code, actual) = traces::replay_quietly(path)?;
+    let has_changed = matches!(code, exit::NOT_REPRODUCED | exit::NONDETERMINISM);
+    let is_updated = has_changed && on_drift == OnDrift::Record && traces::record_again(path)?;
+    let expect = "the recorded events".to_owned();
+    let (outcome, message) = match code {
+        _ if is_updated || !has_changed => (CaseOutcome::AsExpected, expect.clone()),
+        exit::NOT_REPRODUCED => {
+            (CaseOutcome::NotReproduced, format!("expected {expect}, got {actual}"))
+        }
+        _ => (
+            CaseOutcome::Nondeterministic,
+            format!("expected {expect}, but the events differ between runs"),
+        ),
+    };
+    let replay = format!("{} replay {}", registry::command_name(), format::quote_path(path));
+    Ok(VerifiedFile {
+        path: path.display().to_string(),
+        expect,
+        outcome,
+        actual,
+        message,
+        unreached: Vec::new(),
+        is_updated,
+        next: (outcome != CaseOutcome::AsExpected).then_some(replay),
+    })
+}
+
+/// Returns the exit code of the most severe outcome.
+fn worst_exit_code(outcomes: &[CaseOutcome]) -> u8 {
+    let order = [
+        CaseOutcome::Nondeterministic,
+        CaseOutcome::Failed,
+        CaseOutcome::NotReproduced,
+        CaseOutcome::Drifted,
+        CaseOutcome::Unknown,
+        CaseOutcome::NotReached,
+        CaseOutcome::AsExpected,
+    ];
+    let worst = order.into_iter().find(|outcome| outcomes.contains(outcome));
+    worst.map_or(exit::PASS, CaseOutcome::exit_code)
+}
+
+fn render_text(verified: &VerifiedFile, color: bool) -> String {
+    let VerifiedFile { path, message, next, .. } = verified;
+    let (label, style) = match verified.outcome {
+        CaseOutcome::AsExpected if verified.is_updated => ("updated", Style::Success),
+        CaseOutcome::AsExpected => ("ok", Style::Success),
+        CaseOutcome::NotReproduced => ("NO-REPRO", Style::Warning),
+        CaseOutcome::Drifted => ("DRIFTED", Style::Warning),
+        CaseOutcome::NotReached => ("VACUOUS", Style::Warning),
+        CaseOutcome::Unknown => ("UNKNOWN", Style::Warning),
+        CaseOutcome::Failed => ("FAIL", Style::Failure),
+        CaseOutcome::Nondeterministic => ("NONDET", Style::Failure),
+    };
+    let next = next.as_ref().map_or(String::new(), |command| format!("          {command}\n"));
+    format!("{}  {path}  {message}\n{next}", output::label(label, style, color))
+}
+
+fn json_line(verified: &VerifiedFile) -> String {
+    let line = json!({
+        "type": "verified",
+        "path": verified.path,
+        "expect": verified.expect,
+        "now": verified.actual,
+        "outcome": verified.outcome.name(),
+        "unreached": verified.unreached,
+        "updated": verified.is_updated,
+    });
+    format!("{line}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn origin_is_replaced_in_any_layout() {
+        let (squall, system) = ("2".to_owned(), "a \"b\"".to_owned());
+        let origin = CaseOrigin { squall, system, hash: "new".to_owned(), events: 12 };
+        let inline = "# Kept.\nrecorded = { hash = 'old', events = 3 } # Too.\nseed = 1\n";
+        let expected = inline.replace("'old'", "\"new\"").replace('3', "12");
+        assert_eq!(replace_origin(inline, &origin), Some(expected));
+        let table = replace_origin("[recorded]\nsystem = ''\nsquall = ''\n", &origin);
+        let table: toml::Value = toml::from_str(&table.unwrap()).unwrap();
+        assert_eq!(table["recorded"]["system"].as_str(), Some("a \"b\""));
+        let json = replace_origin(r#"{ "seed": 1, "recorded": {} }"#, &origin).unwrap();
+        assert!(json.contains("\"seed\": 1") && json.contains("\"events\": 12"), "{json}");
+    }
+
+    #[test]
+    fn most_severe_outcome_sets_exit_code() {
+        use CaseOutcome::{AsExpected, Failed, Nondeterministic, NotReproduced, Unknown};
+        assert_eq!(worst_exit_code(&[AsExpected, NotReproduced, Unknown]), exit::NOT_REPRODUCED);
+        assert_eq!(worst_exit_code(&[NotReproduced, Failed, AsExpected]), exit::FAIL);
+        assert_eq!(worst_exit_code(&[Failed, Nondeterministic]), exit::NONDETERMINISM);
+        assert_eq!(worst_exit_code(&[AsExpected, Unknown]), exit::UNKNOWN);
+        assert_eq!(worst_exit_code(&[AsExpected]), exit::PASS);
+    }
+}

@@ -1,0 +1,247 @@
+//! The `squall explain` command, which defines the terms in Squall's output: error codes, checks,
+//! signatures, verdicts, exit codes, coverage points, injected bugs, variations of Raft, scenario
+//! keys and event kinds.
+
+use serde_json::Value;
+use squall_scenario::RecoveryBounds;
+use squall_system::RaftVariation;
+use squall_trace::CoveragePoint;
+
+use crate::InjectedBug;
+use crate::cli::output::CommandError;
+use crate::cli::{exit, format, keys, output, registry, signatures};
+
+/// Runs `squall explain`.
+pub(crate) fn explain(word: &str) -> Result<u8, CommandError> {
+    output::print_result(&format::wrap_lines(&explanation(word)?))?;
+    Ok(exit::PASS)
+}
+
+fn explanation(word: &str) -> Result<String, CommandError> {
+    if let Some(text) = sweep_signature(word) {
+        return Ok(text);
+    }
+    match word.split_once('/') {
+        Some(("coverage", name)) => return coverage_point(name),
+        Some(("bug", id)) => {
+            return Ok(match registry::injected_bugs().find(|(bug, _)| bug.id == id) {
+                Some((bug, sut_flag)) => injected_bug(bug, &sut_flag),
+                None => injected_bug(registry::default_sut().injected_bug(id)?, ""),
+            });
+        }
+        _ => {}
+    }
+    let text = error_code(word).or_else(|| exit_code(word)).or_else(|| check(word));
+    let text = text.or_else(|| signature(word)).or_else(|| variation(word)).or_else(|| event(word));
+    text.or_else(|| keys::scenario_key(word)).ok_or_else(|| unknown_term(word))
+}
+
+fn error_code(word: &str) -> Option<String> {
+    let mut codes = squall_scenario::diagnostic::DIAGNOSTIC_CODES.iter();
+    let (code, meaning) = codes.find(|(known, _)| known.eq_ignore_ascii_case(word))?;
+    Some(format!("{code}: {meaning}\n"))
+}
+
+/// Explains an exit code, given its number or one of its verdict labels.
+fn exit_code(word: &str) -> Option<String> {
+    let number = word.strip_prefix("exit/").unwrap_or(word);
+    let mut codes = exit::EXIT_CODES.iter();
+    let exit::ExitCodeInfo { code, verdicts, about } = codes.find(|code| {
+        code.code.to_string() == number
+            || code.verdicts.iter().any(|verdict| verdict.eq_ignore_ascii_case(word))
+    })?;
+    let verdicts = match verdicts.is_empty() {
+        true => String::new(),
+        false => format!(" ({})", verdicts.join(", ")),
+    };
+    Some(format!("exit code {code}{verdicts}: {about}\n"))
+}
+
+/// Returns a line that describes what must happen in a run for `check` to be exercised. Returns an
+/// empty string if the check applies to every run.
+fn prerequisites_line(check: &str) -> String {
+    let needs = match check {
+        "liveness" => {
+            Some("a quorum that is required to make progress, and no excused outage".to_owned())
+        }
+        "recovery" => Some(
+            "a scenario with `[expect] recovery` bounds, and a run that recovers from a fault"
+                .to_owned(),
+        ),
+        _ => squall_checker::exercised::describe_prerequisites(check),
+    };
+    needs.map_or(String::new(), |needs| {
+        format!("  needs  {needs}; otherwise the check is reported as `not exercised`\n")
+    })
+}
+
+/// Returns a line listing the Raft events that `check` reads, or an empty string if it reads none.
+fn raft_events(check: &str) -> String {
+    let feeds = |(_, checks): &(&str, Vec<&str>)| checks.contains(&check);
+    let events: Vec<&str> =
+        squall_checker::checks_by_raft_event().filter(feeds).map(|(event, _)| event).collect();
+    reads_line(&events)
+}
+
+fn reads_line(events: &[&str]) -> String {
+    match events.is_empty() {
+        true => String::new(),
+        false => format!("  reads  {}\n", format::wrap_text(&events.join(", "), 9, 9)),
+    }
+}
+
+/// Explains a check, including its prerequisites and the signatures that it can report.
+fn check(word: &str) -> Option<String> {
+    let name = word.strip_prefix("check/").unwrap_or(word);
+    let (name, about) = squall_simulator::all_checks().find(|(known, _)| *known == name)?;
+    let mut text =
+        format!("check/{name}: {about}\n{}{}", prerequisites_line(name), raft_events(name));
+    let prefix = format!("{name}/");
+    for (signature, about) in signatures::all() {
+        if signature.starts_with(&prefix) {
+            text.push_str(&format!("  {signature}: {about}\n"));
+        }
+    }
+    Some(text)
+}
+
+fn signature(word: &str) -> Option<String> {
+    let plain = squall_checker::strip_signature_location(word);
+    let (signature, about) = signatures::all().into_iter().find(|(known, _)| known == plain)?;
+    let check = signature.split('/').next().unwrap_or(&signature);
+    let (_, check_about) = squall_simulator::all_checks().find(|(known, _)| *known == check)?;
+    let required = squall_checker::exercised::required_raft_events(&signature);
+    let events: Vec<&str> = squall_system::RaftEventKind::ALL
+        .into_iter()
+        .filter(|kind| required.is_some_and(|required| required.contains(*kind)))
+        .map(|kind| kind.name())
+        .collect();
+    let program = registry::command_name();
+    Some(format!(
+        "{signature}: {about}\n  check  {check}: {check_about}\n{}{}{}  next   use `{program} \
+             inspect TRACE --why` to find the cause\n",
+        prerequisites_line(check),
+        reads_line(&events),
+        variations_line(&signature)
+    ))
+}
+
+/// Returns a line listing the variations of Raft that turn off the rule `signature`, or an empty
+/// string if there are none.
+fn variations_line(signature: &str) -> String {
+    let turns_off = |variation: &RaftVariation| {
+        squall_checker::rules_turned_off_by(*variation)
+            .any(|rule| signature.strip_prefix("spec/") == Some(rule))
+    };
+    let variations = RaftVariation::ALL.into_iter().filter(turns_off);
+    let names: Vec<&str> = variations.map(RaftVariation::name).collect();
+    match names.is_empty() {
+        true => String::new(),
+        false => format!("  off    with the variation `{}`\n", names.join("` or `")),
+    }
+}
+
+/// Explains a variation of Raft that a contract can declare.
+fn variation(word: &str) -> Option<String> {
+    let mut text = format!(
+        "{word}: a variation of Raft that a contract can declare; see \"The Raft specification\" in \
+         the book\n"
+    );
+    for rule in squall_checker::rules_turned_off_by(RaftVariation::named(word)?) {
+        text.push_str(&format!("  turns off spec/{rule}\n"));
+    }
+    Some(text)
+}
+
+/// Explains a signature that applies to a whole sweep rather than to one run.
+fn sweep_signature(word: &str) -> Option<String> {
+    let (signature, about) =
+        squall_sweep::WORKER_FAILURE_SIGNATURES.iter().find(|(known, _)| *known == word)?;
+    if *signature != RecoveryBounds::FAILURE_SIGNATURE {
+        return Some(format!(
+            "{signature}: {about}\n  check  applies to a whole sweep, not to a single run\n"
+        ));
+    }
+    Some(format!(
+        "{signature}: {about}\n  check  `max` applies to every run, and `p50` and `p99` to a whole \
+         sweep\n  next   run the command from the sweep's summary, and shrink the failure\nTo set \
+         the bounds, add this to the scenario:\n\n[expect]\nrecovery = {{ p50 = \"300ms\", p99 = \
+         \"600ms\", max = \"2s\" }}\n"
+    ))
+}
+
+fn unknown_term(word: &str) -> CommandError {
+    let suffix = format!(".{word}");
+    let paths = keys::all_key_docs().into_iter().map(|key| key.path);
+    let keys: Vec<String> = paths.filter(|path| path.ends_with(&suffix)).take(3).collect();
+    let hint = match signatures::hint(word) {
+        _ if !keys.is_empty() => format!("; did you mean a key such as `{}`?", keys.join("` or `")),
+        hint if hint.is_empty() => {
+            let codes: Vec<&str> = squall_scenario::diagnostic::DIAGNOSTIC_CODES
+                .iter()
+                .map(|(code, _)| *code)
+                .collect();
+            let codes = codes.join(" ");
+            format!(
+                "; expected an error code ({codes}), check/NAME, CHECK/KIND, exit/CODE, \
+                     coverage/NAME, bug/ID, a scenario key such as cluster.nodes, or an event \
+                     kind such as raft.commit"
+            )
+        }
+        hint => hint,
+    };
+    CommandError::bad_input(format!("unknown term `{word}`{hint}"))
+}
+
+fn injected_bug(bug: &InjectedBug, sut_flag: &str) -> String {
+    let InjectedBug { id, description: about, origin, trigger, scenario, .. } = bug;
+    let program = registry::command_name();
+    // Print each name in a form that `squall explain` accepts.
+    let names = bug.expected.iter().map(|name| match name.contains('/') {
+        true => (*name).to_owned(),
+        false => format!("check/{name}"),
+    });
+    let run = match bug.only_slows_recovery() {
+        true => String::new(),
+        false => format!("{program} run swarm --inject-bug {id}{sut_flag}\n"),
+    };
+    format!(
+        "bug/{id}: {about}\n  origin       {origin}\n  trigger      {trigger}\n  detected by  {}, \
+         within {} seeds\nTo inject it:\n\n{run}{program} sweep {scenario} --inject-bug {id}{sut_flag}\n",
+        names.collect::<Vec<_>>().join(", "),
+        bug.max_seeds,
+    )
+}
+
+fn coverage_point(name: &str) -> Result<String, CommandError> {
+    let Some(point) = CoveragePoint::from_name(name) else {
+        let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
+        let help = match squall_trace::closest_match(name, &names) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => "see `squall list coverage`".to_owned(),
+        };
+        return Err(CommandError::bad_input(format!("unknown coverage point `{name}`; {help}")));
+    };
+    let mut text = format!("coverage/{name}: {}\n", point.description());
+    for need in point.preconditions() {
+        text.push_str(&format!("  needs {need}\n"));
+    }
+    text.push_str(&format!(
+        "To require it, add this to the scenario:\n\n[require]\ncoverage = [\"{name}\"]\n"
+    ));
+    Ok(text)
+}
+
+/// Formats an event kind and its fields, or returns `None` if the kind doesn't exist.
+fn event(kind: &str) -> Option<String> {
+    let schema = squall_trace::trace_schema();
+    let lines = schema["oneOf"].as_array()?;
+    let line = lines.iter().find(|line| line["properties"]["k"]["const"] == kind)?;
+    let about = |value: &Value| value["description"].as_str().unwrap_or_default().to_owned();
+    let mut text = format!("{kind}: {}\n", about(line));
+    let fields = line["properties"].as_object()?;
+    for (name, value) in fields.iter().filter(|(name, _)| *name != "k") {
+        text.push_str(&format!("  {name:<10} {}\n", format::wrap_text(&about(value), 13, 13)));
+    }
+    Some(text)
+}

@@ -1,0 +1,430 @@
+//! The `squall init` command, which sets up a project.
+//!
+//! By default it writes a scenario, the scenario schema, a `.gitignore` entry and
+//! optionally a GitHub workflow. `--openraft` and `--raft-rs` add an example application with
+//! simulation tests, `--system` adds a crate with an adapter template, and
+//! `--histories` writes only a workflow that checks recorded histories. On a terminal, it asks
+//! interactively if none of these flags is given.
+//!
+//! Existing files are never overwritten. If any of them differs from its template, nothing is
+//! written.
+
+use std::io::{BufRead, IsTerminal, Write};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{fs, io};
+
+use clap::{ArgGroup, Args};
+
+use crate::cli::output::{Color, CommandError, Style};
+use crate::cli::{exit, format, output, registry, saved_runs};
+
+/// The opening question of interactive `squall init`, which offers five numbered choices.
+const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \
+     implementation, in Rust\n  3  histories recorded by your own tests, in any language\n  4  an \
+     application on openraft\n  5  an application on raft-rs";
+
+/// Arguments of `squall init`.
+#[derive(Clone, Debug, Default, Args)]
+#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "system", "histories"]))]
+pub(crate) struct InitArgs {
+    /// The project directory. Defaults to the current directory. With --system, defaults to a new
+    /// directory named after the crate.
+    #[arg(value_name = "DIR")]
+    directory: Option<PathBuf>,
+    /// Also create an openraft application with its own storage and state machine, and simulation
+    /// tests for it.
+    #[arg(long)]
+    openraft: bool,
+    /// Also create a raft-rs application on tokio with its own storage and `Ready` loop, and
+    /// simulation tests for it.
+    #[arg(long)]
+    raft_rs: bool,
+    /// Also create a crate with this name, containing an adapter template for your Raft library and
+    /// a test.
+    #[arg(long, value_name = "NAME", value_parser = parse_crate_name)]
+    system: Option<String>,
+    /// Create a workflow that checks the histories recorded by your own tests, and an example
+    /// history.
+    #[arg(long)]
+    histories: bool,
+    /// The source of squall: a git URL, which the workflow pins to its current HEAD. A generated
+    /// crate also accepts a local path or a version. With --openraft and --raft-rs, defaults to the
+    /// source directory that this binary was built from.
+    #[arg(long, value_name = "SOURCE")]
+    squall: Option<String>,
+}
+
+const SCENARIO: &str = "scenarios/basic.toml";
+
+const WORKFLOW: &str = ".github/workflows/squall.yml";
+
+const EXAMPLE: &str = "histories/example.jsonl";
+
+/// The `.gitignore` entry for saved runs and sweeps.
+const IGNORED: &str = "/.squall";
+
+/// The placeholder crate name in the templates.
+const NAME: &str = "my-raft";
+
+type Files = Vec<(&'static str, String)>;
+
+/// The template for an example application: its manifest, and the path and contents of each other
+/// file.
+type Application = (&'static str, &'static [(&'static str, &'static str)]);
+
+macro_rules! application {
+    ($directory:literal: $($path:literal),+) => {
+        application!(@ $directory: $($path,)+ "src/lib.rs", "src/disk.rs", "examples/squall.rs",
+            "tests/simulation/main.rs", "tests/simulation/sut.rs")
+    };
+    (@ $directory:literal: $($path:literal),+) => {(
+        include_str!(concat!("init/", $directory, "/manifest.toml")),
+        &[$(($path, include_str!(concat!("init/", $directory, "/", $path)))),+],
+    )};
+}
+
+const OPENRAFT: Application = application!("openraft": "src/log_store.rs", "src/state_machine.rs");
+
+const RAFT_RS: Application = application!("raft-rs": "src/server.rs", "src/storage.rs");
+
+/// Runs `squall init`.
+pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
+    let args = prompt_if_interactive(args)?;
+    let named = args.system.as_ref().map(PathBuf::from);
+    let directory = args.directory.clone().or(named).unwrap_or_else(|| PathBuf::from("."));
+    let squall = args.squall.as_deref();
+    let mut files = match &args.system {
+        Some(name) => system_files(name, &dependency_source(squall, "kit")?),
+        None if args.openraft => application_files(OPENRAFT, squall)?,
+        None if args.raft_rs => application_files(RAFT_RS, squall)?,
+        None if args.histories => history_check_files(squall)?,
+        None => {
+            let text = include_str!("init/workflow.yml");
+            repository_files(squall.map(|address| workflow(text, address)).transpose()?)
+        }
+    };
+    files.retain(|(name, text)| {
+        fs::read(directory.join(name)).map_or(true, |there| there != text.as_bytes())
+    });
+    let there: Vec<&str> =
+        files.iter().map(|(name, _)| *name).filter(|name| directory.join(name).exists()).collect();
+    if !there.is_empty() {
+        let is = if there.len() == 1 { "is" } else { "are" };
+        let names = there.join(", ");
+        return Err(CommandError::bad_input(format!(
+            "{names} {is} already present with different contents; nothing was written"
+        )));
+    }
+    let mut text = write_all(&directory, &files, color)?;
+    let here = match directory == Path::new(".") {
+        true => String::new(),
+        false => format!("cd {} && ", format::quote_path(&directory)),
+    };
+    text.push_str(&match args.system {
+        Some(_) => {
+            format!(
+                "    next  {here}cargo test\n          then follow the numbered comments in \
+                 src/lib.rs\n"
+            )
+        }
+        None if args.openraft || args.raft_rs => {
+            format!("    next  {here}cargo test\n          then read tests/simulation/sut.rs\n")
+        }
+        None if args.histories => format!("    next  {here}squall check {EXAMPLE}\n"),
+        None if squall.is_some() => format!("    next  {here}squall run basic\n"),
+        None => format!(
+            "    next  {here}squall run basic\n      CI  squall init --squall \
+                 GIT_URL\n          adds a GitHub workflow that installs squall from that \
+                 repository\n"
+        ),
+    });
+    output::print_result(&text)?;
+    Ok(exit::PASS)
+}
+
+/// Writes the files and updates `.gitignore`. Returns the text to print, with one line per file.
+fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, CommandError> {
+    // Omit the `./` prefix for the current directory.
+    let shown = if directory == Path::new(".") { Path::new("") } else { directory };
+    let label = output::label("wrote", Style::Success, color.on_stdout());
+    let mut text = String::new();
+    for (name, content) in files {
+        let path = directory.join(name);
+        saved_runs::write_atomically(&path, |out| out.write_all(content.as_bytes()))?;
+        text.push_str(&format!("{label}  {}\n", shown.join(name).display()));
+    }
+    if add_to_gitignore(&directory.join(".gitignore"))? {
+        text.push_str(&format!(
+            "{label}  {} (added one line)\n",
+            shown.join(".gitignore").display()
+        ));
+    }
+    Ok(text)
+}
+
+fn repository_files(workflow: Option<String>) -> Files {
+    let schema = serde_json::to_string_pretty(&squall_scenario::scenario_schema(
+        registry::declared_options(),
+    ))
+    .expect("a JSON value is serializable");
+    let mut files = vec![
+        (SCENARIO, include_str!("init/scenario.toml").to_owned()),
+        ("scenarios/scenario.schema.json", schema + "\n"),
+    ];
+    files.extend(workflow.map(|text| (WORKFLOW, text)));
+    files
+}
+
+/// Returns the files for `--histories`. Fails if `--squall` is missing or invalid.
+fn history_check_files(squall: Option<&str>) -> Result<Files, CommandError> {
+    let address = squall.ok_or_else(|| {
+        CommandError::bad_input(
+            "missing --squall <SOURCE>: the git URL that the workflow installs squall from",
+        )
+    })?;
+    let workflow = workflow(include_str!("init/check.yml"), address)?;
+    Ok(vec![(EXAMPLE, include_str!("init/example.jsonl").to_owned()), (WORKFLOW, workflow)])
+}
+
+/// Fills in a workflow template with a git URL and the revision of that repository's HEAD. Fails if
+/// the repository can't be reached.
+fn workflow(text: &str, address: &str) -> Result<String, CommandError> {
+    let bad = |reason: &str| {
+        CommandError::bad_input(format!(
+            "invalid --squall value `{address}`: {reason}; expected the URL of a git repository"
+        ))
+    };
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/@+%".contains(c);
+    if !address.contains("://") || !address.chars().all(is_plain) {
+        return Err(bad("not a URL"));
+    }
+    let mut git = Command::new("git");
+    git.args(["ls-remote", "--exit-code", "--", address, "HEAD"]).env("GIT_TERMINAL_PROMPT", "0");
+    let output = git.output().map_err(|error| bad(&format!("cannot run git: {error}")))?;
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let revision = stdout.split_whitespace().next().filter(|_| output.status.success());
+    let revision = revision.ok_or_else(|| bad("`git ls-remote` failed"))?;
+    Ok(text.replace("SOURCE", address).replace("REVISION", revision))
+}
+
+/// Returns the files for `--system`: the default ones, plus a crate named `name`.
+fn system_files(name: &str, [squall, kit]: &[String; 2]) -> Files {
+    let module = |name: &str| name.replace('-', "_");
+    let named = |text: &str| text.replace(NAME, name).replace(&module(NAME), &module(name));
+    let manifest = named(include_str!("init/system/manifest.toml"))
+        .replace("SDK_SOURCE", kit)
+        .replace("SOURCE", squall);
+    let mut files = repository_files(Some(include_str!("init/system/workflow.yml").to_owned()));
+    let one = "# Change this to 3 once your library can elect a leader.\nnodes = 1\n";
+    files[0].1 = files[0].1.replace("nodes = 3\n", one);
+    files.extend([
+        ("Cargo.toml", manifest),
+        ("src/lib.rs", named(include_str!("init/system/lib.rs"))),
+        ("src/main.rs", named(include_str!("init/system/main.rs"))),
+        ("tests/simulation.rs", named(include_str!("init/system/test.rs"))),
+    ]);
+    files
+}
+
+/// Returns the files for `--openraft` or `--raft-rs`: the default ones, plus the application.
+fn application_files(
+    (manifest, sources): Application,
+    squall: Option<&str>,
+) -> Result<Files, CommandError> {
+    let checkout = env!("CARGO_MANIFEST_DIR");
+    let squall = squall.or(Path::new(checkout).join("../../sdk").is_dir().then_some(checkout));
+    let [squall, assert] = dependency_source(squall, "assert")?;
+    let command = "cargo run --release --features cli --example squall --";
+    let workflow =
+        include_str!("init/system/workflow.yml").replace("cargo run --release --", command);
+    let mut files = repository_files(Some(workflow));
+    files.push(("Cargo.toml", manifest.replace("SDK_SOURCE", &assert).replace("SOURCE", &squall)));
+    // Squall's own test suite runs these tests too, and can afford fewer seeds.
+    let more_seeds = |text: &str| text.replace("SEEDS: u64 = 1;", "SEEDS: u64 = 10;");
+    files.extend(sources.iter().map(|(path, text)| (*path, more_seeds(text))));
+    Ok(files)
+}
+
+/// Returns the dependency sources, such as `git = "..."`, for `squall` and for the SDK crate in
+/// `crates/sdk/{sdk_crate}`.
+///
+/// There is no default source, because a guessed registry name could belong to an unrelated crate.
+fn dependency_source(text: Option<&str>, sdk_crate: &str) -> Result<[String; 2], CommandError> {
+    let text = text.ok_or_else(|| {
+        CommandError::bad_input("missing --squall <SOURCE>: a local path, a git URL or a version")
+    })?;
+    if text.contains("://") {
+        return Ok([(); 2].map(|()| format!("git = {text:?}")));
+    }
+    if text.starts_with(|c: char| c.is_ascii_digit() || "^=~".contains(c)) {
+        return Ok([(); 2].map(|()| format!("version = {text:?}")));
+    }
+    let path = Path::new(text);
+    let package =
+        [path.to_owned(), path.join("crates/tools/squall")].into_iter().find(|directory| {
+            let manifest = fs::read_to_string(directory.join("Cargo.toml")).unwrap_or_default();
+            manifest.contains("name = \"squall\"")
+        });
+    let package = package.and_then(|directory| directory.canonicalize().ok()).ok_or_else(|| {
+        CommandError::bad_input(format!(
+            "cannot find the squall crate in `{text}`; --squall expects a local path, a git URL \
+             or a version"
+        ))
+    })?;
+    let sdk = package.join("../../sdk").join(sdk_crate);
+    let sdk = sdk.canonicalize().unwrap_or(sdk);
+    Ok([package, sdk].map(|path| format!("path = {:?}", path.display().to_string())))
+}
+
+/// Validates the name of the new crate.
+fn parse_crate_name(text: &str) -> Result<String, String> {
+    let is_word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
+    let is_name = text.starts_with(|c: char| c.is_ascii_lowercase()) && text.chars().all(is_word);
+    let is_free = !["squall", "test", "core", "std", "alloc"].contains(&text);
+    match is_name && is_free {
+        true => Ok(text.to_owned()),
+        false => Err(
+            "expected a crate name that starts with a lowercase letter, contains only a-z, 0-9, \
+             `-` and `_`, and is not reserved"
+                .to_owned(),
+        ),
+    }
+}
+
+/// Adds Squall's output directory to the `.gitignore` file at `path`. Returns `false` if it was
+/// already listed.
+fn add_to_gitignore(path: &Path) -> Result<bool, CommandError> {
+    let old = match fs::read_to_string(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+        Err(error) => {
+            return Err(CommandError::environment(format!(
+                "cannot read {}: {error}",
+                path.display()
+            )));
+        }
+    };
+    if old.lines().any(|line| line.trim_matches('/') == IGNORED.trim_matches('/')) {
+        return Ok(false);
+    }
+    let gap = if old.is_empty() || old.ends_with('\n') { "" } else { "\n" };
+    let new = format!("{old}{gap}{IGNORED}\n");
+    saved_runs::write_atomically(path, |out| out.write_all(new.as_bytes()))?;
+    Ok(true)
+}
+
+/// Prompts for the arguments if none were given and the terminal is interactive. Otherwise, returns
+/// `args` unchanged.
+fn prompt_if_interactive(args: InitArgs) -> Result<InitArgs, CommandError> {
+    let has_template = args.openraft || args.raft_rs || args.system.is_some() || args.histories;
+    let has_flags = has_template || args.squall.is_some();
+    if has_flags || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(args);
+    }
+    let args = prompt(args, &mut io::stdin().lock(), &mut io::stderr())?;
+    output::eprint_line(&format!(
+        "\nEquivalent command: {} init{}\n",
+        registry::command_name(),
+        flags(&args)
+    ));
+    Ok(args)
+}
+
+fn prompt(
+    mut args: InitArgs,
+    input: &mut dyn BufRead,
+    output: &mut dyn Write,
+) -> Result<InitArgs, CommandError> {
+    let mut ask = |question: &str, check: &dyn Fn(&str) -> Result<(), String>| loop {
+        let mut line = String::new();
+        // A failure to show the prompt is harmless; end of input is handled below.
+        let _ = write!(output, "{question}: ").and_then(|()| output.flush());
+        if input.read_line(&mut line).unwrap_or_default() == 0 {
+            return Err(CommandError::bad_input("unexpected end of input; nothing was written"));
+        }
+        match check(line.trim()) {
+            Ok(()) => return Ok(line.trim().to_owned()),
+            Err(reason) => _ = writeln!(output, "{}", format::wrap_text(&reason, 0, 2)),
+        }
+    };
+    let message_of = |error: CommandError| error.message;
+    let is_subject = |text: &str| match ["1", "2", "3", "4", "5"].contains(&text) {
+        true => Ok(()),
+        false => Err("Enter a number from 1 to 5.".to_owned()),
+    };
+    let is_repository = |text: &str| workflow("", text).map(drop).map_err(message_of);
+    let is_source = |text: &str| dependency_source(Some(text), "kit").map(drop).map_err(message_of);
+    let source_question = "Source of the squall dependency (local path, git URL or version)";
+    match &*ask(&format!("{FIRST_PROMPT}\n1 to 5"), &is_subject)? {
+        "2" => {
+            let is_name = |text: &str| match text {
+                "" => Ok(()),
+                name => parse_crate_name(name).map(drop),
+            };
+            let name = ask(&format!("Name of the new crate [{NAME}]"), &is_name)?;
+            args.system = Some(if name.is_empty() { NAME.to_owned() } else { name });
+            args.squall = Some(ask(source_question, &is_source)?);
+        }
+        choice @ ("4" | "5") => {
+            (args.openraft, args.raft_rs) = (choice == "4", choice == "5");
+            args.squall = Some(ask(source_question, &is_source)?);
+        }
+        "3" => {
+            args.histories = true;
+            args.squall = Some(ask("Git URL that CI installs squall from", &is_repository)?);
+        }
+        _ => {
+            let question = "Git URL that CI installs squall from [leave empty for no CI]";
+            let address = ask(question, &|text| match text {
+                "" => Ok(()),
+                address => is_repository(address),
+            })?;
+            args.squall = Some(address).filter(|address| !address.is_empty());
+        }
+    }
+    Ok(args)
+}
+
+/// Returns the command-line flags that are equivalent to `args`.
+fn flags(args: &InitArgs) -> String {
+    let named = |flag: &str, value: &Option<String>| {
+        value
+            .as_ref()
+            .map_or(String::new(), |value| format!(" --{flag} {}", format::shell_quote(value)))
+    };
+    let switches = [
+        (args.openraft, " --openraft"),
+        (args.raft_rs, " --raft-rs"),
+        (args.histories, " --histories"),
+    ];
+    let switch = switches.into_iter().find(|(is_set, _)| *is_set).map_or("", |(_, flag)| flag);
+    let directory = args
+        .directory
+        .as_ref()
+        .map_or(String::new(), |directory| format!(" {}", format::quote_path(directory)));
+    named("system", &args.system) + switch + &named("squall", &args.squall) + &directory
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked(answers: &str) -> (Result<InitArgs, CommandError>, String) {
+        let mut printed = Vec::new();
+        let args = prompt(InitArgs::default(), &mut answers.as_bytes(), &mut printed);
+        (args, String::from_utf8(printed).expect("UTF-8"))
+    }
+
+    #[test]
+    fn answers_become_flags() {
+        assert_eq!(flags(&asked("1\n\n").0.expect("answered")), "");
+        let (args, printed) = asked("2\nMy Raft\noar-raft\n1.2\n");
+        assert_eq!(flags(&args.expect("answered")), " --system oar-raft --squall 1.2");
+        assert!(printed.contains("expected a crate name"), "{printed}");
+        assert_eq!(flags(&asked("5\n1.2\n").0.expect("answered")), " --raft-rs --squall 1.2");
+        let (args, printed) = asked("6\n3\nnowhere\n");
+        assert!(args.is_err_and(|error| error.message.contains("nothing was written")));
+        assert!(printed.contains("from 1 to 5") && printed.contains("not a URL"), "{printed}");
+    }
+}

@@ -1,0 +1,187 @@
+//! The `squall inspect` command, which queries a trace for events, cluster state and causes.
+
+use clap::Args as ClapArgs;
+use squall_report::lanes::DEFAULT_MAX_ROWS;
+use squall_report::why::{self, ExplainTarget};
+use squall_system::diagnostics::LogFilter;
+use squall_system::{MessageKind, Nanos};
+use squall_trace::logs::{EventOrLog, interleave};
+use squall_trace::text::{escape_controls, format_event_line, format_log_line};
+use squall_trace::{Checkpoint, Event, EventKind, Query, StateTable};
+
+use crate::cli::output::{self, Color, CommandError, Format};
+use crate::cli::{exit, logs, registry, saved_runs, traces};
+
+/// Arguments of `squall inspect`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct InspectArgs {
+    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
+    #[arg(value_name = "TARGET", required_unless_present = "why")]
+    pub(crate) target: Option<String>,
+    /// An event filter, such as 'k:raft node:n1 t:1s..2s'. Defaults to all events.
+    #[arg(value_name = "QUERY")]
+    pub(crate) query: Option<String>,
+    /// Show the state of every node at this simulated time, such as 1.4905s.
+    #[arg(long, value_name = "TIME", conflicts_with = "query")]
+    pub(crate) at: Option<String>,
+    /// Explain WHAT, with the events that led to it. WHAT is a violation's signature, an event
+    /// number, a fault (f3), a node (n2), a message (n1>n3#42), a log entry (n3@17) or an operation
+    /// (c2.5). Defaults to the first violation.
+    #[arg(
+        long,
+        value_name = "WHAT",
+        num_args = 0..=1,
+        default_missing_value = FIRST_VIOLATION,
+        conflicts_with_all = ["query", "at"]
+    )]
+    pub(crate) why: Option<String>,
+    /// With --why, don't shorten the lists of events.
+    #[arg(long, requires = "why")]
+    pub(crate) full: bool,
+    /// Draw one column per node, showing roles, elections and crashes over time. With a filter,
+    /// draw one row per matching event, with messages as arrows.
+    #[arg(long, conflicts_with_all = ["at", "why"])]
+    pub(crate) lanes: bool,
+    /// Rerun the trace and show the system's log records between the events: a level such as
+    /// `debug`, or a filter such as `info,raft=trace`. Defaults to the records stored in the trace.
+    #[arg(long, value_name = "LEVEL", conflicts_with_all = ["at", "why", "lanes"])]
+    #[arg(value_parser = logs::parse_filter)]
+    pub(crate) log: Option<LogFilter>,
+    /// Show the contents of every message that is sent.
+    #[arg(long, conflicts_with_all = ["at", "why", "lanes"])]
+    pub(crate) contents: bool,
+    /// Output format.
+    #[arg(long, default_value = "human")]
+    pub(crate) format: Format,
+    /// Maximum number of events to print. With --why, the limit applies to each list.
+    #[arg(long, value_name = "N")]
+    pub(crate) limit: Option<usize>,
+}
+
+/// The value of `--why` if none is given.
+const FIRST_VIOLATION: &str = "violation";
+
+/// Size of the output buffer.
+const CHUNK_BYTES: usize = 1 << 16;
+
+/// The minimum width of the column of sequence numbers.
+const SEQ_WIDTH: usize = 5;
+
+/// Runs `squall inspect` and returns its exit code.
+pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandError> {
+    // Validate the arguments first, because reading a large trace is slow.
+    let query =
+        Query::parse(args.query.as_deref().unwrap_or("")).map_err(CommandError::bad_input)?;
+    let at = args.at.as_deref().map(parse_time).transpose()?;
+    let (run, why) = match (args.target.as_deref(), args.why.as_deref()) {
+        (Some(run), why) => (run, why),
+        // In `inspect --why TARGET`, the flag has taken the target as its value.
+        (None, Some(run)) if run != FIRST_VIOLATION => (run, Some(FIRST_VIOLATION)),
+        (None, _) => {
+            return Err(CommandError::bad_input("missing <TARGET>: pass a trace, or `latest`"));
+        }
+    };
+    let target = why.map(ExplainTarget::parse).transpose().map_err(CommandError::bad_input)?;
+    let path = saved_runs::resolve(run)?;
+    let (events, records) = traces::read_with_logs(&path, args.log.as_ref(), color)?;
+    let limit = args.limit.unwrap_or(usize::MAX);
+    match (at, target) {
+        (Some(at), _) => output::print_result(&format_state(&events, at, args.format))?,
+        (None, Some(target)) => {
+            let rows = if args.full { limit } else { args.limit.unwrap_or(why::DEFAULT_MAX_ROWS) };
+            let explanation =
+                why::explain_failure(&events, &target).map_err(CommandError::bad_input)?;
+            output::print_result(&match args.format {
+                Format::Human => explanation.render(rows),
+                Format::Json => format!("{}\n", explanation.to_json()),
+            })?;
+        }
+        (None, None) if args.lanes => {
+            let wanted = args.query.as_ref().map(|_| &query);
+            let rows = args.limit.unwrap_or(DEFAULT_MAX_ROWS);
+            output::print_result(&squall_report::lanes::render_lanes(&events, wanted, rows))?;
+        }
+        (None, None) => {
+            let wanted = interleave(&events, &records).filter(|line| match line {
+                EventOrLog::Event(event) => query.matches(event),
+                EventOrLog::Log(record) => query.matches_log(record),
+            });
+            let mut wanted = wanted.take(limit).peekable();
+            if wanted.peek().is_none() {
+                let program = registry::command_name();
+                output::eprint_line(&format!(
+                    "no events match; see `{program} list events` for the kinds to use in \
+                         filters such as k:raft.role"
+                ));
+            }
+            list(wanted, args)?;
+        }
+    }
+    Ok(exit::PASS)
+}
+
+/// Prints one line per event or log record. An event's line starts with its sequence number, which
+/// `--why` and `replay --break-at` accept.
+fn list<'a>(
+    lines: impl Iterator<Item = EventOrLog<'a>>,
+    args: &InspectArgs,
+) -> Result<(), CommandError> {
+    let mut text = String::new();
+    for line in lines {
+        match (line, args.format) {
+            (EventOrLog::Event(event), Format::Human) => {
+                text += &format!("{:<SEQ_WIDTH$} {}", event.seq, format_event_line(event));
+                text.extend(contents(event, args.contents));
+            }
+            (EventOrLog::Event(event), Format::Json) => squall_trace::write_line(event, &mut text),
+            (EventOrLog::Log(record), Format::Human) => {
+                text += &format!("{:SEQ_WIDTH$} {}", "", format_log_line(record));
+            }
+            (EventOrLog::Log(record), Format::Json) => {
+                Checkpoint::from(record.clone()).write_line(&mut text);
+            }
+        }
+        text.push('\n');
+        if text.len() >= CHUNK_BYTES {
+            output::print_result(&text)?;
+            text.clear();
+        }
+    }
+    output::print_result(&text)
+}
+
+/// Returns the contents of a sent message, formatted as a suffix for its line.
+///
+/// Returns `None` if the standard Raft fields already describe the message, unless `always` is set.
+fn contents(event: &Event, always: bool) -> Option<String> {
+    let EventKind::Send { summary, contents: Some(contents), .. } = &event.kind else {
+        return None;
+    };
+    let is_shown = always || summary.kind == MessageKind::Other;
+    is_shown.then(|| format!("  {}", escape_controls(contents)))
+}
+
+/// Formats the state of every node after all events up to and including time `at`.
+fn format_state(events: &[Event], at: Nanos, format: Format) -> String {
+    let mut table = StateTable::new();
+    events.iter().take_while(|event| event.at <= at).for_each(|event| table.observe(event));
+    if format == Format::Human {
+        return table.render(at);
+    }
+    let last = events.iter().take_while(|event| event.at <= at).last();
+    let mut text = String::new();
+    for checkpoint in last.into_iter().flat_map(|last| table.checkpoints(last)) {
+        checkpoint.write_line(&mut text);
+        text.push('\n');
+    }
+    text
+}
+
+fn parse_time(text: &str) -> Result<Nanos, CommandError> {
+    let expected = || {
+        CommandError::bad_input(format!(
+            "invalid time `{text}`: expected a number and a unit, such as 1.4905s or 20ms"
+        ))
+    };
+    squall_trace::query::parse_duration(text).ok_or_else(expected)
+}

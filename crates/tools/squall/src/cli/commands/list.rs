@@ -1,0 +1,202 @@
+//! The `squall list` and `squall schema` commands.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use clap::ValueEnum;
+use squall_trace::{CoveragePoint, EventKind};
+
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::{built_in, exit, find, format, keys, registry};
+use crate::lookup;
+
+/// The topics of `squall list`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum ListTopic {
+    /// Built-in scenarios, and those in ./scenarios and ./scenarios/known.
+    Scenarios,
+    /// Scenario keys, with their defaults and ranges.
+    Keys,
+    /// The checks applied to every run.
+    Checks,
+    /// The faults that a scenario can inject.
+    Faults,
+    /// Coverage points: rare cluster states that a thorough sweep should reach.
+    Coverage,
+    /// Known bugs that can be injected with --inject-bug.
+    Bugs,
+    /// Trace event kinds, for filters such as `inspect TRACE 'k:KIND'`.
+    Events,
+    /// The Raft events that an adapter can report, and the checks that use each one.
+    RaftEvents,
+    /// Data types that clients can operate on, for `workload.model` and `check --model`.
+    Models,
+    /// The systems under test that this binary includes.
+    Systems,
+}
+
+/// The file formats that `squall schema` can describe.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum SchemaFormat {
+    /// A scenario file.
+    Scenario,
+    /// A case file.
+    Case,
+    /// One line of a trace.
+    Trace,
+    /// The JSON summary of a sweep.
+    Summary,
+    /// One line of the subprocess protocol.
+    Protocol,
+}
+
+/// Runs `squall list`.
+pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
+    let text = match what {
+        ListTopic::Scenarios => scenarios(color),
+        ListTopic::Keys => keys::list_keys(),
+        ListTopic::Checks => rows(squall_simulator::all_checks()),
+        ListTopic::Faults => faults(),
+        ListTopic::Coverage => {
+            rows(CoveragePoint::ALL.iter().map(|point| (point.name(), point.description())))
+        }
+        ListTopic::Bugs => bugs(),
+        ListTopic::RaftEvents => raft_events(),
+        ListTopic::Events => rows(EventKind::all()),
+        ListTopic::Models => {
+            rows(registry::models().into_iter().map(|model| (model.name(), model.description())))
+        }
+        ListTopic::Systems => rows(registry::names_and_versions()),
+    };
+    output::print_result(&text)?;
+    Ok(exit::PASS)
+}
+
+/// Formats names and their descriptions in two columns.
+fn rows(items: impl IntoIterator<Item = (impl Display, impl Display)>) -> String {
+    items.into_iter().map(|(name, about)| format!("{name:<32} {about}\n")).collect()
+}
+
+fn faults() -> String {
+    let mut items = Vec::new();
+    for fault in squall_scenario::FAULTS {
+        let only = if fault.supports_swarm { "" } else { " (scripted only)" };
+        items.push((fault.name.to_owned(), format!("{}{only}", fault.description)));
+        if fault.name == "disk" {
+            let kinds = squall_scenario::DiskFaultKind::ALL.iter();
+            items.extend(
+                kinds.map(|kind| (format!("  {}", kind.name()), kind.description().to_string())),
+            );
+        }
+    }
+    rows(items)
+}
+
+fn bugs() -> String {
+    let mut items = Vec::new();
+    for (bug, sut_flag) in registry::injected_bugs() {
+        items.push((bug.id, bug.description.to_owned()));
+        items.push((
+            "",
+            format!("seen in: {}; detected as: {}", bug.origin, bug.expected.join(", ")),
+        ));
+        if !sut_flag.is_empty() {
+            items.push(("", format!("requires{sut_flag}")));
+        }
+    }
+    rows(items)
+}
+
+/// Formats the output of `squall list raft-events`.
+///
+/// It lists each Raft event with the checks that use it, the checks that need no Raft events, and
+/// the order in which a node must report events within one step.
+fn raft_events() -> String {
+    let about: BTreeMap<&str, String> = EventKind::all().collect();
+    let exercised: Vec<(&str, Vec<&str>)> = squall_checker::checks_by_raft_event().collect();
+    let mut text = String::new();
+    for (name, checks) in &exercised {
+        let checks = if checks.is_empty() { "no check".to_owned() } else { checks.join(", ") };
+        text.push_str(&format!("{name:<32} {}\n", about[name]));
+        text.push_str(&format!("{:<32} used by {}\n", "", format::wrap_text(&checks, 39, 39)));
+    }
+    let is_free = |check: &&str| !exercised.iter().any(|(_, checks)| checks.contains(check));
+    let free: Vec<&str> =
+        squall_simulator::all_checks().map(|(name, _)| name).filter(is_free).collect();
+    let free = format::wrap_text(&free.join(", "), 33, 33);
+    text.push_str(&format!("{:<32} {free}\n", "(checks that need no events)"));
+    let order =
+        squall_checker::RAFT_EVENT_ORDER.iter().map(|(first, then)| format!("{first} < {then}"));
+    let order = format::wrap_text(&order.collect::<Vec<_>>().join(", "), 33, 33);
+    text.push_str(&format!(
+        "{:<32} Recovered < all others, {order}\n",
+        "(required order within a step)"
+    ));
+    text
+}
+
+/// The built-in scenarios by topic. Any that are missing here are listed under "Other".
+const SCENARIO_TOPICS: [(&str, &str); 8] = [
+    ("Start here", "steady crashes partitions chaos swarm"),
+    ("Network", "network-storm partial-partitions"),
+    (
+        "Processes and disks",
+        "process-faults recovery-times crash-points disk-storm lost-nodes upgrades",
+    ),
+    ("Snapshots", "snapshot-storm conflicting-snapshots"),
+    ("Membership", "membership membership-storm grow-and-shrink single-node cluster-sizes"),
+    ("Reads and clocks", "follower-reads lease-reads clock-storm"),
+    ("Workloads", "boundary-values data-types overload no-retries"),
+    ("Expected to fail", "lying-disk raftexample"),
+];
+
+/// Lists the built-in scenarios by topic, followed by the local ones. A local file is omitted if it
+/// is identical to the built-in scenario of the same name, as in a checkout of Squall itself.
+fn scenarios(color: Color) -> String {
+    let mut local = lookup::local_scenario_files();
+    local.retain(|file| {
+        let built_in = built_in::source_text(&lookup::stem(file)).map(str::as_bytes);
+        built_in.is_none() || lookup::read(file).ok().as_deref() != built_in
+    });
+    let row = |name: &str, about: &str| format!("  {name:<21} {}\n", format::one_line(about));
+    let built_in_row = |name: &str| {
+        let about = match local.iter().find(|file| lookup::stem(file) == name) {
+            Some(file) => format!("(shadowed by {})", file.display()),
+            None => find::built_in(name, &[], color)
+                .map_or_else(|_| "not supported by this binary".to_owned(), |s| s.description),
+        };
+        row(name, &about)
+    };
+    let mut sections: Vec<(&str, String)> = SCENARIO_TOPICS
+        .iter()
+        .map(|(title, names)| (*title, names.split(' ').map(built_in_row).collect()))
+        .collect();
+    let has_topic =
+        |name: &&str| SCENARIO_TOPICS.iter().any(|t| t.1.split(' ').any(|n| n == *name));
+    let others = built_in::ALL.iter().map(|(name, _)| *name).filter(|name| !has_topic(name));
+    sections.push(("Other", others.map(built_in_row).collect()));
+    let local_rows = local.iter().map(|file| {
+        let about = match find::load_scenario(&file.display().to_string(), &[], color) {
+            Ok(scenario) => scenario.description,
+            Err(_) => format!("invalid; for details, use `squall run {}`", file.display()),
+        };
+        row(&lookup::stem(file), &about)
+    });
+    sections.push(("In this directory", local_rows.collect()));
+    sections.retain(|(_, rows)| !rows.is_empty());
+    sections.iter().map(|(title, rows)| format!("{title}:\n{rows}")).collect::<Vec<_>>().join("\n")
+}
+
+/// Runs `squall schema`.
+pub(crate) fn schema(what: SchemaFormat) -> Result<u8, CommandError> {
+    let schema = match what {
+        SchemaFormat::Scenario => squall_scenario::scenario_schema(registry::declared_options()),
+        SchemaFormat::Case => squall_scenario::case_schema(registry::declared_options()),
+        SchemaFormat::Trace => squall_trace::trace_schema(),
+        SchemaFormat::Summary => squall_sweep::summary_schema(),
+        SchemaFormat::Protocol => squall_subprocess::protocol_schema(),
+    };
+    let text = serde_json::to_string_pretty(&schema).expect("a JSON value is serializable");
+    output::print_result(&format!("{text}\n"))?;
+    Ok(exit::PASS)
+}

@@ -1,0 +1,282 @@
+//! The `squall replay` command.
+//!
+//! A trace is rerun from its header and compared event by event, with four possible results:
+//!
+//! - The events are identical, so the recorded verdict is confirmed.
+//! - The events differ, the recorded signature no longer occurs, and this build is deterministic.
+//!   The failure is reported as no longer reproducing.
+//! - The events differ because a panic has moved to another line. The failure is confirmed.
+//! - The events differ in any other way. This is reported as nondeterminism, with the first
+//!   difference.
+//!
+//! A case is run and compared only with its expected verdict.
+
+use std::path::Path;
+
+use clap::Args as ClapArgs;
+use serde_json::json;
+use squall_scenario::{Case, ExpectedCaseVerdict};
+use squall_simulator::RunReport;
+use squall_trace::{TraceHeader, Verdict};
+
+use crate::cli::args::OutputArgs;
+use crate::cli::breakpoint::Breakpoint;
+use crate::cli::case::CaseOutcome;
+use crate::cli::logs::{self, LogArgs};
+use crate::cli::output::{Color, CommandError, Format, Style, detail};
+use crate::cli::traces::{RecordedRun, ReplayResult};
+use crate::cli::{case, exit, find, format, output, record, registry, saved_runs, traces};
+
+/// Arguments of `squall replay`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct ReplayArgs {
+    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
+    #[arg(value_name = "TARGET")]
+    target: String,
+    /// Under gdb or lldb, stop just before a node handles or produces the event with this number.
+    #[arg(long, value_name = "SEQ")]
+    break_at: Option<u64>,
+    #[command(flatten)]
+    log: LogArgs,
+    #[command(flatten)]
+    output: OutputArgs,
+}
+
+impl ReplayArgs {
+    /// Calls `run` with the requested log output and breakpoint.
+    fn debug<T>(
+        &self,
+        header: impl FnOnce() -> TraceHeader,
+        run: impl FnOnce() -> Result<T, CommandError>,
+    ) -> Result<T, CommandError> {
+        self.log.activate()?;
+        match self.break_at {
+            Some(seq) => Breakpoint::session(&header(), seq)?.scope(|| logs::printing(run)),
+            None => logs::printing(run),
+        }
+    }
+
+    /// Prints the opening status line, unless `--quiet` was given.
+    fn announce(&self, scenario: &str, seed: u64, more: &str, color: Color) {
+        if !self.output.quiet {
+            let label = output::label("replay", Style::Plain, color.on_stderr());
+            output::eprint_line(&format!("{label}  {scenario}  seed {seed}  {more}"));
+        }
+    }
+}
+
+/// Runs `squall replay` and returns its exit code.
+pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError> {
+    let path = saved_runs::resolve(&args.target)?;
+    if find::is_case(&path)? {
+        return replay_case(args, &path, color);
+    }
+    let recorded = traces::read(&path)?;
+    let (name, seed) = (&recorded.plan.scenario.name, recorded.plan.seed);
+    args.announce(
+        name,
+        seed,
+        &format::format_count(recorded.footer.events, "event", "events"),
+        color,
+    );
+    let header = || record::trace_header(&recorded.plan, &recorded.header.overrides);
+    let result = args.debug(header, || traces::compare(&recorded))?;
+    logs::print_backtrace(&result.report);
+    output::print_result(&match args.output.result.format {
+        Format::Human => result.to_text(color.on_stdout()),
+        Format::Json => result.to_json(&path),
+    })?;
+    Ok(result.code)
+}
+
+impl ReplayResult<'_> {
+    fn to_text(&self, color: bool) -> String {
+        let ReplayResult { code, recorded, report, difference } = self;
+        let was = recorded.footer.signature.as_deref().unwrap_or(&recorded.footer.verdict);
+        let Some(difference) = difference else {
+            let name = match &report.verdict {
+                Verdict::Pass => String::new(),
+                Verdict::Fail(_) => format!("{was}  same signature, "),
+                Verdict::Unknown(_) => format!("{was}  "),
+            };
+            let label = output::verdict(&report.verdict, color);
+            let hash = squall_trace::format_hash(report.hash);
+            return format!("{label}  {name}same events, same hash {hash}\n");
+        };
+        let (now, built) = (case::verdict_label(report), describe_build_change(recorded));
+        let TraceHeader { name, seed, overrides, .. } = &recorded.header;
+        let again = detail("reproduce", &registry::reproduce_command(name, *seed, overrides));
+        if *code == exit::FAIL {
+            let label = output::verdict(&report.verdict, color);
+            return format!(
+                "{label}  {now}  the panic is now at a different source location; it was \
+                 recorded as {was}\n"
+            );
+        }
+        if *code == exit::NOT_REPRODUCED {
+            return format!(
+                "{}  does not reproduce: expected {was}, but the verdict is now \
+                     {now}\n          {built}; first difference at event {} (sim {})\n{again}",
+                output::label("NO-REPRO", Style::Warning, color),
+                difference.seq,
+                squall_trace::text::format_time(difference.at),
+            );
+        }
+        let head = difference.to_text(color);
+        format!("{head}          the verdict was {was} and is now {now}; {built}\n{again}")
+    }
+
+    fn to_json(&self, path: &Path) -> String {
+        let ReplayResult { code, recorded: RecordedRun { header, footer, .. }, .. } = self;
+        let line = json!({
+            "type": "replay",
+            "v": "1.0",
+            "squall": crate::VERSION,
+            "trace": path.display().to_string(),
+            "scenario": header.name,
+            "seed": header.seed,
+            "exit": code,
+            "same": self.difference.is_none(),
+            "diverged": self.difference,
+            "recorded": {
+                "verdict": footer.verdict,
+                "sig": footer.signature,
+                "hash": format!("{:016x}", footer.hash),
+            },
+            "now": report_json(&self.report),
+        });
+        format!("{line}\n")
+    }
+}
+
+/// Returns a run's verdict, signature and hash as JSON.
+fn report_json(report: &RunReport) -> serde_json::Value {
+    json!({
+        "verdict": report.verdict.name(),
+        "sig": report.verdict.signature(),
+        "hash": format!("{:016x}", report.hash),
+    })
+}
+
+/// Describes how the build that recorded the trace differs from the current one.
+fn describe_build_change(recorded: &RecordedRun) -> String {
+    let then = &recorded.header.build;
+    let now = record::build_info(&recorded.plan.scenario);
+    let parts = |build: &squall_trace::BuildInfo| {
+        let squall_trace::BuildInfo {
+            squall,
+            profile,
+            system,
+            system_version,
+            target,
+            rustc,
+            lock,
+        } = build;
+        [
+            format!("squall {squall} {profile}"),
+            format!("{system} {system_version}"),
+            format!("rustc {rustc}"),
+            target.clone(),
+            format!("Cargo.lock {lock}"),
+        ]
+    };
+    let pairs = parts(then).into_iter().zip(parts(&now));
+    let (then, now): (Vec<_>, Vec<_>) = pairs.filter(|(then, now)| then != now).unzip();
+    match then.is_empty() {
+        true => "the recorded versions match this build".to_owned(),
+        false => format!("recorded with {}, now {}", then.join(", "), now.join(", ")),
+    }
+}
+
+/// Runs a case and prints the result. A failure produces exit code 100 even if the case expects it.
+fn replay_case(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, CommandError> {
+    let case = find::load_case(path, &[], color)?;
+    args.announce(&case.scenario.name, case.seed, &case.title, color);
+    let header =
+        || record::trace_header(&squall_simulator::build_plan(&case.scenario, case.seed), &[]);
+    let (mut outcome, report) = args.debug(header, || case::run(&case))?;
+    logs::print_backtrace(&report);
+    let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
+    if outcome == CaseOutcome::NotReproduced
+        && traces::has_panic_moved(case.expect.signature(), events, &report)
+    {
+        outcome = CaseOutcome::AsExpected;
+    }
+    let code = match (outcome, &report.verdict) {
+        (CaseOutcome::AsExpected, Verdict::Fail(_)) => exit::FAIL,
+        _ => outcome.exit_code(),
+    };
+    output::print_result(&match args.output.result.format {
+        Format::Human => render_text(&case, outcome, &report, color.on_stdout()),
+        Format::Json => json_line(&case, (code, outcome), &report, path),
+    })?;
+    Ok(code)
+}
+
+fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: bool) -> String {
+    let (expect, now) = (case::format_expectation(&case.expect), case::verdict_label(report));
+    let moved = case::hash_change_note(case, report);
+    let hash = squall_trace::format_hash(report.hash);
+    let same = match (&case.recorded, moved.is_empty()) {
+        (Some(_), true) => format!("same hash {hash}"),
+        _ => format!("hash {hash}{moved}"),
+    };
+    let (word, style, text) = match (outcome, &case.expect) {
+        (CaseOutcome::AsExpected | CaseOutcome::Drifted, ExpectedCaseVerdict::Pass { .. }) => {
+            ("PASS", Style::Success, format!("as expected, {same}"))
+        }
+        (
+            CaseOutcome::AsExpected | CaseOutcome::Drifted,
+            ExpectedCaseVerdict::Fail { signature },
+        ) => ("FAIL", Style::Failure, format!("{signature}  as expected, {same}")),
+        (CaseOutcome::NotReproduced, _) => {
+            let text =
+                format!("does not reproduce: expected {expect}, but the verdict is now {now}");
+            ("NO-REPRO", Style::Warning, format!("{text}\n          {same}"))
+        }
+        (CaseOutcome::Failed, _) => {
+            ("FAIL", Style::Failure, format!("{now}  expected pass, {same}"))
+        }
+        (CaseOutcome::NotReached, _) => {
+            let unreached = case::unreached_guards(case, report).join(", ");
+            let text = format!("the case passes, but no longer reaches {unreached}");
+            (
+                "VACUOUS",
+                Style::Warning,
+                format!("{}\n          {same}", format::wrap_text(&text, 10, 10)),
+            )
+        }
+        (CaseOutcome::Unknown, _) => {
+            ("UNKNOWN", Style::Warning, format!("expected {expect}, {same}"))
+        }
+        (CaseOutcome::Nondeterministic, _) => {
+            let text = format!("a fresh process produced different events; expected {expect}");
+            ("NONDET", Style::Failure, text)
+        }
+    };
+    format!("{}  {text}\n", output::label(word, style, color))
+}
+
+fn json_line(
+    case: &Case,
+    (code, outcome): (u8, CaseOutcome),
+    report: &RunReport,
+    path: &Path,
+) -> String {
+    let recorded = case.recorded.as_ref();
+    let line = json!({
+        "type": "replay",
+        "v": "1.0",
+        "squall": crate::VERSION,
+        "case": path.display().to_string(),
+        "scenario": case.scenario.name,
+        "seed": case.seed,
+        "exit": code,
+        "outcome": outcome.name(),
+        "unreached": case::unreached_guards(case, report),
+        "expect": { "verdict": case.expect.name(), "sig": case.expect.signature() },
+        "recorded": recorded.map(|r| json!({ "hash": r.hash, "events": r.events })),
+        "now": report_json(report),
+    });
+    format!("{line}\n")
+}

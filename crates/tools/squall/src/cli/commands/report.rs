@@ -1,0 +1,85 @@
+//! The `squall report` command, which writes an HTML report for a run or a history.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::Args as ClapArgs;
+use squall_history::formats::{FormatHints, HistoryFormat, detect_format};
+use squall_history::linearizability::{DetailedVerdict, linearizations};
+use squall_report::ReportInput;
+use squall_system::diagnostics::LogFilter;
+
+use crate::cli::history::{self, HistoryArgs};
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::{destination, exit, html, logs, record, saved_runs};
+
+/// Arguments of `squall report`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct ReportArgs {
+    /// A trace, case or history file, a run directory, a run ID prefix, or `latest`.
+    #[arg(value_name = "TARGET")]
+    target: String,
+    /// The output file, or `-` for stdout. Defaults to report.html, which is written next to the trace for a run in
+    /// .squall/runs, and to the current directory otherwise.
+    #[arg(short, long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Rerun the trace and include the system's log records: a level such as `debug`, or a filter
+    /// such as `info,raft=trace`. Defaults to the records stored in the trace.
+    #[arg(long, value_name = "LEVEL")]
+    #[arg(value_parser = logs::parse_filter)]
+    log: Option<LogFilter>,
+    #[command(flatten)]
+    history: HistoryArgs,
+}
+
+/// Runs `squall report` and prints the path of the report.
+pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError> {
+    let (path, bytes) = history::read_within(&args.target, &args.history)?;
+    let name = path.display().to_string();
+    let is_case = squall_scenario::is_case_file(&name, &bytes);
+    let hints = args.history.hints();
+    // With history options, a trace is shown as the history that `squall check` would see.
+    let is_plain = matches!(hints, FormatHints { model: None, initial: None, keyed: None, .. });
+    let format = hints.format.or_else(|| detect_format(&bytes).ok());
+    let subject = if is_case && hints == FormatHints::default() {
+        record::set_log_filter(args.log.as_ref());
+        html::from_case(&path, &bytes, color)?
+    } else if is_plain && format == Some(HistoryFormat::Trace) {
+        html::from_trace(&*bytes, &path, args.log.as_ref())?
+    } else {
+        from_history(&path, &bytes, &args.history)?
+    };
+    let sibling = path.parent().filter(|directory| directory.starts_with(saved_runs::DIRECTORY));
+    let sibling = sibling.map_or(PathBuf::from(html::PAGE), |directory| directory.join(html::PAGE));
+    let file = args.out.as_ref().unwrap_or(&sibling);
+    destination::prepare_output_path(&[Some(file)], &[Some(&path)])?;
+    saved_runs::write_atomically(file, |out| squall_report::write_report(&subject, out))?;
+    if !destination::is_stdio(file) {
+        output::print_result(&format!("{}\n", file.display()))?;
+    }
+    Ok(exit::PASS)
+}
+
+/// Checks a history, and finds the linearization points to draw.
+fn from_history(
+    path: &Path,
+    bytes: &[u8],
+    args: &HistoryArgs,
+) -> Result<ReportInput, CommandError> {
+    /// The time limit for finding linearization points. It is short because the points are only an
+    /// illustration.
+    const MAX_ORDER_TIME: Duration = Duration::from_secs(10);
+    let found = history::parse(path, bytes, &args.hints(), args.effort.input_limit())?;
+    history::print_warnings(&found);
+    let effort = args.effort.after_reading(bytes);
+    let verdict = history::check_history(&found, effort);
+    let started = Instant::now();
+    let orders = match verdict {
+        DetailedVerdict::Unknown(_) => Vec::new(),
+        _ => linearizations(&found.history, effort.search_limits(&found.history), &mut |_, _| {
+            started.elapsed() < effort.check_limit.min(MAX_ORDER_TIME)
+        }),
+    };
+    let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
+    Ok(ReportInput::from_history(&name, &found, verdict, orders))
+}

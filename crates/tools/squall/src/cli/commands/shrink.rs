@@ -1,0 +1,62 @@
+//! The `squall shrink` command, which minimizes a failing run to a small, readable case.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args as ClapArgs;
+
+use crate::cli::args::OutputArgs;
+use crate::cli::output::{Color, CommandError, Format};
+use crate::cli::signals::Signals;
+
+use crate::cli::shrinking::{Budget, SHRUNK_CASE_FILE};
+use crate::cli::{destination, exit, output, saved_runs, shrinking};
+
+/// Arguments of `squall shrink`.
+#[derive(Debug, ClapArgs)]
+pub(crate) struct ShrinkArgs {
+    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
+    #[arg(value_name = "TARGET")]
+    pub(crate) target: String,
+    /// The output case file, or `-` for stdout. Defaults to shrunk.case.toml next to the trace.
+    #[arg(short, long, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+    /// Stop after simulating this many events, such as 500k or 100M, and keep the smallest case
+    /// found. A duration such as 30s limits the wall-clock time instead, which makes the result
+    /// depend on the machine. [default: 8M, for at most 5 minutes]
+    #[arg(long, value_name = "EVENTS", value_parser = shrinking::parse_budget)]
+    pub(crate) budget: Option<Budget>,
+    #[command(flatten)]
+    pub(crate) output: OutputArgs,
+}
+
+/// Runs `squall shrink` and returns its exit code.
+pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError> {
+    let signals = Signals::listen().map_err(CommandError::environment)?;
+    let source = saved_runs::resolve(&args.target)?;
+    let path = args.out.clone().unwrap_or_else(|| default_output_path(&source));
+    destination::prepare_output_path(&[Some(&path)], &[Some(&source)])?;
+    let quiet = args.output.quiet;
+    let result = shrinking::shrink_and_save(
+        &source,
+        path,
+        args.budget.unwrap_or_default(),
+        &signals,
+        quiet,
+        color,
+    )?;
+    let text = match args.output.result.format {
+        Format::Human => shrinking::render_text(&result, color.on_stdout()),
+        Format::Json => format!("{}\n", shrinking::to_json(&result)),
+    };
+    output::print_result(&text)?;
+    Ok(signals.exit_code().unwrap_or(exit::PASS))
+}
+
+/// Returns the default output path, which is next to the source trace or case.
+fn default_output_path(source: &Path) -> PathBuf {
+    let name = source.file_name().unwrap_or_default().to_string_lossy();
+    match name.strip_suffix(".case.toml") {
+        Some(stem) => source.with_file_name(format!("{stem}-shrunk.case.toml")),
+        None => source.with_file_name(SHRUNK_CASE_FILE),
+    }
+}

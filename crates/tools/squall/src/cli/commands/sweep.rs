@@ -1,0 +1,311 @@
+//! The `squall sweep` command, which runs many seeds on a pool of worker processes.
+//!
+//! A sweep plan divides the seeds into batches, called chunks. The results of each chunk are saved
+//! as soon as it completes, so rerunning an interrupted sweep resumes it. A sweep on one machine is
+//! simply shard 1 of 1, and uses the same code as a distributed one.
+
+mod args;
+mod merge;
+mod plan;
+mod progress;
+mod reports;
+mod result;
+mod store;
+mod traces;
+mod worker;
+
+use std::path::Path;
+use std::sync::mpsc::RecvTimeoutError;
+use std::time::{Duration, Instant};
+
+use squall_sweep::stop_condition::{StopCondition, StopReason};
+use squall_sweep::{ChunkRecord, ChunkSpec, RecordSet, Shard, SweepPlan};
+
+pub(crate) use args::{MergeArgs, PlanArgs, SweepArgs, SweepStatusArgs};
+pub(crate) use merge::{merge, status};
+pub(crate) use plan::write as plan;
+pub(crate) use worker::worker;
+
+use crate::cli::output::{self, Color, CommandError, Format, Style};
+use crate::cli::signals::Signals;
+use crate::cli::{format, registry, saved_runs, supervisor};
+use args::ShardArg;
+use progress::SweepProgress;
+use squall_sweep::workers::{CrashRecord, PoolEvent, WorkerPool};
+use store::ResultsDir;
+
+/// How long workers may keep running their current batch of seeds after SIGINT or SIGTERM, before
+/// they are killed.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// The interval between progress updates and deadline checks.
+const TICK: Duration = Duration::from_millis(100);
+
+/// Tells the worker pool how to start this binary as a worker.
+const WORKERS: squall_sweep::workers::WorkerLauncher = squall_sweep::workers::WorkerLauncher {
+    command: supervisor::new_process,
+    knobs: |scenario, seed| {
+        squall_sweep::enabled_knobs(&squall_simulator::build_plan(scenario, seed))
+    },
+};
+
+/// Runs `squall sweep` and returns its exit code.
+pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> {
+    let signals = Signals::listen().map_err(CommandError::environment)?;
+    let (plan, words) = match &args.plan {
+        Some(path) => {
+            let plan = store::read_plan_file(path)?;
+            check_same_build(&plan)?;
+            let words = format!("plan {}, {} runs", plan.plan, plan.run_count());
+            (plan, words)
+        }
+        None => {
+            let new = plan::plan(&args.what, color)?;
+            let words = new.describe();
+            (new.plan, words)
+        }
+    };
+    args.reports.check(&plan)?;
+    let shard = shard(args)?;
+    if shard.count() > 1 && args.plan.is_none() && args.what.has_random_seed() {
+        return Err(CommandError::bad_input(
+            "a sharded sweep needs the same seeds in every shard; pass --seed, --seeds A..B or \
+             --plan",
+        ));
+    }
+    let mut inputs = args.what.input_files();
+    inputs.extend(args.plan.clone());
+    inputs.extend(args.out.iter().map(|directory| directory.join(store::PLAN_FILE)));
+    args.reports.prepare_outputs(args.out.as_deref(), &inputs)?;
+    let jobs = jobs(args);
+    if args.result.format == Format::Json {
+        output::print_result(&result::start_json_line(&plan, shard, jobs))?;
+    }
+    output::eprint_line(&banner(&plan, &words, shard, jobs, color));
+    let sink = RecordSink::open(args, &plan)?;
+    let mut set = RecordSet::new(&plan);
+    args.reports.apply_baseline(&mut set)?;
+    sink.load(&mut set)?;
+    let mut stop = StopCondition::new(args.signatures_max(), shard.chunks(&plan), &set);
+    let journal = sink.crash_record(shard);
+    let pool = WorkerPool::start(WORKERS, &plan, journal, stop.missing_chunks(&set), jobs);
+    run(args, color, &sink, pool, &mut set, &mut stop, &signals)?;
+    result::finish_sweep(args, color, &sink, &set, &stop)
+}
+
+/// Checks that a sweep plan was created by this build of Squall, with the same options for the
+/// system under test. Otherwise, the same seeds could produce different runs.
+fn check_same_build(plan: &SweepPlan) -> Result<(), CommandError> {
+    let build = plan::build_id()?;
+    if plan.build == build {
+        return plan.scenarios.iter().try_for_each(check_same_options);
+    }
+    Err(CommandError::bad_input(format!(
+        "the plan was created by build {} of squall {}, but this binary is build {build}; use the \
+             same binary for planning and for every shard",
+        plan.build, plan.squall
+    )))
+}
+
+/// Checks that the configuration of the system under test for a scenario hasn't changed since the
+/// sweep plan was created.
+pub(super) fn check_same_options(
+    planned: &squall_sweep::PlannedScenario,
+) -> Result<(), CommandError> {
+    let scenario = planned.parse().map_err(CommandError::bad_input)?;
+    registry::check(&scenario)?;
+    let now = registry::node_config_text(&scenario);
+    if now == planned.options {
+        return Ok(());
+    }
+    Err(CommandError::bad_input(format!(
+        "the system's options have changed since the plan was created: they were {} and are \
+             now {now}; create a new plan, and make sure that the `Debug` output of the options \
+             doesn't depend on addresses or hash map order",
+        planned.options
+    )))
+}
+
+/// Determines which shard (share of the sweep's seeds) this process runs, based on the flags or
+/// environment variables.
+fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
+    let env = |name: &str| std::env::var(name).ok();
+    let detect = |shards| squall_sweep::environment::detect_shard(&env, shards);
+    match args.shard {
+        Some(ShardArg::Auto(shards)) => match detect(shards) {
+            Ok(Some(detected)) => {
+                output::eprint_line(&format!("   shard  {detected}"));
+                Ok(detected.shard)
+            }
+            Ok(None) => Err(CommandError::bad_input(
+                "--shard auto: no supported job scheduler or CI system was detected; use \
+                     --shard M/N",
+            )),
+            Err(problem) => Err(CommandError::bad_input(format!("--shard auto: {problem}"))),
+        },
+        Some(ShardArg::Explicit(shard)) => Ok(shard),
+        None => {
+            // Never shard implicitly: a wrong guess would skip seeds without anyone noticing.
+            let is_alone =
+                detect(None).is_ok_and(|found| found.is_none_or(|found| found.shard.count() == 1));
+            if !is_alone {
+                output::eprint_line(
+                    "warning: this looks like one of several parallel jobs, and each will \
+                         run every seed; pass --shard auto to divide the seeds between them",
+                );
+            }
+            Ok(Shard::UNSHARDED)
+        }
+    }
+}
+
+/// Returns the number of worker processes to start. Uses `--jobs` if given, then the Slurm CPU
+/// allocation, then the machine's CPU count.
+fn jobs(args: &SweepArgs) -> usize {
+    let env = |name: &str| std::env::var(name).ok();
+    let here = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    args.jobs
+        .or_else(|| squall_sweep::environment::allocated_cpus(&env))
+        .unwrap_or_else(here)
+        .max(1)
+}
+
+fn banner(plan: &SweepPlan, words: &str, shard: Shard, jobs: usize, color: Color) -> String {
+    let share = if shard == Shard::UNSHARDED { String::new() } else { format!("  shard {shard}") };
+    let about = format!(
+        "{words}{share}  {}  squall {}  {} {}",
+        format::format_count(jobs as u64, "job", "jobs"),
+        plan.squall,
+        plan.system,
+        plan.system_version,
+    );
+    let label = output::label("sweep", Style::Plain, color.on_stderr());
+    format!("{label}  {}", format::wrap_text(&about, 10, 10))
+}
+
+/// The destination for the results of each completed chunk (batch of seeds).
+enum RecordSink {
+    /// A results directory.
+    Store(ResultsDir),
+    /// Standard output (`--out -`).
+    Stdout,
+}
+
+impl RecordSink {
+    fn open(args: &SweepArgs, plan: &SweepPlan) -> Result<Self, CommandError> {
+        if args.out.as_deref() == Some(Path::new("-")) {
+            if args.result.format == Format::Json {
+                return Err(CommandError::bad_input(
+                    "cannot combine --out - with --format json, because both write to stdout",
+                ));
+            }
+            return Ok(RecordSink::Stdout);
+        }
+        let directory = args.out.clone().unwrap_or_else(|| ResultsDir::default_directory(plan));
+        ResultsDir::open(&directory, plan).map(RecordSink::Store)
+    }
+
+    /// Loads the results saved by earlier runs of the same sweep, so that it can resume.
+    fn load(&self, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
+        let RecordSink::Store(store) = self else { return Ok(()) };
+        store::load(store.directory(), set)?;
+        for refused in set.rejected_records() {
+            if let squall_sweep::record_set::RecordError::OtherPlan(_) = refused.reason {
+                return Err(CommandError::bad_input(format!(
+                    "{refused}; delete it or choose a different --out directory"
+                )));
+            }
+            output::eprint_line(&format!("warning: {refused}; the chunk will be rerun"));
+        }
+        Ok(())
+    }
+
+    fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {
+        match self {
+            RecordSink::Store(store) => store.put(record),
+            RecordSink::Stdout => saved_runs::write_atomically(Path::new("-"), |out| {
+                out.write_all(record.to_json_lines().as_bytes())
+            }),
+        }
+    }
+
+    fn crash_record(&self, shard: Shard) -> CrashRecord {
+        match self {
+            RecordSink::Store(store) => CrashRecord::open(store.directory(), shard),
+            RecordSink::Stdout => CrashRecord::in_memory(),
+        }
+    }
+}
+
+/// Runs the sweep's main loop until all workers have exited. Saves results as they arrive, and
+/// stops the workers on a signal or when the time budget or failure limit is reached.
+fn run(
+    args: &SweepArgs,
+    color: Color,
+    sink: &RecordSink,
+    pool: WorkerPool,
+    set: &mut RecordSet<'_>,
+    stop: &mut StopCondition,
+    signals: &Signals,
+) -> Result<(), CommandError> {
+    let plan = set.plan();
+    let (total, found) = stop.run_counts(plan, set);
+    let mut progress =
+        SweepProgress::begin(args.progress, color, set.expectations(), (total, found));
+    if found > 0 {
+        progress.println(&format!(" resumed  {found} of {total} runs were already complete"));
+    }
+    stop.completed_chunks(set).for_each(|record| progress.count_resumed_failures(&record));
+    let started = Instant::now();
+    let mut deadline = None;
+    let mut broken = None;
+    loop {
+        match pool.events.recv_timeout(TICK) {
+            Ok(PoolEvent::Done(record)) => {
+                let chunk = record.footer.chunk;
+                // After the first error, discard all further records.
+                if broken.is_none() {
+                    broken = sink.put(&record).err();
+                }
+                if broken.is_none() {
+                    pool.mark_saved(chunk);
+                    progress.on_chunk_complete(
+                        &record,
+                        plan.chunk_spec(chunk) == Some(ChunkSpec::Canary),
+                    );
+                    result::print_findings_json(args, plan, &record)?;
+                    set.insert(*record);
+                }
+            }
+            Ok(PoolEvent::Died { chunk }) => {
+                progress.println(&format!(
+                    "warning: a worker died in chunk {chunk}; rerunning its seeds one at a \
+                         time"
+                ));
+            }
+            Ok(PoolEvent::Error(error)) => {
+                broken = broken.or(Some(CommandError::environment(error)));
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => break,
+        }
+        progress.tick(&pool.activity());
+        pool.kill_hung(args.wall_limit);
+        if stop.failure_limit_reached(set) || broken.is_some() {
+            pool.kill();
+        } else if signals.received() {
+            stop.request_stop(StopReason::Signal);
+            pool.stop_starting_chunks();
+            if deadline.get_or_insert_with(Instant::now).elapsed() > GRACE {
+                pool.kill();
+            }
+        } else if args.budget.is_some_and(|budget| started.elapsed() >= budget) {
+            stop.request_stop(StopReason::Budget);
+            pool.stop_starting_chunks();
+        }
+    }
+    let used = pool.join();
+    let (runs, wall) = progress.end();
+    result::print_speed(runs, wall, &used);
+    broken.map_or(Ok(()), Err)
+}

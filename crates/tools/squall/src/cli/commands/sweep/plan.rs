@@ -1,0 +1,190 @@
+//! Builds a sweep plan from command-line arguments.
+
+use std::io::Read;
+use std::path::Path;
+
+use squall_scenario::Scenario;
+use squall_sweep::{BinaryInfo, PlannedScenario, Seeds, SweepPlan};
+use squall_system::Digest;
+
+use super::args::{PlanArgs, PlanContentArgs};
+use super::worker::WorkerFault;
+use crate::cli::output::{self, Color, CommandError};
+use crate::cli::seed::Seed;
+use crate::cli::{destination, exit, find, format, record, registry, saved_runs, supervisor};
+
+/// The default number of seeds.
+const DEFAULT_SEED_COUNT: u64 = 1000;
+
+/// The built-in scenario that a sweep runs as a self-test (the canary). It has a known bug, so if
+/// it passes, the checks are not working.
+const CANARY: &str = "raftexample";
+
+/// A self-test (canary) scenario that runs the demo system with an injected bug. It is used when no
+/// built-in scenario is known to fail on the binary's default system.
+const DEMO_CANARY: &str = r#"
+about = "The demo system loses acknowledged writes."
+sut = "squall-demo"
+inject-bug = "lost-writes"
+limits.duration = "200ms"
+expect = { verdict = "fail", signatures = ["linearizable/*"], within = 5 }
+"#;
+
+/// The read buffer size for hashing the executable.
+const BUILD_BLOCK: usize = 1 << 16;
+
+/// A newly created plan, with a description of its seeds.
+pub(crate) struct NewPlan {
+    pub(crate) plan: SweepPlan,
+    pub(crate) seeds: String,
+}
+
+/// Runs `squall sweep plan`.
+pub(crate) fn write(args: &PlanArgs, color: Color) -> Result<u8, CommandError> {
+    let asked = plan(&args.what, color)?;
+    let text = asked.plan.to_json();
+    let file = args.out.as_deref().filter(|path| !destination::is_stdio(path));
+    let inputs = args.what.input_files();
+    destination::prepare_output_path(
+        &[file],
+        &inputs.iter().map(|path| Some(&**path)).collect::<Vec<_>>(),
+    )?;
+    match file {
+        None => output::print_result(&text)?,
+        Some(path) => {
+            saved_runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;
+            let (name, chunks) = (&asked.plan.plan, asked.plan.chunk_count());
+            output::eprint_line(&format!(
+                "    plan  {name}  {}  {chunks} chunks of {} seeds  {}",
+                asked.describe(),
+                asked.plan.chunk,
+                path.display()
+            ));
+        }
+    }
+    Ok(exit::PASS)
+}
+
+impl NewPlan {
+    /// Returns a one-line description of the plan, such as `2 scenarios x 1000 seeds starting at 17
+    /// (random)`.
+    pub(crate) fn describe(&self) -> String {
+        let scenarios =
+            format::format_count(self.plan.scenarios.len() as u64, "scenario", "scenarios");
+        format!("{scenarios} x {}", self.seeds)
+    }
+}
+
+/// Loads the scenarios and creates a plan for this build.
+pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, CommandError> {
+    let set = what.overrides.to_pairs();
+    let mut version = None;
+    let planned = what.scenarios.iter().map(|argument| {
+        let scenario = find::load_scenario(argument, &set, color)?;
+        version.get_or_insert_with(|| record::build_info(&scenario));
+        let options = registry::node_config_text(&scenario);
+        Ok(PlannedScenario::new(argument, &scenario).with_options(options))
+    });
+    let planned = planned.collect::<Result<Vec<PlannedScenario>, CommandError>>()?;
+    let (seeds, description) = seeds(what)?;
+    let canary = canary(what, color)?;
+    WorkerFault::parse(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
+    let version = version.expect("there is at least one scenario");
+    let program = BinaryInfo { command: registry::command_name(), version, build: build_id()? };
+    let verify = what.verify.into();
+    let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify, canary);
+    let plan = plan.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
+    Ok(NewPlan { plan, seeds: description })
+}
+
+fn canary(what: &PlanContentArgs, color: Color) -> Result<PlannedScenario, CommandError> {
+    let scenario: Scenario = match &what.canary {
+        Some(argument) => find::load_scenario(argument, &[], color)?,
+        None if registry::default_sut().meets_built_in_expectations() => {
+            find::built_in(CANARY, &[], color)?
+        }
+        None => find::parse("lost-writes.toml", DEMO_CANARY.as_bytes(), &[], color)?,
+    };
+    Ok(PlannedScenario::new(&scenario.name.clone(), &scenario))
+}
+
+/// Returns the seeds that the command-line flags select, along with a human-readable description.
+fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
+    let text = what.seeds.as_deref().unwrap_or_default();
+    let number: Option<u64> = text.parse().ok();
+    if text.is_empty() || number.is_some() {
+        let base = what.seed.unwrap_or_else(Seed::random);
+        let number = number.unwrap_or(DEFAULT_SEED_COUNT);
+        let end = base.value.checked_add(number).ok_or_else(|| {
+            CommandError::bad_input(format!(
+                "{number} seeds starting at {} would exceed the largest seed, 2^64 - 1",
+                base.value
+            ))
+        })?;
+        let description = format!("{number} seeds starting at {base}");
+        return Ok((Seeds::Range { first: base.value, end }, description));
+    }
+    if let Some(seed) = what.seed {
+        return Err(CommandError::bad_input(format!(
+            "--seeds {text} conflicts with --seed {seed}; --seed can only be combined with \
+                 a count"
+        )));
+    }
+    if let Some(path) = text.strip_prefix('@') {
+        let list = read_seed_file(Path::new(path))?;
+        let description = format!("{} seeds from {path}", list.len());
+        return Ok((Seeds::List(list), description));
+    }
+    let refusal = || {
+        CommandError::bad_input(format!(
+            "invalid --seeds value `{text}`: expected a count, a range such as 0..1000, or @FILE"
+        ))
+    };
+    let (first, end) = text.split_once("..").ok_or_else(refusal)?;
+    let number = |text: &str| text.trim().parse::<u64>().map_err(|_| refusal());
+    let (first, end) = (number(first)?, number(end)?);
+    let description = format!("{} seeds starting at {first}", end.saturating_sub(first));
+    Ok((Seeds::Range { first, end }, description))
+}
+
+/// Reads a seed file: one seed per line, with `#` starting a comment.
+fn read_seed_file(path: &Path) -> Result<Vec<u64>, CommandError> {
+    let at = path.display();
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| CommandError::bad_input(format!("cannot read seed file {at}: {error}")))?;
+    let mut seeds = Vec::new();
+    for (number, line) in text.lines().enumerate() {
+        let line = line.split('#').next().unwrap_or_default().trim();
+        if line.is_empty() {
+            continue;
+        }
+        let seed = line.parse().map_err(|_| {
+            CommandError::bad_input(format!("{at}:{}: invalid seed `{line}`", number + 1))
+        })?;
+        seeds.push(seed);
+    }
+    Ok(seeds)
+}
+
+/// Returns the build ID, a hash of the running executable. The version number isn't enough, because
+/// two builds of one version can produce different runs.
+pub(crate) fn build_id() -> Result<String, CommandError> {
+    let hashed = supervisor::executable_path().and_then(|path| {
+        let mut file = std::fs::File::open(path)?;
+        let (mut digest, mut block) = (Digest::new(), Vec::with_capacity(BUILD_BLOCK));
+        loop {
+            let mut part = file.by_ref().take(BUILD_BLOCK as u64);
+            block.clear();
+            if part.read_to_end(&mut block)? == 0 {
+                return Ok(digest.finish());
+            }
+            digest = digest.add_bytes(&block);
+        }
+    });
+    let hash = hashed.map_err(|error| {
+        CommandError::environment(format!(
+            "cannot read the executable to compute its build ID: {error}"
+        ))
+    })?;
+    Ok(format!("{hash:016x}"))
+}

@@ -1,0 +1,168 @@
+//! Prints the result of a sweep and determines its exit code.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::json;
+use squall_sweep::summary::SweepVerdict;
+use squall_sweep::workers::WorkerUsage;
+use squall_sweep::{
+    ChunkRecord, ChunkSpec, RecordSet, Shard, StopCondition, SweepPlan, SweepSummary,
+};
+
+use super::args::SweepArgs;
+use super::{RecordSink, reports, store, traces};
+use crate::cli::output::{self, Color, CommandError, Format};
+use crate::cli::{exit, format, html};
+
+/// Returns the first line of JSON output, which describes the sweep.
+pub(crate) fn start_json_line(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {
+    let scenarios: Vec<&str> = plan.scenarios.iter().map(|planned| &*planned.name).collect();
+    let line = json!({
+        "type": "sweep_start",
+        "v": squall_sweep::plan::SWEEP_FORMAT_VERSION,
+        "squall": plan.squall,
+        "plan": plan.plan,
+        "system": { "name": plan.system, "version": plan.system_version },
+        "scenarios": scenarios,
+        "seeds": plan.seeds,
+        "shard": shard.to_string(),
+        "jobs": jobs,
+    });
+    format!("{line}\n")
+}
+
+/// Prints a JSON line for each failed, inconclusive or nondeterministic seed in a completed batch.
+/// Does nothing unless `--format json` is set.
+pub(crate) fn print_findings_json(
+    args: &SweepArgs,
+    plan: &SweepPlan,
+    record: &ChunkRecord,
+) -> Result<(), CommandError> {
+    let canary = plan.chunk_spec(record.footer.chunk) == Some(ChunkSpec::Canary);
+    if args.result.format == Format::Human || canary {
+        return Ok(());
+    }
+    for finding in &record.findings {
+        let line = serde_json::to_string(finding).expect("a finding is serializable");
+        output::print_result(&format!("{line}\n"))?;
+    }
+    Ok(())
+}
+
+/// Prints throughput and worker resource usage to stderr.
+pub(crate) fn print_speed(runs: u64, wall: Duration, used: &[WorkerUsage]) {
+    if runs == 0 {
+        return;
+    }
+    let seconds = wall.as_secs_f64().max(0.001);
+    let rate = format::format_rate(runs as f64 / seconds);
+    let (runs, wall) = (format::format_count(runs, "run", "runs"), format::format_wall_time(wall));
+    let mut text = format!("   speed  {runs} in {wall} ({rate} per second)");
+    let largest = |of: fn(&WorkerUsage) -> u64| used.iter().map(of).max();
+    if let (Some(first), Some(last)) = (largest(|u| u.first_kib), largest(|u| u.last_kib)) {
+        let cpu: Duration = used.iter().map(|used| used.cpu).sum();
+        let share = 100.0 * cpu.as_secs_f64() / (seconds * used.len() as f64);
+        let workers = format::format_count(used.len() as u64, "worker", "workers");
+        text.push_str(&format!(
+            "; {workers} at {share:.0}% CPU, using up to {:.1} MiB of memory after the \
+                 first chunk and {:.1} MiB after the last",
+            first as f64 / 1024.0,
+            last as f64 / 1024.0,
+        ));
+    }
+    output::eprint_line(&format::wrap_text(&text, 0, 10));
+}
+
+/// Finishes a sweep: merges its results, saves traces and reports, and prints the summary. Returns
+/// the exit code.
+pub(crate) fn finish_sweep(
+    args: &SweepArgs,
+    color: Color,
+    sink: &RecordSink,
+    set: &RecordSet<'_>,
+    stop: &StopCondition,
+) -> Result<u8, CommandError> {
+    let budget = args.budget.map(format::format_wall_time).unwrap_or_default();
+    let (counted, stopped) = stop.chunks_to_merge(set, &budget);
+    let resume = match sink {
+        RecordSink::Store(store) => {
+            resume_command(set.plan(), &store.directory().join(store::PLAN_FILE), store.directory())
+        }
+        RecordSink::Stdout => "run the same command again".to_owned(),
+    };
+    let mut summary = squall_sweep::merge_records(set, &counted, &resume);
+    summary.stopped = stopped;
+    args.reports.apply_requirements(&mut summary)?;
+    if stop.was_interrupted() && !summary.chunks.missing.is_empty() {
+        output::eprint_line(" stopped  by a signal; completed chunks have been saved");
+    }
+    match sink {
+        RecordSink::Stdout => {
+            output::eprint_line(format_sweep_summary(&summary, args.result.format).trim_end());
+        }
+        RecordSink::Store(store) => {
+            let shrink = args.shrink.then_some(color);
+            if !args.worker {
+                let saved = traces::save(store, set, &summary, shrink)?;
+                if saved.hash_mismatches > 0 {
+                    summary.conclusion = SweepVerdict::Nondeterminism;
+                    summary.repeated += saved.hash_mismatches;
+                    summary.differed += saved.hash_mismatches;
+                }
+                let page = store.directory().join(html::PAGE);
+                reports::write_report(
+                    &page,
+                    &squall_sweep::render_html(&summary, &saved.html_report_paths),
+                );
+                if summary.conclusion != SweepVerdict::Pass {
+                    output::eprint_line(&format!("  report  {}", format::quote_path(&page)));
+                }
+            }
+            output::print_result(&format_sweep_summary(&summary, args.result.format))?;
+        }
+    }
+    // In a distributed sweep, only the merge step reports to GitHub.
+    args.reports.write(&summary, !args.worker);
+    Ok(exit_code(&summary, args.worker))
+}
+
+/// Returns the command line that resumes an incomplete sweep.
+pub(crate) fn resume_command(plan: &SweepPlan, file: &Path, out: &Path) -> String {
+    format!(
+        "{} sweep --plan {} --out {}",
+        plan.program,
+        format::quote_path(file),
+        format::quote_path(out)
+    )
+}
+
+/// Formats the summary as text or JSON.
+pub(crate) fn format_sweep_summary(summary: &SweepSummary, format: Format) -> String {
+    match format {
+        Format::Human => squall_sweep::text::render_summary(summary),
+        Format::Json => format!("{}\n", serde_json::to_string(summary).expect("plain data")),
+    }
+}
+
+/// Returns the process exit code for a sweep's summary.
+///
+/// With `--worker`, test failures map to 0 so that the job scheduler doesn't retry the job.
+/// Nondeterminism and missing results still map to a nonzero code.
+pub(crate) fn exit_code(summary: &SweepSummary, worker: bool) -> u8 {
+    let result = |code| if worker { exit::PASS } else { code };
+    match summary.conclusion {
+        SweepVerdict::Nondeterminism => exit::NONDETERMINISM,
+        SweepVerdict::Incomplete => exit::INCOMPLETE,
+        SweepVerdict::Failure if worker && !summary.chunks.missing.is_empty() => exit::INCOMPLETE,
+        SweepVerdict::Failure => result(exit::FAIL),
+        SweepVerdict::Unknown => result(exit::UNKNOWN),
+        SweepVerdict::Vacuous => result(exit::VACUOUS),
+        SweepVerdict::Nothing if worker => exit::PASS,
+        SweepVerdict::Nothing => {
+            output::eprint_line("error: there were no seeds to run");
+            exit::NOTHING_TO_RUN
+        }
+        SweepVerdict::Pass => exit::PASS,
+    }
+}

@@ -1,0 +1,327 @@
+//! The hidden `squall __worker` command, which runs seeds for a sweep's worker pool.
+//!
+//! The first line on stdin is the plan. Each following line is a request, `CHUNK FROM TO`, where
+//! `FROM..TO` are indexes into the plan's seeds. The worker prints `seed N` before each run, so
+//! that the parent knows which seed was running if it dies, and then prints the record. The parent
+//! handles all files, messages and timeouts.
+
+use std::cell::{LazyCell, RefCell};
+use std::collections::BTreeSet;
+use std::io;
+use std::io::{BufRead, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::{Command, abort};
+
+use squall_history::Violation;
+use squall_scenario::Scenario;
+use squall_simulator::RunReport;
+use squall_sweep::record::RunRecord;
+use squall_sweep::{
+    ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
+};
+
+use crate::cli::output::CommandError;
+use crate::cli::record::TraceDifference;
+use crate::cli::{exit, format, record, registry, rerun, signals};
+
+/// The maximum number of characters to keep from the first trace line that differs between two
+/// runs.
+const MAX_LINE: usize = 300;
+
+/// Serves requests until stdin is closed.
+pub(crate) fn worker() -> Result<u8, CommandError> {
+    signals::ignore().map_err(CommandError::environment)?;
+    prefer_for_oom_kill();
+    std::panic::set_hook(Box::new(record_panic));
+    let mut lines = io::stdin().lock().lines().map_while(Result::ok);
+    let text =
+        lines.next().ok_or_else(|| CommandError::bad_input("expected a sweep plan on stdin"))?;
+    let plan = SweepPlan::from_json(&text).map_err(CommandError::bad_input)?;
+    let scenario = |planned: &squall_sweep::PlannedScenario| {
+        let scenario = planned.parse().map_err(CommandError::bad_input)?;
+        registry::check(&scenario)?;
+        Ok::<Scenario, CommandError>(scenario)
+    };
+    let mismatch = plan.scenarios.iter().try_for_each(super::check_same_options).err();
+    let worker = Worker {
+        scenarios: plan.scenarios.iter().map(scenario).collect::<Result<_, _>>()?,
+        canary: scenario(&plan.canary)?,
+        fault: WorkerFault::parse(plan.worker_fault.as_deref()).map_err(CommandError::bad_input)?,
+        plan: &plan,
+    };
+    for line in lines {
+        let numbers: Vec<u64> = line.split(' ').map_while(|word| word.parse().ok()).collect();
+        let [chunk, from, to] = numbers[..] else {
+            return Err(CommandError::bad_input(format!(
+                "invalid request `{line}`: expected CHUNK FROM TO"
+            )));
+        };
+        // Exiting would look like a crash of the system under test.
+        if let Some(error) = &mismatch {
+            send(&format!("stop {}\n", format::one_line(&error.message)));
+            continue;
+        }
+        match worker.run_chunk(chunk, from, to) {
+            Ok(record) => send(&record.to_json_lines()),
+            Err(error) => send(&format!("stop {}\n", format::one_line(&error.message))),
+        }
+    }
+    Ok(exit::PASS)
+}
+
+/// Writes `text` to the parent process, or exits if the parent has terminated.
+fn send(text: &str) {
+    let mut stdout = io::stdout().lock();
+    if stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).is_err() {
+        std::process::exit(i32::from(exit::ENVIRONMENT));
+    }
+}
+
+/// Asks the Linux OOM killer to prefer this worker over the parent, which owns the results. Has no
+/// effect on other platforms.
+fn prefer_for_oom_kill() {
+    let _ = std::fs::write("/proc/self/oom_score_adj", "500");
+}
+
+thread_local! {
+    static PANIC: RefCell<String> = const { RefCell::new(String::new()) };
+}
+
+/// Saves the message and location of a panic in Squall itself. Panics in the system under test are
+/// caught by the simulator.
+fn record_panic(panic: &std::panic::PanicHookInfo<'_>) {
+    let payload = panic.payload();
+    let message = payload.downcast_ref::<&str>().map(ToString::to_string);
+    let message = message.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_default();
+    let location = panic.location().map(|at| format!("{}:{}", at.file(), at.line()));
+    PANIC.set(format!("{} at {}", format::one_line(&message), location.unwrap_or_default()));
+}
+
+struct Worker<'a> {
+    plan: &'a SweepPlan,
+    scenarios: Vec<Scenario>,
+    canary: Scenario,
+    fault: WorkerFault,
+}
+
+impl Worker<'_> {
+    /// Runs the seeds at indexes `from..to` of a chunk (a batch of seeds). If the chunk is the
+    /// sweep's self-test, which is expected to fail, stops at the first failure.
+    fn run_chunk(&self, chunk: u64, from: u64, to: u64) -> Result<ChunkRecord, CommandError> {
+        let work = self.plan.chunk_spec(chunk).ok_or_else(|| {
+            CommandError::bad_input("the requested chunk of seeds is not part of the sweep plan")
+        })?;
+        let mut record = self.plan.empty_record(chunk, from);
+        for index in from..to {
+            let seed = self.plan.seed_at(work, index);
+            send(&format!("seed {seed}\n"));
+            record.push_run(match work {
+                ChunkSpec::Seeds { scenario, .. } => {
+                    self.run(chunk, &self.scenarios[scenario], index, seed)?
+                }
+                ChunkSpec::Canary => self.run_canary(chunk, seed),
+            });
+            if work == ChunkSpec::Canary && record.first_failure().is_some() {
+                break;
+            }
+        }
+        Ok(record)
+    }
+
+    /// Runs one seed. If the seed fails or `--verify` selects it, reruns it in a fresh process to
+    /// check determinism.
+    fn run(
+        &self,
+        chunk: u64,
+        scenario: &Scenario,
+        index: u64,
+        seed: u64,
+    ) -> Result<RunRecord, CommandError> {
+        let plan = squall_simulator::build_plan(scenario, seed);
+        let mut run = RunRecord::new(seed, squall_sweep::enabled_knobs(&plan));
+        let done = catch_unwind(AssertUnwindSafe(|| {
+            self.fault.trigger(seed);
+            registry::run(&plan, &mut |_| {})
+        }));
+        let Ok(report) = done else {
+            let mut panicked =
+                SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &PANIC.take());
+            "simulator/panicked".clone_into(&mut panicked.sig);
+            panicked.knobs.clone_from(&run.knobs);
+            run.finding = Some(panicked);
+            return Ok(run);
+        };
+        let hash = self.fault.hash(seed, report.hash);
+        let header = LazyCell::new(|| record::trace_header(&plan, &self.plan.set));
+        run.finding = finding(chunk, scenario, seed, &report);
+        let mut again = None;
+        match &mut run.finding {
+            None if self.plan.verify.should_verify(index) => {
+                again = Some(rerun::hash_in_child(&header)?)
+            }
+            Some(found) if found.verdict == FindingVerdict::Fail => {
+                let rerun = rerun::rerun(&header)?;
+                again = Some(rerun.hash);
+                (found.t, found.explanation) = (Some(rerun.at), rerun.explanation);
+                found.verified = Some(true);
+            }
+            _ => {}
+        }
+        run.repeated = again.is_some();
+        if again.is_some_and(|again| again != hash) {
+            let message = "a fresh process produced different events";
+            let verdict = FindingVerdict::Nondeterministic;
+            run.finding = Some(SeedFinding {
+                verified: Some(false),
+                diverged: rerun::first_difference_from_child(&plan, &header)?.map(divergence),
+                ..SeedFinding::new(chunk, &scenario.name, seed, verdict, message)
+            });
+        }
+        if let Some(found) = &mut run.finding {
+            found.hash = format!("{hash:016x}");
+            found.knobs.clone_from(&run.knobs);
+        }
+        copy_report(&mut run, hash, &report);
+        Ok(run)
+    }
+
+    /// Runs one seed of the canary, a scenario that must fail if the checks work.
+    fn run_canary(&self, chunk: u64, seed: u64) -> RunRecord {
+        let report = registry::run(&squall_simulator::build_plan(&self.canary, seed), &mut |_| {});
+        let mut run = RunRecord::new(seed, BTreeSet::new());
+        run.finding = finding(chunk, &self.canary, seed, &report);
+        copy_report(&mut run, report.hash, &report);
+        run
+    }
+}
+
+/// Summarizes a failed or inconclusive run for the sweep's results. Returns `None` if the run
+/// passed.
+fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &RunReport) -> Option<SeedFinding> {
+    let new = |verdict, message: &str| SeedFinding {
+        t: Some(report.end_time),
+        hash: format!("{:016x}", report.hash),
+        ..SeedFinding::new(chunk, &scenario.name, seed, verdict, message)
+    };
+    match &report.verdict {
+        squall_trace::Verdict::Pass => None,
+        squall_trace::Verdict::Unknown(reason) => Some(new(FindingVerdict::Unknown, reason)),
+        squall_trace::Verdict::Fail(violations) => {
+            let sig = violations[0].signature();
+            let others = violations.iter().map(Violation::signature).filter(|other| *other != sig);
+            let also = others.collect::<BTreeSet<_>>().into_iter().collect();
+            let message = format::one_line(&violations[0].message);
+            Some(SeedFinding { also, sig, ..new(FindingVerdict::Fail, &message) })
+        }
+    }
+}
+
+/// Copies a report's hash, coverage and counters into a run record.
+fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
+    run.hash = Some(hash);
+    run.exercised.clone_from(&report.exercised);
+    run.faults.clone_from(&report.fault_kinds);
+    run.skipped = report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
+    run.coverage = report
+        .coverage
+        .iter()
+        .map(|reached| CoverageHits {
+            name: reached.point.name().to_owned(),
+            hits: u64::from(reached.hits),
+            faults: reached.faults.iter().map(|fault| fault.to_string()).collect(),
+        })
+        .chain(report.application_coverage.iter().map(|(name, hits)| CoverageHits {
+            name: name.clone(),
+            hits: u64::from(*hits),
+            faults: Default::default(),
+        }))
+        .collect();
+    let unreported = squall_system::RaftEventKinds::ALL.difference(report.raft_events);
+    run.unreported = unreported.iter().map(|kind| kind.name()).collect();
+    run.counters = report.counters.entries();
+    run.counters.push(("events", report.events));
+    let availability = &report.availability;
+    run.recoveries = availability.recoveries.clone();
+    run.longest_read_outage = availability.longest_read_outage.map(|outage| outage.duration);
+    run.longest_write_outage = availability.longest_write_outage.map(|outage| outage.duration);
+    run.progress_not_required = availability.waivers.keys().map(|waiver| waiver.reason()).collect();
+}
+
+fn divergence(difference: TraceDifference) -> Divergence {
+    let cut = |line: Option<String>| line.map(|line| format::truncate(&line, MAX_LINE));
+    Divergence {
+        seq: difference.seq,
+        t: difference.at,
+        first: cut(difference.now),
+        second: cut(difference.recorded),
+    }
+}
+
+/// The value of `--worker-fault`, if given: a deliberate worker malfunction and the seed that
+/// triggers it. Used to test the sweep's own error handling.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct WorkerFault(Option<(WorkerFaultKind, u64)>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WorkerFaultKind {
+    /// The process aborts.
+    Abort,
+    /// The process receives SIGKILL, as it would from the OOM killer.
+    Kill,
+    /// The run blocks forever.
+    Hang,
+    /// Squall itself panics.
+    Panic,
+    /// The worker reports a different hash than a fresh process would.
+    Differ,
+}
+
+impl WorkerFault {
+    /// Parses the `HOW:SEED` value of `--worker-fault`.
+    pub(crate) fn parse(text: Option<&str>) -> Result<Self, String> {
+        let Some(text) = text else { return Ok(WorkerFault(None)) };
+        let expected = || {
+            format!(
+                "invalid worker fault `{text}`: expected HOW:SEED, where HOW is abort, kill, \
+                 hang, panic or differ"
+            )
+        };
+        let (how, seed) = text.split_once(':').ok_or_else(expected)?;
+        let how = match how {
+            "abort" => WorkerFaultKind::Abort,
+            "kill" => WorkerFaultKind::Kill,
+            "hang" => WorkerFaultKind::Hang,
+            "panic" => WorkerFaultKind::Panic,
+            "differ" => WorkerFaultKind::Differ,
+            _ => return Err(expected()),
+        };
+        Ok(WorkerFault(Some((how, seed.parse().map_err(|_| expected())?))))
+    }
+
+    /// Injects the `--worker-fault` malfunction (abort, kill, hang or panic) if `seed` is the seed
+    /// that triggers it.
+    pub(crate) fn trigger(&self, seed: u64) {
+        match self.0 {
+            Some((WorkerFaultKind::Abort, at)) if at == seed => abort(),
+            Some((WorkerFaultKind::Kill, at)) if at == seed => {
+                let _ = Command::new("sh").args(["-c", "kill -KILL $PPID"]).status();
+            }
+            Some((WorkerFaultKind::Hang, at)) if at == seed => loop {
+                std::thread::park();
+            },
+            Some((WorkerFaultKind::Panic, at)) if at == seed => {
+                panic!("injected panic at seed {seed}")
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the trace hash to report for a run. This is `hash`, unless
+    /// `--worker-fault differ:SEED` names this seed, in which case it is deliberately altered.
+    pub(crate) fn hash(&self, seed: u64, hash: u64) -> u64 {
+        match self.0 {
+            Some((WorkerFaultKind::Differ, at)) if at == seed => !hash,
+            _ => hash,
+        }
+    }
+}

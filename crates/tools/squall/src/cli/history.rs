@@ -1,0 +1,517 @@
+//! Reads a client history in any supported format, checks it for linearizability, and formats the
+//! result.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use serde_json::json;
+use squall_history::formats::{
+    FormatHints, HistoryFormat as FileFormat, HistoryModel, ImportedHistory, MAX_HISTORY_BYTES,
+    OPERATION_BYTES,
+};
+use squall_history::linearizability::{
+    Counterexample, DetailedVerdict, OperationTerminology, SearchLimits, explain,
+};
+use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG, Violation, formats};
+use squall_trace::text;
+
+use crate::cli::args::parse_duration;
+use crate::cli::output::{CommandError, Style, detail};
+use crate::cli::{exit, format, output, progress, registry, saved_runs};
+
+/// Maximum number of operations printed for a counterexample.
+const MAX_LISTED: usize = 12;
+
+/// The baseline memory usage of the process, in bytes, independent of the size of the history.
+const PROCESS_BYTES: u64 = 24 << 20;
+
+/// Prints the reasons why the verdict on a history may be misleading.
+pub(crate) fn print_warnings(found: &ImportedHistory) {
+    found.warnings().iter().for_each(|text| output::eprint_line(&format!("warning: {text}")));
+}
+
+/// Resolves `target` to a file (`-` means stdin) and returns its path and contents, without any
+/// byte order mark.
+pub(crate) fn read(target: &str) -> Result<(PathBuf, Vec<u8>), CommandError> {
+    read_at_most(target, MAX_HISTORY_BYTES)
+}
+
+/// Like [`read`], but fails if the parsed history would exceed the memory limit.
+pub(crate) fn read_within(
+    target: &str,
+    args: &HistoryArgs,
+) -> Result<(PathBuf, Vec<u8>), CommandError> {
+    let limit = args.effort.input_limit();
+    let (path, bytes) = read_at_most(target, (limit / 2).min(MAX_HISTORY_BYTES))?;
+    let format = args.from.or_else(|| formats::detect_format(&bytes).ok());
+    match format.is_some_and(|format| formats::estimate_memory(&bytes, format) > limit) {
+        true => Err(exceeds_memory_limit(&path)),
+        false => Ok((path, bytes)),
+    }
+}
+
+fn exceeds_memory_limit(path: &Path) -> CommandError {
+    let message =
+        format!("{} does not fit in the memory limit; raise --check-memory", path.display());
+    CommandError::new(exit::UNKNOWN, message)
+}
+
+fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), CommandError> {
+    let mut bytes = Vec::new();
+    let path = if target == "-" { PathBuf::from("-") } else { saved_runs::resolve(target)? };
+    let unreadable =
+        |error| CommandError::bad_input(format!("cannot read {}: {error}", path.display()));
+    let limit = bytes_max + 1;
+    if target == "-" {
+        // Untouched pages cost nothing, but growing the buffer would copy it. If the address space
+        // is limited, it has to grow anyway.
+        let _ = bytes.try_reserve(limit as usize + 1);
+        std::io::stdin().lock().take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
+    } else {
+        let file = File::open(&path).map_err(unreadable)?;
+        bytes.reserve(file.metadata().map_or(0, |file| file.len()).min(limit) as usize + 1);
+        file.take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
+    }
+    if bytes.len() as u64 > MAX_HISTORY_BYTES {
+        let max = MAX_HISTORY_BYTES >> 20;
+        return Err(CommandError::bad_input(format!(
+            "{} is too large: the limit is {max} MiB",
+            path.display()
+        )));
+    }
+    if bytes.len() as u64 > bytes_max {
+        return Err(exceeds_memory_limit(&path));
+    }
+    let mark = bytes.len() - formats::strip_bom(&bytes).len();
+    bytes.drain(..mark);
+    Ok((path, bytes))
+}
+
+/// Parses a history in any supported format, within `memory_max` bytes including the input. `path`
+/// is only used in error messages.
+pub(crate) fn parse(
+    path: &Path,
+    bytes: &[u8],
+    hints: &FormatHints,
+    memory_max: u64,
+) -> Result<ImportedHistory, CommandError> {
+    let available = memory_max.saturating_sub(bytes.len() as u64);
+    let read =
+        |hints: &FormatHints| squall_trace::client_history::read_history(bytes, hints, available);
+    read(hints)
+        .or_else(|problem| {
+            // Detection only knows the built-in models, so try the custom ones in turn.
+            let custom = registry::models()
+                .into_iter()
+                .skip(squall_system::model::built_in_models().count());
+            let mut custom =
+                custom.filter(|_| hints.model.is_none()).map(formats::HistoryModel::Object);
+            let read_as = |model| read(&FormatHints { model: Some(model), ..hints.clone() }).ok();
+            custom.find_map(read_as).ok_or(problem)
+        })
+        .map_err(|problem| CommandError::bad_input(format!("{}: {problem}", path.display())))?
+        .ok_or_else(|| exceeds_memory_limit(path))
+}
+
+/// Checks a history for linearizability, within the given time and memory limits.
+pub(crate) fn check_history(found: &ImportedHistory, effort: CheckLimits) -> DetailedVerdict {
+    check_history_until(&AtomicBool::new(false), found, effort)
+}
+
+/// Checks a history for linearizability, and gives up when a limit is reached or `stop` becomes
+/// true.
+pub(crate) fn check_history_until(
+    stop: &AtomicBool,
+    found: &ImportedHistory,
+    effort: CheckLimits,
+) -> DetailedVerdict {
+    let history = &found.history;
+    if !history.operations.iter().any(|o| matches!(o.outcome, Outcome::Ok { .. })) {
+        return DetailedVerdict::Unknown(
+            "no operation succeeded, so there is nothing to check".to_owned(),
+        );
+    }
+    let started = Instant::now();
+    explain(history, effort.search_limits(history), &mut |done, all| {
+        progress::CHECKED.set(done, all);
+        started.elapsed() < effort.check_limit && !stop.load(Ordering::Relaxed)
+    })
+}
+
+/// Time and memory limits for the linearizability search.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct CheckLimits {
+    /// Give up and report UNKNOWN if the linearizability search takes longer than this, such as 60s
+    /// or 5m.
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_duration)]
+    pub(crate) check_limit: Duration,
+    /// Give up and report UNKNOWN if the history and the search need more memory than this, such as
+    /// 512MiB or 2GiB.
+    #[arg(long, value_name = "SIZE", default_value = "2GiB", value_parser = parse_size)]
+    pub(crate) check_memory: u64,
+    /// The size of the input file, if it is in memory.
+    #[arg(skip)]
+    pub(crate) input_bytes: u64,
+}
+
+impl CheckLimits {
+    /// Returns the memory that the input file and its parsed history may use, in bytes.
+    pub(crate) fn input_limit(self) -> u64 {
+        self.check_memory.max(32 << 20) - PROCESS_BYTES
+    }
+
+    /// Accounts for an input file that stays in memory during the check.
+    pub(crate) fn after_reading(self, input: &[u8]) -> CheckLimits {
+        CheckLimits { input_bytes: input.len() as u64, ..self }
+    }
+
+    /// Returns the limits for the linearizability search. The search may use the memory that
+    /// remains after storing `history`.
+    pub(crate) fn search_limits(self, history: &History) -> SearchLimits {
+        let operations = history.operations.len() as u64 * OPERATION_BYTES;
+        let used = PROCESS_BYTES + 2 * self.input_bytes + operations;
+        // Even a tiny limit leaves enough for easy histories, within a tolerance of 10%.
+        let bytes_reserved = used.min(self.check_memory - self.check_memory / 16);
+        SearchLimits { bytes_max: self.check_memory, bytes_reserved, ..SearchLimits::new(u64::MAX) }
+    }
+}
+
+/// The flags that specify how to read and check a history, shared by `check` and `report`.
+#[derive(Debug, Args)]
+pub(crate) struct HistoryArgs {
+    /// The input format: trace, history, jepsen-edn, jepsen-txt, jepsen-log, porcupine-kv or
+    /// porcupine. Detected by default.
+    #[arg(long, value_name = "FORMAT", value_parser = parse_format)]
+    pub(crate) from: Option<FileFormat>,
+    /// The model to check against: register, cas-register, kv, mutex, queue, set, counter, lock or
+    /// multi-register (see `squall list models`). Detected by default.
+    #[arg(long, value_name = "MODEL", value_parser = parse_model)]
+    pub(crate) model: Option<HistoryModel>,
+    /// The initial value of every key in EDN, such as 0 or [1 2]. By default, keys start out absent.
+    #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
+    pub(crate) initial: Option<String>,
+    /// Treat each operation's value as a [key value] pair, like Jepsen's independent keys. Detected
+    /// by default.
+    #[arg(long, conflicts_with = "plain")]
+    pub(crate) keyed: bool,
+    /// Treat all operations as acting on one object, even if their values are pairs.
+    #[arg(long)]
+    pub(crate) plain: bool,
+    /// Treat a read of nil in a Jepsen history as finding the key absent. By default, such a read
+    /// matches any value, as in Knossos.
+    #[arg(long)]
+    pub(crate) nil_is_absent: bool,
+    #[command(flatten)]
+    pub(crate) effort: CheckLimits,
+}
+
+impl HistoryArgs {
+    /// Returns the parsing hints given on the command line.
+    pub(crate) fn hints(&self) -> FormatHints {
+        let keyed = (self.keyed || self.plain).then_some(self.keyed);
+        FormatHints {
+            format: self.from,
+            model: self.model,
+            initial: self.initial.clone(),
+            keyed,
+            nil_is_absent: self.nil_is_absent,
+        }
+    }
+}
+
+pub(crate) fn parse_format(text: &str) -> Result<FileFormat, String> {
+    parse_named(text, &FileFormat::ALL, FileFormat::name)
+}
+
+fn parse_model(text: &str) -> Result<HistoryModel, String> {
+    let text = if text == "fifo-queue" { "queue" } else { text };
+    let custom = registry::models().into_iter().map(HistoryModel::Object);
+    let custom = custom.filter(|model| HistoryModel::all().all(|built_in| built_in != *model));
+    parse_named(text, &HistoryModel::all().chain(custom).collect::<Vec<_>>(), HistoryModel::name)
+        .map_err(|expected| match HistoryModel::unsupported_message(text) {
+            Some(others) => format!("{others}; {expected}"),
+            None => expected,
+        })
+}
+
+fn parse_named<T: Copy>(text: &str, all: &[T], name: fn(T) -> &'static str) -> Result<T, String> {
+    all.iter().copied().find(|one| name(*one) == text).ok_or_else(|| {
+        let names: Vec<&str> = all.iter().map(|one| name(*one)).collect();
+        format!("expected one of {}", names.join(", "))
+    })
+}
+
+/// Parses a size such as `64KiB`, `512MiB` or `2GiB` into bytes.
+pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit: u64 = match &text[digits.len()..] {
+        "KiB" => 1 << 10,
+        "MiB" => 1 << 20,
+        "GiB" => 1 << 30,
+        _ => 0,
+    };
+    let number = digits.parse::<u64>().ok().filter(|_| unit > 0);
+    number.and_then(|number| number.checked_mul(unit)).ok_or_else(|| {
+        "expected a whole number and a unit, such as 64KiB, 512MiB or 2GiB".to_owned()
+    })
+}
+
+/// The result of checking one history.
+pub(crate) struct CheckResult<'a> {
+    pub(crate) path: &'a Path,
+    pub(crate) input: &'a ImportedHistory,
+    pub(crate) explained: DetailedVerdict,
+    /// Violations of properties other than linearizability, such as Raft's invariants.
+    pub(crate) other_violations: Vec<Violation>,
+    pub(crate) wall: Duration,
+}
+
+fn unknown_outcome_count(found: &ImportedHistory) -> u64 {
+    let is_open = |o: &&Operation| matches!(o.outcome, Outcome::Unknown(_));
+    found.history.operations.iter().filter(is_open).count() as u64
+}
+
+fn distinct_key_count(found: &ImportedHistory) -> u64 {
+    found.history.operations.iter().map(|o| o.op.key()).collect::<BTreeSet<_>>().len() as u64
+}
+
+pub(crate) fn describe_history_size(found: &ImportedHistory) -> String {
+    let operations = found.history.operations.len() as u64;
+    format!(
+        "{} on {}, {} with unknown outcome",
+        format::format_count(operations, "operation", "operations"),
+        format::format_count(distinct_key_count(found), "key", "keys"),
+        format::format_thousands(unknown_outcome_count(found)),
+    )
+}
+
+impl CheckResult<'_> {
+    pub(crate) fn exit_code(&self) -> u8 {
+        match &self.explained {
+            DetailedVerdict::No(_) => exit::FAIL,
+            _ if !self.other_violations.is_empty() => exit::FAIL,
+            DetailedVerdict::Yes => exit::PASS,
+            DetailedVerdict::Unknown(_) => exit::UNKNOWN,
+        }
+    }
+
+    /// Formats the result as human-readable text.
+    pub(crate) fn to_text(&self, color: bool) -> String {
+        let wall = format::format_wall_time(self.wall);
+        let mut out = match &self.explained {
+            DetailedVerdict::Yes => {
+                let label = output::label("PASS", Style::Success, color);
+                format!(
+                    "{label}  linearizable: {}   wall {wall}\n",
+                    describe_history_size(self.input)
+                )
+            }
+            DetailedVerdict::Unknown(reason) => {
+                let label = output::label("UNKNOWN", Style::Warning, color);
+                let hint = match reason.contains("the search") {
+                    true => detail("hint", "raise --check-limit or --check-memory"),
+                    false => String::new(),
+                };
+                let reason = format::wrap_text(&format!("{reason}   wall {wall}"), 10, 10);
+                format!("{label}  {reason}\n{hint}")
+            }
+            DetailedVerdict::No(proof) => self.format_failure(proof, color),
+        };
+        for violation in &self.other_violations {
+            let label = output::label("FAIL", Style::Failure, color);
+            let message = format::wrap_text(&violation.message, 2, 2);
+            out += &format!("{label}  {}\n\n  {message}\n\n", violation.signature());
+        }
+        out
+    }
+
+    fn format_failure(&self, proof: &Counterexample, color: bool) -> String {
+        let violation = &proof.violation;
+        let mut out = format!(
+            "{}  {}   wall {}\n\n  {}\n\n",
+            output::label("FAIL", Style::Failure, color),
+            violation.signature(),
+            format::format_wall_time(self.wall),
+            format::wrap_text(&format!("{}.", violation.message), 2, 2)
+        );
+        let listed = operations_to_list(proof);
+        for operation in listed.iter().filter_map(|id| self.operation(*id)) {
+            out += &format!(
+                "    {}\n",
+                format::wrap_text(&format_operation_line(operation, proof.vocabulary), 4, 11)
+            );
+        }
+        let more = proof.operations.iter().filter(|id| !listed.contains(id)).count() as u64;
+        if more > 0 {
+            out += &format!("    and {} more\n", format::format_thousands(more));
+        }
+        let placed = proof.order.iter().map(|placed| {
+            format!("{} ({})", placed.id, format::format_optional(placed.value.as_deref()))
+        });
+        let order = placed.collect::<Vec<_>>().join(", ");
+        if !order.is_empty() {
+            let order = format!("{order}; {} cannot come next", proof.failing_op);
+            out += &format!("\n{}", detail("order", &format::wrap_text(&order, 13, 13)));
+        }
+        let prefix = format!(
+            "the first {} of {} on key {} are linearizable; adding the response to {} makes \
+                 the history invalid",
+            format::format_thousands(proof.explained_response_count as u64),
+            format::format_count(proof.response_count as u64, "response", "responses"),
+            format::format_bytes(&proof.key),
+            proof.failing_op,
+        );
+        out += &detail("prefix", &format::wrap_text(&prefix, 13, 13));
+        let is_object = matches!(self.input.model, HistoryModel::Object(_));
+        if self.input.history.initial.is_none()
+            && !is_object
+            && violation.kind == "value-never-written"
+        {
+            out += &detail("hint", "if keys have an initial value, pass it with --initial VALUE");
+        }
+        out += &detail("notation", "c1.2 is the 2nd operation of client (or process) 1");
+        let meaning = format!("{} explain {}", registry::command_name(), violation.signature());
+        out + &detail("explain", &meaning)
+    }
+
+    fn operation(&self, id: OpId) -> Option<&Operation> {
+        self.input.history.operations.iter().find(|operation| operation.id == id)
+    }
+
+    /// Formats the result as one line of JSON.
+    pub(crate) fn to_json(&self) -> String {
+        let (verdict, reason) = match &self.explained {
+            DetailedVerdict::No(_) => ("fail", None),
+            _ if !self.other_violations.is_empty() => ("fail", None),
+            DetailedVerdict::Yes => ("pass", None),
+            DetailedVerdict::Unknown(why) => ("unknown", Some(why)),
+        };
+        let mut violations = Vec::new();
+        if let DetailedVerdict::No(proof) = &self.explained {
+            violations.push(&proof.violation);
+        }
+        violations.extend(&self.other_violations);
+        let violations: Vec<_> = violations
+            .iter()
+            .map(|violation| {
+                json!({
+                    "sig": violation.signature(),
+                    "check": violation.check,
+                    "message": violation.message,
+                    "ops": violation.ops.iter().map(|id| id.to_string()).collect::<Vec<_>>(),
+                    "core": violation.core,
+                })
+            })
+            .collect();
+        let proof = match &self.explained {
+            DetailedVerdict::No(proof) => {
+                let order = proof.order.iter().map(|placed| {
+                    let held = placed.value.as_deref().map(text::format_bytes);
+                    json!({ "op": placed.id.to_string(), "held": held })
+                });
+                json!({
+                    "key": text::format_bytes(&proof.key),
+                    "explained": proof.explained_response_count,
+                    "answers": proof.response_count,
+                    "next": proof.failing_op.to_string(),
+                    "witnesses": witnesses(proof).map(|id| id.to_string()).collect::<Vec<_>>(),
+                    "part": proof.operations.iter().map(|id| id.to_string()).collect::<Vec<_>>(),
+                    "order": order.collect::<Vec<_>>(),
+                })
+            }
+            _ => serde_json::Value::Null,
+        };
+        let line = json!({
+            "type": "check",
+            "v": "1.0",
+            "squall": crate::VERSION,
+            "file": self.path.display().to_string(),
+            "format": self.input.format.name(),
+            "model": self.input.model.name(),
+            "operations": self.input.history.operations.len(),
+            "keyed": self.input.keyed,
+            "keys": distinct_key_count(self.input),
+            "unknown": unknown_outcome_count(self.input),
+            "verdict": verdict,
+            "reason": reason,
+            "exit": self.exit_code(),
+            "violations": violations,
+            "proof": proof,
+        });
+        format!("{line}\n")
+    }
+}
+
+/// Returns the operations that conflict with the first non-linearizable response, such as the write
+/// that a stale read missed.
+fn witnesses(proof: &Counterexample) -> impl Iterator<Item = OpId> {
+    proof.claim.supporting_operations().into_iter().map(|operation| operation.id)
+}
+
+/// Selects the operations of a counterexample to print, in invocation order. If there are too many,
+/// returns the non-linearizable operation and the operations that conflict with it, followed by the
+/// most recent of the rest.
+fn operations_to_list(proof: &Counterexample) -> Vec<OpId> {
+    let ops = &proof.violation.ops;
+    if ops.len() <= MAX_LISTED {
+        return ops.clone();
+    }
+    let is_named =
+        |id: &OpId| *id == proof.failing_op || witnesses(proof).any(|named| named == *id);
+    let (mut listed, others): (Vec<OpId>, Vec<OpId>) = ops.iter().copied().partition(is_named);
+    let omitted = others.len().saturating_sub(MAX_LISTED.saturating_sub(listed.len()));
+    listed.extend(&others[omitted..]);
+    listed
+}
+
+/// Formats an operation, such as `c3.4  put x=7   invoked 1.395s  ok 1.433s`.
+fn format_operation_line(operation: &Operation, vocabulary: OperationTerminology) -> String {
+    let request = vocabulary.describe_request(operation);
+    let at = |at: u64| match at {
+        at if at & UNTIMED_FLAG != 0 => format!("#{}", at & !UNTIMED_FLAG),
+        at => text::format_time(at),
+    };
+    let invoked = at(operation.invoked_at);
+    let end = match &operation.outcome {
+        Outcome::Ok { output, .. } => {
+            let response = match output {
+                squall_system::Output::Value(Some(value)) if value.len() > 64 => {
+                    format!(" -> {}", squall_history::violation::display_bytes(value))
+                }
+                squall_system::Output::Value(value) => {
+                    format!(" -> {}", format::format_optional(value.as_deref()))
+                }
+                squall_system::Output::Swapped(true)
+                    if vocabulary == OperationTerminology::Lock =>
+                {
+                    String::new()
+                }
+                squall_system::Output::Swapped(swapped) => format!(" -> {swapped}"),
+                squall_system::Output::Done => String::new(),
+            };
+            format!("ok {}{response}", at(operation.returned_at))
+        }
+        Outcome::Failed(_) => "failed".to_owned(),
+        Outcome::Unknown(_) => "unknown".to_owned(),
+    };
+    format!("{:<6} {request:<20} invoked {invoked}  {end}", operation.id.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn size_requires_a_unit() {
+        assert_eq!(parse_size("512MiB"), Ok(512 << 20));
+        assert_eq!(parse_size("2GiB"), Ok(2 << 30));
+        for wrong in ["2", "GiB", "1.5GiB", "2GB", "-1MiB", "99999999999999GiB", ""] {
+            assert!(parse_size(wrong).is_err(), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,476 @@
+//! Minimizes a failing run, for `squall shrink` and the `--shrink` flag.
+//!
+//! The search itself is in the simulator. This module saves the best case periodically, so that an
+//! interrupted search loses little. The final case is verified in a fresh process before it is
+//! reported.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use squall_scenario::{Case, ExpectedCaseVerdict, Plan, fault_to_json};
+use squall_simulator::shrink::{
+    DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult,
+};
+
+use crate::cli::args::parse_duration;
+use crate::cli::case::CaseOutcome;
+use crate::cli::output::{Color, CommandError, StatusLine, Style};
+use crate::cli::signals::Signals;
+use crate::cli::{
+    case, destination, exit, find, format, html, output, registry, saved_runs, traces,
+};
+use crate::lookup;
+
+/// The maximum number of faults to list in the output. The same limit applies separately to
+/// operations.
+const MAX_LISTED: usize = 8;
+
+/// The limits on a search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Budget {
+    events: u64,
+    wall: Duration,
+}
+
+impl Default for Budget {
+    /// The time limit only matters for slow systems, such as those that run as subprocesses.
+    fn default() -> Self {
+        Budget { events: DEFAULT_BUDGET, wall: Duration::from_secs(300) }
+    }
+}
+
+pub(crate) fn parse_budget(text: &str) -> Result<Budget, String> {
+    let scaled = |(suffix, scale): (&str, u64)| {
+        text.strip_suffix(suffix)?.parse::<u64>().ok()?.checked_mul(scale)
+    };
+    match [("", 1), ("k", 1_000), ("M", 1_000_000)].into_iter().find_map(scaled) {
+        Some(events) => Ok(Budget { events, wall: Duration::MAX }),
+        None => parse_duration(text).map(|wall| Budget { events: u64::MAX, wall }).map_err(|_| {
+            "expected a number of events, such as 500k or 100M, or a duration, such as 30s".into()
+        }),
+    }
+}
+
+/// Minimum time between saves of the best case so far.
+const SAVE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The default file name of a shrunk case.
+pub(crate) const SHRUNK_CASE_FILE: &str = "shrunk.case.toml";
+
+/// A failing run: the plan that reproduces it, and the signature of its violation.
+struct FailingRun {
+    title: String,
+    signature: String,
+    plan: Plan,
+    /// The `[node]` keys that were given with `--set`.
+    overridden_keys: Vec<String>,
+}
+
+/// The result of shrinking a failure.
+pub(crate) struct ShrinkOutput {
+    failure: FailingRun,
+    shrunk: ShrinkResult,
+    case: Case,
+    path: PathBuf,
+    /// Unrelated failures found while shrinking: the signature of each, and the path of the case
+    /// file saved for it.
+    other_failures: Vec<(String, PathBuf)>,
+    /// The path of the HTML report.
+    html_report: Option<PathBuf>,
+    wall: Duration,
+}
+
+/// Shrinks a newly saved trace with the default budget and returns the text to print. This
+/// implements `--shrink` for `run` and `sweep`.
+pub(crate) fn shrink_saved_trace(
+    trace: &Path,
+    quiet: bool,
+    color: Color,
+) -> Result<String, CommandError> {
+    let signals = Signals::listen().map_err(CommandError::environment)?;
+    let name = lookup::stem(Path::new(&lookup::stem(trace)));
+    let path = trace.with_file_name(match saved_runs::TRACE.starts_with(&name) {
+        true => SHRUNK_CASE_FILE.to_owned(),
+        false => format!("{name}-{SHRUNK_CASE_FILE}"),
+    });
+    let found = shrink_and_save(trace, path, Budget::default(), &signals, quiet, color)?;
+    Ok(render_text(&found, color.on_stdout()))
+}
+
+/// Shrinks until the case is minimal, the budget is used up or a signal arrives, then verifies and
+/// saves the result.
+pub(crate) fn shrink_and_save(
+    source: &Path,
+    path: PathBuf,
+    budget: Budget,
+    signals: &Signals,
+    quiet: bool,
+    color: Color,
+) -> Result<ShrinkOutput, CommandError> {
+    let mut failure = load_failure(source, color)?;
+    // Only a file can be replaced by a better case later.
+    let is_file =
+        !destination::is_stdio(&path) && !path.metadata().is_ok_and(|found| !found.is_file());
+    let started = Instant::now();
+    let mut written = started;
+    let mut write_error = None;
+    let mut line = ShrinkDisplay::new(quiet, color.on_stderr());
+    line.begin(&failure.signature, &failure.plan);
+    // Reserve a tenth of the time for verification and the HTML report.
+    let search = budget.wall / 10 * 9;
+    let mut keep_going = |progress: &ShrinkProgress<'_>| {
+        line.show(progress);
+        if is_file && progress.is_new_best && written.elapsed() > SAVE_INTERVAL {
+            written = Instant::now();
+            let case = candidate_case(&failure.title, progress.signature, progress.best);
+            write_error = write(&path, &case, &[]).err();
+        }
+        write_error.is_none() && !signals.received() && started.elapsed() < search
+    };
+    let shrunk = squall_simulator::shrink::shrink(
+        &failure.plan,
+        &failure.signature,
+        budget.events,
+        &mut |plan, observer| run_shrink_candidate(&failure, plan, observer),
+        &mut keep_going,
+    );
+    line.end();
+    if let Some(stop) = write_error {
+        return Err(stop);
+    }
+    let mut shrunk = shrunk.map_err(|now| not_reproduced_error(&failure.signature, &now))?;
+    let is_subprocess = failure
+        .plan
+        .scenario
+        .sut
+        .as_ref()
+        .is_some_and(|name| name.starts_with(registry::subprocess::PREFIX));
+    if is_subprocess && signals.received() {
+        // The signal also reaches the nodes, which then appear to have crashed.
+        shrunk.other_failures.retain(|(signature, _)| !signature.starts_with("sut/"));
+    }
+    failure.signature.clone_from(&shrunk.signature);
+    let case = verified_case(&failure, &shrunk, color)?;
+    let text = write(&path, &case, &shrunk.timing_notes)?;
+    let page = is_file.then(|| html::save_for_case(&path, &text, source, color)).flatten();
+    let sibling = if is_file { &path } else { source };
+    let other_failures = save_other_failures(&failure, &shrunk, sibling, source)?;
+    Ok(ShrinkOutput {
+        failure,
+        shrunk,
+        case,
+        path,
+        html_report: page,
+        other_failures,
+        wall: started.elapsed(),
+    })
+}
+
+/// Runs a candidate plan during shrinking.
+///
+/// Rejects a plan that has fewer voters than the system needs, because the simulator would silently
+/// add the missing voters back. Also rejects a change to a system-specific option that was given
+/// with `--set`, because such an option often works around another bug.
+fn run_shrink_candidate(
+    failure: &FailingRun,
+    plan: &Plan,
+    observer: &mut dyn FnMut(&squall_trace::Event),
+) -> squall_simulator::RunReport {
+    let mut report = registry::run(plan, observer);
+    if plan.scenario.cluster.nodes < registry::contract(&plan.scenario).min_voters {
+        report.verdict = squall_trace::Verdict::Unknown(
+            "the cluster has fewer voters than the system requires".into(),
+        );
+    }
+    let [old, new] = [&failure.plan, plan].map(|plan| &plan.scenario.system_options);
+    if let Some(key) = failure.overridden_keys.iter().find(|key| old.get(key) != new.get(key)) {
+        report.verdict = squall_trace::Verdict::Unknown(format!("`node.{key}` must be kept"));
+    }
+    report
+}
+
+/// Builds the error for a failure that no longer reproduces.
+fn not_reproduced_error(signature: &str, now: &str) -> CommandError {
+    let message = format!(
+        "the failure does not reproduce: expected {signature}, but the verdict is \
+             now {now}"
+    );
+    CommandError::new(exit::NOT_REPRODUCED, message)
+}
+
+/// Loads the failing plan and its signature from a trace or case.
+fn load_failure(source: &Path, color: Color) -> Result<FailingRun, CommandError> {
+    let name = source.display().to_string();
+    if find::is_case(source)? {
+        let Case { title, expect, scenario, seed, .. } = find::load_case(source, &[], color)?;
+        let ExpectedCaseVerdict::Fail { signature } = expect else {
+            return Err(CommandError::bad_input(format!(
+                "cannot use {name}: this command needs a failing run, but the case is \
+                     expected to pass"
+            )));
+        };
+        let plan = registry::with_minimum_voters(&squall_simulator::build_plan(&scenario, seed))
+            .into_owned();
+        let report = registry::run(&plan, &mut |_| {});
+        let now = report
+            .verdict
+            .signature()
+            .filter(|now| squall_scenario::signature_matches(&signature, now));
+        let signature = now.unwrap_or(signature);
+        return Ok(FailingRun { title, signature, plan, overridden_keys: Vec::new() });
+    }
+    let (header, plan, footer) = traces::read_metadata(source)?;
+    let Some(signature) = footer.signature else {
+        return Err(CommandError::bad_input(format!(
+            "cannot use {name}: the run did not fail, and this command needs a failure"
+        )));
+    };
+    let title = case::title(&footer.reason);
+    let keys = header.overrides.iter();
+    let keys = keys.filter_map(|(key, _)| Some(key.strip_prefix("node.")?.to_owned()));
+    Ok(FailingRun { title, signature, plan, overridden_keys: keys.collect() })
+}
+
+/// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
+/// has no recorded trace hash.
+fn candidate_case(title: &str, signature: &str, candidate: &ShrinkCandidate) -> Case {
+    let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned() };
+    let plan = squall_simulator::build_plan(&candidate.scenario, candidate.seed);
+    let run = (candidate.seed, plan.faults.as_slice());
+    let recorded = case::origin(&candidate.scenario, 0, 0);
+    let case = Case::from_run(title.to_owned(), expect, &candidate.scenario, run, recorded);
+    Case { recorded: None, ..case }
+}
+
+/// Converts the smallest failing run to a case and verifies it: after a round trip through TOML,
+/// the case must fail as expected in both this process and a child process.
+fn verified_case(
+    failure: &FailingRun,
+    shrunk: &ShrinkResult,
+    color: Color,
+) -> Result<Case, CommandError> {
+    let case = candidate_case(&failure.title, &failure.signature, &shrunk.best);
+    let mut case = find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], color)?;
+    let (outcome, report) = case::run(&case)?;
+    if outcome != CaseOutcome::AsExpected {
+        let code = outcome.exit_code();
+        let message = format!(
+            "the shrunk case could not be verified: the result of rerunning it was `{}`",
+            outcome.name()
+        );
+        return Err(CommandError::new(code, message));
+    }
+    // Use the shrunk run's message as the title, because node names and times may have changed.
+    if let squall_trace::Verdict::Fail(found) = &report.verdict
+        && let Some(first) = found.iter().find(|found| found.signature() == failure.signature)
+    {
+        case.title = case::title(&first.message);
+        case.scenario.description.clone_from(&case.title);
+    }
+    case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));
+    Ok(case)
+}
+
+fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandError> {
+    let mut text = case.to_toml();
+    if !ranges.is_empty() {
+        text.push_str(
+            "\n# The failure still occurs if any one value is varied within its range:\n",
+        );
+        text.extend(ranges.iter().map(|range| format!("#   {range}\n")));
+    }
+    saved_runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;
+    Ok(text)
+}
+
+/// Saves a case for each failure with a different signature that was found while shrinking.
+///
+/// The cases are written to the same directory as `sibling`. The original run, `source`, is never
+/// overwritten.
+fn save_other_failures(
+    failure: &FailingRun,
+    shrunk: &ShrinkResult,
+    sibling: &Path,
+    source: &Path,
+) -> Result<Vec<(String, PathBuf)>, CommandError> {
+    let mut written = Vec::new();
+    for (signature, candidate) in &shrunk.other_failures {
+        let name = format::slugify(signature);
+        let to = sibling.with_file_name(format!("other-{name}.case.toml"));
+        if destination::is_same_file(&to, source) {
+            continue;
+        }
+        let title = format!("{signature}, found while shrinking {}", failure.signature);
+        write(&to, &candidate_case(&title, signature, candidate), &[])?;
+        written.push((signature.clone(), to));
+    }
+    Ok(written)
+}
+
+/// Shows shrinking progress on stderr: a status line on a terminal, or one line per pass otherwise.
+struct ShrinkDisplay {
+    is_quiet: bool,
+    color: bool,
+    step: &'static str,
+    line: StatusLine,
+}
+
+impl ShrinkDisplay {
+    fn new(is_quiet: bool, color: bool) -> Self {
+        ShrinkDisplay { is_quiet, color, step: "", line: StatusLine::new(is_quiet) }
+    }
+
+    /// Prints the scenario, seed and signature that are being shrunk.
+    fn begin(&self, signature: &str, plan: &Plan) {
+        if !self.is_quiet {
+            let label = output::label("shrink", Style::Plain, self.color);
+            output::eprint_line(&format!(
+                "{label}  {}  seed {}  {signature}",
+                plan.scenario.name, plan.seed
+            ));
+        }
+    }
+
+    /// Updates the progress display.
+    fn show(&mut self, progress: &ShrinkProgress<'_>) {
+        if self.is_quiet {
+            return;
+        }
+        let ShrinkProgress { pass: step, runs, failing_runs: failing, size, .. } = progress;
+        if self.line.is_shown() {
+            self.line.draw(|| {
+                format!("[{step}] {}, {runs} runs, {failing} failing", format_run_size(size))
+            });
+        } else if self.step != *step {
+            self.step = step;
+            output::eprint_line(&format!(
+                "          {step}: {} after {runs} runs",
+                format_run_size(size)
+            ));
+        }
+    }
+
+    /// Erases the status line.
+    fn end(&self) {
+        self.line.clear();
+    }
+}
+
+fn format_run_size(size: &RunSize) -> String {
+    format!(
+        "{}, {}, {}, {}",
+        format::format_count(size.faults, "fault", "faults"),
+        format::format_count(size.operations, "operation", "operations"),
+        format::format_count(size.nodes, "node", "nodes"),
+        format::format_count(size.events, "event", "events"),
+    )
+}
+
+/// Formats the result as human-readable text.
+pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
+    let label = |word| output::label(word, Style::Plain, color);
+    let [before, after] = &result.shrunk.size;
+    let (word, style, end) = match result.shrunk.is_minimal {
+        true => ("done", Style::Success, "nothing more can be removed"),
+        false => ("stopped", Style::Plain, "a larger --budget may remove more"),
+    };
+    let runs = format::format_count(result.shrunk.runs, "run", "runs");
+    let mut text = format!(
+        "{}  {}\n          from {}\n          {}\n",
+        output::label(word, style, color),
+        format_run_size(after),
+        format_run_size(before),
+        format::wrap_text(
+            &format!("{runs} in {}; {end}", format::format_wall_time(result.wall)),
+            10,
+            10
+        ),
+    );
+    let scenario = &result.case.scenario;
+    let faults =
+        scenario.faults.iter().map(fault_to_json).map(|fault| format::fault_or_operation(&fault));
+    let document = scenario.to_json_document();
+    let ops = document["op"].as_array().into_iter().flatten().map(format::fault_or_operation);
+    for list in [faults.collect::<Vec<_>>(), ops.collect()] {
+        text.extend(list.iter().take(MAX_LISTED).map(|line| format!("          {line}\n")));
+        if let Some(more) = list.len().checked_sub(MAX_LISTED).filter(|more| *more > 0) {
+            text.push_str(&format!("          and {more} more\n"));
+        }
+    }
+    text.push_str(&format!("\n  {}\n\n", result.case.title));
+    text.push_str(&format!("{}  {}\n", label("fails"), result.shrunk.signature));
+    for (position, range) in result.shrunk.timing_notes.iter().enumerate() {
+        let word = if position == 0 { "ranges" } else { "" };
+        text.push_str(&format!("{}  {range}\n", label(word)));
+    }
+    if let Some(restriction) = result.shrunk.restriction {
+        text.push_str(&format!("{}  {}\n", label("note"), format::wrap_text(restriction, 10, 10)));
+    }
+    for (signature, path) in &result.other_failures {
+        text.push_str(&format!("{}  {signature}  {}\n", label("also"), path.display()));
+    }
+    if destination::is_stdio(&result.path) {
+        return text;
+    }
+    let path = result.path.display().to_string();
+    let quoted = format::shell_quote(&path);
+    let program = registry::command_name();
+    text.push_str(&format!("{}  {path}\n", label("case")));
+    if let Some(page) = &result.html_report {
+        text.push_str(&format!("{}  {}\n", label("report"), page.display()));
+    }
+    text.push_str(&format!("{}  {program} inspect {quoted} --why\n", label("inspect")));
+    text.push_str(&format!("{}  {program} corpus add {quoted}\n", label("keep")));
+    text.push_str(&format!("{}  {program} replay {quoted}\n", label("reproduce")));
+    text
+}
+
+/// Returns the result as one JSON object.
+pub(crate) fn to_json(result: &ShrinkOutput) -> Value {
+    let size = |size: &RunSize| {
+        json!({
+            "faults": size.faults,
+            "operations": size.operations,
+            "nodes": size.nodes,
+            "events": size.events,
+        })
+    };
+    let other_failures = result
+        .other_failures
+        .iter()
+        .map(|(signature, path)| json!({ "sig": signature, "case": path.display().to_string() }));
+    json!({
+        "type": "shrink",
+        "v": "2.0",
+        "squall": crate::VERSION,
+        "scenario": result.failure.plan.scenario.name,
+        "sig": result.failure.signature,
+        "message": result.case.title,
+        "before": size(&result.shrunk.size[0]),
+        "after": size(&result.shrunk.size[1]),
+        "minimal": result.shrunk.is_minimal,
+        "ranges": result.shrunk.timing_notes,
+        "runs": result.shrunk.runs,
+        "simulated_events": result.shrunk.events,
+        "wall_ms": u64::try_from(result.wall.as_millis()).unwrap_or(u64::MAX),
+        "other_failures": other_failures.collect::<Vec<_>>(),
+        "case": result.path.display().to_string(),
+        "report": result.html_report.as_ref().map(|page| page.display().to_string()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn budget_is_a_number_of_events_or_a_duration() {
+        assert_eq!(parse_budget("8M").map(|budget| budget.events), Ok(DEFAULT_BUDGET));
+        assert_eq!(parse_budget("5k"), Ok(Budget { events: 5_000, wall: Duration::MAX }));
+        assert_eq!(parse_budget("20m").map(|budget| budget.wall.as_secs()), Ok(1_200));
+        for text in ["", "M", "1.5M", "-1", "99999999999999999M"] {
+            assert!(parse_budget(text).is_err_and(|error| error.contains("500k")), "{text}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! The failure signatures that a run can have, and suggestions for misspelled ones.
+
+/// The failure signatures for a run that crashes or hangs its process, each with a description.
+const WORKER_SIGNATURES: &[(&str, &str)] = &[
+    ("sut/aborted", "a node aborted the process, overflowed the stack or called `exit`"),
+    (
+        "sut/hung",
+        "a call into a node exceeded --hang-limit, or a sweep's seed exceeded --wall-limit",
+    ),
+];
+
+/// Returns every signature that a single run can fail with, and its description.
+pub(crate) fn all() -> Vec<(String, &'static str)> {
+    let others = squall_torture::SIGNATURES.iter().chain(WORKER_SIGNATURES);
+    let others = others.map(|(signature, about)| ((*signature).to_owned(), *about));
+    squall_simulator::all_signatures().chain(others).collect()
+}
+
+/// Returns whether `text` is a known signature, or a pattern such as `sut/*` that matches one.
+pub(crate) fn is_signature(text: &str) -> bool {
+    let text = squall_checker::strip_signature_location(text);
+    all().iter().any(|(known, _)| match text.strip_suffix('*') {
+        Some(prefix) => known.starts_with(prefix),
+        None => known == text,
+    })
+}
+
+/// Returns a suggestion for an unknown signature, formatted as a suffix for an error message. The
+/// result is empty if nothing is similar.
+pub(crate) fn hint(word: &str) -> String {
+    if squall_sweep::WORKER_FAILURE_SIGNATURES.iter().any(|(known, _)| *known == word) {
+        return "; this signature applies to a whole sweep, not to a single run".to_owned();
+    }
+    let known: Vec<String> = all().into_iter().map(|(signature, _)| signature).collect();
+    let known: Vec<&str> = known.iter().map(String::as_str).collect();
+    let has_kind =
+        |signature: &&str| signature.split_once('/').is_some_and(|(_, kind)| kind == word);
+    let with_kind: Vec<&str> = known.iter().copied().filter(has_kind).collect();
+    if !with_kind.is_empty() {
+        return format!("; did you mean `{}`?", with_kind.join("` or `"));
+    }
+    if let Some(near) =
+        squall_trace::closest_match(squall_checker::strip_signature_location(word), &known)
+    {
+        return format!("; did you mean `{near}`?");
+    }
+    let check = word.split('/').next().unwrap_or(word);
+    let checks: Vec<&str> = squall_simulator::all_checks().map(|(name, _)| name).collect();
+    if let Some(near) = squall_trace::closest_match(check, &checks).filter(|near| *near != check) {
+        return format!("; did you mean the check `{near}`?");
+    }
+    let prefix = format!("{check}/");
+    let kinds: Vec<&str> =
+        known.into_iter().filter(|signature| signature.starts_with(&prefix)).collect();
+    match kinds.is_empty() {
+        true => String::new(),
+        false => format!("; expected one of {}", kinds.join(", ")),
+    }
+}

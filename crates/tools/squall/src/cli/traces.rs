@@ -1,0 +1,175 @@
+//! Reads saved traces, and reruns them to compare their events with those of this build.
+
+use std::fs::File;
+use std::path::Path;
+
+use squall_scenario::Plan;
+use squall_simulator::RunReport;
+use squall_trace::{TraceFooter, TraceHeader};
+
+use crate::cli::logs::{self};
+use crate::cli::output::{Color, CommandError};
+use crate::cli::record::TraceDifference;
+use crate::cli::{case, exit, find, output, record, registry, rerun};
+
+use squall_system::diagnostics::{LogFilter, LogRecord};
+use squall_trace::Event;
+
+/// A complete trace that has been read and validated.
+pub(crate) struct RecordedRun {
+    pub(crate) header: TraceHeader,
+    pub(crate) plan: Plan,
+    pub(crate) footer: TraceFooter,
+    /// The event lines, without the header, footer and checkpoints.
+    lines: Vec<String>,
+}
+
+/// The result of replaying a trace.
+pub(crate) struct ReplayResult<'a> {
+    pub(crate) code: u8,
+    pub(crate) recorded: &'a RecordedRun,
+    pub(crate) report: RunReport,
+    pub(crate) difference: Option<TraceDifference>,
+}
+
+/// Replays the trace at `path` without printing, and returns the exit code and the current verdict
+/// or signature.
+pub(crate) fn replay_quietly(path: &Path) -> Result<(u8, String), CommandError> {
+    let recorded = read(path)?;
+    let result = compare(&recorded)?;
+    Ok((result.code, case::verdict_label(&result.report)))
+}
+
+/// Reruns the trace at `path` and overwrites it with the new recording. Returns `true` if the file
+/// was overwritten.
+///
+/// The file is only overwritten if the new run is deterministic, and has the same verdict and
+/// signature as the old one.
+pub(crate) fn record_again(path: &Path) -> Result<bool, CommandError> {
+    let RecordedRun { header, plan, footer, .. } = read(path)?;
+    let header = record::trace_header(&plan, &header.overrides);
+    let report = registry::run(&plan, &mut |_| {});
+    let is_equivalent = footer.verdict == report.verdict.name()
+        && footer.signature == report.verdict.signature()
+        && rerun::hash_in_child(&header)? == report.hash;
+    if is_equivalent {
+        record::run_traced_to_file(path, &plan, &header)?;
+    }
+    Ok(is_equivalent)
+}
+
+/// Reads a complete trace and returns everything except its events.
+pub(crate) fn read_metadata(path: &Path) -> Result<(TraceHeader, Plan, TraceFooter), CommandError> {
+    read(path).map(|recorded| (recorded.header, recorded.plan, recorded.footer))
+}
+
+/// Reads a trace for replay. Fails if it is corrupt or truncated.
+pub(crate) fn read(path: &Path) -> Result<RecordedRun, CommandError> {
+    let name = path.display();
+    let file = File::open(path)
+        .map_err(|error| CommandError::bad_input(format!("cannot read trace {name}: {error}")))?;
+    let bad = |problem| CommandError::bad_input(format!("{name}: {problem}"));
+    let mut reader = squall_trace::open_trace(file).map_err(bad)?;
+    let mut lines = Vec::new();
+    let mut last = 1;
+    for line in &mut reader {
+        let line = line.map_err(bad)?;
+        last = line.number;
+        if line.event.is_some() {
+            lines.push(line.text);
+        }
+    }
+    let header = reader.header().clone();
+    let plan = record::plan(path, &header)?;
+    let Some(footer) = reader.footer().cloned() else {
+        let place = format!("line {}: the trace is truncated (its footer is missing)", last + 1);
+        return Err(CommandError::bad_input(format!("{name}: {place}")));
+    };
+    Ok(RecordedRun { header, plan, footer, lines })
+}
+
+/// Reruns the recorded plan and compares the events.
+pub(crate) fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
+    let mut lines = recorded.lines.iter().cloned();
+    let (report, difference) = record::run_compared(&recorded.plan, &mut lines);
+    let code = match difference {
+        None => exit::for_verdict(&report.verdict),
+        Some(_)
+            if has_panic_moved(
+                recorded.footer.signature.as_deref(),
+                recorded.footer.events,
+                &report,
+            ) =>
+        {
+            exit::FAIL
+        }
+        Some(_) => {
+            let was = &recorded.footer.signature;
+            let is_gone = was.is_some() && *was != report.verdict.signature();
+            let header = record::trace_header(&recorded.plan, &recorded.header.overrides);
+            let agrees = rerun::hash_in_child(&header)? == report.hash;
+            if is_gone && agrees { exit::NOT_REPRODUCED } else { exit::NONDETERMINISM }
+        }
+    };
+    Ok(ReplayResult { code, recorded, report, difference })
+}
+
+/// Returns whether a run matches its recording except that its panic is on a different source line,
+/// as happens after adding a print statement.
+///
+/// `recorded` is the signature of the recorded panic, and `events` is the recorded number of
+/// events.
+pub(crate) fn has_panic_moved(recorded: Option<&str>, events: u64, report: &RunReport) -> bool {
+    fn file(signature: &str) -> Option<&str> {
+        Some(signature.strip_prefix("sut/panic#")?.rsplit_once(':')?.0)
+    }
+    let now = report.verdict.signature();
+    let (was, now) = (recorded.unwrap_or_default(), now.as_deref().unwrap_or_default());
+    was != now && events == report.events && file(was).is_some() && file(was) == file(now)
+}
+
+/// Reads the events of a trace, or runs a case to produce them. A truncated trace is read as far as
+/// possible, with a warning.
+pub(crate) fn read_events(path: &Path, color: Color) -> Result<Vec<Event>, CommandError> {
+    read_with_logs(path, None, color).map(|(events, _)| events)
+}
+
+/// Like [`read_events`], but also returns log records. These are the records that `filter` accepts or, if
+/// there is no filter, the records stored in the trace.
+pub(crate) fn read_with_logs(
+    path: &Path,
+    filter: Option<&LogFilter>,
+    color: Color,
+) -> Result<(Vec<Event>, Vec<LogRecord>), CommandError> {
+    let name = path.display();
+    if find::is_case(path)? {
+        let case = find::load_case(path, &[], color)?;
+        let mut events = Vec::new();
+        let plan = squall_simulator::build_plan(&case.scenario, case.seed);
+        let (session, records) = crate::logging::collecting(filter);
+        let session = session.with_message_contents();
+        session.scope(|| registry::run(&plan, &mut |event| events.push(event.clone())));
+        return Ok((events, records.try_iter().collect()));
+    }
+    let file = File::open(path)
+        .map_err(|error| CommandError::bad_input(format!("cannot read trace {name}: {error}")))?;
+    let bad = |problem| CommandError::bad_input(format!("{name}: {problem}"));
+    let mut reader = squall_trace::open_trace(file).map_err(bad)?;
+    let (mut events, mut logs) = (Vec::new(), Vec::new());
+    let mut last = 1;
+    for line in &mut reader {
+        let line = line.map_err(bad)?;
+        last = line.number;
+        events.extend(line.event);
+        logs.extend(line.log);
+    }
+    if reader.is_truncated() {
+        output::eprint_line(&format!("warning: {name} is truncated after line {last}"));
+    }
+    let (header, footer) = (reader.header().clone(), reader.footer().cloned());
+    let mut trace = squall_trace::LoadedTrace { header, events, logs, footer };
+    if let Some(filter) = filter {
+        logs::select(&mut trace, filter, path);
+    }
+    Ok((trace.events, trace.logs))
+}
