@@ -1,10 +1,6 @@
 //! Runs the book's Rust examples as doctests.
 
 #[cfg(doctest)]
-#[doc = include_str!("src/guide/test-storage.md")]
-mod test_storage {}
-
-#[cfg(doctest)]
 #[doc = include_str!("src/guide/test-your-system.md")]
 mod test_your_system {}
 

@@ -84,7 +84,7 @@ enum Upstream {
 enum Method {
     Sweep,
     Scenario,
-    StorageSuite,
+    Model,
 }
 
 /// A command that finds a bug, and the signature that it must report.
@@ -178,7 +178,7 @@ mod tests {
             let method = match self.found_by {
                 Method::Sweep => "Sweep",
                 Method::Scenario => "Hand-written scenario",
-                Method::StorageSuite => "Storage suite",
+                Method::Model => "Comparison with a model",
             };
             let bug = format!("{title} (`{report}`)");
             format!(

@@ -20,14 +20,12 @@
 //!   by [`command`]s. [`snapshot_stream`] serializes it incrementally, and [`state_machine`] lets you plug
 //!   in your own state machine.
 //! * [`wal`]: a single-file write-ahead log, built on the checksummed records of [`frame`].
-//! * [`fs`]: a replacement for `std::fs` that runs existing storage engines on the node's disk.
 //! * [`releases`]: runs two releases of a system in one cluster, to test rolling upgrades.
 
 pub mod codec;
 pub mod command;
 mod cow_map;
 pub mod frame;
-pub mod fs;
 pub mod kv;
 #[cfg(feature = "slog")]
 mod logging;

@@ -1,10 +1,15 @@
 //! Tests the synchronous disk API with a small log-structured store, which must neither lose nor
 //! invent data under any disk fault or crash.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::storage_engine::{Engine, EngineError, corrupt, disk_failed};
-use squall_system::{Digest, DiskError, DiskHandle, Halt, Key, Value};
+use squall_scenario::{DiskFaultKind, Scenario};
+use squall_system::{
+    BootContext, Capabilities, Contract, Digest, DiskError, DiskHandle, Effects, Halt, HaltReason,
+    Input, Key, LinkContract, Nanos, NodeStatus, Op, Output, RaftEvent, ReadPath, Refusal, Reply,
+    Request, Response, RestartContract, Role, System, Value,
+};
+use squall_trace::{Event, EventKind, Verdict};
 
 const LOG: &str = "data/log";
 /// The temporary file to which the log is rewritten on startup.
@@ -21,7 +26,7 @@ struct Log {
     len: u64,
 }
 
-impl Engine for Log {
+impl Log {
     /// Opens the store by copying all valid records into a new log. This drops a torn tail, and
     /// avoids relying on data that a failed sync may have discarded.
     fn open(disk: DiskHandle, has_prior_state: bool) -> Result<Self, Halt> {
@@ -44,35 +49,34 @@ impl Engine for Log {
         Ok(log)
     }
 
-    fn get(&self, key: &Key) -> Result<Option<Value>, EngineError> {
+    fn get(&self, key: &Key) -> Result<Option<Value>, LogError> {
         let Some(&(at, len)) = self.places.get(key) else { return Ok(None) };
         let mut bytes = vec![0; len];
         match self.disk.read_at(LOG, at, &mut bytes) {
             Ok(read) => assert_eq!(read, Some(len), "the log was truncated unexpectedly"),
-            Err(_) => return Err(EngineError::Refused),
+            Err(_) => return Err(LogError::Refused),
         }
         match record(&bytes) {
             Some((found, value, _)) if found == *key => Ok(value),
-            _ => Err(EngineError::Broken(corrupt("a value is damaged"))),
+            _ => Err(LogError::Broken(corrupt("a value is damaged"))),
         }
     }
 
-    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), EngineError> {
+    fn set(&mut self, key: &Key, value: Option<&Value>) -> Result<(), LogError> {
         let bytes = encoded(key, value);
         if self.disk.append(LOG, &bytes).is_err() {
             // Truncate the partial record, so that the write definitely had no effect.
             let undone = self.disk.truncate(LOG, self.len);
-            return Err(undone
-                .map_or_else(|e| EngineError::Broken(disk_failed(e)), |()| EngineError::Refused));
+            return Err(
+                undone.map_or_else(|e| LogError::Broken(disk_failed(e)), |()| LogError::Refused)
+            );
         }
-        self.disk.sync(LOG).map_err(|error| EngineError::Broken(disk_failed(error)))?;
+        self.disk.sync(LOG).map_err(|error| LogError::Broken(disk_failed(error)))?;
         self.places.insert(key.clone(), (self.len, bytes.len()));
         self.len += bytes.len() as u64;
         Ok(())
     }
-}
 
-impl Log {
     fn renew(&mut self, store: BTreeMap<Key, Option<Value>>) -> Result<(), DiskError> {
         self.disk.remove(NEXT)?;
         self.disk.append(NEXT, &[])?;
@@ -116,7 +120,145 @@ fn record(bytes: &[u8]) -> Option<(Key, Option<Value>, &[u8])> {
     is_whole.then(|| (Key::copy_from_slice(key), value, rest))
 }
 
+/// An error from the log.
+#[derive(Debug)]
+enum LogError {
+    /// The operation had no effect, and the log is still usable.
+    Refused,
+    /// The outcome is unknown, and the log must be reopened.
+    Broken(Halt),
+}
+
+/// Returns the exit reason for an I/O error, after which the node is restarted.
+fn disk_failed(detail: impl ToString) -> Halt {
+    Halt { reason: HaltReason::DiskFailed, detail: detail.to_string() }
+}
+
+/// Returns the exit reason for unrecoverable corruption.
+fn corrupt(detail: impl ToString) -> Halt {
+    Halt { reason: HaltReason::Corrupt, detail: detail.to_string() }
+}
+
+/// A single-node system that serves requests from a [`Log`].
+struct Store {
+    log: Log,
+    term: u64,
+}
+
+impl Store {
+    fn apply(&mut self, op: &Op) -> Result<Output, LogError> {
+        let held = self.log.get(op.key())?;
+        let (value, output) = op.apply(held.as_ref());
+        if value != held {
+            self.log.set(op.key(), value.as_ref())?;
+        }
+        Ok(output)
+    }
+}
+
+impl System for Store {
+    type Config = ();
+    type Message = ();
+
+    fn contract((): &()) -> Contract {
+        Contract {
+            link: LinkContract::DATAGRAMS,
+            restart: RestartContract::Durable,
+            capabilities: Capabilities {
+                delete: true,
+                cas: true,
+                append: true,
+                always_replies: true,
+                ..Capabilities::NONE
+            },
+            ..Contract::MINIMAL
+        }
+    }
+
+    fn boot((): &(), boot: BootContext, effects: &Effects<()>) -> Result<Self, Halt> {
+        let term = boot.incarnation + 1;
+        let log = Log::open(effects.disk(), boot.has_prior_state)?;
+        effects.emit(RaftEvent::Role { role: Role::Leader, term, leader: boot.id });
+        Ok(Store { log, term })
+    }
+
+    fn handle(&mut self, _: Nanos, input: Input<()>, effects: &Effects<()>) {
+        let Input::Request { id, request } = input else { return };
+        let Request::Op { op, .. } = request else {
+            return effects.reply(id, Reply::Failed(Refusal::Unsupported));
+        };
+        match self.apply(&op) {
+            Ok(output) => {
+                let response = Response::Output(output);
+                effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Local });
+            }
+            Err(LogError::Refused) => effects.reply(id, Reply::Failed(Refusal::Dropped)),
+            Err(LogError::Broken(halt)) => effects.halt(halt),
+        }
+    }
+
+    fn status(&self) -> NodeStatus {
+        let voters = [1].into_iter().collect();
+        NodeStatus {
+            role: Some(Role::Leader),
+            term: Some(self.term),
+            leader: Some(1),
+            voters,
+            ..NodeStatus::default()
+        }
+    }
+
+    fn encode((): &(), _: &mut Vec<u8>) {}
+
+    fn decode(_: &[u8]) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+/// Returns a single-node scenario with one kind of disk fault and frequent crashes, most of them
+/// during I/O operations.
+fn scenario(kind: DiskFaultKind) -> Scenario {
+    let text = format!(
+        r#"
+        name = "shelf"
+        about = "One node, one kind of fault of its disk."
+        cluster = {{ nodes = 1, clients = 4 }}
+        workload = {{ keys = 4, value-bytes = 700, sessions = false }}
+        limits = {{ duration = "5s" }}
+        budget = {{ data-loss = 1 }}
+        swarm = [
+          {{ crash = {{ on = 1, every = "400ms", for = ["10ms", "100ms"], how = ["power", "kill"], at-effect = 0.9, of = ["write", "sync", "name", "send"] }} }},
+          {{ disk = {{ on = 1, every = "1s", for = ["50ms", "500ms"], what = "{}" }} }},
+        ]
+        "#,
+        kind.name()
+    );
+    squall_scenario::parse_scenario("shelf.toml", &text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)))
+}
+
 #[test]
 fn log_store_survives_every_disk_fault() {
-    super::storage_engine::assert_tolerates_faults::<Log>(0..crate::scaled(15), (4, 700), &[]);
+    let seeds = crate::scaled(15);
+    // No store can survive being rolled back to a backup.
+    for kind in DiskFaultKind::ALL.into_iter().filter(|kind| *kind != DiskFaultKind::Restore) {
+        let name = kind.name();
+        let (mut injected, mut answered, mut crashed) = (0, 0, BTreeSet::new());
+        for seed in 0..seeds {
+            let plan = squall_simulator::build_plan(&scenario(kind), seed);
+            let mut observer = |event: &Event| match &event.kind {
+                EventKind::DiskFault { what, .. } if what.name() == name => injected += 1,
+                EventKind::Crash { during: Some(effect), .. } => {
+                    crashed.insert(effect.name());
+                }
+                _ => {}
+            };
+            let report = squall_simulator::run_system::<Store>(&plan, &(), &mut observer);
+            assert_eq!(report.verdict, Verdict::Pass, "{name}, seed {seed}");
+            answered += report.counters.ok;
+        }
+        assert!(injected > 0, "{name} never took effect");
+        assert!(answered > 100 * seeds, "{name}: {answered} responses");
+        assert!(crashed.contains("sync"), "{name}: crashes in {crashed:?}");
+    }
 }

@@ -26,16 +26,13 @@ mod long;
 mod missed;
 mod node_model;
 mod partial_reports;
-mod redb_engine;
 mod releases;
 mod reported;
 mod runs;
 mod scripted;
 mod settings;
 mod shrink;
-mod storage_engine;
 mod swarm;
-mod walogs;
 
 /// Multiplies the size of a randomized test by `SQUALL_TEST_SCALE`, which defaults to 1.
 #[expect(clippy::disallowed_methods, reason = "the variable is read outside the simulation")]
