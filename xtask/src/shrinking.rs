@@ -32,22 +32,7 @@ const BUGS: &[(&str, &str, u64)] = &[
     ("omnipaxos-0.2-last-decide-is-lost", "follower-reads", 38),
     ("omnipaxos-0.2-stop-sign-counted-twice", "process-faults", 9),
     ("omnipaxos-0.2-stop-sign-is-answered-once", "membership-storm", 69),
-    ("noraft-0.4-refused-vote-delays-election", "cluster-sizes", 47),
-    ("noraft-0.4-removed-leader-votes-twice", "membership-storm", 0),
     ("noraft-0.7-removed-leader-votes-twice", "membership-storm", 8),
-    ("raft-io-1.0-leader-drops-learners", "membership-storm", 2),
-    ("raft-io-1.0-old-probe-confirms-reads", "follower-reads", 3),
-    ("raft-io-1.0-removed-leader-confirms-reads", "grow-and-shrink", 0),
-    ("raft-io-1.0-transfer-never-ends", "quorum-only", 146),
-    ("little-raft-0.2-applies-a-replaced-entry", "chaos", 1),
-    ("little-raft-0.2-longer-log-blocks-elections", "quorum-only", 113),
-    ("little-raft-0.2-panics-after-snapshot", "overload", 0),
-    ("little-raft-0.2-refused-vote-delays-election", "cluster-sizes", 174),
-    ("raft-consensus-0.4-commits-an-earlier-term", "chaos", 2),
-    ("raft-consensus-0.4-counts-other-entries", "chaos", 9),
-    ("raft-consensus-0.4-forgets-its-vote", "lease-reads", 2),
-    ("raft-consensus-0.4-heartbeat-commits-nothing", "steady", 0),
-    ("raft-consensus-0.4-lone-node-cannot-restart", "single-node", 0),
 ];
 
 /// The bugs that a run reports earlier, and with another signature, than their case files do.
@@ -152,11 +137,9 @@ fn measure(
     let _dir = sh.push_dir(repo::scratch(sh, &format!("shrinking/{bug}"))?);
     let (origin, failure) = record_failure(sh, binary, bug, scenario, first_seed)?;
     // This is the default budget without its time limit, which a busy machine could reach.
-    // little_raft leaks a thread per node, which limits the number of runs in one process.
-    let budget = if bug.starts_with("little-raft") { "1M" } else { "8M" };
     let start = repo::child_cpu_ticks()?;
     let result =
-        repo::summary(cmd!(sh, "{binary} shrink trace.jsonl -o small.toml --budget {budget}"))?;
+        repo::summary(cmd!(sh, "{binary} shrink trace.jsonl -o small.toml --budget 8M"))?;
     let seconds = (repo::child_cpu_ticks()? - start).div_ceil(100);
     ensure!(result["sig"] == failure["sig"], "the signature changed to {}", result["sig"]);
     cmd!(sh, "{binary} corpus add small.toml").quiet().ignore_stderr().read()?;

@@ -9,15 +9,11 @@ use xshell::{Shell, cmd};
 use crate::repo;
 
 /// The third-party libraries, each with all of its workarounds enabled.
-pub(crate) const ADAPTERS: [&str; 8] = [
+pub(crate) const ADAPTERS: [&str; 4] = [
     "raft-0.7",
     "openraft-0.9-all",
     "omnipaxos-0.2",
-    "noraft-0.4",
     "noraft-0.7",
-    "raft-io-1.0",
-    "little-raft-0.2",
-    "raft-consensus-0.4",
 ];
 
 pub(crate) fn soak(sh: &Shell, seeds: u64) -> Result<()> {
@@ -121,30 +117,21 @@ fn hashes(sh: &Shell, squall: &[&Path], scenario: &str, start: u64, end: u64) ->
 /// Runs many seeds against each third-party library. Fails if it sees a failure signature that the
 /// library's page in the book doesn't mention, or if the explanation of a failure is false.
 pub(crate) fn adapters(sh: &Shell, systems: &[String], seeds: u64) -> Result<()> {
-    // little_raft leaks a thread per node, so long sweeps are split across processes.
-    const SEEDS_PER_SWEEP: u64 = 56;
     cmd!(sh, "cargo build --release --package squall-adapters").run()?;
     let binary = repo::target_dir().join("release/squall-adapters");
     let scenarios = &repo::passing_scenarios(sh)?;
     let (mut new, mut results) = (Vec::new(), Vec::new());
     for sut in systems {
+        let (out, range) = (repo::scratch(sh, &format!("adapters/{sut}"))?, format!("0..{seeds}"));
+        let sweep = cmd!(sh, "{binary} sweep {scenarios...} --sut {sut} --seeds {range}")
+            .args(["--no-require-coverage", "--max-fail=0", "--out"])
+            .arg(&out);
         let mut failures = BTreeMap::<String, u64>::new();
-        for start in (0..seeds).step_by(SEEDS_PER_SWEEP as usize) {
-            let range = format!("{start}..{}", seeds.min(start + SEEDS_PER_SWEEP));
-            let out = repo::scratch(sh, &format!("adapters/{sut}/{range}"))?;
-            let mut sweep = cmd!(sh, "{binary} sweep {scenarios...} --sut {sut} --seeds {range}");
-            sweep = sweep.args(["--no-require-coverage", "--max-fail=0", "--out"]).arg(&out);
-            results.push(out);
-            if library(sut) == "raft-consensus" {
-                // Almost every run fails, and some resend entries for millions of events.
-                sweep = sweep.arg("--set=limits.stop-on-violation=true");
-                sweep = sweep.arg("--set=limits.events-max=120000");
-            }
-            for group in repo::summary(sweep)?["signatures"].as_array().into_iter().flatten() {
-                let signature = group["sig"].as_str().unwrap_or_default().to_owned();
-                *failures.entry(signature).or_default() += group["seeds"].as_u64().unwrap_or(0);
-            }
+        for group in repo::summary(sweep)?["signatures"].as_array().into_iter().flatten() {
+            let signature = group["sig"].as_str().unwrap_or_default().to_owned();
+            *failures.entry(signature).or_default() += group["seeds"].as_u64().unwrap_or(0);
         }
+        results.push(out);
         println!("{sut}: {} runs, failures: {failures:?}", seeds * scenarios.len() as u64);
         let page = sh.read_file(format!("crates/book/src/libraries/{}.md", library(sut)))?;
         let unknown = failures.keys().filter(|sig| !page.contains(&format!("`{sig}`")));

@@ -273,8 +273,6 @@ mod tests {
         let (sh, record) = open();
         let bugs = record.libraries.iter().flat_map(|library| &library.bugs);
         let mut listed: Vec<String> = bugs.map(|bug| bug.report.clone()).collect();
-        // This is a copy of the report for noraft 0.7, which accompanies the case file for 0.4.
-        listed.push("adapters/noraft-0.4-removed-leader-votes-twice.md".to_owned());
         listed.sort();
         let mut reports = Vec::new();
         for dir in ["adapters", "go", "java"] {
