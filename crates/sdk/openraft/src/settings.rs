@@ -62,10 +62,6 @@ pub struct Workarounds {
     /// Refuses a membership change that doesn't retain a majority of the voters. A node that has
     /// appended its own removal no longer campaigns, and its longer log can block all elections.
     pub retain_majority: bool,
-    /// Turns off `Config::enable_leader_restore`, which only 0.10 has. A leader replicates entries
-    /// before it has flushed them. If it loses them in a crash and then resumes its term, it assigns
-    /// the same log IDs to different entries.
-    pub disable_leader_restore: bool,
 }
 
 impl Workarounds {
@@ -77,7 +73,6 @@ impl Workarounds {
         drop_stale_appends: false,
         delay_higher_votes: false,
         retain_majority: false,
-        disable_leader_restore: false,
     };
 
     /// Enables every workaround.
@@ -88,6 +83,5 @@ impl Workarounds {
         drop_stale_appends: true,
         delay_higher_votes: true,
         retain_majority: true,
-        disable_leader_restore: true,
     };
 }

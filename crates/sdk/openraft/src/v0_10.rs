@@ -1,4 +1,4 @@
-//! Support for openraft 0.10.0-alpha.37. To get started, implement [`Application`].
+//! Support for openraft 0.10. To get started, implement [`Application`].
 
 #[path = "shared/application.rs"]
 mod application;
@@ -21,7 +21,7 @@ use openraft::type_config::alias::{
     CommittedLeaderIdOf, DefaultEntryOf, EntryPayloadOf, LogIdOf, StoredMembershipOf, VoteOf,
 };
 use openraft::vote::{RaftLeaderId, RaftVote};
-use openraft::{Config, RaftTypeConfig, TokioRuntime};
+use openraft::{ChangeMembers, Config, Membership, RaftTypeConfig, TokioRuntime};
 use openraft_0_10 as openraft;
 use squall_system::{Halt, HaltReason, NodeId, PortableSettings};
 
@@ -34,12 +34,7 @@ pub use node::OpenraftSystem;
 pub use observed::ObservedStateMachine;
 
 /// The workarounds that this version of openraft needs.
-pub const WORKAROUNDS: Workarounds = Workarounds {
-    time_out_requests: true,
-    allow_reads_behind_commit: true,
-    disable_leader_restore: true,
-    ..Workarounds::NONE
-};
+pub const WORKAROUNDS: Workarounds = Workarounds::NONE;
 
 /// The `openraft::Raft` handle for the application `A`.
 ///
@@ -57,13 +52,15 @@ type NodeOf<C> = <C as RaftTypeConfig>::Node;
 /// An openraft type configuration that Squall can simulate. This trait is implemented
 /// automatically.
 ///
-/// Node IDs and terms must be `u64`. The entry type, payload type and async runtime must be
-/// openraft's defaults, and openraft's `single-threaded` feature must be disabled.
+/// Node IDs and terms must be `u64`. The membership, entry and payload types and the async runtime
+/// must be openraft's defaults, and its `single-threaded` feature must be disabled.
 pub trait SupportedTypes:
     RaftTypeConfig<
         NodeId = NodeId,
         Term = u64,
         Node: Default,
+        Membership = Membership<NodeId, NodeOf<Self>>,
+        MembershipEdit = ChangeMembers<NodeId, NodeOf<Self>>,
         Payload = EntryPayloadOf<Self>,
         Entry = DefaultEntryOf<Self>,
         AsyncRuntime = TokioRuntime,
@@ -76,6 +73,8 @@ impl<C> SupportedTypes for C where
             NodeId = NodeId,
             Term = u64,
             Node: Default,
+            Membership = Membership<NodeId, NodeOf<C>>,
+            MembershipEdit = ChangeMembers<NodeId, NodeOf<C>>,
             Payload = EntryPayloadOf<C>,
             Entry = DefaultEntryOf<C>,
             AsyncRuntime = TokioRuntime,
@@ -85,22 +84,16 @@ impl<C> SupportedTypes for C where
 
 const SUPPORTS_TRANSFER: bool = true;
 
+/// Whether a leader resumes its term after a restart. In this version, it starts an election.
+const RESTORES_LEADER: bool = false;
+
 async fn start_transfer<A: Application>(raft: &Raft<A>, to: NodeId) {
     // If the library has shut down, the transfer times out.
     let _ = raft.trigger().transfer_leader(to).await;
 }
 
-fn base_config(settings: &PortableSettings, workarounds: Workarounds) -> Config {
-    Config {
-        enable_pre_vote: Some(settings.pre_vote),
-        enable_leader_restore: workarounds.disable_leader_restore.then_some(false),
-        ..Config::default()
-    }
-}
-
-/// Returns whether a leader resumes its term after a restart.
-fn restores_leader(config: &Config) -> bool {
-    config.enable_leader_restore != Some(false)
+fn base_config(settings: &PortableSettings) -> Config {
+    Config { enable_pre_vote: Some(settings.pre_vote), ..Config::default() }
 }
 
 /// Returns whether pre-vote is enabled, or `None` if the application has left it unset.

@@ -76,15 +76,13 @@ impl<C> SupportedTypes for C where
 
 const SUPPORTS_TRANSFER: bool = false;
 
+/// Whether a leader resumes its term after a restart.
+const RESTORES_LEADER: bool = true;
+
 async fn start_transfer<A: Application>(_: &Raft<A>, _: NodeId) {}
 
-fn base_config(_: &PortableSettings, _: Workarounds) -> Config {
+fn base_config(_: &PortableSettings) -> Config {
     Config::default()
-}
-
-/// Returns whether a leader resumes its term after a restart.
-fn restores_leader(_: &Config) -> bool {
-    true
 }
 
 /// Returns whether pre-vote is enabled. This is always `None`, because openraft 0.9 doesn't support

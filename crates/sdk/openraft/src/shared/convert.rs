@@ -2,7 +2,7 @@
 //! used to track a node's state.
 
 use squall_kit::ClusterConfig;
-use squall_system::NodeId;
+use squall_system::{NodeId, NodeSet};
 
 use super::openraft::{EntryPayload, Membership, RaftTypeConfig};
 use super::{Application, LogId, SupportedTypes, committed_leader};
@@ -38,7 +38,9 @@ pub(super) fn position<C: SupportedTypes>(id: Option<&LogId<C>>) -> Position {
 fn members<C: SupportedTypes>(membership: &Membership<NodeId, C::Node>) -> ClusterConfig {
     let mut halves = membership.get_joint_config().iter().rev();
     let mut half = || halves.next().into_iter().flatten().copied().collect();
-    ClusterConfig { voters: half(), outgoing: half(), learners: membership.learner_ids().collect() }
+    let (voters, outgoing) = (half(), half());
+    let nodes: NodeSet = membership.nodes().map(|(id, _)| *id).collect();
+    ClusterConfig { voters, outgoing, learners: nodes.difference(voters).difference(outgoing) }
 }
 
 pub(super) fn log_entry<A: Application>(entry: &<A::Types as RaftTypeConfig>::Entry) -> LogEntry {

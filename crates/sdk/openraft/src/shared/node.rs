@@ -96,9 +96,8 @@ async fn run<A: Application>(
         detail: format!("cannot recover from the storage: {error}"),
     };
     let recovered = observed::recover(node, &*application, &mut log, &mut machine).await;
-    let (recovered, restores_leader) =
-        (recovered.map_err(inconsistent)?, super::restores_leader(&config));
-    let tracker = Tracker::new(node.clone(), settings.workarounds, recovered, restores_leader);
+    let recovered = recovered.map_err(inconsistent)?;
+    let tracker = Tracker::new(node.clone(), settings.workarounds, recovered, super::RESTORES_LEADER);
     let log = ObservedLog { inner: log, tracker: tracker.clone() };
     let machine = ObservedStateMachine {
         inner: machine,
@@ -130,7 +129,7 @@ async fn run<A: Application>(
 /// Builds the openraft configuration from the scenario's settings, and applies the application's
 /// adjustments.
 fn config<A: Application>(
-    Settings { portable: settings, options, workarounds }: &Settings,
+    Settings { portable: settings, options, .. }: &Settings,
 ) -> Config {
     let heartbeat_interval = settings.heartbeat_interval().div_ceil(MILLISECOND);
     let election_timeout =
@@ -146,7 +145,7 @@ fn config<A: Application>(
         max_in_snapshot_log_to_keep: settings.catch_up_entries,
         max_payload_entries: options.append_entries_max,
         purge_batch_size: options.purge_entries_min,
-        ..super::base_config(settings, *workarounds)
+        ..super::base_config(settings)
     };
     A::configure(&mut config);
     config

@@ -13,7 +13,7 @@ use super::openraft::errors::{
 };
 use super::openraft::network::RPCOption;
 use super::openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use super::openraft::type_config::alias::SnapshotOf;
@@ -59,7 +59,7 @@ impl<A: Application> Network<A> {
         option: &RPCOption,
     ) -> RpcResult<A, R> {
         let call = envelope::call(&self.tracker.node, self.peer, summary, request);
-        let response = timeout(option.hard_ttl(), call).await;
+        let response = timeout(option.soft_ttl(), call).await;
         Ok(response
             .map_err(|error| NetworkError::new(&error))?
             .map_err(|error| Unreachable::new(&error))?)
@@ -81,7 +81,7 @@ impl<A: Application> RaftNetworkV2<A::Types> for Network<A> {
         &mut self,
         request: AppendEntriesRequest<A::Types>,
         option: RPCOption,
-    ) -> RpcResult<A, AppendEntriesResponse<A::Types>> {
+    ) -> RpcResult<A, AppendResult<A::Types>> {
         let stale = || Unreachable::new(&AnyError::error("this node is no longer the leader"));
         let summary = summary::append(&request, &self.tracker).ok_or_else(stale)?;
         self.call(summary, request, &option).await
@@ -151,10 +151,9 @@ pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
     envelope::serve(node, async move |request: AppendEntriesRequest<A::Types>| {
         let leader = request.vote.clone();
         let response = appends.append_entries(request).await.ok()?;
-        let vote =
-            if let AppendEntriesResponse::HigherVote(vote) = &response { vote } else { &leader };
-        let summary = message(MessageKind::AppendResponse, "AppendEntriesResponse", vote);
-        Some((summary.with_reject(!response.is_success()), response))
+        let vote = if let Err(AppendError::HigherVote(vote)) = &response { vote } else { &leader };
+        let summary = message(MessageKind::AppendResponse, "AppendResult", vote);
+        Some((summary.with_reject(response.is_err()), response))
     });
     envelope::serve(node, async move |request: VoteRequest<A::Types>| {
         let response = votes.vote(request).await.ok()?;
