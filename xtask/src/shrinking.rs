@@ -14,6 +14,17 @@ use crate::repo;
 const PAGE: &str = "crates/book/src/reference/shrinking-results.md";
 const HEADING: &str = "## Results\n\n";
 
+/// The keys in a case's `[node]` table that are not options of the adapter.
+const PORTABLE_SETTINGS: [&str; 7] = [
+    "tick",
+    "election-ticks",
+    "heartbeat-ticks",
+    "pre-vote",
+    "check-quorum",
+    "snapshot-every",
+    "catch-up-entries",
+];
+
 /// The number of seeds in which to look for each bug.
 const SEEDS: u64 = 1_000;
 
@@ -95,8 +106,9 @@ impl Shrinking {
 }
 
 /// Tries seeds from `first_seed` until one fails with the bug's signature. Saves that run as
-/// `trace.jsonl`, and returns its table cell and its result. Each seed runs with the scenario's node
-/// settings, and then with those of the bug's case file, under which the bug was first found.
+/// `trace.jsonl`, and returns its table cell and its result. Each seed runs with the adapter's
+/// options from the bug's case file, first with the scenario's other node settings and then with
+/// those of the case, under which the bug was first found.
 fn record_failure(
     sh: &Shell,
     binary: &Path,
@@ -108,11 +120,14 @@ fn record_failure(
     let sut = case["recorded"]["system"].as_str().and_then(|system| system.split(' ').next());
     let (sut, signature) = sut.zip(case["expect"]["sig"].as_str()).context("invalid case")?;
     let signature = SIGNATURES.iter().find(|(name, _)| *name == bug).map_or(signature, |s| s.1);
-    let node = case.get("node").and_then(toml::Value::as_table).into_iter().flatten();
-    let pinned: Vec<String> =
-        node.map(|(key, value)| format!("--set=node.{key}={value}")).collect();
+    let flags = |excluded: &[&str]| -> Vec<String> {
+        let node = case.get("node").and_then(toml::Value::as_table).into_iter().flatten();
+        let node = node.filter(|(key, _)| !excluded.contains(&key.as_str()));
+        node.map(|(key, value)| format!("--set=node.{key}={value}")).collect()
+    };
+    let (options, pinned) = (flags(&PORTABLE_SETTINGS), flags(&[]));
     for seed in (first_seed..first_seed + SEEDS).map(|seed| seed.to_string()) {
-        for (settings, mark) in [(&[][..], ""), (&pinned, " †")] {
+        for (settings, mark) in [(&options, ""), (&pinned, " †")] {
             let run = |trace: &str| {
                 let run =
                     cmd!(sh, "{binary} run {scenario} --sut {sut} --seed {seed} {settings...}");
@@ -138,8 +153,7 @@ fn measure(
     let (origin, failure) = record_failure(sh, binary, bug, scenario, first_seed)?;
     // This is the default budget without its time limit, which a busy machine could reach.
     let start = repo::child_cpu_ticks()?;
-    let result =
-        repo::summary(cmd!(sh, "{binary} shrink trace.jsonl -o small.toml --budget 8M"))?;
+    let result = repo::summary(cmd!(sh, "{binary} shrink trace.jsonl -o small.toml --budget 8M"))?;
     let seconds = (repo::child_cpu_ticks()? - start).div_ceil(100);
     ensure!(result["sig"] == failure["sig"], "the signature changed to {}", result["sig"]);
     cmd!(sh, "{binary} corpus add small.toml").quiet().ignore_stderr().read()?;

@@ -8,13 +8,8 @@ use xshell::{Shell, cmd};
 
 use crate::repo;
 
-/// The third-party libraries, each with all of its workarounds enabled.
-pub(crate) const ADAPTERS: [&str; 4] = [
-    "raft-0.7",
-    "openraft-0.9-all",
-    "omnipaxos-0.2",
-    "noraft-0.7",
-];
+/// The third-party libraries.
+pub(crate) const ADAPTERS: [&str; 4] = ["raft-0.7", "openraft-0.9", "omnipaxos-0.2", "noraft-0.7"];
 
 pub(crate) fn soak(sh: &Shell, seeds: u64) -> Result<()> {
     let (squall, scenarios) = (repo::squall(sh)?, repo::passing_scenarios(sh)?);
@@ -141,7 +136,7 @@ pub(crate) fn adapters(sh: &Shell, systems: &[String], seeds: u64) -> Result<()>
     repo::verify_explanations(sh, &results)
 }
 
-/// Strips the version and variant from a system's name.
+/// Strips the version from a system's name.
 fn library(sut: &str) -> &str {
     match sut.split_once(|c: char| c.is_ascii_digit()) {
         Some((name, _)) => name.trim_end_matches('-'),

@@ -1,7 +1,9 @@
 //! The configuration of a simulated openraft node.
 
 use squall_system::options::{MAX_INT_OPTION, OptionKind};
-use squall_system::{NodeSettings, PortableSettings, Sampling, system_options};
+use squall_system::{
+    NodeSettings, OptionSpec, PortableSettings, Sampling, SystemOptions as _, system_options,
+};
 
 system_options! {
     /// The openraft settings that scenarios can set, and that the `swarm` scenario samples. The
@@ -16,57 +18,43 @@ system_options! {
     }
 }
 
-/// The configuration of one node.
-#[derive(Clone, Copy, Debug)]
-pub struct Settings {
-    pub(crate) portable: PortableSettings,
-    pub(crate) options: LibraryOptions,
-    pub(crate) workarounds: Workarounds,
-}
+const EXPOSES_A_BUG: Sampling = Sampling::Excluded("turning it off exposes a bug in openraft");
 
-impl Settings {
-    /// Creates a node's configuration from the scenario's node settings and the workarounds to
-    /// enable.
-    #[must_use]
-    pub fn new(settings: &NodeSettings, workarounds: Workarounds) -> Self {
-        Settings { portable: settings.portable, options: settings.options(), workarounds }
+system_options! {
+    /// Workarounds for known bugs in openraft 0.9, which scenarios can turn off.
+    ///
+    /// Without them, most scenarios hit a bug in the library before they can find one in the
+    /// application. The workarounds apply only in simulation, so the application is still exposed to
+    /// these bugs in production.
+    pub struct Workarounds {
+        /// Whether any workaround is active. Turn this off to use openraft exactly as documented.
+        pub workarounds: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
+        /// Delays purging log entries until the snapshot that replaces them has been installed.
+        /// openraft starts both operations at once, so a crash can leave a follower with neither the
+        /// entries nor the snapshot.
+        pub delay_purge: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
+        /// Applies a timeout to client requests, and reports the outcome as unknown if it expires.
+        /// Without this, `client_write` never returns if a snapshot replaces its log entry.
+        pub time_out_requests: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
+        /// Allows a restarted leader to serve reads behind the commit index until it has caught up,
+        /// because it may have announced a commit index that it had not yet saved when it crashed.
+        /// These reads are still checked for linearizability.
+        pub allow_reads_behind_commit: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
+        /// Drops append requests from a former leader that has seen a higher vote. Its replication
+        /// tasks keep running, and could otherwise send the new leader's entries under the old vote.
+        pub drop_stale_appends: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
+        /// Delays a `HigherVote` response while the leader is waiting for its log storage. The response
+        /// ends a replication task, and openraft shuts down if it then asks that task for a snapshot.
+        pub delay_higher_votes: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
+        /// Refuses a membership change that doesn't retain a majority of the voters. A node that has
+        /// appended its own removal no longer campaigns, and its longer log can block all elections.
+        pub retain_majority: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
     }
 }
 
-/// Workarounds for known bugs in openraft.
-///
-/// Without them, most scenarios hit a bug in the library before they can find one in the
-/// application. The workarounds apply only in simulation, so the application is still exposed to
-/// these bugs in production. To see how it is affected, test it with [`Workarounds::NONE`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Workarounds {
-    /// Delays purging log entries until the snapshot that replaces them has been installed.
-    /// openraft starts both operations at once, so a crash can leave a follower with neither the
-    /// entries nor the snapshot.
-    pub delay_purge: bool,
-    /// Applies a timeout to client requests, and reports the outcome as unknown if it expires.
-    /// Without this, `client_write` never returns if a snapshot replaces its log entry.
-    pub time_out_requests: bool,
-    /// Allows a restarted leader to serve reads behind the commit index until it has caught up.
-    /// These reads are still checked for linearizability.
-    ///
-    /// This is needed because the leader may have announced a commit index that it had not yet
-    /// saved when it crashed.
-    pub allow_reads_behind_commit: bool,
-    /// Drops append requests from a former leader that has seen a higher vote. Its replication
-    /// tasks keep running, and could otherwise send the new leader's entries under the old vote.
-    pub drop_stale_appends: bool,
-    /// Delays a `HigherVote` response while the leader is waiting for its log storage. The response
-    /// ends a replication task, and openraft shuts down if it then asks that task for a snapshot.
-    pub delay_higher_votes: bool,
-    /// Refuses a membership change that doesn't retain a majority of the voters. A node that has
-    /// appended its own removal no longer campaigns, and its longer log can block all elections.
-    pub retain_majority: bool,
-}
-
 impl Workarounds {
-    /// Disables all workarounds, so that openraft is used exactly as documented.
-    pub const NONE: Workarounds = Workarounds {
+    const NONE: Workarounds = Workarounds {
+        workarounds: false,
         delay_purge: false,
         time_out_requests: false,
         allow_reads_behind_commit: false,
@@ -74,14 +62,42 @@ impl Workarounds {
         delay_higher_votes: false,
         retain_majority: false,
     };
+}
 
-    /// Enables every workaround.
-    pub const ALL: Workarounds = Workarounds {
-        delay_purge: true,
-        time_out_requests: true,
-        allow_reads_behind_commit: true,
-        drop_stale_appends: true,
-        delay_higher_votes: true,
-        retain_majority: true,
+/// Returns the declarations of the [`LibraryOptions`] and, if `has_workarounds` is true, of the
+/// [`Workarounds`].
+pub(crate) fn option_specs(has_workarounds: bool) -> &'static [OptionSpec] {
+    const LIBRARY: usize = LibraryOptions::SPECS.len();
+    static ALL: [OptionSpec; LIBRARY + Workarounds::SPECS.len()] = {
+        let mut all = [LibraryOptions::SPECS[0]; LIBRARY + Workarounds::SPECS.len()];
+        let (library, workarounds) = all.split_at_mut(LIBRARY);
+        library.copy_from_slice(LibraryOptions::SPECS);
+        workarounds.copy_from_slice(Workarounds::SPECS);
+        all
     };
+    if has_workarounds { &ALL } else { LibraryOptions::SPECS }
+}
+
+/// The configuration of one node.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    pub(crate) portable: PortableSettings,
+    pub(crate) options: LibraryOptions,
+    workarounds: Workarounds,
+}
+
+impl Settings {
+    /// Creates a node's configuration from the scenario's node settings.
+    #[must_use]
+    pub fn new(settings: &NodeSettings) -> Self {
+        let (options, workarounds) = (settings.options(), settings.options());
+        Settings { portable: settings.portable, options, workarounds }
+    }
+
+    /// Returns the workarounds that are in effect. `has_workarounds` is false for a version of
+    /// openraft that needs none.
+    pub(crate) fn active_workarounds(&self, has_workarounds: bool) -> Workarounds {
+        let is_enabled = has_workarounds && self.workarounds.workarounds;
+        if is_enabled { self.workarounds } else { Workarounds::NONE }
+    }
 }

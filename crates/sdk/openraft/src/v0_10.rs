@@ -25,16 +25,12 @@ use openraft::{ChangeMembers, Config, Membership, RaftTypeConfig, TokioRuntime};
 use openraft_0_10 as openraft;
 use squall_system::{Halt, HaltReason, NodeId, PortableSettings};
 
-use crate::Workarounds;
 use crate::tracker::{Ballot, Tracker};
 use convert::{has_unique_terms, position};
 
 pub use application::Application;
 pub use node::OpenraftSystem;
 pub use observed::ObservedStateMachine;
-
-/// The workarounds that this version of openraft needs.
-pub const WORKAROUNDS: Workarounds = Workarounds::NONE;
 
 /// The `openraft::Raft` handle for the application `A`.
 ///
@@ -83,6 +79,9 @@ impl<C> SupportedTypes for C where
 }
 
 const SUPPORTS_TRANSFER: bool = true;
+
+/// Whether this version has the bugs that [`crate::Workarounds`] avoids.
+const HAS_WORKAROUNDS: bool = false;
 
 /// Whether a leader resumes its term after a restart. In this version, it starts an election.
 const RESTORES_LEADER: bool = false;

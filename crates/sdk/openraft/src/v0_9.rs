@@ -24,15 +24,11 @@ use openraft::{CommittedLeaderId, Config, Entry, RaftTypeConfig, TokioRuntime};
 use squall_system::{Halt, HaltReason, NodeId, PortableSettings};
 use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
 
-use crate::Workarounds;
 use crate::tracker::{Ballot, Tracker};
 use convert::{has_unique_terms, position};
 
 pub use application::Application;
 pub use node::OpenraftSystem;
-
-/// The workarounds that this version of openraft needs.
-pub const WORKAROUNDS: Workarounds = Workarounds::ALL;
 
 /// The `openraft::Raft` handle for the application `A`.
 pub type Raft<A> = openraft::Raft<<A as Application>::Types>;
@@ -75,6 +71,9 @@ impl<C> SupportedTypes for C where
 }
 
 const SUPPORTS_TRANSFER: bool = false;
+
+/// Whether this version has the bugs that [`crate::Workarounds`] avoids.
+const HAS_WORKAROUNDS: bool = true;
 
 /// Whether a leader resumes its term after a restart.
 const RESTORES_LEADER: bool = true;

@@ -4,29 +4,16 @@
 /// `squall_openraft`.
 macro_rules! integration {
     ($version:ident) => {
-        pub use squall_openraft::Workarounds;
         pub use squall_openraft::$version::*;
         pub use squall_tokio::BoxError;
 
         /// Returns the system under test for the application `A`. `name` and `version` are recorded
         /// in traces.
-        ///
-        /// The simulation uses [`WORKAROUNDS`] to avoid known bugs in openraft.
         #[must_use]
         pub fn sut<A: Application>(name: &str, version: &str) -> $crate::Sut {
-            sut_with_workarounds::<A>(name, version, WORKAROUNDS)
-        }
-
-        /// Works like [`sut`], but with a different set of workarounds.
-        #[must_use]
-        pub fn sut_with_workarounds<A: Application>(
-            name: &str,
-            version: &str,
-            workarounds: Workarounds,
-        ) -> $crate::Sut {
             type Node<A> = squall_tokio::TokioNode<OpenraftSystem<A>>;
-            $crate::Sut::new::<Node<A>>(name, version, move |scenario| {
-                squall_openraft::Settings::new(&scenario.node_settings(), workarounds)
+            $crate::Sut::new::<Node<A>>(name, version, |scenario| {
+                squall_openraft::Settings::new(&scenario.node_settings())
             })
         }
     };

@@ -8,7 +8,6 @@ use squall_system::options::MILLISECOND;
 use squall_system::{
     Capabilities, ConfigOverrides, Contract, Halt, HaltReason, Nanos, PortableSettings,
     RaftEventKind, RaftEventKinds, ReadMode, SettingsSupport, StartMode, Support,
-    SystemOptions as _,
 };
 use squall_tokio::{BoxError, Node, Storage};
 
@@ -16,8 +15,7 @@ use super::observed::{self, ObservedLog, ObservedStateMachine};
 use super::openraft::{Config, SnapshotPolicy};
 use super::server::Server;
 use super::{Application, network, storage};
-use crate::LibraryOptions;
-use crate::Settings;
+use crate::settings::{Settings, option_specs};
 use crate::tracker::Tracker;
 
 /// Runs the application `A` on a simulated tokio runtime.
@@ -97,7 +95,8 @@ async fn run<A: Application>(
     };
     let recovered = observed::recover(node, &*application, &mut log, &mut machine).await;
     let recovered = recovered.map_err(inconsistent)?;
-    let tracker = Tracker::new(node.clone(), settings.workarounds, recovered, super::RESTORES_LEADER);
+    let workarounds = settings.active_workarounds(super::HAS_WORKAROUNDS);
+    let tracker = Tracker::new(node.clone(), workarounds, recovered, super::RESTORES_LEADER);
     let log = ObservedLog { inner: log, tracker: tracker.clone() };
     let machine = ObservedStateMachine {
         inner: machine,
@@ -128,9 +127,7 @@ async fn run<A: Application>(
 
 /// Builds the openraft configuration from the scenario's settings, and applies the application's
 /// adjustments.
-fn config<A: Application>(
-    Settings { portable: settings, options, .. }: &Settings,
-) -> Config {
+fn config<A: Application>(Settings { portable: settings, options, .. }: &Settings) -> Config {
     let heartbeat_interval = settings.heartbeat_interval().div_ceil(MILLISECOND);
     let election_timeout =
         settings.election_timeout().div_ceil(MILLISECOND).max(heartbeat_interval + 1);
@@ -175,7 +172,7 @@ fn settings_support(requested: &PortableSettings, config: &Config) -> SettingsSu
         snapshot_every: support(requested.snapshot_every, snapshot_every),
         catch_up_entries: support(requested.catch_up_entries, config.max_in_snapshot_log_to_keep),
         read_mode: Support::Fixed(ReadMode::ReadIndex),
-        options: LibraryOptions::SPECS,
+        options: option_specs(super::HAS_WORKAROUNDS),
         ..SettingsSupport::ALL
     }
 }
