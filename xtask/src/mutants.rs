@@ -1,10 +1,10 @@
 //! Mutation testing of the built-in scenarios.
 //!
-//! Each entry in `xtask/mutants/*.toml` replaces a snippet of `raft`, `squall-node`, `squall-kit`
-//! or an example application with a subtly wrong version behind a runtime switch. The mutants are
-//! applied to a copy of the sources and compiled once; an environment variable then enables one at
-//! a time. A mutant is killed if a sweep fails within a CPU budget, on a seed that passes without
-//! the mutant. Equivalent mutants are marked with a `survives` reason.
+//! Each entry in `xtask/mutants/PACKAGE.toml` replaces a snippet of `raft`, `squall-node`,
+//! `squall-kit` or an example application with a subtly wrong version behind a runtime switch.
+//! The mutants are applied to a copy of the sources and compiled once; an environment variable then
+//! enables one at a time. A mutant is killed if a sweep fails within a CPU budget, on a seed that
+//! passes without the mutant. Equivalent mutants are marked with a `survives` reason.
 //!
 //! Every fact in the explanation of each mutant's failure is verified against its trace.
 
@@ -49,11 +49,10 @@ pub(crate) fn mutant_enabled(name: &str) -> bool {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Mutants {
-    /// Mutant IDs, package names or sets (`development`, `evaluation`, `validation`, `confirmation`)
-    /// [default: all]
+    /// Mutant IDs or package names [default: all]
     filter: Vec<String>,
-    /// The CPU time for each mutant, in seconds. If `swarm` misses a mutant that is in no set, the
-    /// other scenarios share the same time again
+    /// The CPU time for each mutant, in seconds. If `swarm` misses a mutant, the other scenarios
+    /// share the same time again
     #[arg(long, default_value_t = 60)]
     budget: u32,
     /// The first seed of each sweep
@@ -68,36 +67,10 @@ pub(crate) struct Mutants {
     squall: Option<PathBuf>,
 }
 
-/// A set of mutants whose detection rate is reported separately. They are tested only with the
-/// `swarm` scenario.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
-#[serde(rename_all = "lowercase")]
-enum Set {
-    /// Mutants that guided the design of the checks and scenarios.
-    Development,
-    /// Mutants that were written without knowledge of the checks and scenarios.
-    Evaluation,
-    /// A second independent set, written after the results for `Evaluation` were known.
-    Validation,
-    /// A third independent set, written after the checks and scenarios were complete.
-    Confirmation,
-}
-
-fn set_name(set: Option<Set>) -> &'static str {
-    match set {
-        Some(Set::Development) => "development",
-        Some(Set::Evaluation) => "evaluation",
-        Some(Set::Validation) => "validation",
-        Some(Set::Confirmation) => "confirmation",
-        None => "other",
-    }
-}
-
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Mutant {
     id: String,
-    set: Option<Set>,
     /// A description of the resulting bug.
     breaks: String,
     /// The published bug that the mutant imitates.
@@ -113,7 +86,7 @@ struct Mutant {
     survives: Option<String>,
     #[serde(skip)]
     package: &'static str,
-    /// The name of the defining file and the ID, such as `raft-development/stale-pre-vote-ignored`.
+    /// The package and the ID, such as `raft/stale-pre-vote-ignored`.
     #[serde(skip)]
     name: String,
 }
@@ -130,20 +103,15 @@ impl Mutant {
     }
 }
 
-/// Loads the mutants in `PACKAGE.toml` and `PACKAGE-SET.toml`, and makes their `file` paths
-/// relative to the workspace root.
+/// Loads the mutants of every package, and makes their `file` paths relative to the workspace root.
 fn load(sh: &Shell) -> Result<Vec<Mutant>> {
     let (mut mutants, mut names) = (Vec::new(), BTreeSet::new());
-    for path in sh.read_dir(repo::root().join("xtask/mutants"))? {
-        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-        let packages = PACKAGES.into_iter().filter(|(package, _)| stem.starts_with(package));
-        let (package, dir) = packages
-            .max_by_key(|(package, _)| package.len())
-            .with_context(|| format!("{} is not named after a package", path.display()))?;
+    for (package, dir) in PACKAGES {
+        let path = repo::root().join(format!("xtask/mutants/{package}.toml"));
         let tables: BTreeMap<String, Vec<Mutant>> =
             toml::from_str(&sh.read_file(&path)?).with_context(|| path.display().to_string())?;
         for mutant in tables.into_values().flatten() {
-            let (file, name) = (Path::new(dir).join(&mutant.file), format!("{stem}/{}", mutant.id));
+            let (file, name) = (Path::new(dir).join(&mutant.file), format!("{package}/{}", mutant.id));
             ensure!(names.insert(name.clone()), "{name} is defined twice");
             mutants.push(Mutant { file, package, name, ..mutant });
         }
@@ -178,7 +146,7 @@ impl Mutants {
         let binaries = self.binaries(sh, &all)?;
 
         let (mut results, mut mislabeled, mut false_alarms) = (vec![], vec![], BTreeSet::new());
-        let mut sets = BTreeMap::<_, Vec<Search>>::new();
+        let mut missed = 0;
         println!("{:<58} {:>6} {:>7}  Result", "Mutant", "Seeds", "CPU (s)");
         for mutant in all.iter().filter(|mutant| is_selected(mutant)) {
             let out = repo::scratch(sh, &format!("mutant-results/{}", mutant.name))?;
@@ -194,14 +162,12 @@ impl Mutants {
             println!("{:<58} {seeds:>6} {cpu_seconds:>7.1}  {outcome}", mutant.name);
             results.extend(finding.is_some().then_some(out));
             match (&mutant.survives, finding) {
-                (None, _) => sets.entry(mutant.set).or_default().push(search),
+                (None, None) => missed += 1,
                 (Some(_), Some(_)) => mislabeled.push(&mutant.name),
-                (Some(_), None) => {}
+                (None, Some(_)) | (Some(_), None) => {}
             }
         }
-        for (set, searches) in sets {
-            println!("{}: {}", set_name(set), detection_rate(&searches));
-        }
+        println!("{} mutants killed, {missed} missed", results.len());
         ensure!(false_alarms.is_empty(), "these runs fail without a mutant: {false_alarms:?}");
         ensure!(mislabeled.is_empty(), "marked as equivalent, but killed: {mislabeled:?}");
         repo::verify_explanations(sh, &results)
@@ -223,8 +189,6 @@ impl Mutants {
         // The scenarios of each stage share one budget.
         let stages = if mutant.is_in_application() {
             vec![APPLICATION_SCENARIOS.map(str::to_owned).to_vec()]
-        } else if mutant.set.is_some() {
-            vec![vec!["swarm".to_owned()]]
         } else {
             let scenarios = repo::passing_scenarios(sh)?.into_iter();
             let (swarm, others) = scenarios.partition(|name| name == "swarm");
@@ -314,20 +278,7 @@ fn sweep(
 }
 
 fn is_named(mutant: &Mutant, name: &str) -> bool {
-    [&mutant.id, &mutant.name, mutant.package, set_name(mutant.set)].contains(&name)
-}
-
-/// Summarizes the searches for a set of mutants, which must not be empty.
-fn detection_rate(searches: &[Search]) -> String {
-    let killed = searches.iter().filter(|search| search.finding.is_some());
-    let mut times: Vec<f64> = killed.map(|search| search.cpu_seconds).collect();
-    times.sort_by(f64::total_cmp);
-    let (killed, all) = (times.len(), searches.len());
-    let rate = format!("{killed} of {all} mutants killed ({}%)", 100 * killed / all);
-    match times.get(killed / 2) {
-        Some(median) => format!("{rate}, in a median of {median:.1} CPU-s"),
-        None => rate,
-    }
+    [&mutant.id, &mutant.name, mutant.package].contains(&name)
 }
 
 /// The contents of files, by relative path.
