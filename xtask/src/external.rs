@@ -133,12 +133,14 @@ pub(crate) fn lints(sh: &Shell) -> Result<()> {
     Ok(())
 }
 
-/// Runs all tests of the Go SDK, including the long ones that find the injected bugs.
+/// Runs all tests of the Go SDK and adapters, including the long ones that find the injected bugs.
 pub(crate) fn go(sh: &Shell) -> Result<()> {
     repo::require(sh, "go")?;
     sh.set_var("SQUALL", repo::squall(sh)?);
-    sh.change_dir("crates/sdk/go");
-    Ok(cmd!(sh, "go test -count=1 -timeout=1h ./...").run()?)
+    for module in ["crates/sdk/go", "crates/third-party/go"] {
+        cmd!(sh, "go -C {module} test -count=1 -timeout=1h ./...").run()?;
+    }
+    Ok(())
 }
 
 /// Tests etcd's example server as real processes. It is built from Debian's source package.
@@ -154,7 +156,7 @@ pub(crate) fn etcd(sh: &Shell) -> Result<()> {
     cmd!(sh, "go build -o {target}/raftexample go.etcd.io/etcd/contrib/raftexample").run()?;
     sh.change_dir(&target);
     let lost_writes =
-        root.join("crates/third-party/adapters/libraries/raftexample/lost-writes.toml");
+        root.join("crates/third-party/servers/raftexample/lost-writes.toml");
     torture_raftexample(sh, &squall, Path::new("process-faults"))?;
     torture_raftexample(sh, &squall, &lost_writes)
 }
@@ -188,7 +190,7 @@ pub(crate) fn raft_java(sh: &Shell) -> Result<()> {
     repo::require(sh, "javac")?;
     repo::require(sh, "mvn")?;
     let (squall, build) = (repo::squall(sh)?, repo::scratch(sh, "raft-java")?);
-    sh.change_dir("crates/third-party/adapters/libraries/raft-java");
+    sh.change_dir("crates/third-party/servers/raft-java");
     cmd!(sh, "mvn -q -B dependency:copy-dependencies -DoutputDirectory={build}").run()?;
     sh.set_var("CLASSPATH", format!("{0}:{0}/*", build.display()));
     cmd!(sh, "javac -proc:none -d {build} Server.java Bugs.java").run()?;

@@ -111,7 +111,8 @@ fn load(sh: &Shell) -> Result<Vec<Mutant>> {
         let tables: BTreeMap<String, Vec<Mutant>> =
             toml::from_str(&sh.read_file(&path)?).with_context(|| path.display().to_string())?;
         for mutant in tables.into_values().flatten() {
-            let (file, name) = (Path::new(dir).join(&mutant.file), format!("{package}/{}", mutant.id));
+            let (file, name) =
+                (Path::new(dir).join(&mutant.file), format!("{package}/{}", mutant.id));
             ensure!(names.insert(name.clone()), "{name} is defined twice");
             mutants.push(Mutant { file, package, name, ..mutant });
         }
@@ -295,7 +296,7 @@ fn mutated_copy(sh: &Shell, mutants: &[Mutant]) -> Result<PathBuf> {
         read_tree(&raft_source(sh)?, Path::new("raft"), &mut files)?;
         edit(&mut files, Path::new("Cargo.toml"), |manifest| {
             let patch = "\n[patch.crates-io]\nraft = { path = \"raft\" }\n";
-            Ok(manifest.replace("exclude = [\"crates", "exclude = [\"raft\", \"crates") + patch)
+            Ok(manifest.replacen("\nexclude = [", "\nexclude = [\"raft\", ", 1) + patch)
         })?;
     }
     for (file, mutants) in by_file(mutants) {

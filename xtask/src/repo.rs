@@ -61,8 +61,8 @@ pub(crate) fn squall(sh: &Shell) -> Result<PathBuf> {
 /// Builds the Go adapters in `target/go`, where their saved cases expect them.
 pub(crate) fn build_go_adapters(sh: &Shell) -> Result<()> {
     require(sh, "go")?;
-    let build = "run ./cmd/squall-go build -o ../../../target/go/".split(' ');
-    Ok(cmd!(sh, "go -C crates/sdk/go {build...} ./examples/kv ./cmd/etcdraft").run()?)
+    let build = "run squall/cmd/squall-go build -o ../../../target/go/".split(' ');
+    Ok(cmd!(sh, "go -C crates/third-party/go {build...} squall/examples/kv ./etcdraft").run()?)
 }
 
 /// Runs a `squall` command and returns its exit code and stdout. Any verdict, including a

@@ -59,7 +59,7 @@ fn dependencies_point_downward() {
     let mut crates = Vec::new();
     for (layer, name) in LAYERS.iter().enumerate() {
         for dir in sh.read_dir(repo::root().join(Path::new("crates").join(name))).unwrap() {
-            if dir.join("go.mod").exists() {
+            if !dir.join("Cargo.toml").exists() {
                 continue;
             }
             let manifest: Table = sh.read_file(dir.join("Cargo.toml")).unwrap().parse().unwrap();
