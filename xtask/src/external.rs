@@ -37,12 +37,35 @@ pub(crate) fn package(sh: &Shell) -> Result<()> {
         .run()?)
 }
 
+/// Generates each project that `squall init` offers, and builds and tests it from scratch. The
+/// projects have no lock file, so they get the same releases of their dependencies as a new user.
+pub(crate) fn projects(sh: &Shell) -> Result<()> {
+    let (squall, root) = (repo::squall(sh)?, repo::root());
+    // Inside the repository, Cargo would treat a project as a member of the workspace.
+    let temp = sh.create_temp_dir()?;
+    for (name, template) in
+        [("openraft", "--openraft"), ("raft-rs", "--raft-rs"), ("system", "--system=my-raft")]
+    {
+        let dir = temp.path().join(name);
+        cmd!(sh, "{squall} init {dir} {template} --squall {root}").run()?;
+        let _dir = sh.push_dir(&dir);
+        // The second build adds the application's command line.
+        for args in [&["test"][..], &["check", "--all-targets", "--all-features"]] {
+            cmd!(sh, "cargo {args...}").env_remove("CARGO_TARGET_DIR").run()?;
+        }
+        sh.remove_path(dir.join("target"))?;
+    }
+    Ok(())
+}
+
 /// Tests the ecosystem workspace, which is kept separate because its dependencies are slow to
 /// build.
 pub(crate) fn ecosystem(sh: &Shell) -> Result<()> {
     ensure!(cfg!(target_os = "linux"), Unavailable("Linux".to_owned()));
     repo::require(sh, "protoc")?;
     enter_ecosystem(sh);
+    // An earlier run leaves a lock file, which would hide new releases.
+    sh.remove_path("Cargo.lock")?;
     cmd!(sh, "cargo fmt --check").run()?;
     let manifest: toml::Table = sh.read_file("Cargo.toml")?.parse()?;
     // The packages need conflicting features, which cargo would unify if it built them together.
@@ -155,8 +178,7 @@ pub(crate) fn etcd(sh: &Shell) -> Result<()> {
     sh.set_var("GOFLAGS", "-ldflags=-w");
     cmd!(sh, "go build -o {target}/raftexample go.etcd.io/etcd/contrib/raftexample").run()?;
     sh.change_dir(&target);
-    let lost_writes =
-        root.join("crates/third-party/servers/raftexample/lost-writes.toml");
+    let lost_writes = root.join("crates/third-party/servers/raftexample/lost-writes.toml");
     torture_raftexample(sh, &squall, Path::new("process-faults"))?;
     torture_raftexample(sh, &squall, &lost_writes)
 }
