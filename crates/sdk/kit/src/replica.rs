@@ -126,6 +126,42 @@ impl Replica {
         boot: &mut BootContext,
         effects: &Effects<M>,
     ) -> Result<(Replica, Option<DurableState>), Halt> {
+        let (replica, recovered) = Self::load(boot, effects)?;
+        replica.report_recovery(effects);
+        Ok((replica, recovered))
+    }
+
+    /// Works like [`Replica::open`], for a library that reads the initial configuration from a
+    /// snapshot. An initial member whose log is empty starts from a snapshot at index 1 and term 1,
+    /// with the metadata that `context` returns for that configuration.
+    ///
+    /// The snapshot is reported as recovered and not as installed, because no leader sent it.
+    ///
+    /// # Errors
+    ///
+    /// Fails in the same cases as [`Replica::open`].
+    pub fn open_with_initial_snapshot<M>(
+        boot: &mut BootContext,
+        context: impl FnOnce(ClusterConfig) -> Bytes,
+        effects: &Effects<M>,
+    ) -> Result<(Replica, DurableState), Halt> {
+        let (mut replica, recovered) = Self::load(boot, effects)?;
+        let (mut durable, members) = (recovered.unwrap_or_default(), replica.membership());
+        // A power failure during the first start can leave a log without the snapshot.
+        if durable == DurableState::default() && !members.voters.is_empty() {
+            let (context, data) = (context(members), replica.snapshot_data());
+            durable.snapshot = Snapshot { index: 1, term: 1, context, data };
+            replica.wal = Wal::rewrite(&durable, effects);
+            (replica.snapshot, replica.applied, replica.commit) = (durable.snapshot.clone(), 1, 1);
+        }
+        replica.report_recovery(effects);
+        Ok((replica, durable))
+    }
+
+    fn load<M>(
+        boot: &mut BootContext,
+        effects: &Effects<M>,
+    ) -> Result<(Replica, Option<DurableState>), Halt> {
         let (wal, recovered) = Wal::open(effects)?;
         if recovered.is_none() && boot.has_prior_state {
             let detail =
@@ -158,7 +194,6 @@ impl Replica {
             reads: BTreeMap::new(),
             confirmed: BTreeMap::new(),
         };
-        replica.report_recovery(effects);
         Ok((replica, recovered))
     }
 
