@@ -153,7 +153,7 @@ impl Client {
         self.operation.as_mut().expect("an operation is in flight")
     }
 
-    pub(crate) fn begin<M>(&mut self, world: &mut World<'_, M>) {
+    pub(crate) fn begin(&mut self, world: &mut World<'_>) {
         self.preferred_node = 1 + (self.id - 1) % world.scenario().cluster.nodes;
         for (index, scripted) in self.script.iter().flatten() {
             if let Some(when) = &scripted.when {
@@ -164,7 +164,7 @@ impl Client {
     }
 
     /// Lets the scripted operation at `index` start, because its `when` condition has been met.
-    pub(crate) fn release_operation<M>(&mut self, world: &mut World<'_, M>, index: usize) {
+    pub(crate) fn release_operation(&mut self, world: &mut World<'_>, index: usize) {
         let mut script = self.script.iter_mut().flatten();
         if let Some((_, scripted)) = script.find(|(other, _)| *other == index) {
             (scripted.when, scripted.at) = (None, world.now());
@@ -176,7 +176,7 @@ impl Client {
 
     /// Records a scripted operation as missed if it was due but never started, because the client
     /// was busy with earlier operations until the fault phase ended.
-    pub(crate) fn end_fault_phase<M>(&mut self, world: &mut World<'_, M>) {
+    pub(crate) fn end_fault_phase(&mut self, world: &mut World<'_>) {
         for (index, scripted) in self.script.iter().flatten() {
             if scripted.when.is_none() && scripted.at < world.now() {
                 world.misses_mut().record_operation(*index, MissReason::ClientBusy);
@@ -188,7 +188,7 @@ impl Client {
     ///
     /// If an earlier wake-up is already queued, no event is added. That wake-up reschedules itself
     /// for `at` when it fires.
-    fn sleep_until<M>(&mut self, world: &mut World<'_, M>, at: Nanos) {
+    fn sleep_until(&mut self, world: &mut World<'_>, at: Nanos) {
         self.wake_at = at;
         if self.scheduled.is_none_or(|scheduled| scheduled > at) {
             self.scheduled = Some(at);
@@ -197,7 +197,7 @@ impl Client {
     }
 
     /// Schedules the start of the client's next operation, if the current phase has one.
-    fn schedule_next_op<M>(&mut self, world: &mut World<'_, M>) {
+    fn schedule_next_op(&mut self, world: &mut World<'_>) {
         let now = world.now();
         let workload = &world.scenario().workload;
         let at = match world.phases.phase() {
@@ -238,7 +238,7 @@ impl Client {
     }
 
     /// Handles a wake-up by starting an operation, retrying, or timing out.
-    pub(crate) fn wake<M>(&mut self, world: &mut World<'_, M>) {
+    pub(crate) fn wake(&mut self, world: &mut World<'_>) {
         let now = world.now();
         if self.scheduled != Some(now) {
             return;
@@ -260,9 +260,9 @@ impl Client {
     ///
     /// The key index is set only for randomly generated operations. The node is set only if it
     /// overrides the client's preferred node.
-    fn next_operation<M>(
+    fn next_operation(
         &mut self,
-        world: &mut World<'_, M>,
+        world: &mut World<'_>,
     ) -> Option<(Op, Option<usize>, Option<NodeId>)> {
         let workload = &world.scenario().workload;
         let nodes = world.nodes();
@@ -295,7 +295,7 @@ impl Client {
         }
     }
 
-    fn begin_operation<M>(&mut self, world: &mut World<'_, M>) {
+    fn begin_operation(&mut self, world: &mut World<'_>) {
         let deadline = world.now() + world.scenario().workload.op_timeout;
         let Some((op, key, to)) = self.next_operation(world) else { return };
         self.number += 1;
@@ -321,7 +321,7 @@ impl Client {
 
     /// Sends the current operation to a node. If the operation needs a session and none is open,
     /// sends a request to open a session instead.
-    fn attempt<M>(&mut self, world: &mut World<'_, M>) {
+    fn attempt(&mut self, world: &mut World<'_>) {
         let workload = &world.scenario().workload;
         let read = workload.read;
         let operation = self.operation.as_mut().expect("an operation is in flight");
@@ -351,7 +351,7 @@ impl Client {
 
     /// Chooses the node for the next attempt. Follows the leader hint if it is usable, and
     /// otherwise moves on to the next node in round-robin order.
-    fn choose_next_node<M>(&mut self, world: &World<'_, M>, hint: NodeId) {
+    fn choose_next_node(&mut self, world: &World<'_>, hint: NodeId) {
         let nodes = world.nodes();
         let preferred = &mut self.preferred_node;
         let is_usable = hint > 0 && hint <= nodes && hint != *preferred;
@@ -365,9 +365,9 @@ impl Client {
     }
 
     /// Handles a reply from a node. Replies to earlier operations are ignored.
-    pub(crate) fn handle_reply<M>(
+    pub(crate) fn handle_reply(
         &mut self,
-        world: &mut World<'_, M>,
+        world: &mut World<'_>,
         id: RequestId,
         from: NodeId,
         reply: Reply,
@@ -405,7 +405,7 @@ impl Client {
     }
 
     /// Handles an attempt that timed out or whose reply reported an unknown outcome.
-    fn attempt_timed_out<M>(&mut self, world: &mut World<'_, M>) {
+    fn attempt_timed_out(&mut self, world: &mut World<'_>) {
         let operation = self.operation();
         if operation.waiting_for == WaitingFor::Reply {
             operation.ambiguous = true;
@@ -417,9 +417,9 @@ impl Client {
         self.attempt(world);
     }
 
-    fn handle_refusal<M>(
+    fn handle_refusal(
         &mut self,
-        world: &mut World<'_, M>,
+        world: &mut World<'_>,
         from: NodeId,
         refusal: Refusal,
         cause: u64,
@@ -478,7 +478,7 @@ impl Client {
 
     /// Stops retrying the current operation. Its outcome is recorded as unknown if it is a write
     /// that may have been applied, and as failed otherwise.
-    fn give_up<M>(&mut self, world: &mut World<'_, M>, reason: &'static str) {
+    fn give_up(&mut self, world: &mut World<'_>, reason: &'static str) {
         let operation = self.operation();
         let is_pending = operation.waiting_for == WaitingFor::Reply && operation.attempt > 0;
         let outcome = match !operation.op.is_read() && (operation.ambiguous || is_pending) {
@@ -490,13 +490,7 @@ impl Client {
         self.end_operation(world, 0, outcome, cause);
     }
 
-    fn end_operation<M>(
-        &mut self,
-        world: &mut World<'_, M>,
-        from: NodeId,
-        outcome: Outcome,
-        cause: u64,
-    ) {
+    fn end_operation(&mut self, world: &mut World<'_>, from: NodeId, outcome: Outcome, cause: u64) {
         let Operation { id, op, .. } = self.operation.take().expect("an operation is in flight");
         self.script_index = None;
         if matches!(outcome, Outcome::Unknown(_)) {
@@ -571,7 +565,7 @@ impl Client {
 
     /// Starts this client's share of the end-of-run `reads`, which are distributed round-robin
     /// among the clients.
-    pub(crate) fn begin_final_reads<M>(&mut self, world: &mut World<'_, M>, reads: &[Op]) {
+    pub(crate) fn begin_final_reads(&mut self, world: &mut World<'_>, reads: &[Op]) {
         let clients = world.scenario().cluster.clients as usize;
         self.pending_reads =
             reads.iter().skip(self.id as usize - 1).step_by(clients).cloned().collect();
@@ -581,13 +575,13 @@ impl Client {
 
     /// Allows the next end-of-run read to be retried at least once, and for as long as the cluster
     /// may take to recover.
-    fn restart_read_retries<M>(&mut self, world: &World<'_, M>) {
+    fn restart_read_retries(&mut self, world: &World<'_>) {
         self.has_retried_read = false;
         self.retry_reads_until = world.now().saturating_add(world.deadlines.settle());
     }
 
     /// Starts the client's end-of-run write, unless the workload is read-only.
-    pub(crate) fn begin_final_write<M>(&mut self, world: &mut World<'_, M>) {
+    pub(crate) fn begin_final_write(&mut self, world: &mut World<'_>) {
         let write = self.generator.final_write(&world.scenario().workload, self.number + 1);
         self.needs_final_write = write.is_some();
         self.begin_phase(world);
@@ -595,7 +589,7 @@ impl Client {
 
     /// Resumes the client at the start of a phase. If its preferred node was left down or isolated
     /// after the fault phase, the client switches to another node.
-    fn begin_phase<M>(&mut self, world: &mut World<'_, M>) {
+    fn begin_phase(&mut self, world: &mut World<'_>) {
         if !world.phases.healed.contains(self.preferred_node) {
             self.choose_next_node(world, 0);
         }
@@ -604,7 +598,7 @@ impl Client {
 
     /// Applies a `load` fault's request rate and target node, starting with the client's next
     /// operation.
-    pub(crate) fn apply_override<M>(&mut self, world: &mut World<'_, M>, load: LoadOverride) {
+    pub(crate) fn apply_override(&mut self, world: &mut World<'_>, load: LoadOverride) {
         self.load_override = Some(load);
         if self.is_idle() {
             self.schedule_next_op(world);
@@ -612,7 +606,7 @@ impl Client {
     }
 
     /// Restores the client's normal workload if `fault` is the `load` fault that changed it.
-    pub(crate) fn end_override<M>(&mut self, world: &mut World<'_, M>, fault: FaultId) {
+    pub(crate) fn end_override(&mut self, world: &mut World<'_>, fault: FaultId) {
         let Some(load) = self.load_override.take_if(|load| load.fault == fault) else { return };
         // If an `until` condition ended the fault, the client may be asleep until the time limit.
         if world.now() < load.until && self.is_idle() {

@@ -7,38 +7,36 @@ mod protocol;
 mod timers;
 
 use std::ops::{Index, IndexMut};
+use std::rc::Rc;
 
 use squall_environment::{Disk, StreamKey};
 use squall_system::options::OptionValue;
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    BootContext, ConfigOverrides, Effect, Effects, Halt, HaltReason, NodeId, NodeSet, NodeStatus,
-    RaftEvent, StartMode, System,
+    BootContext, ConfigOverrides, Effect, Halt, HaltReason, NodeId, NodeSet, NodeStatus, RaftEvent,
+    StartMode,
 };
 use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId};
 
+use crate::erased::{EffectQueue, Instance, Program};
 use crate::world::{Arrival, ScheduledEvent, World, initial_learners, initial_voters};
-use node::RECALL_INTERVAL;
+use node::{RECALL_INTERVAL, new_effects};
 
 pub(crate) use node::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
 pub(crate) use protocol::Bounds;
 
 /// All nodes of a run, indexed by node id.
-pub(crate) struct Cluster<S: System> {
-    config: S::Config,
-    nodes: Vec<SimNode<S>>,
+pub(crate) struct Cluster {
+    program: Rc<dyn Program>,
+    nodes: Vec<SimNode>,
 }
 
-impl<S: System> Cluster<S> {
+impl Cluster {
     /// Creates the scenario's nodes with empty disks. None of them is started.
-    pub(crate) fn new(world: &World<'_, S::Message>, config: S::Config) -> Self {
+    pub(crate) fn new(world: &World<'_>, program: Rc<dyn Program>) -> Self {
         let disk = |id| Disk::new(world.scenario().disk, id, &world.rng);
-        Cluster {
-            config,
-            nodes: (1..=world.nodes())
-                .map(|id| SimNode::new(id, disk(id), world.bounds()))
-                .collect(),
-        }
+        let node = |id| SimNode::new(id, &*program, disk(id), world.bounds());
+        Cluster { nodes: (1..=world.nodes()).map(node).collect(), program }
     }
 
     /// Returns the number of nodes, which is also the highest node id.
@@ -46,16 +44,16 @@ impl<S: System> Cluster<S> {
         self.nodes.len() as NodeId
     }
 
-    pub(crate) fn iter(&self) -> std::slice::Iter<'_, SimNode<S>> {
+    pub(crate) fn iter(&self) -> std::slice::Iter<'_, SimNode> {
         self.nodes.iter()
     }
 
-    pub(crate) fn iter_mut(&mut self) -> std::slice::IterMut<'_, SimNode<S>> {
+    pub(crate) fn iter_mut(&mut self) -> std::slice::IterMut<'_, SimNode> {
         self.nodes.iter_mut()
     }
 
     /// Returns the ids of the nodes that satisfy the predicate.
-    pub(crate) fn ids(&self, is_match: impl Fn(&SimNode<S>) -> bool) -> NodeSet {
+    pub(crate) fn ids(&self, is_match: impl Fn(&SimNode) -> bool) -> NodeSet {
         self.iter().filter(|node| is_match(node)).map(|node| node.id).collect()
     }
 
@@ -66,7 +64,7 @@ impl<S: System> Cluster<S> {
 
     /// Records any panic or invalid result from the nodes' read-only methods, such as `status`,
     /// since the last call.
-    pub(crate) fn report_query_failures(&mut self, world: &mut World<'_, S::Message>) {
+    pub(crate) fn report_query_failures(&mut self, world: &mut World<'_>) {
         self.iter_mut().for_each(|node| node.report_query_failure(world));
     }
 
@@ -87,7 +85,7 @@ impl<S: System> Cluster<S> {
     }
 
     /// Starts a node from the current contents of its disk.
-    pub(crate) fn start(&mut self, world: &mut World<'_, S::Message>, id: NodeId, cause: u64) {
+    pub(crate) fn start(&mut self, world: &mut World<'_>, id: NodeId, cause: u64) {
         assert!(!self[id].is_up(), "n{id} is already running");
         if world.has_protocol_error {
             // The run is over, and starting a broken program can take as long as its timeout.
@@ -130,7 +128,7 @@ impl<S: System> Cluster<S> {
     /// operator has forced on the cluster.
     ///
     /// The operator considers these nodes lost, and restarting them would create a second cluster.
-    fn abandon_non_members(&mut self, world: &mut World<'_, S::Message>, members: NodeSet) {
+    fn abandon_non_members(&mut self, world: &mut World<'_>, members: NodeSet) {
         for node in self.iter_mut().filter(|node| !members.contains(node.id)) {
             let is_stopped = matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed);
             if is_stopped && node.setup.get(ConfigOverrides::MEMBERS_KEY).is_none() {
@@ -141,12 +139,7 @@ impl<S: System> Cluster<S> {
 
     /// Restarts a crashed node. Does nothing if the node has already been restarted or must stay
     /// down.
-    pub(crate) fn restart(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        id: NodeId,
-        incarnation: u64,
-    ) {
+    pub(crate) fn restart(&mut self, world: &mut World<'_>, id: NodeId, incarnation: u64) {
         let node = &self[id];
         if node.lifecycle == NodeLifecycle::Down
             && node.incarnation == incarnation
@@ -163,7 +156,7 @@ impl<S: System> Cluster<S> {
     /// node's vote or log until all members have learned of the removal.
     pub(crate) fn restart_if_member(
         &mut self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         id: NodeId,
         incarnation: u64,
     ) {
@@ -189,12 +182,8 @@ impl<S: System> Cluster<S> {
         }
     }
 
-    /// Calls [`System::boot`] for a node, and returns the effects it queued along with the result.
-    fn boot(
-        &mut self,
-        world: &World<'_, S::Message>,
-        id: NodeId,
-    ) -> (Effects<S::Message>, Booted<S>) {
+    /// Boots a node, and returns the effects it queued along with the result.
+    fn boot(&mut self, world: &World<'_>, id: NodeId) -> (Box<dyn EffectQueue>, Booted) {
         let incarnation = self[id].incarnation;
         let random = world.rng.stream(StreamKey::Node { id, incarnation });
         self[id].bounds = world.bounds();
@@ -213,10 +202,8 @@ impl<S: System> Cluster<S> {
             has_prior_state: node.has_prior_state,
             random: Box::new(random),
         };
-        let effects = node.new_effects();
-        let booted = world.call_node(id, || {
-            S::boot(&S::apply_overrides(&self.config, &node.setup), boot, &effects)
-        });
+        let effects = new_effects(&*self.program, &node.disk);
+        let booted = world.call_node(id, || self.program.boot(&node.setup, boot, &*effects));
         // A forced membership applies to one start only.
         self[id].setup.0.retain(|(key, _)| *key != ConfigOverrides::MEMBERS_KEY);
         (effects, booted)
@@ -226,7 +213,7 @@ impl<S: System> Cluster<S> {
     ///
     /// Up to `budget.silent-loss` such nodes may rejoin the cluster. A node that is allowed to
     /// rejoin counts toward that limit.
-    fn must_stay_down(&mut self, world: &World<'_, S::Message>, id: NodeId) -> bool {
+    fn must_stay_down(&mut self, world: &World<'_>, id: NodeId) -> bool {
         let spent = self.iter().filter(|node| node.allows_silent_loss).count() as u64;
         let budget = world.scenario().budget.silent_loss;
         let node = &mut self[id];
@@ -240,7 +227,7 @@ impl<S: System> Cluster<S> {
     /// Returns `true` if the system exposes its log's index range and entries. This lets the final
     /// durability check inspect the recovered logs directly.
     pub(crate) fn exposes_logs(&self) -> bool {
-        let last = |node: &SimNode<S>| {
+        let last = |node: &SimNode| {
             let status = node.status()?;
             status.last_index.filter(|last| *last >= status.first_index.unwrap_or(1).max(1))
         };
@@ -253,7 +240,7 @@ impl<S: System> Cluster<S> {
 
     /// Cuts the power of every node that has ever started, runs its recovery, and records the
     /// recovered state.
-    pub(crate) fn read_disks(&mut self, world: &mut World<'_, S::Message>) {
+    pub(crate) fn read_disks(&mut self, world: &mut World<'_>) {
         for id in self.ids(|node| node.lifecycle != NodeLifecycle::New).iter() {
             let node = &mut self[id];
             node.clear();
@@ -264,7 +251,7 @@ impl<S: System> Cluster<S> {
         }
     }
 
-    fn read_disk(&mut self, world: &mut World<'_, S::Message>, id: NodeId) -> DiskContents {
+    fn read_disk(&mut self, world: &mut World<'_>, id: NodeId) -> DiskContents {
         let refused = |reason| DiskContents { refused: Some(reason), ..DiskContents::default() };
         let (effects, booted) = self.boot(world, id);
         let system = match booted {
@@ -322,11 +309,7 @@ impl<S: System> Cluster<S> {
 
     /// Delivers a message to its receiver. The message is held back or dropped instead if its link
     /// is clogged or cut, the receiver is down or overloaded, or corruption is detected.
-    pub(crate) fn deliver(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        arrival: Arrival<S::Message>,
-    ) {
+    pub(crate) fn deliver(&mut self, world: &mut World<'_>, arrival: Arrival) {
         let Some(mut arrival) = world.apply_holds(arrival) else { return };
         let MessageId { from, to, .. } = arrival.message;
         let may_lose = world.effective_plan.contract.link.loss;
@@ -359,7 +342,7 @@ impl<S: System> Cluster<S> {
         self[from].notify_link_state(world, to, true, cause);
         let receiver = &mut self[to];
         if world.scenario().cluster.cpu_bandwidth.is_some() {
-            match catch_panic(|| S::summary(&arrival.body)) {
+            match catch_panic(|| arrival.body.summary()) {
                 Ok(summary) => receiver.charge_cpu(world, summary.bytes.into()),
                 Err(panic) => return receiver.panicked(world, panic),
             }
@@ -369,7 +352,7 @@ impl<S: System> Cluster<S> {
 
     /// Retries the delivery of messages that a partition or clog held back, in their original
     /// order. Messages still in flight were sent later, so each link preserves its ordering.
-    pub(crate) fn release_held(&mut self, world: &mut World<'_, S::Message>) {
+    pub(crate) fn release_held(&mut self, world: &mut World<'_>) {
         for arrival in world.transport.take_held() {
             self.deliver(world, arrival);
         }
@@ -378,8 +361,8 @@ impl<S: System> Cluster<S> {
 
     fn drop_message(
         &self,
-        world: &mut World<'_, S::Message>,
-        lost: &Arrival<S::Message>,
+        world: &mut World<'_>,
+        lost: &Arrival,
         reason: DropReason,
         fault: FaultId,
     ) {
@@ -388,19 +371,19 @@ impl<S: System> Cluster<S> {
     }
 }
 
-impl<S: System> Index<NodeId> for Cluster<S> {
-    type Output = SimNode<S>;
+impl Index<NodeId> for Cluster {
+    type Output = SimNode;
 
-    fn index(&self, id: NodeId) -> &SimNode<S> {
+    fn index(&self, id: NodeId) -> &SimNode {
         &self.nodes[id as usize - 1]
     }
 }
 
-impl<S: System> IndexMut<NodeId> for Cluster<S> {
-    fn index_mut(&mut self, id: NodeId) -> &mut SimNode<S> {
+impl IndexMut<NodeId> for Cluster {
+    fn index_mut(&mut self, id: NodeId) -> &mut SimNode {
         &mut self.nodes[id as usize - 1]
     }
 }
 
 /// The result of booting a node: an instance, a refusal to start, or a panic.
-type Booted<S> = Result<Result<S, Halt>, Panic>;
+type Booted = Result<Result<Box<dyn Instance>, Halt>, Panic>;

@@ -30,6 +30,7 @@ mod contract;
 mod counters;
 pub mod crash_test;
 mod deadlines;
+mod erased;
 mod nemesis;
 mod phase;
 mod plan;

@@ -36,6 +36,8 @@
 //! repeated from the start without pruning. The caller doesn't notice: the observer sees each event
 //! once, and the report comes from the second run.
 
+use std::rc::Rc;
+
 use squall_checker::Membership;
 use squall_checker::availability::ProgressWaiver;
 use squall_checker::liveness::{Liveness, LivenessFailure, ProgressTracker};
@@ -49,6 +51,7 @@ use squall_trace::{Event, EventKind, FaultDetail, FaultId, RunHash, Verdict};
 use crate::client::Client;
 use crate::cluster::{Cluster, NodeLifecycle};
 use crate::contract::EffectivePlan;
+use crate::erased::{Program, erase};
 use crate::nemesis::{Injector, Nemesis, backup_times, shuffled};
 use crate::phase::Phase;
 use crate::plan;
@@ -76,27 +79,32 @@ const LIVENESS_CHECK_INTERVAL: Nanos = 50_000_000;
 /// After one minute of virtual time, the run starts discarding already checked history to bound its
 /// memory use. If such a run doesn't pass, it is repeated internally with its full history.
 /// `observer` still sees each event exactly once.
-pub fn run_system<S: System>(
+pub fn run_system<S: System + 'static>(
     plan: &Plan,
     config: &S::Config,
     observer: &mut dyn FnMut(&Event),
 ) -> RunReport {
-    let effective_plan = EffectivePlan::new(plan, S::contract(config));
-    match simulate::<S>(World::new(&effective_plan, observer), config) {
+    run_program(plan, &erase::<S>(config), observer)
+}
+
+fn run_program(
+    plan: &Plan,
+    program: &Rc<dyn Program>,
+    observer: &mut dyn FnMut(&Event),
+) -> RunReport {
+    let effective_plan = EffectivePlan::new(plan, program.contract());
+    match simulate(World::new(&effective_plan, observer), program) {
         (report, None) => report,
         (first, Some(observed)) => {
-            rerun_without_pruning::<S>(&effective_plan, config, (first.verdict, observed), observer)
+            rerun_without_pruning(&effective_plan, program, (first.verdict, observed), observer)
         }
     }
 }
 
 /// Runs the simulation once and returns its report. If the run must be repeated without pruning the
 /// history, also returns the length and hash of the events that the observer has already received.
-fn simulate<S: System>(
-    world: World<'_, S::Message>,
-    config: &S::Config,
-) -> (RunReport, Option<Prefix>) {
-    let mut run = Simulator::<S>::new(world, config.clone());
+fn simulate(world: World<'_>, program: &Rc<dyn Program>) -> (RunReport, Option<Prefix>) {
+    let mut run = Simulator::new(world, Rc::clone(program));
     squall_assert::AssertionContext::new(run.world.probes.clone()).scope(|| {
         run.begin();
         while run.world.phases.phase() != Phase::Finished
@@ -115,20 +123,20 @@ fn simulate<S: System>(
 }
 
 /// The complete state of a running simulation.
-struct Simulator<'a, S: System> {
-    world: World<'a, S::Message>,
-    cluster: Cluster<S>,
+struct Simulator<'a> {
+    world: World<'a>,
+    cluster: Cluster,
     clients: Vec<Client>,
     nemesis: Nemesis,
 }
 
-impl<'a, S: System> Simulator<'a, S> {
-    fn new(world: World<'a, S::Message>, config: S::Config) -> Self {
+impl<'a> Simulator<'a> {
+    fn new(world: World<'a>, program: Rc<dyn Program>) -> Self {
         let scenario = world.scenario();
         let client = |id| Client::new(id, &scenario.workload, &world.rng);
         let clients = (1..=scenario.cluster.clients).map(client).collect();
         Simulator {
-            cluster: Cluster::new(&world, config),
+            cluster: Cluster::new(&world, program),
             clients,
             nemesis: Nemesis::default(),
             world,
@@ -155,7 +163,7 @@ impl<'a, S: System> Simulator<'a, S> {
     }
 
     #[inline(always)]
-    fn dispatch(&mut self, event: ScheduledEvent<S::Message>) {
+    fn dispatch(&mut self, event: ScheduledEvent) {
         let Simulator { world, cluster, clients, .. } = self;
         let index = |client: ClientId| client as usize - 1;
         match event {
@@ -206,7 +214,7 @@ impl<'a, S: System> Simulator<'a, S> {
         }
     }
 
-    fn injector(&mut self) -> Injector<'_, 'a, S> {
+    fn injector(&mut self) -> Injector<'_, 'a> {
         self.nemesis.on(&mut self.world, &mut self.cluster, &mut self.clients)
     }
 
@@ -741,9 +749,7 @@ impl<'a, S: System> Simulator<'a, S> {
             let limit = self.world.now().saturating_add(grace);
             ends = if matches!(fault.fault, Fault::Destroy(_)) { limit } else { ends.min(limit) };
         }
-        self.world
-            .monitor_mut()
-            .register_fault(ends, !Injector::<S>::suspends_liveness(&fault.fault));
+        self.world.monitor_mut().register_fault(ends, !Injector::suspends_liveness(&fault.fault));
         self.update_health();
     }
 
@@ -751,7 +757,7 @@ impl<'a, S: System> Simulator<'a, S> {
     /// indicates a leak or missing backpressure.
     fn memory_limit_failure(&self) -> Option<LivenessFailure> {
         self.cluster.iter().find_map(|node| {
-            let tables = node.query(S::memory_usage)?;
+            let tables = node.query(|system| system.memory_usage())?;
             let max = |table: &MemoryUsage| match table.limit {
                 MemoryLimit::Fixed(max) => max,
                 MemoryLimit::PendingRequests => node.unanswered.len() as u64,
@@ -776,9 +782,9 @@ impl<'a, S: System> Simulator<'a, S> {
 
 /// Repeats a run with its full history retained. Events that the observer received from the first
 /// run are not delivered again; they are only hashed, to verify that the two runs match.
-fn rerun_without_pruning<S: System>(
+fn rerun_without_pruning(
     effective_plan: &EffectivePlan<'_>,
-    config: &S::Config,
+    program: &Rc<dyn Program>,
     (first, observed): (Verdict, Prefix),
     observer: &mut dyn FnMut(&Event),
 ) -> RunReport {
@@ -789,7 +795,7 @@ fn rerun_without_pruning<S: System>(
     };
     let mut world = World::new(effective_plan, &mut rest);
     world.disable_pruning(observed.events);
-    let (mut report, _) = simulate::<S>(world, config);
+    let (mut report, _) = simulate(world, program);
     // If the second run diverged, its passing says nothing about the first.
     if hash.value() != observed.hash && !matches!(report.verdict, Verdict::Fail(_)) {
         report.verdict = match first {
@@ -822,15 +828,19 @@ pub struct RunDivergence {
 ///
 /// Returns the first difference. Typical causes are the wall clock, unseeded randomness and hash
 /// map iteration order.
-pub fn check_determinism<S: System>(
+pub fn check_determinism<S: System + 'static>(
     plan: &Plan,
     config: &S::Config,
 ) -> Result<RunReport, Box<RunDivergence>> {
+    compare_runs(plan, &erase::<S>(config))
+}
+
+fn compare_runs(plan: &Plan, program: &Rc<dyn Program>) -> Result<RunReport, Box<RunDivergence>> {
     let mut events = Vec::new();
-    let report = run_system::<S>(plan, config, &mut |event| events.push(event.clone()));
+    let report = run_program(plan, program, &mut |event| events.push(event.clone()));
     let mut events = events.into_iter();
     let mut divergence = None;
-    run_system::<S>(plan, config, &mut |event| {
+    run_program(plan, program, &mut |event| {
         let first = events.next();
         if divergence.is_none() && first.as_ref() != Some(event) {
             divergence = Some(RunDivergence { seq: event.seq, first, second: Some(event.clone()) });

@@ -9,7 +9,6 @@ mod transport;
 
 use std::backtrace::Backtrace;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use squall_checker::availability::{
@@ -26,7 +25,7 @@ use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
     ClientId, EffectKind, Input, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent, RaftEventKinds,
-    Reply, Request, RequestId, System,
+    Reply, Request, RequestId,
 };
 use squall_trace::{DropReason, Event, EventKind, FaultId, MessageId, PanicInfo, Verdict};
 
@@ -35,6 +34,7 @@ use crate::cluster::Bounds;
 use crate::contract::{EffectivePlan, UnsupportedFeature};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
+use crate::erased::Message;
 use crate::nemesis::conditions::{Action, TriggeringEvent};
 use crate::nemesis::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
 use crate::phase::{Phase, PhaseState};
@@ -69,19 +69,19 @@ const PRUNE_INTERVAL: Nanos = 5_000_000_000;
 const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded, and no node reported a vote or \
     a log entry; check that `workload.mix` includes writes";
 
-/// The shared environment of a simulation whose nodes exchange messages of type `M`.
-pub(crate) struct World<'a, M> {
+/// The shared environment of a simulation.
+pub(crate) struct World<'a> {
     /// The plan, without the faults and settings that the system doesn't support.
     pub(crate) plan: &'a Plan,
     pub(crate) effective_plan: &'a EffectivePlan<'a>,
     pub(crate) rng: KeyedRng,
-    queue: EventQueue<ScheduledEvent<M>>,
+    queue: EventQueue<ScheduledEvent>,
     recorder: Recorder<'a>,
     pub(crate) phases: PhaseState,
     pub(crate) deadlines: Deadlines,
-    pub(crate) transport: Transport<M>,
+    pub(crate) transport: Transport,
     /// The requests and replies that a clog is holding back, in order of arrival.
-    held_client_messages: Vec<ScheduledEvent<M>>,
+    held_client_messages: Vec<ScheduledEvent>,
     /// Whether any planned fault affects the links of particular clients.
     has_client_link_faults: bool,
     pub(crate) probes: Arc<Probes>,
@@ -107,7 +107,7 @@ pub(crate) struct World<'a, M> {
     backtrace: Option<Arc<Backtrace>>,
 }
 
-impl<'a, M> World<'a, M> {
+impl<'a> World<'a> {
     /// Creates a world at time 0 that passes every event to `observer`.
     pub(crate) fn new(
         effective_plan: &'a EffectivePlan<'a>,
@@ -180,7 +180,7 @@ impl<'a, M> World<'a, M> {
 
     /// Removes the next scheduled event from the queue and advances the clock to its time.
     #[inline]
-    pub(crate) fn step(&mut self) -> Option<ScheduledEvent<M>> {
+    pub(crate) fn step(&mut self) -> Option<ScheduledEvent> {
         let (now, event) = self.queue.pop()?;
         self.steps.count(now);
         self.recorder.set_now(now);
@@ -193,7 +193,7 @@ impl<'a, M> World<'a, M> {
 
     /// Schedules an event for time `at`, which must not be in the past.
     #[inline(always)]
-    pub(crate) fn schedule(&mut self, at: Nanos, event: ScheduledEvent<M>) {
+    pub(crate) fn schedule(&mut self, at: Nanos, event: ScheduledEvent) {
         self.queue.push(at, event);
     }
 
@@ -269,20 +269,12 @@ impl<'a, M> World<'a, M> {
     /// Returns the text of a message to include in its send event, or `None` if the caller has not
     /// requested message contents.
     #[inline(always)]
-    pub(crate) fn message_contents<S: System<Message = M>>(&self, message: &M) -> Option<Box<str>> {
-        struct Contents<'a, S: System>(&'a S::Message);
-
-        impl<S: System> fmt::Display for Contents<'_, S> {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                S::describe(self.0, f)
-            }
-        }
-
+    pub(crate) fn message_contents(&self, message: &Message) -> Option<Box<str>> {
         if !self.session.wants_message_contents() {
             return None;
         }
         // Recording a trace must not change the run, so a panic here is not a failure.
-        let text = catch_panic(|| format_truncated(Contents::<S>(message), MAX_CONTENTS_BYTES));
+        let text = catch_panic(|| format_truncated(message, MAX_CONTENTS_BYTES));
         let text = text.unwrap_or_else(|panic| format!("<`describe` panicked: {}>", panic.message));
         (!text.is_empty()).then(|| text.into())
     }
@@ -437,14 +429,11 @@ impl<'a, M> World<'a, M> {
     pub(crate) fn send(
         &mut self,
         (from, to): (NodeId, NodeId),
-        message: M,
+        message: Message,
         (summary, contents): (MessageSummary, Option<Box<str>>),
         report: Option<u64>,
         cause: u64,
-    ) -> Option<u64>
-    where
-        M: Clone,
-    {
+    ) -> Option<u64> {
         let info = self.transport.message_info(&summary);
         let sent = self.transport.network_mut().send(self.queue.now(), from, to, info);
         self.confirm_network_faults(from, to, Some(info));
@@ -468,8 +457,12 @@ impl<'a, M> World<'a, M> {
         }
         if let Some(at) = sent.outcome.duplicate {
             self.record(cause, EventKind::Duplicate { message: id, kind, name });
-            let copy =
-                Arrival { body: arrival.body.clone(), report: None, corruption: None, ..arrival };
+            let copy = Arrival {
+                body: arrival.body.duplicate(),
+                report: None,
+                corruption: None,
+                ..arrival
+            };
             self.queue.push(at, ScheduledEvent::Arrival(copy));
         }
         if corruption.is_some() {
@@ -501,10 +494,7 @@ impl<'a, M> World<'a, M> {
 
     /// Applies `hold` faults to an arriving message. Returns `None` if the message is held back.
     #[inline]
-    pub(crate) fn apply_holds(&mut self, arrival: Arrival<M>) -> Option<Arrival<M>>
-    where
-        M: Clone,
-    {
+    pub(crate) fn apply_holds(&mut self, arrival: Arrival) -> Option<Arrival> {
         let Arrival { message, kind, name, cause, .. } = arrival;
         let Some(hold) = self.transport.holds.iter_mut().find(|hold| hold.message == message)
         else {
@@ -517,7 +507,7 @@ impl<'a, M> World<'a, M> {
             return None;
         }
         self.record(cause, EventKind::Duplicate { message, kind, name });
-        let body = arrival.body.clone();
+        let body = arrival.body.duplicate();
         self.transport.hold(Arrival { body, report: None, corruption: None, ..arrival });
         Some(arrival)
     }
@@ -525,7 +515,7 @@ impl<'a, M> World<'a, M> {
     /// Records that a message was dropped, and returns the event's sequence number.
     pub(crate) fn drop_message(
         &mut self,
-        lost: &Arrival<M>,
+        lost: &Arrival,
         reason: DropReason,
         fault: FaultId,
     ) -> u64 {
@@ -534,7 +524,7 @@ impl<'a, M> World<'a, M> {
     }
 
     /// Records that a message was received, and returns the event's sequence number.
-    pub(crate) fn receive(&mut self, arrival: &Arrival<M>) -> u64 {
+    pub(crate) fn receive(&mut self, arrival: &Arrival) -> u64 {
         let Arrival { message, kind, name, cause, .. } = *arrival;
         self.recorder.counters.reordered += u64::from(self.transport.is_overtaken(message));
         self.record_by(|recorder| recorder.record_receive(cause, message, kind, name))
@@ -575,8 +565,8 @@ impl<'a, M> World<'a, M> {
     #[inline(always)]
     pub(crate) fn filter_client_message(
         &mut self,
-        event: ScheduledEvent<M>,
-    ) -> Option<ScheduledEvent<M>> {
+        event: ScheduledEvent,
+    ) -> Option<ScheduledEvent> {
         let (from, to) = match event {
             ScheduledEvent::Request { to, id, .. } => (requester_endpoint(id), to),
             ScheduledEvent::Reply { from, id, .. } => (from, requester_endpoint(id)),
@@ -871,15 +861,15 @@ pub(crate) fn initial_learners(plan: &Plan) -> NodeSet {
 }
 
 /// An entry in the simulation's event queue.
-pub(crate) enum ScheduledEvent<M> {
+pub(crate) enum ScheduledEvent {
     /// A peer message reaches its receiver.
-    Arrival(Arrival<M>),
+    Arrival(Arrival),
     /// A request reaches a node.
     Request { to: NodeId, id: RequestId, request: Box<Request>, cause: u64 },
     /// A reply reaches a client or the nemesis.
     Reply { id: RequestId, from: NodeId, reply: Box<Reply>, cause: u64 },
     /// An event for one incarnation of a node. It is ignored if that incarnation has ended.
-    Node { node: NodeId, incarnation: u64, event: ScheduledNodeEvent<M> },
+    Node { node: NodeId, incarnation: u64, event: ScheduledNodeEvent },
     /// A client wakes up to start an operation, retry or time out.
     Client { client: ClientId },
     /// The `when` condition of the scripted operation at this index has been met.
@@ -906,7 +896,7 @@ pub(crate) enum ScheduledEvent<M> {
 }
 
 /// A scheduled event for a running node.
-pub(crate) enum ScheduledNodeEvent<M> {
+pub(crate) enum ScheduledNodeEvent {
     /// A timer fires.
     Timer { generation: u64 },
     /// The node resumes, because a blocking disk operation has completed or its accumulated write
@@ -915,7 +905,7 @@ pub(crate) enum ScheduledNodeEvent<M> {
     /// The latency of an asynchronous disk operation has elapsed.
     Submitted,
     /// The transport reports a delivery result or a change in link state.
-    Notice { input: Box<Input<M>>, cause: u64 },
+    Notice { input: Box<Input<Message>>, cause: u64 },
     /// A node in a crash loop is due to crash again.
     CrashAgain,
     /// The deadline for a graceful stop expires.

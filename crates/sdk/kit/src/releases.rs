@@ -112,16 +112,10 @@ macro_rules! either {
 /// Converts an input to another message type, calling `read` to convert the message if the input
 /// has one. Returns `None` if `read` does.
 fn map_input<M, T>(input: Input<M>, read: impl FnOnce(M) -> Option<T>) -> Option<Input<T>> {
-    Some(match input {
-        Input::Message { from, message } => Input::Message { from, message: read(message)? },
-        Input::Timer(timer) => Input::Timer(timer),
-        Input::Request { id, request } => Input::Request { id, request },
-        Input::Delivery { to, token, delivered } => Input::Delivery { to, token, delivered },
-        Input::Link { peer, up } => Input::Link { peer, up },
-        Input::DiskFailed(failure) => Input::DiskFailed(failure),
-        Input::Completed { token, failure } => Input::Completed { token, failure },
-        Input::Stop => Input::Stop,
-    })
+    match input {
+        Input::Message { from, message } => Some(Input::Message { from, message: read(message)? }),
+        other => Some(other.map_message(|_| unreachable!("the input is not a message"))),
+    }
 }
 
 impl<O: System, N: System> System for MixedVersion<O, N> {

@@ -264,22 +264,34 @@ impl<M> Effect<M> {
     /// Panics if this is not a file effect.
     #[must_use]
     pub fn into_file_effect(self) -> FileEffect {
-        convert_file_effect(self)
+        assert!(self.is_disk_effect(), "`{}` is not a file effect", self.name());
+        self.map_message(|_| unreachable!("a file effect has no message"))
     }
-}
 
-/// Changes the message type of a file effect. Panics on any other effect.
-fn convert_file_effect<M, N>(effect: Effect<M>) -> Effect<N> {
-    match effect {
-        Effect::Append { path, data } => Effect::Append { path, data },
-        Effect::Write { path, offset, data } => Effect::Write { path, offset, data },
-        Effect::Truncate { path, len } => Effect::Truncate { path, len },
-        Effect::Sync { path } => Effect::Sync { path },
-        Effect::Rename { from, to } => Effect::Rename { from, to },
-        Effect::Remove { path } => Effect::Remove { path },
-        Effect::SyncDir { dir } => Effect::SyncDir { dir },
-        Effect::Resolved(resolved) => Effect::Resolved(resolved),
-        other => panic!("`{}` is not a file effect", other.name()),
+    /// Changes the effect's message type, calling `convert` if the effect is a send.
+    #[inline]
+    pub fn map_message<N>(self, convert: impl FnOnce(M) -> N) -> Effect<N> {
+        match self {
+            Effect::Send { to, message, report } => {
+                Effect::Send { to, message: convert(message), report }
+            }
+            Effect::Append { path, data } => Effect::Append { path, data },
+            Effect::Write { path, offset, data } => Effect::Write { path, offset, data },
+            Effect::Truncate { path, len } => Effect::Truncate { path, len },
+            Effect::Sync { path } => Effect::Sync { path },
+            Effect::Rename { from, to } => Effect::Rename { from, to },
+            Effect::Remove { path } => Effect::Remove { path },
+            Effect::SyncDir { dir } => Effect::SyncDir { dir },
+            Effect::Submit { token, effects } => Effect::Submit { token, effects },
+            Effect::Resolved(resolved) => Effect::Resolved(resolved),
+            Effect::Reply { request, reply } => Effect::Reply { request, reply },
+            Effect::SetTimer { timer, after, periodic } => {
+                Effect::SetTimer { timer, after, periodic }
+            }
+            Effect::CancelTimer { timer } => Effect::CancelTimer { timer },
+            Effect::RaftEvent(event) => Effect::RaftEvent(event),
+            Effect::Halt(halt) => Effect::Halt(halt),
+        }
     }
 }
 
@@ -287,6 +299,6 @@ impl FileEffect {
     /// Converts the file effect to an [`Effect`] with any message type.
     #[must_use]
     pub fn into_effect<M>(self) -> Effect<M> {
-        convert_file_effect(self)
+        self.map_message(|never| match never {})
     }
 }

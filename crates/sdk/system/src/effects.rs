@@ -359,20 +359,7 @@ impl<M> Effects<M> {
             self.shared.has_resolved.set(true);
         }
         for effect in inner.shared.pending.take() {
-            self.push(match effect {
-                Effect::Send { to, message: sent, report } => {
-                    Effect::Send { to, message: message(sent), report }
-                }
-                Effect::Submit { token, effects } => Effect::Submit { token, effects },
-                Effect::Reply { request, reply } => Effect::Reply { request, reply },
-                Effect::SetTimer { timer, after, periodic } => {
-                    Effect::SetTimer { timer, after, periodic }
-                }
-                Effect::CancelTimer { timer } => Effect::CancelTimer { timer },
-                Effect::RaftEvent(event) => Effect::RaftEvent(event),
-                Effect::Halt(halt) => Effect::Halt(halt),
-                file => file.into_file_effect().into_effect(),
-            });
+            self.push(effect.map_message(&message));
         }
     }
 }

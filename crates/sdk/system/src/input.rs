@@ -61,6 +61,21 @@ pub enum Input<M> {
 }
 
 impl<M> Input<M> {
+    /// Changes the input's message type, calling `convert` if the input is a message.
+    #[inline]
+    pub fn map_message<N>(self, convert: impl FnOnce(M) -> N) -> Input<N> {
+        match self {
+            Input::Message { from, message } => Input::Message { from, message: convert(message) },
+            Input::Timer(timer) => Input::Timer(timer),
+            Input::Request { id, request } => Input::Request { id, request },
+            Input::Delivery { to, token, delivered } => Input::Delivery { to, token, delivered },
+            Input::Link { peer, up } => Input::Link { peer, up },
+            Input::DiskFailed(failure) => Input::DiskFailed(failure),
+            Input::Completed { token, failure } => Input::Completed { token, failure },
+            Input::Stop => Input::Stop,
+        }
+    }
+
     /// Returns how many of the queued `inputs` a host may deliver in its next batch, or `None` if
     /// it may deliver all of them.
     ///

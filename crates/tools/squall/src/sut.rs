@@ -42,7 +42,7 @@ impl Sut {
     /// the configuration is unchanged. That output must therefore include every option and be the
     /// same in every process, so it must not depend on memory addresses or hash map iteration
     /// order.
-    pub fn new<S: System>(
+    pub fn new<S: System + 'static>(
         name: &str,
         version: &str,
         config: impl Fn(&Scenario) -> S::Config + Send + Sync + 'static,
@@ -120,7 +120,7 @@ impl Sut {
     /// Panics if two bugs have the same id.
     #[must_use]
     #[track_caller]
-    pub fn with_injected_bugs<S: System, I: Send + Sync + 'static>(
+    pub fn with_injected_bugs<S: System + 'static, I: Send + Sync + 'static>(
         mut self,
         bugs: impl IntoIterator<Item = InjectedBug<I>>,
         config: impl Fn(&I, &mut Scenario) -> S::Config + Send + Sync + 'static,

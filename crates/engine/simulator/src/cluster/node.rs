@@ -39,9 +39,9 @@ use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    ConfigOverrides, DiskError, DiskFailure, DiskFault, Effect, EffectKind, Effects,
-    EntryFingerprint, FileEffect, Halt, HaltReason, Input, Nanos, NodeId, NodeStatus, RaftEvent,
-    Refusal, Reply, Request, RequestId, Role, System, Timer,
+    ConfigOverrides, DiskError, DiskFailure, DiskFault, Effect, EffectKind, EntryFingerprint,
+    FileEffect, Halt, HaltReason, Input, Nanos, NodeId, NodeStatus, RaftEvent, Refusal, Reply,
+    Request, RequestId, Role, Timer,
 };
 use squall_trace::text::format_duration;
 use squall_trace::{CrashKind, Event, EventKind, FaultId};
@@ -50,6 +50,7 @@ use crate::cluster::clock::Clock;
 use crate::cluster::protocol::{self, Bounds, ProtocolError, ResponseKind};
 use crate::cluster::timers::Timers;
 use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS};
+use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::plan;
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
 
@@ -112,8 +113,8 @@ pub(crate) enum NodeLifecycle {
 }
 
 /// An input in a node's mailbox.
-pub(crate) struct QueuedInput<M> {
-    pub(crate) input: Input<M>,
+pub(crate) struct QueuedInput {
+    pub(crate) input: Input<Message>,
     /// The sequence number of the event that caused the input.
     pub(crate) cause: u64,
 }
@@ -158,13 +159,13 @@ pub(crate) struct Stopping {
 
 /// A simulated machine: its disk, its clock and, while it is running, an instance of the system
 /// under test.
-pub(crate) struct SimNode<S: System> {
+pub(crate) struct SimNode {
     pub(crate) id: NodeId,
     pub(crate) lifecycle: NodeLifecycle,
     /// The number of starts so far.
     pub(crate) incarnation: u64,
-    pub(super) system: Option<S>,
-    pub(super) effects: Effects<S::Message>,
+    pub(super) system: Option<Box<dyn Instance>>,
+    pub(super) effects: Box<dyn EffectQueue>,
     pub(super) disk: Rc<RefCell<Disk>>,
     /// Whether the node must refuse to start from an empty disk, because it has sent a message or
     /// reply, or because a wipe has erased its durable term.
@@ -182,7 +183,7 @@ pub(crate) struct SimNode<S: System> {
     /// Whether the node may rejoin the cluster after silently losing durable data. Such nodes count
     /// toward `budget.silent-loss`.
     pub(super) allows_silent_loss: bool,
-    mailbox: VecDeque<QueuedInput<S::Message>>,
+    mailbox: VecDeque<QueuedInput>,
     /// The requests that the node has accepted but not answered.
     pub(crate) unanswered: Vec<OpenRequest>,
     /// The first failure of a [read-only call](Self::query) into the system that has not been
@@ -194,7 +195,7 @@ pub(crate) struct SimNode<S: System> {
     /// Whether the node is blocked on an effect and cannot take inputs.
     busy: bool,
     /// The blocking disk operation in flight.
-    current: Option<Effect<S::Message>>,
+    current: Option<Effect<Message>>,
     /// The asynchronous disk operations in flight.
     submissions: Submissions,
     /// The accumulated latency of buffered writes and CPU work. It must elapse before the node's
@@ -231,15 +232,15 @@ pub(super) struct ReportedInfo {
     pub(super) role: bool,
 }
 
-impl<S: System> SimNode<S> {
-    pub(super) fn new(id: NodeId, disk: Disk, bounds: Bounds) -> Self {
+impl SimNode {
+    pub(super) fn new(id: NodeId, program: &dyn Program, disk: Disk, bounds: Bounds) -> Self {
         let disk = Rc::new(RefCell::new(disk));
         SimNode {
             id,
             lifecycle: NodeLifecycle::New,
             incarnation: 0,
             system: None,
-            effects: Effects::new(Rc::new(SharedDisk(Rc::clone(&disk)))),
+            effects: new_effects(program, &disk),
             disk,
             has_prior_state: false,
             has_durable_term: false,
@@ -273,8 +274,8 @@ impl<S: System> SimNode<S> {
     /// Calls a read-only method of the system. Returns `None` if the node is not running or the
     /// method panics. The panic is kept for [`Self::report_query_failure`].
     #[inline]
-    pub(crate) fn query<T>(&self, method: impl FnOnce(&S) -> T) -> Option<T> {
-        let system = self.system.as_ref()?;
+    pub(crate) fn query<T>(&self, method: impl FnOnce(&dyn Instance) -> T) -> Option<T> {
+        let system = self.system.as_deref()?;
         let result = catch_panic(|| method(system));
         result.map_err(|panic| drop(self.query_failure.set(QueryFailure::Panic(panic)))).ok()
     }
@@ -282,7 +283,7 @@ impl<S: System> SimNode<S> {
     /// Returns the node's status, or `None` if it is not running or its status is invalid.
     #[inline]
     pub(crate) fn status(&self) -> Option<NodeStatus> {
-        let status = self.query(S::status)?;
+        let status = self.query(|system| system.status())?;
         if let Err(error) = self.bounds.status(&status) {
             let _ = self.query_failure.set(QueryFailure::Protocol(error));
             return None;
@@ -296,7 +297,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// If an earlier read-only call into the system failed, records the failure and stops the node.
-    pub(crate) fn report_query_failure(&mut self, world: &mut World<'_, S::Message>) {
+    pub(crate) fn report_query_failure(&mut self, world: &mut World<'_>) {
         match self.query_failure.take() {
             None => {}
             Some(QueryFailure::Panic(panic)) => self.panicked(world, panic),
@@ -309,7 +310,7 @@ impl<S: System> SimNode<S> {
     #[inline]
     pub(super) fn enforce(
         &mut self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         checked: Result<(), ProtocolError>,
     ) -> ControlFlow<()> {
         let Err(error) = checked else { return ControlFlow::Continue(()) };
@@ -319,21 +320,9 @@ impl<S: System> SimNode<S> {
 
     /// Schedules an event for the current incarnation, `after` nanoseconds from now.
     #[inline]
-    fn schedule(
-        &self,
-        world: &mut World<'_, S::Message>,
-        after: Nanos,
-        event: ScheduledNodeEvent<S::Message>,
-    ) {
+    fn schedule(&self, world: &mut World<'_>, after: Nanos, event: ScheduledNodeEvent) {
         let (node, incarnation) = (self.id, self.incarnation);
         world.schedule(world.now() + after, ScheduledEvent::Node { node, incarnation, event });
-    }
-
-    /// Creates an empty effect queue that is connected to the node's disk.
-    pub(super) fn new_effects(&self) -> Effects<S::Message> {
-        let effects = Effects::new(Rc::new(SharedDisk(Rc::clone(&self.disk))));
-        effects.set_limit(protocol::MAX_QUEUED_EFFECTS);
-        effects
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -353,7 +342,7 @@ impl<S: System> SimNode<S> {
 
     /// Updates the cached role and term from the node's status. Does nothing if the node has
     /// emitted a role event since its last start.
-    fn refresh_role(&mut self, world: &World<'_, S::Message>) {
+    fn refresh_role(&mut self, world: &World<'_>) {
         self.bounds = world.bounds();
         if !self.reported.role_events
             && let Some(status) = self.status()
@@ -390,17 +379,13 @@ impl<S: System> SimNode<S> {
     }
 
     #[inline(always)]
-    fn post(&mut self, input: Input<S::Message>, cause: u64) {
+    fn post(&mut self, input: Input<Message>, cause: u64) {
         self.mailbox.push_back(QueuedInput { input, cause });
     }
 
     /// Handles an event that was scheduled for the node's current incarnation.
     #[inline]
-    pub(crate) fn wake(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        event: ScheduledNodeEvent<S::Message>,
-    ) {
+    pub(crate) fn wake(&mut self, world: &mut World<'_>, event: ScheduledNodeEvent) {
         match event {
             ScheduledNodeEvent::Timer { generation } => self.fire_timer(world, generation),
             ScheduledNodeEvent::EffectDone => self.effect_done(world),
@@ -413,12 +398,7 @@ impl<S: System> SimNode<S> {
 
     /// Queues an input, and processes it immediately unless the node is blocked.
     #[inline(always)]
-    fn handle_input(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        input: Input<S::Message>,
-        cause: u64,
-    ) {
+    fn handle_input(&mut self, world: &mut World<'_>, input: Input<Message>, cause: u64) {
         self.post(input, cause);
         self.run_until_blocked(world);
     }
@@ -427,9 +407,9 @@ impl<S: System> SimNode<S> {
     #[inline]
     pub(super) fn handle_message(
         &mut self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         from: NodeId,
-        message: S::Message,
+        message: Message,
         cause: u64,
     ) {
         let input = move || Input::Message { from, message };
@@ -448,18 +428,18 @@ impl<S: System> SimNode<S> {
     #[inline(always)]
     fn handle_immediately(
         &mut self,
-        world: &mut World<'_, S::Message>,
-        input: impl FnOnce() -> Input<S::Message>,
+        world: &mut World<'_>,
+        input: impl FnOnce() -> Input<Message>,
         timer: Option<Timer>,
         cause: u64,
     ) {
         self.cause = cause;
-        let (now, effects) = (self.clock.read(world.now()), &self.effects);
+        let now = self.clock.read(world.now());
         let system = self.system.as_mut().expect("a running node has a system instance");
         world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
-            system.handle(now, input(), effects);
-            system.flush(now, effects);
+            system.handle(now, input());
+            system.flush(now);
         });
         world.end_turn(cause);
         self.refresh_role(world);
@@ -470,8 +450,10 @@ impl<S: System> SimNode<S> {
             self.cause =
                 world.record(cause, EventKind::Timer { node: self.id, timer: timer.0.into() });
         }
-        if let Err(panic) = result {
-            self.turn_panicked(world, panic);
+        match result {
+            Ok(()) if !has_effects => return,
+            Ok(()) => {}
+            Err(panic) => self.turn_panicked(world, panic),
         }
         if !self.effects.is_empty() {
             self.run_until_blocked(world);
@@ -480,7 +462,7 @@ impl<S: System> SimNode<S> {
 
     /// Alternates between performing effects and delivering queued inputs until the node is blocked
     /// or idle.
-    pub(crate) fn run_until_blocked(&mut self, world: &mut World<'_, S::Message>) {
+    pub(crate) fn run_until_blocked(&mut self, world: &mut World<'_>) {
         let mut turns = 0;
         while self.is_runnable() && self.perform_effects(world) && !self.mailbox.is_empty() {
             turns += 1;
@@ -498,7 +480,7 @@ impl<S: System> SimNode<S> {
 
     /// Delivers the queued inputs as one batch, followed by a single `flush`. See
     /// [`Input::batch_limit`] for the only case in which some inputs stay in the mailbox.
-    fn drain_mailbox(&mut self, world: &mut World<'_, S::Message>) {
+    fn drain_mailbox(&mut self, world: &mut World<'_>) {
         let now = self.clock.read(world.now());
         let mut only_timers = true;
         let mut last_timer = None;
@@ -525,14 +507,13 @@ impl<S: System> SimNode<S> {
             self.timers.mailbox_drained();
         }
         let system = self.system.as_mut().expect("a running node has a system instance");
-        let effects = &self.effects;
         world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
             while let Some(QueuedInput { input, cause }) = self.mailbox.pop_front() {
                 self.cause = cause;
-                system.handle(now, input, effects);
+                system.handle(now, input);
             }
-            system.flush(now, effects);
+            system.flush(now);
         });
         if let Some(postponed) = postponed {
             self.mailbox = postponed;
@@ -556,7 +537,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Performs effects in order until one blocks. Returns `true` if the queue was drained.
-    fn perform_effects(&mut self, world: &mut World<'_, S::Message>) -> bool {
+    fn perform_effects(&mut self, world: &mut World<'_>) -> bool {
         loop {
             if !self.is_up() || self.busy {
                 return false;
@@ -585,8 +566,8 @@ impl<S: System> SimNode<S> {
     /// are validated when they are recorded instead.
     fn check_effect(
         &self,
-        world: &World<'_, S::Message>,
-        effect: &Effect<S::Message>,
+        world: &World<'_>,
+        effect: &Effect<Message>,
     ) -> Result<(), ProtocolError> {
         match effect {
             Effect::RaftEvent(_)
@@ -621,28 +602,22 @@ impl<S: System> SimNode<S> {
     /// Performs the next effect if it is one of the two most common kinds: a Raft event, or a
     /// message that can be sent without delay. Returns `true` if it performed the effect.
     #[inline(always)]
-    fn perform_fast_path(&mut self, world: &mut World<'_, S::Message>) -> bool {
-        let is_note = |effect: &Effect<_>| matches!(effect, Effect::RaftEvent(_));
-        if let Some(Effect::RaftEvent(raft_event)) = self.effects.pop_if(is_note) {
+    fn perform_fast_path(&mut self, world: &mut World<'_>) -> bool {
+        if let Some(raft_event) = self.effects.pop_raft_event() {
             self.record_raft_event(world, raft_event);
             return true;
         }
-        let can_leave =
-            |effect: &Effect<_>| matches!(effect, Effect::Send { .. }) && self.pending_latency == 0;
-        let Some(Effect::Send { to, message, report }) = self.effects.pop_if(can_leave) else {
+        if self.pending_latency > 0 {
             return false;
-        };
+        }
+        let Some((to, message, report)) = self.effects.pop_send() else { return false };
         self.send(world, to, message, report);
         true
     }
 
     /// Performs one effect. Returns `Break` if the node must wait for the effect to complete, or if
     /// the node has exited.
-    fn perform_one(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        effect: Effect<S::Message>,
-    ) -> ControlFlow<()> {
+    fn perform_one(&mut self, world: &mut World<'_>, effect: Effect<Message>) -> ControlFlow<()> {
         match effect {
             Effect::RaftEvent(raft_event) => self.record_raft_event(world, raft_event),
             Effect::Send { .. } | Effect::Reply { .. } if self.pending_latency > 0 => {
@@ -671,7 +646,7 @@ impl<S: System> SimNode<S> {
 
     /// Blocks the node for `latency` nanoseconds, in addition to the accumulated latency of earlier
     /// buffered writes and CPU work.
-    fn wait(&mut self, world: &mut World<'_, S::Message>, latency: Nanos) -> ControlFlow<()> {
+    fn wait(&mut self, world: &mut World<'_>, latency: Nanos) -> ControlFlow<()> {
         self.busy = true;
         let after = latency + std::mem::take(&mut self.pending_latency);
         self.schedule(world, after, ScheduledNodeEvent::EffectDone);
@@ -680,14 +655,14 @@ impl<S: System> SimNode<S> {
 
     /// Charges the node for the CPU time needed to encode or decode `bytes` bytes. The time delays
     /// its next send, reply or sync.
-    pub(super) fn charge_cpu(&mut self, world: &World<'_, S::Message>, bytes: u64) {
+    pub(super) fn charge_cpu(&mut self, world: &World<'_>, bytes: u64) {
         if let Some(bandwidth) = world.scenario().cluster.cpu_bandwidth {
             self.pending_latency += bytes.saturating_mul(SECOND) / bandwidth;
         }
     }
 
     /// Unblocks the node and completes the disk operation that it was waiting for, if any.
-    fn effect_done(&mut self, world: &mut World<'_, S::Message>) {
+    fn effect_done(&mut self, world: &mut World<'_>) {
         self.busy = false;
         if let Some(effect) = self.current.take() {
             self.complete_disk(world, &effect);
@@ -695,7 +670,7 @@ impl<S: System> SimNode<S> {
         self.run_until_blocked(world);
     }
 
-    fn record_raft_event(&mut self, world: &mut World<'_, S::Message>, raft_event: RaftEvent) {
+    fn record_raft_event(&mut self, world: &mut World<'_>, raft_event: RaftEvent) {
         if self.enforce(world, world.bounds().raft_event(&raft_event)).is_break() {
             return;
         }
@@ -714,11 +689,7 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    fn perform_disk(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        effect: Effect<S::Message>,
-    ) -> ControlFlow<()> {
+    fn perform_disk(&mut self, world: &mut World<'_>, effect: Effect<Message>) -> ControlFlow<()> {
         if !is_resolved(&effect)
             && let Some(failure) = self.submissions.failure.clone()
         {
@@ -741,7 +712,7 @@ impl<S: System> SimNode<S> {
 
     /// Applies a disk operation whose latency has elapsed. If it fails, the remaining effects are
     /// dropped.
-    fn complete_disk(&mut self, world: &mut World<'_, S::Message>, effect: &Effect<S::Message>) {
+    fn complete_disk(&mut self, world: &mut World<'_>, effect: &Effect<Message>) {
         let cause = self.cause;
         if let Err(error) = self.apply_to_disk(world, effect, cause)
             && !is_resolved(effect)
@@ -755,7 +726,7 @@ impl<S: System> SimNode<S> {
     /// operations block only during a disk stall.
     fn disk_latency<M>(
         &mut self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         effect: &Effect<M>,
         pending_latency: Nanos,
     ) -> (Nanos, bool) {
@@ -774,7 +745,7 @@ impl<S: System> SimNode<S> {
     /// Applies an operation to the disk and records the result.
     fn apply_to_disk<M>(
         &mut self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         effect: &Effect<M>,
         cause: u64,
     ) -> Result<(), DiskError> {
@@ -794,11 +765,7 @@ impl<S: System> SimNode<S> {
 
     /// Records a trace event for each fault that the disk has injected since the last call. Events
     /// that have no fault ID of their own are given the ID `number`.
-    pub(crate) fn record_disk_faults(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        number: FaultId,
-    ) {
+    pub(crate) fn record_disk_faults(&mut self, world: &mut World<'_>, number: FaultId) {
         let cause = self.cause;
         let injected = self.disk.borrow_mut().take_injected_faults();
         for squall_environment::InjectedDiskFault { kind: what, fault, path, bytes } in injected {
@@ -836,7 +803,7 @@ impl<S: System> SimNode<S> {
 
     /// Queues a batch of asynchronous disk operations. The batch fails immediately if an earlier
     /// disk failure has not yet been reported to the node.
-    fn submit(&mut self, world: &mut World<'_, S::Message>, token: u64, effects: Vec<FileEffect>) {
+    fn submit(&mut self, world: &mut World<'_>, token: u64, effects: Vec<FileEffect>) {
         let submission = Submission { token, effects: effects.into(), cause: self.cause };
         if let Some(failure) = self.submissions.failure.clone() {
             let dropped = submission.effects.len();
@@ -852,7 +819,7 @@ impl<S: System> SimNode<S> {
 
     /// Resumes the queue of asynchronous disk operations once the current operation's latency has
     /// elapsed.
-    fn submitted_done(&mut self, world: &mut World<'_, S::Message>) {
+    fn submitted_done(&mut self, world: &mut World<'_>) {
         if let Some(effect) = self.submissions.current.take() {
             self.complete_submitted(world, &effect);
         }
@@ -862,7 +829,7 @@ impl<S: System> SimNode<S> {
 
     /// Performs the queued asynchronous disk operations in order, until one of them has to wait for
     /// its latency.
-    fn drive_submissions(&mut self, world: &mut World<'_, S::Message>) {
+    fn drive_submissions(&mut self, world: &mut World<'_>) {
         while let Some(first) = self.submissions.waiting.front_mut() {
             let next = first.effects.pop_front();
             let pending_latency = self.submissions.pending_latency;
@@ -892,14 +859,14 @@ impl<S: System> SimNode<S> {
         }
     }
 
-    fn wait_for_submission(&mut self, world: &mut World<'_, S::Message>) {
+    fn wait_for_submission(&mut self, world: &mut World<'_>) {
         let after = std::mem::take(&mut self.submissions.pending_latency);
         self.schedule(world, after, ScheduledNodeEvent::Submitted);
     }
 
     /// Applies an asynchronous operation to the disk. If the operation fails, all pending batches
     /// of asynchronous operations fail too.
-    fn complete_submitted(&mut self, world: &mut World<'_, S::Message>, effect: &FileEffect) {
+    fn complete_submitted(&mut self, world: &mut World<'_>, effect: &FileEffect) {
         let cause = self.submissions.waiting.front().expect("a submission is in flight").cause;
         let Err(error) = self.apply_to_disk(world, effect, cause) else { return };
         let failure = DiskFailure::new(effect, error);
@@ -910,13 +877,7 @@ impl<S: System> SimNode<S> {
         self.submissions.failure = Some(failure);
     }
 
-    fn set_timer(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        timer: Timer,
-        after: Nanos,
-        is_periodic: bool,
-    ) {
+    fn set_timer(&mut self, world: &mut World<'_>, timer: Timer, after: Nanos, is_periodic: bool) {
         let generation = self.timers.set(timer, is_periodic.then_some(after));
         self.schedule(
             world,
@@ -926,7 +887,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Fires the timer with this generation, unless it was cancelled or replaced.
-    fn fire_timer(&mut self, world: &mut World<'_, S::Message>, generation: u64) {
+    fn fire_timer(&mut self, world: &mut World<'_>, generation: u64) {
         let Some((timer, period)) = self.timers.find(generation) else { return };
         if self.timers.count_firing(world.now()) {
             let message = format!(
@@ -967,7 +928,7 @@ impl<S: System> SimNode<S> {
 
     /// Counts `effect` toward the node's pending crash, and crashes the node if the countdown
     /// reaches zero. Returns `true` if the node crashed.
-    fn crashes_at<M>(&mut self, world: &mut World<'_, S::Message>, effect: &Effect<M>) -> bool {
+    fn crashes_at<M>(&mut self, world: &mut World<'_>, effect: &Effect<M>) -> bool {
         let Some(armed) = self.count_down(effect) else { return false };
         let mut next_is_immediate = false;
         if effect.is_disk_effect() {
@@ -993,8 +954,8 @@ impl<S: System> SimNode<S> {
     /// If the crash is set to occur just after a message is sent, the message is sent first.
     fn crashes_at_queued_effect(
         &mut self,
-        world: &mut World<'_, S::Message>,
-        effect: &Effect<S::Message>,
+        world: &mut World<'_>,
+        effect: &Effect<Message>,
     ) -> bool {
         let Effect::Send { to, message, .. } = effect else {
             return self.crashes_at(world, effect);
@@ -1003,7 +964,7 @@ impl<S: System> SimNode<S> {
         // With pending latency, the send would have happened at a later instant.
         let is_late = self.pending_latency > 0;
         if armed.stage == EffectStage::After {
-            self.send(world, *to, message.clone(), None);
+            self.send(world, *to, message.duplicate(), None);
             if !self.is_up() {
                 return true;
             }
@@ -1029,7 +990,7 @@ impl<S: System> SimNode<S> {
     /// The exhaustive crash test uses this to skip equivalent crash points.
     fn fire_crash<M>(
         &mut self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         armed: ArmedCrash,
         effect: &Effect<M>,
         next_is_immediate: bool,
@@ -1049,7 +1010,7 @@ impl<S: System> SimNode<S> {
     /// full mailbox drops the request silently.
     pub(crate) fn handle_request(
         &mut self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         id: RequestId,
         request: Request,
         cause: u64,
@@ -1062,13 +1023,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Sends a message to a peer.
-    fn send(
-        &mut self,
-        world: &mut World<'_, S::Message>,
-        to: NodeId,
-        message: S::Message,
-        report: Option<u64>,
-    ) {
+    fn send(&mut self, world: &mut World<'_>, to: NodeId, message: Message, report: Option<u64>) {
         self.has_prior_state = true;
         if let Err(error) = world.bounds().node("its message", to) {
             // Without checksums, the address may come from a corrupted message.
@@ -1077,12 +1032,12 @@ impl<S: System> SimNode<S> {
             }
             return;
         }
-        let summary = match catch_panic(|| S::summary(&message)) {
+        let summary = match catch_panic(|| message.summary()) {
             Ok(summary) => summary,
             Err(panic) => return self.panicked(world, panic),
         };
         self.charge_cpu(world, summary.bytes.into());
-        let description = (summary, world.message_contents::<S>(&message));
+        let description = (summary, world.message_contents(&message));
         if let Some(loss) = world.send((self.id, to), message, description, report, self.cause) {
             self.report_delivery(world, to, report, false, loss);
         }
@@ -1092,7 +1047,7 @@ impl<S: System> SimNode<S> {
     #[inline]
     pub(super) fn report_delivery(
         &self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         to: NodeId,
         report: Option<u64>,
         delivered: bool,
@@ -1108,7 +1063,7 @@ impl<S: System> SimNode<S> {
     #[inline(always)]
     pub(super) fn notify_link_state(
         &self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         peer: NodeId,
         up: bool,
         cause: u64,
@@ -1124,7 +1079,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Returns `true` if the mailbox is at capacity.
-    pub(super) fn is_full(&self, world: &World<'_, S::Message>) -> bool {
+    pub(super) fn is_full(&self, world: &World<'_>) -> bool {
         self.mailbox.len() >= world.scenario().net.mailbox as usize
     }
 
@@ -1132,12 +1087,12 @@ impl<S: System> SimNode<S> {
     /// checksum or the decoder rejects it.
     pub(super) fn corrupt_message(
         &mut self,
-        world: &mut World<'_, S::Message>,
-        message: &S::Message,
+        world: &mut World<'_>,
+        message: &Message,
         random: u64,
-    ) -> Option<S::Message> {
+    ) -> Option<Message> {
         let mut frame = Vec::new();
-        if let Err(panic) = catch_panic(|| S::encode(message, &mut frame)) {
+        if let Err(panic) = catch_panic(|| message.encode(&mut frame)) {
             self.panicked(world, panic);
             return None;
         }
@@ -1149,7 +1104,8 @@ impl<S: System> SimNode<S> {
         if world.scenario().net.checksum && !is_intact {
             return None;
         }
-        match world.call_node(self.id, || S::decode(bytes)) {
+        let system = self.system.as_ref().expect("a running node has a system instance");
+        match world.call_node(self.id, || system.decode(bytes)) {
             Ok(decoded) => decoded.ok(),
             Err(panic) => {
                 self.panicked(world, panic);
@@ -1161,7 +1117,7 @@ impl<S: System> SimNode<S> {
     /// Crashes or gracefully stops the node, and restarts it after it has been down for `downtime`.
     pub(crate) fn take_down(
         &mut self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         how: CrashMode,
         number: FaultId,
         downtime: Nanos,
@@ -1179,7 +1135,7 @@ impl<S: System> SimNode<S> {
     /// applied.
     pub(crate) fn crash(
         &mut self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         how: CrashMode,
         fault: u32,
         downtime: u64,
@@ -1201,7 +1157,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Kills the node if it is running, and prevents it from ever starting again.
-    pub(crate) fn destroy(&mut self, world: &mut World<'_, S::Message>, fault: FaultId) {
+    pub(crate) fn destroy(&mut self, world: &mut World<'_>, fault: FaultId) {
         if self.is_up() {
             self.terminate(world, CrashMode::Kill, fault, None, None);
         }
@@ -1209,7 +1165,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Schedules a restart after `downtime` nanoseconds.
-    pub(crate) fn restart_after(&mut self, world: &mut World<'_, S::Message>, downtime: Nanos) {
+    pub(crate) fn restart_after(&mut self, world: &mut World<'_>, downtime: Nanos) {
         let incarnation = self.incarnation;
         world.schedule(
             world.now() + downtime,
@@ -1221,7 +1177,7 @@ impl<S: System> SimNode<S> {
     /// `outcome` selects which data survives, and `None` makes the choice random.
     fn terminate(
         &mut self,
-        world: &mut World<'_, S::Message>,
+        world: &mut World<'_>,
         how: CrashMode,
         fault: u32,
         during: Option<EffectKind>,
@@ -1259,7 +1215,7 @@ impl<S: System> SimNode<S> {
 
     /// Handles a node that exited on its own. Depending on the halt reason, this may schedule a
     /// restart.
-    pub(super) fn halt(&mut self, world: &mut World<'_, S::Message>, mut halt: Halt) {
+    pub(super) fn halt(&mut self, world: &mut World<'_>, mut halt: Halt) {
         let is_planned = matches!(halt.reason, HaltReason::Stopped | HaltReason::Removed);
         let is_violation = halt.reason == HaltReason::ProtocolError;
         if !is_planned && !is_violation && self.may_stop_on_disk_error(world) {
@@ -1295,7 +1251,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Keeps the node down permanently, because it has silently lost data.
-    pub(super) fn keep_down(&mut self, world: &mut World<'_, S::Message>) {
+    pub(super) fn keep_down(&mut self, world: &mut World<'_>) {
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
         let cause = self.cause;
@@ -1306,7 +1262,7 @@ impl<S: System> SimNode<S> {
 
     /// Returns `true` if the system's contract allows stopping on a disk error, and the node has
     /// received such an error since it started. Call this only when the node is stopping.
-    pub(super) fn may_stop_on_disk_error(&mut self, world: &World<'_, S::Message>) -> bool {
+    pub(super) fn may_stop_on_disk_error(&mut self, world: &World<'_>) -> bool {
         world.effective_plan.contract.stops_on_disk_error && self.disk_mut().take_error_flag()
     }
 
@@ -1314,7 +1270,7 @@ impl<S: System> SimNode<S> {
     ///
     /// If the panic is an acceptable response to a disk error, the node first performs its queued
     /// effects, including the failed disk operation, and then exits.
-    fn turn_panicked(&mut self, world: &mut World<'_, S::Message>, panic: Panic) {
+    fn turn_panicked(&mut self, world: &mut World<'_>, panic: Panic) {
         if self.may_stop_on_disk_error(world) {
             self.effects.halt(disk_error_panic(panic));
         } else {
@@ -1323,7 +1279,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Records a panic in the node's code, which fails the run. The node is not restarted.
-    pub(super) fn panicked(&mut self, world: &mut World<'_, S::Message>, panic: Panic) {
+    pub(super) fn panicked(&mut self, world: &mut World<'_>, panic: Panic) {
         if self.effects.len() >= protocol::MAX_QUEUED_EFFECTS {
             return self.halt(world, ProtocolError::TooManyEffects.into());
         }
@@ -1333,7 +1289,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Requests a graceful stop, unless one is already in progress.
-    fn request_stop(&mut self, world: &mut World<'_, S::Message>, stopping: Stopping, cause: u64) {
+    fn request_stop(&mut self, world: &mut World<'_>, stopping: Stopping, cause: u64) {
         assert!(self.is_up(), "n{} is not up", self.id);
         if self.stopping.is_some() {
             return;
@@ -1344,7 +1300,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Kills the node if its graceful stop is still in progress.
-    fn stop_overdue(&mut self, world: &mut World<'_, S::Message>) {
+    fn stop_overdue(&mut self, world: &mut World<'_>) {
         if let Some(Stopping { fault, downtime }) = self.stopping {
             self.crash(world, CrashMode::Kill, fault, downtime);
         }
@@ -1373,7 +1329,7 @@ impl<S: System> SimNode<S> {
 
     /// Sets up the next crash of a node in a crash loop, just before the node restarts. The node
     /// will crash at one of its first effects or after a random uptime, whichever comes first.
-    pub(super) fn prepare_crash_loop(&mut self, world: &mut World<'_, S::Message>) {
+    pub(super) fn prepare_crash_loop(&mut self, world: &mut World<'_>) {
         let now = world.now();
         let Some(mut state) = self.crash_loop.filter(|state| now < state.until) else {
             return;
@@ -1410,7 +1366,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Takes down a node in a crash loop whose uptime has expired.
-    fn crash_loop_expired(&mut self, world: &mut World<'_, S::Message>) {
+    fn crash_loop_expired(&mut self, world: &mut World<'_>) {
         let (Some(state), Some(armed)) = (self.crash_loop, self.crash) else { return };
         if armed.fault == state.fault {
             self.take_down(world, state.how, state.fault, armed.downtime, Event::NO_CAUSE);
@@ -1418,7 +1374,7 @@ impl<S: System> SimNode<S> {
     }
 
     /// Resumes the process if it was suspended by `fault`.
-    pub(crate) fn resume(&mut self, world: &mut World<'_, S::Message>, fault: FaultId) {
+    pub(crate) fn resume(&mut self, world: &mut World<'_>, fault: FaultId) {
         if self.paused_by == fault {
             self.paused_by = 0;
             self.run_until_blocked(world);
@@ -1427,7 +1383,7 @@ impl<S: System> SimNode<S> {
 
     /// Moves the node's clock by `by` nanoseconds, and notifies the system of the actual size of
     /// the jump.
-    pub(crate) fn jump_clock(&mut self, world: &mut World<'_, S::Message>, by: i64) {
+    pub(crate) fn jump_clock(&mut self, world: &mut World<'_>, by: i64) {
         let before = self.clock.read(world.now());
         self.clock.jump(world.now(), by);
         let by = self.clock.read(world.now()).wrapping_sub(before).cast_signed();
@@ -1499,6 +1455,11 @@ impl<S: System> SimNode<S> {
     }
 }
 
+/// Creates an empty effect queue that is connected to `disk`.
+pub(super) fn new_effects(program: &dyn Program, disk: &Rc<RefCell<Disk>>) -> Box<dyn EffectQueue> {
+    program.new_queue(Rc::new(SharedDisk(Rc::clone(disk))), protocol::MAX_QUEUED_EFFECTS)
+}
+
 /// Creates the `Halt` that describes a node's panic in response to a disk error.
 pub(super) fn disk_error_panic(Panic { place, message, .. }: Panic) -> Halt {
     let panic = squall_trace::PanicInfo { place, message };
@@ -1506,7 +1467,7 @@ pub(super) fn disk_error_panic(Panic { place, message, .. }: Panic) -> Halt {
     Halt { reason: HaltReason::DiskFailed, detail }
 }
 
-impl<S: System> Drop for SimNode<S> {
+impl Drop for SimNode {
     fn drop(&mut self) {
         // A panic in the system's destructor must not take the simulator with it.
         let _ = catch_panic(|| self.system = None);
@@ -1539,12 +1500,7 @@ fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
     }
 }
 
-fn iteration_stream<M>(
-    world: &World<'_, M>,
-    fault: FaultId,
-    id: NodeId,
-    iteration: u64,
-) -> RngStream {
+fn iteration_stream(world: &World<'_>, fault: FaultId, id: NodeId, iteration: u64) -> RngStream {
     let number = plan::fault(world.plan, fault).rng_stream_id(fault);
     let mut stream = world.rng.stream(StreamKey::Target(number));
     stream.seek((id * MAX_ITERATIONS + iteration % MAX_ITERATIONS) * WORDS_PER_ITERATION);

@@ -9,9 +9,7 @@ use std::collections::VecDeque;
 use squall_checker::liveness::{Liveness, LivenessFailure};
 use squall_history::OpId;
 use squall_scenario::{Membership, Reconfigure, Transfer};
-use squall_system::{
-    AdminRequest, ConfChange, Nanos, NodeId, NodeSet, Refusal, Reply, Request, System,
-};
+use squall_system::{AdminRequest, ConfChange, Nanos, NodeId, NodeSet, Refusal, Reply, Request};
 use squall_trace::{Event, EventKind, FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult, members};
@@ -55,7 +53,7 @@ pub(super) struct AdminRequests {
     pub(super) requested_voters: Vec<NodeSet>,
 }
 
-impl<S: System> Injector<'_, '_, S> {
+impl Injector<'_, '_> {
     fn begin_step(
         &mut self,
         mut steps: VecDeque<AdminRequest>,
@@ -261,10 +259,10 @@ fn joiners(admin: &AdminRequest) -> NodeSet {
     joins.map(|change| change.node()).collect()
 }
 
-impl<S: System> Inject<S> for Reconfigure {
+impl Inject for Reconfigure {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let (changes, transition) = (self.changes.clone(), self.transition);
         injector.request_changes(
             injection,
@@ -275,19 +273,19 @@ impl<S: System> Inject<S> for Reconfigure {
     }
 }
 
-impl<S: System> Inject<S> for Transfer {
+impl Inject for Transfer {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         injector.request_changes(injection, vec![AdminRequest::Transfer { to: self.to }], "");
         Ok(())
     }
 }
 
-impl<S: System> Inject<S> for Membership {
+impl Inject for Membership {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let members = injector.members();
         let steps = members::admin_requests_for(&self.change, members);
         // A sensible operator doesn't request a configuration whose majority depends on nodes that

@@ -1,7 +1,6 @@
 //! Injection of clock faults: drift, jumps and stalled timers.
 
 use squall_scenario::{ClockSkewDirection, Drift, Jump, TickStall};
-use squall_system::System;
 use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, TICK_STALL_KIND};
 use squall_trace::{FaultDetail, FaultId};
 
@@ -9,10 +8,10 @@ use super::missed::MissReason;
 use super::{Inject, Injection, Injector, StartResult};
 
 /// Makes each targeted node's clock drift at its own random rate.
-impl<S: System> Inject<S> for Drift {
+impl Inject for Drift {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         if !injector.world.scenario().budget.clock_errors {
             return Err(MissReason::ClockErrors);
         }
@@ -38,7 +37,7 @@ impl<S: System> Inject<S> for Drift {
     }
 
     /// Resets the drift of the affected clocks. They keep the offset that they have accumulated.
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         let now = injector.world.now();
         let clocks = injector.cluster.iter_mut().map(|node| &mut node.clock);
         for clock in clocks.filter(|clock| clock.fault == number) {
@@ -48,10 +47,10 @@ impl<S: System> Inject<S> for Drift {
 }
 
 /// Each targeted clock jumps by its own random amount.
-impl<S: System> Inject<S> for Jump {
+impl Inject for Jump {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         if !injector.world.scenario().budget.clock_errors {
             return Err(MissReason::ClockErrors);
         }
@@ -69,10 +68,10 @@ impl<S: System> Inject<S> for Jump {
     }
 }
 
-impl<S: System> Inject<S> for TickStall {
+impl Inject for TickStall {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let victims = injector.require_targets(self.target, &mut injection.stream)?;
         for id in victims.iter() {
             injector.cluster[id].timers_stalled_by = injection.number;
@@ -82,7 +81,7 @@ impl<S: System> Inject<S> for TickStall {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.cluster.iter_mut().for_each(|node| node.resume_timers(number));
     }
 }

@@ -21,7 +21,7 @@ use squall_environment::{DiskFaultRates, DiskFaultSpec, RngStream};
 use squall_scenario::{
     CrashMode, DataLoss, Disk, DiskFaultKind, DiskFaultOptions, Fault, FaultTarget, Plan,
 };
-use squall_system::{Nanos, NodeId, NodeSet, System};
+use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
@@ -30,10 +30,10 @@ use crate::nemesis::missed::MissReason;
 use crate::nemesis::pick_one;
 use crate::plan;
 
-impl<S: System> Inject<S> for Disk {
+impl Inject for Disk {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let Disk { target, fault } = self;
         let targets = injector.targets(*target, &mut injection.stream);
         let targets = targets.union(injector.offline_target(*target, fault.kind));
@@ -79,14 +79,14 @@ impl<S: System> Inject<S> for Disk {
     }
 
     /// Stops injecting errors. Damage that the fault has already caused remains.
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         for node in injector.cluster.iter_mut() {
             node.disk_mut().clear_fault(number);
         }
     }
 }
 
-impl<S: System> Injector<'_, '_, S> {
+impl Injector<'_, '_> {
     /// Returns the target of a disk fault that can be applied while the node isn't running, or an
     /// empty set if there is none.
     ///

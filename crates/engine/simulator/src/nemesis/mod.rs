@@ -20,7 +20,7 @@ mod process;
 use squall_environment::partition::DirectedLink;
 use squall_environment::{RngStream, StreamKey};
 use squall_scenario::{Fault, FaultTarget, for_fault};
-use squall_system::{Nanos, NodeId, NodeSet, System};
+use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::{EventKind, FaultDetail, FaultId};
 
 use crate::client::Client;
@@ -50,10 +50,10 @@ pub(crate) struct Nemesis {
 
 /// The context for injecting faults: the nemesis, with mutable access to the parts of the
 /// simulation that faults affect.
-pub(crate) struct Injector<'r, 'a, S: System> {
+pub(crate) struct Injector<'r, 'a> {
     nemesis: &'r mut Nemesis,
-    world: &'r mut World<'a, S::Message>,
-    cluster: &'r mut Cluster<S>,
+    world: &'r mut World<'a>,
+    cluster: &'r mut Cluster,
     clients: &'r mut [Client],
 }
 
@@ -64,28 +64,28 @@ impl Nemesis {
     }
 
     /// Creates an [`Injector`] that borrows the nemesis and the rest of the simulation.
-    pub(crate) fn on<'r, 'a, S: System>(
+    pub(crate) fn on<'r, 'a>(
         &'r mut self,
-        world: &'r mut World<'a, S::Message>,
-        cluster: &'r mut Cluster<S>,
+        world: &'r mut World<'a>,
+        cluster: &'r mut Cluster,
         clients: &'r mut [Client],
-    ) -> Injector<'r, 'a, S> {
+    ) -> Injector<'r, 'a> {
         Injector { nemesis: self, world, cluster, clients }
     }
 }
 
 /// The behavior of one kind of fault.
-pub(crate) trait Inject<S: System> {
+pub(crate) trait Inject {
     /// Whether the fault can block progress even though all nodes and links appear healthy to the
     /// liveness monitor. The cluster isn't required to make progress while such a fault is active.
     const SUSPENDS_LIVENESS: bool;
 
     /// Starts the fault, or returns the reason why it has no effect.
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult;
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult;
 
     /// Ends the fault. Only called if [`Fault::has_duration`] is true or the fault has an `until`
     /// condition.
-    fn end(&self, _injector: &mut Injector<'_, '_, S>, _number: FaultId) {}
+    fn end(&self, _injector: &mut Injector<'_, '_>, _number: FaultId) {}
 }
 
 /// Whether a fault took effect, and if not, the reason.
@@ -102,7 +102,7 @@ pub(crate) struct Injection {
     stream: RngStream,
 }
 
-impl<S: System> Injector<'_, '_, S> {
+impl Injector<'_, '_> {
     /// Starts a planned fault and schedules its end, or records why it had no effect. Returns
     /// `true` if the fault started.
     pub(crate) fn start_fault(&mut self, number: FaultId) -> bool {
@@ -209,7 +209,7 @@ impl<S: System> Injector<'_, '_, S> {
     /// Returns `true` if the fault can block progress even though all nodes and links appear
     /// healthy to the liveness monitor.
     pub(crate) fn suspends_liveness(fault: &Fault) -> bool {
-        fn of<S: System, F: Inject<S>>(_: &F) -> bool {
+        fn of<F: Inject>(_: &F) -> bool {
             F::SUSPENDS_LIVENESS
         }
         // If only a copy is held, the original message and its delivery report arrive on time.
@@ -219,7 +219,7 @@ impl<S: System> Injector<'_, '_, S> {
         // The monitor only tracks the links between nodes.
         let cuts_off_clients =
             fault.link_selector().is_some_and(|shape| !shape.clients().is_empty());
-        cuts_off_clients || for_fault!(fault, one => of::<S, _>(one))
+        cuts_off_clients || for_fault!(fault, one => of(one))
     }
 
     /// Ends all faults on nodes and clients. The network is healed separately.

@@ -10,7 +10,7 @@ use squall_scenario::{
     Clog, Endpoint, FaultTarget, Flap, Hold, LinkGroup, LinkSelector, Links, MessageSelector,
     Partition,
 };
-use squall_system::{Nanos, NodeId, NodeSet, System};
+use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::conditions::Action;
@@ -48,24 +48,24 @@ impl Cuts {
     }
 }
 
-impl<S: System> Inject<S> for Partition {
+impl Inject for Partition {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, "partition", None)?;
         injector.world.network_mut().partition(injection.number, pairs);
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().heal_partition(number);
     }
 }
 
-impl<S: System> Inject<S> for Links {
+impl Inject for Links {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let (links, mut detail) = match &self.shape {
             Some(shape) => {
                 injector.links_of(shape, &mut injection.stream).map(|(l, d)| (Some(l), d))?
@@ -81,15 +81,15 @@ impl<S: System> Inject<S> for Links {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().clear_conditions(number);
     }
 }
 
-impl<S: System> Inject<S> for Clog {
+impl Inject for Clog {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, "clog", None)?;
         let until = injector.world.now() + injection.duration;
         let network = injector.world.network_mut();
@@ -102,16 +102,16 @@ impl<S: System> Inject<S> for Clog {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().unclog(number);
     }
 }
 
-impl<S: System> Inject<S> for Hold {
+impl Inject for Hold {
     // The sender may be waiting for the message's delivery report.
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let fault = injection.number;
         let trigger = injector.world.triggering_event(Action::StartFault(fault));
         let message = trigger.and_then(|event| event.sent).ok_or(MissReason::NoMessage)?;
@@ -121,15 +121,15 @@ impl<S: System> Inject<S> for Hold {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.transport.holds.retain(|hold| hold.fault != number);
     }
 }
 
-impl<S: System> Inject<S> for Flap {
+impl Inject for Flap {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, "flap", Some(self.period))?;
         let (fault, period) = (injection.number, self.period);
         injector.nemesis.cuts.flapping.push(Flapping { fault, pairs, period, on: false });
@@ -137,12 +137,12 @@ impl<S: System> Inject<S> for Flap {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().heal_partition(number);
     }
 }
 
-impl<S: System> Injector<'_, '_, S> {
+impl Injector<'_, '_> {
     /// Toggles a flapping partition and schedules the next toggle, unless the fault has ended.
     pub(crate) fn flap(&mut self, fault: FaultId) {
         let now = self.world.now();

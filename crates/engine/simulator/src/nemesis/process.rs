@@ -7,7 +7,7 @@ use squall_scenario::{
     PacingOverride, Pause, Restart,
 };
 use squall_system::options::OptionValue;
-use squall_system::{ConfigOverrides, NodeId, NodeSet, System};
+use squall_system::{ConfigOverrides, NodeId, NodeSet};
 use squall_trace::{Event, FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
@@ -23,10 +23,10 @@ pub(super) struct Downtime {
     incarnation: u64,
 }
 
-impl<S: System> Inject<S> for Crash {
+impl Inject for Crash {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let (how, fault, downtime) = (self.how, injection.number, injection.duration);
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
         let detail = FaultDetail::for_nodes(crash_label(how), victims);
@@ -57,10 +57,10 @@ impl<S: System> Inject<S> for Crash {
     }
 }
 
-impl<S: System> Inject<S> for Destroy {
+impl Inject for Destroy {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let stopped = injector
             .cluster
             .ids(|node| matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed));
@@ -76,10 +76,10 @@ impl<S: System> Inject<S> for Destroy {
     }
 }
 
-impl<S: System> Inject<S> for Restart {
+impl Inject for Restart {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         // A node that has exited after its removal can still be forced to become a member again.
         let is_forced = self.setup.get(ConfigOverrides::MEMBERS_KEY).is_some();
         let victims = match self.target {
@@ -111,10 +111,10 @@ impl<S: System> Inject<S> for Restart {
 
 /// Pauses the targeted nodes. [`Injector::end_fault`] resumes them after it has recorded the end of
 /// the fault.
-impl<S: System> Inject<S> for Pause {
+impl Inject for Pause {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let victims = injector.victims(self.target, None, &mut injection.stream)?;
         for id in victims.iter() {
             injector.cluster[id].paused_by = injection.number;
@@ -124,10 +124,10 @@ impl<S: System> Inject<S> for Pause {
     }
 }
 
-impl<S: System> Inject<S> for CrashLoop {
+impl Inject for CrashLoop {
     const SUSPENDS_LIVENESS: bool = false;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let (how, fault, up) = (self.how, injection.number, self.up);
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
         injector.fault_started(fault, "crash-loop", FaultDetail::for_nodes("", victims));
@@ -141,12 +141,12 @@ impl<S: System> Inject<S> for CrashLoop {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.cluster.iter_mut().for_each(|node| node.end_crash_loop(number));
     }
 }
 
-impl<S: System> Injector<'_, '_, S> {
+impl Injector<'_, '_> {
     /// If a crash or restart fault has an `until` condition, records the nodes that it took down so
     /// that they can be restarted when the condition is met.
     fn track_downtime(&mut self, injection: &Injection, victims: NodeSet) {
@@ -210,10 +210,10 @@ fn with_setup(detail: FaultDetail, setup: &ConfigOverrides) -> FaultDetail {
     })
 }
 
-impl<S: System> Inject<S> for Load {
+impl Inject for Load {
     const SUSPENDS_LIVENESS: bool = true;
 
-    fn begin(&self, injector: &mut Injector<'_, '_, S>, injection: &mut Injection) -> StartResult {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let orders = &self.orders;
         let until = (injector.world.now() + injection.duration).min(injector.world.phases.deadline);
         let load =
@@ -241,7 +241,7 @@ impl<S: System> Inject<S> for Load {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_, S>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.clients.iter_mut().for_each(|client| client.end_override(injector.world, number));
     }
 }

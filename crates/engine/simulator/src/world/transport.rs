@@ -6,14 +6,15 @@ use squall_scenario::{FaultTarget, LinkOptions, MessageSelector, Scenario};
 use squall_system::{LinkContract, MessageKind, MessageName, MessageSummary, NodeId, NodeSet};
 use squall_trace::{FaultId, MessageId};
 
+use crate::erased::Message;
 use crate::nemesis::network::resolve_links;
 
 /// A peer message in flight.
-pub(crate) struct Arrival<M> {
+pub(crate) struct Arrival {
     pub(crate) message: MessageId,
     pub(crate) kind: MessageKind,
     pub(crate) name: Option<MessageName>,
-    pub(crate) body: M,
+    pub(crate) body: Message,
     pub(crate) cause: u64,
     /// The token that identifies this message in its delivery report, or `None` if the sender
     /// didn't request a report.
@@ -31,7 +32,7 @@ pub(crate) struct MessageHold {
 }
 
 /// The network and the connection state of all links.
-pub(crate) struct Transport<M> {
+pub(crate) struct Transport {
     network: Network,
     nodes: NodeId,
     /// The system-specific message names that faults select messages by. The network identifies
@@ -43,11 +44,11 @@ pub(crate) struct Transport<M> {
     known_down: Vec<NodeSet>,
     /// Messages held back until a `clog` or `hold` fault ends or, for systems that require lossless
     /// links, until a partition heals.
-    held: Vec<Arrival<M>>,
+    held: Vec<Arrival>,
     pub(crate) holds: Vec<MessageHold>,
 }
 
-impl<M> Transport<M> {
+impl Transport {
     /// Creates the fault-free transport for a scenario.
     pub(super) fn new(scenario: &Scenario, link: LinkContract, rng: &KeyedRng) -> Self {
         let cluster = &scenario.cluster;
@@ -117,12 +118,12 @@ impl<M> Transport<M> {
     }
 
     /// Holds a message until its link is healed.
-    pub(crate) fn hold(&mut self, arrival: Arrival<M>) {
+    pub(crate) fn hold(&mut self, arrival: Arrival) {
         self.held.push(arrival);
     }
 
     /// Removes and returns all held messages, in order.
-    pub(crate) fn take_held(&mut self) -> Vec<Arrival<M>> {
+    pub(crate) fn take_held(&mut self) -> Vec<Arrival> {
         std::mem::take(&mut self.held)
     }
 

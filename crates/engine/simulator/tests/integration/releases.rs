@@ -70,7 +70,7 @@ impl System for Other {
 
 /// Runs a scenario that upgrades the nodes to `N` one by one and then downgrades n1. Returns the
 /// report and the events.
-fn upgraded<N: System<Config = squall_node::Config>>() -> (RunReport, Vec<Event>) {
+fn upgraded<N: System<Config = squall_node::Config> + 'static>() -> (RunReport, Vec<Event>) {
     let restart = |at: &str, node: &str, release: u64| {
         format!(
             "[[fault]]\nrestart = {{ at = '{at}', for = '100ms', node = '{node}', how = 'stop', \

@@ -1,0 +1,219 @@
+//! The boundary between the simulator and a [`System`], at which the system's types are erased.
+//!
+//! The simulator only uses the trait objects in this module, so it is compiled once, in this crate.
+//! The implementations below forward to the system, and are the only code that is instantiated for
+//! each system type.
+//!
+//! A node keeps its own typed effect queue. A message is boxed when the simulator takes it from the
+//! sender's queue, and unboxed when it is delivered. All nodes of a run have the same system type,
+//! so the downcasts cannot fail.
+
+use std::any::Any;
+use std::fmt;
+use std::rc::Rc;
+
+use squall_system::{
+    BootContext, ConfigOverrides, Contract, Effect, Effects, EntryFingerprint, Halt, Input,
+    MemoryUsage, MessageSummary, Nanos, NodeId, NodeStatus, RaftEvent, SharedFiles, System,
+};
+
+/// A system with its configuration, from which nodes are started.
+pub(crate) trait Program {
+    fn contract(&self) -> Contract;
+
+    /// Creates an empty effect queue that reads from `files` and holds up to `limit` effects.
+    fn new_queue(&self, files: SharedFiles, limit: usize) -> Box<dyn EffectQueue>;
+
+    /// Starts a node that pushes its effects onto `effects`, which must come from
+    /// [`new_queue`](Self::new_queue).
+    fn boot(
+        &self,
+        overrides: &ConfigOverrides,
+        context: BootContext,
+        effects: &dyn EffectQueue,
+    ) -> Result<Box<dyn Instance>, Halt>;
+}
+
+/// A running node. The methods correspond to those of [`System`].
+pub(crate) trait Instance {
+    fn handle(&mut self, now: Nanos, input: Input<Message>);
+    fn flush(&mut self, now: Nanos);
+    fn clock_jumped(&mut self, by: i64);
+    fn status(&self) -> NodeStatus;
+    fn entry(&self, index: u64) -> Option<EntryFingerprint>;
+    fn memory_usage(&self) -> Vec<MemoryUsage>;
+    fn decode(&self, bytes: &[u8]) -> Result<Message, String>;
+}
+
+/// The host's end of a node's effect queue. The methods correspond to those of [`Effects`].
+pub(crate) trait EffectQueue: Any {
+    fn pop(&self) -> Option<Effect<Message>>;
+
+    /// Removes and returns the next effect if it is a Raft event.
+    fn pop_raft_event(&self) -> Option<RaftEvent>;
+
+    /// Removes the next effect if it is a send, and returns its recipient, message and report token.
+    fn pop_send(&self) -> Option<(NodeId, Message, Option<u64>)>;
+
+    fn push_front(&self, effect: Effect<Message>);
+    fn halt(&self, halt: Halt);
+    fn len(&self) -> usize;
+    fn clear(&self);
+    fn set_batch_in_flight(&self, is_in_flight: bool);
+
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+}
+
+/// A message between nodes.
+pub(crate) type Message = Box<dyn AnyMessage>;
+
+/// The operations on a message of any system. `Display` writes [`System::describe`].
+pub(crate) trait AnyMessage: Any + fmt::Display {
+    fn summary(&self) -> MessageSummary;
+    fn encode(&self, out: &mut Vec<u8>);
+    fn duplicate(&self) -> Message;
+}
+
+/// Erases the type of the system `S`.
+pub(crate) fn erase<S: System + 'static>(config: &S::Config) -> Rc<dyn Program> {
+    Rc::new(TypedProgram::<S>(config.clone()))
+}
+
+struct TypedProgram<S: System>(S::Config);
+
+impl<S: System + 'static> Program for TypedProgram<S> {
+    fn contract(&self) -> Contract {
+        S::contract(&self.0)
+    }
+
+    fn new_queue(&self, files: SharedFiles, limit: usize) -> Box<dyn EffectQueue> {
+        let effects = Effects::new(files);
+        effects.set_limit(limit);
+        Box::new(TypedQueue::<S>(effects))
+    }
+
+    fn boot(
+        &self,
+        overrides: &ConfigOverrides,
+        context: BootContext,
+        effects: &dyn EffectQueue,
+    ) -> Result<Box<dyn Instance>, Halt> {
+        let TypedQueue::<S>(effects) =
+            (effects as &dyn Any).downcast_ref().expect("this program created the queue");
+        let system = S::boot(&S::apply_overrides(&self.0, overrides), context, effects)?;
+        Ok(Box::new(TypedInstance { system, effects: effects.clone() }))
+    }
+}
+
+struct TypedInstance<S: System> {
+    system: S,
+    effects: Effects<S::Message>,
+}
+
+impl<S: System + 'static> Instance for TypedInstance<S> {
+    fn handle(&mut self, now: Nanos, input: Input<Message>) {
+        self.system.handle(now, input.map_message(TypedMessage::<S>::unbox), &self.effects);
+    }
+
+    fn flush(&mut self, now: Nanos) {
+        self.system.flush(now, &self.effects);
+    }
+
+    fn clock_jumped(&mut self, by: i64) {
+        self.system.clock_jumped(by);
+    }
+
+    fn status(&self) -> NodeStatus {
+        self.system.status()
+    }
+
+    fn entry(&self, index: u64) -> Option<EntryFingerprint> {
+        self.system.entry(index)
+    }
+
+    fn memory_usage(&self) -> Vec<MemoryUsage> {
+        self.system.memory_usage()
+    }
+
+    fn decode(&self, bytes: &[u8]) -> Result<Message, String> {
+        S::decode(bytes).map(TypedMessage::<S>::boxed)
+    }
+}
+
+struct TypedQueue<S: System>(Effects<S::Message>);
+
+impl<S: System + 'static> EffectQueue for TypedQueue<S> {
+    fn pop(&self) -> Option<Effect<Message>> {
+        Some(self.0.pop()?.map_message(TypedMessage::<S>::boxed))
+    }
+
+    fn pop_raft_event(&self) -> Option<RaftEvent> {
+        match self.0.pop_if(|effect| matches!(effect, Effect::RaftEvent(_)))? {
+            Effect::RaftEvent(event) => Some(event),
+            _ => unreachable!("the effect is a Raft event"),
+        }
+    }
+
+    fn pop_send(&self) -> Option<(NodeId, Message, Option<u64>)> {
+        match self.0.pop_if(|effect| matches!(effect, Effect::Send { .. }))? {
+            Effect::Send { to, message, report } => {
+                Some((to, TypedMessage::<S>::boxed(message), report))
+            }
+            _ => unreachable!("the effect is a send"),
+        }
+    }
+
+    fn push_front(&self, effect: Effect<Message>) {
+        self.0.push_front(effect.map_message(TypedMessage::<S>::unbox));
+    }
+
+    fn halt(&self, halt: Halt) {
+        self.0.halt(halt);
+    }
+
+    fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    fn clear(&self) {
+        self.0.clear();
+    }
+
+    fn set_batch_in_flight(&self, is_in_flight: bool) {
+        self.0.set_batch_in_flight(is_in_flight);
+    }
+}
+
+struct TypedMessage<S: System>(S::Message);
+
+impl<S: System + 'static> TypedMessage<S> {
+    fn boxed(message: S::Message) -> Message {
+        Box::new(TypedMessage::<S>(message))
+    }
+
+    fn unbox(message: Message) -> S::Message {
+        (message as Box<dyn Any>).downcast::<Self>().expect("all nodes run the same system").0
+    }
+}
+
+impl<S: System + 'static> AnyMessage for TypedMessage<S> {
+    fn summary(&self) -> MessageSummary {
+        S::summary(&self.0)
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        S::encode(&self.0, out);
+    }
+
+    fn duplicate(&self) -> Message {
+        Self::boxed(self.0.clone())
+    }
+}
+
+impl<S: System> fmt::Display for TypedMessage<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        S::describe(&self.0, f)
+    }
+}
