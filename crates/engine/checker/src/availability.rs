@@ -25,10 +25,10 @@
 
 use std::collections::BTreeMap;
 
-use squall_history::{Outcome, Violation, check};
+use squall_history::Outcome;
 use squall_system::{DiskFault, Nanos, NodeId, NodeSet, RaftEvent, ReadPath, Role};
 use squall_trace::text::format_time;
-use squall_trace::{Event, EventKind, Histogram};
+use squall_trace::{Event, EventKind, Histogram, Violation, check};
 
 use crate::liveness::{
     Liveness, LivenessFailure, MAX_REQUEST_GAP, find_connected_set, is_permanent_refusal,

@@ -26,13 +26,13 @@ use std::ops::RangeInclusive;
 use squall_history::linearizability::{
     BriefVerdict, DetailedVerdict, SearchLimits, check_linearizable, explain,
 };
-use squall_history::violation::ViolationKind as _;
-use squall_history::{History, HistoryBuilder, OpId, Outcome, Violation};
+use squall_history::{History, HistoryBuilder, OpId, Outcome};
 use squall_system::{
     DiskFault, EntryFingerprint, HaltReason, MessageKind, NodeId, NodeSet, RaftEvent,
     RaftEventKinds, RaftStatus, RaftVariation,
 };
-use squall_trace::{Event, EventKind, Phase, Verdict};
+use squall_trace::violation::ViolationKind as _;
+use squall_trace::{Event, EventKind, Phase, Verdict, Violation};
 
 use crate::committed::Committed;
 use crate::configuration::PendingConfigs;
@@ -387,7 +387,7 @@ impl Checker {
         }
         let clients_saw = explain(history, limits, &mut |_, _| true);
         if let DetailedVerdict::No(evidence) = &clients_saw {
-            self.violation_log.add(evidence.violation.clone());
+            self.violation_log.add(Violation::from(&**evidence));
         }
         let found = self.violation_log.into_sorted();
         if !found.is_empty() {

@@ -38,6 +38,8 @@
 //! assert_eq!(checker.violations()[0].signature(), "election-safety/two-leaders-one-term");
 //! ```
 
+use squall_trace::violation::{Check};
+
 pub mod availability;
 pub mod checker;
 mod committed;
@@ -54,7 +56,6 @@ mod requests;
 mod state_digests;
 mod violation_log;
 
-use squall_history::violation::Check;
 
 /// Returns every check that [`Checker`] performs: linearizability, followed by the Raft invariants.
 pub fn checks() -> impl Iterator<Item = Check> {
@@ -68,4 +69,4 @@ pub use exercised::{ExercisedChecks, checks_by_raft_event};
 pub use invariants::event_order::RAFT_EVENT_ORDER;
 pub use invariants::spec::{SystemProfile, rules_turned_off_by};
 pub use membership::Membership;
-pub use squall_history::violation::strip_signature_location;
+pub use squall_trace::violation::strip_signature_location;

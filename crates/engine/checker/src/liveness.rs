@@ -30,12 +30,12 @@
 
 use std::collections::VecDeque;
 
-use squall_history::{CowStr, OpId, Outcome, check};
+use squall_history::{CowStr, OpId, Outcome};
 use squall_system::{
     ClientId, DiskFault, MessageKind, Nanos, NodeId, NodeSet, NodeStatus, ReadPath, Refusal, Role,
 };
 use squall_trace::text::format_time;
-use squall_trace::{Event, EventKind};
+use squall_trace::{Event, EventKind, check};
 
 use crate::availability::ProgressWaiver;
 use crate::membership::Membership;

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use squall_history::{OpId, Violation};
+use squall_history::OpId;
 use squall_system::{Nanos, NodeId, RaftEvent, RaftEventKinds};
-use squall_trace::Event;
+use squall_trace::{Event, Violation};
 
 use crate::invariants::Invariant;
 

@@ -10,7 +10,7 @@
 //! A client reads a key after a write has completed, but doesn't see the write:
 //!
 //! ```
-//! use squall_history::{HistoryBuilder, LinearizabilityVerdict, OpId, Outcome, linearizable};
+//! use squall_history::{DetailedVerdict, HistoryBuilder, OpId, Outcome, linearizable};
 //! use squall_system::{Op, Output, ReadPath};
 //!
 //! let ok = |output| Outcome::Ok { output, path: ReadPath::Log, index: 0 };
@@ -23,10 +23,10 @@
 //! builder.invoke(get, &Op::Get { key: "x".into() }, 3, 3_000);
 //! builder.complete(get, &ok(Output::Value(None)), 4, 4_000);
 //!
-//! let LinearizabilityVerdict::No(violation) = linearizable(&builder.finish(), 100_000) else {
+//! let DetailedVerdict::No(proof) = linearizable(&builder.finish(), 100_000) else {
 //!     panic!("the read is stale");
 //! };
-//! assert_eq!(violation.signature(), "linearizable/stale-read");
+//! assert_eq!(proof.claim.kind().name(), "stale-read");
 //! ```
 //!
 //! # Modules
@@ -37,20 +37,17 @@
 //!   runs.
 //! * [`formats`] reads and writes Jepsen, Porcupine and Squall history files.
 //!
-//! [`linearizability`] checks the history, and reports a failure as a [`Violation`]. The
-//! [`violation`] module is shared by all of Squall's checks, and [`json`] and [`line`](mod@line)
-//! provide the JSON encoding that histories share with traces.
+//! [`linearizability`] checks the history, and explains a failure with a counterexample.
 
 mod builder;
+pub mod display;
 pub mod formats;
 pub mod json;
 pub mod line;
 pub mod linearizability;
 pub mod operation;
 pub mod prune;
-pub mod violation;
 
 pub use builder::HistoryBuilder;
-pub use linearizability::{LinearizabilityVerdict, linearizable};
+pub use linearizability::{DetailedVerdict, linearizable};
 pub use operation::{CowStr, History, OpId, Operation, Outcome, UNTIMED_FLAG};
-pub use violation::Violation;

@@ -4,12 +4,11 @@
 //! closes. An assertion is *undecided*, which makes the run inconclusive, if the run did not cover
 //! its window, if the system doesn't report the events that it counts, or if its filter cannot match.
 
-use squall_history::{Violation, check};
 use squall_scenario::{Assertion, Plan};
 use squall_system::{Nanos, RaftEventKind, RaftEventKinds};
 use squall_trace::query::{FilterAudit, KindPrefilter, RunSize};
 use squall_trace::text::{actor_name, describe_event, format_time};
-use squall_trace::{Event, EventKind, Phase};
+use squall_trace::{Event, EventKind, Phase, Violation, check};
 
 check! {
     /// the events of a run satisfy the scenario's `[[assert]]` entries

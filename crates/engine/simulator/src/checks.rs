@@ -2,7 +2,7 @@
 
 use squall_checker::availability::Recovery;
 use squall_checker::liveness::Liveness;
-use squall_history::violation::{Check, ViolationKind};
+use squall_trace::violation::{Check, ViolationKind};
 
 use crate::assertions::AssertionFailure;
 

@@ -8,11 +8,11 @@ use squall_checker::availability::AvailabilityMeter;
 use squall_checker::liveness::LivenessMonitor;
 use squall_checker::{Checker, CoverageTracker, ExercisedChecks, InitialMembers};
 use squall_history::linearizability::has_violation;
-use squall_history::{HistoryBuilder, OpId, Violation};
+use squall_history::{HistoryBuilder, OpId};
 use squall_system::{
     FilePrefixes, MessageKind, MessageName, MessageSummary, Nanos, NodeId, RaftEvent,
 };
-use squall_trace::{Event, EventKind, MessageId, RunHash};
+use squall_trace::{Event, EventKind, MessageId, RunHash, Violation};
 
 use crate::assertions::AssertionMonitor;
 use crate::counters::Counters;

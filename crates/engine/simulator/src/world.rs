@@ -19,7 +19,7 @@ use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint, Sys
 use squall_environment::network::{FIRST_CLIENT_ADDRESS, MessageInfo};
 use squall_environment::{EventQueue, KeyedRng, Network, StreamKey};
 use squall_history::linearizability::SearchLimits;
-use squall_history::{History, OpId, Violation};
+use squall_history::{History, OpId};
 use squall_scenario::{DiskOptions, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
@@ -27,7 +27,9 @@ use squall_system::{
     ClientId, EffectKind, Input, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent, RaftEventKinds,
     Reply, Request, RequestId,
 };
-use squall_trace::{DropReason, Event, EventKind, FaultId, MessageId, PanicInfo, Verdict};
+use squall_trace::{
+    DropReason, Event, EventKind, FaultId, MessageId, PanicInfo, Verdict, Violation,
+};
 
 use crate::assertions::{AssertionMonitor, AssertionResults};
 use crate::cluster::Bounds;

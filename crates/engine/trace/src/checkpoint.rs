@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use squall_history::CowStr;
-use squall_history::json::{FieldSink as _, JsonFields, JsonObjectWriter};
+use squall_history::json::JsonFields;
 use squall_system::diagnostics::{Level, LogRecord};
 use squall_system::{MessageKind, Nanos, NodeId};
 
@@ -17,6 +17,7 @@ use crate::codec::{
 };
 use crate::event::{Event, EventKind, FaultId};
 use crate::fault::FaultDetail;
+use crate::json::{FieldSink as _, JsonObjectWriter, TraceFields as _};
 use crate::line::{KindTable as _, events};
 use crate::state::{NodeState, StateTable};
 

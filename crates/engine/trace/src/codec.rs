@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use serde_json::{Value, json};
-use squall_history::json::{FieldSink, JsonFields, invalid_field_message, parse_hex, parse_nodes};
+use squall_history::json::{JsonFields, invalid_field_message};
 use squall_history::line::{parse_op_id, parse_prefixed_number};
-use squall_history::{CowStr, OpId, Outcome, Violation, line as ops};
+use squall_history::{CowStr, OpId, Outcome, line as ops};
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, EffectKind, MessageKind, MessageName, MessageSummary,
     Named, NodeId, NodeSet, Op, RaftEventKind, RaftEventKinds, RequestId,
@@ -25,7 +25,9 @@ use squall_system::{
 
 use crate::event::{EventSubject, FaultId, MessageId};
 use crate::fault::FaultParameter;
+use crate::json::{FieldSink, TraceFields as _, parse_hex, parse_nodes};
 use crate::line::{KindName, KindSchema, KindTable};
+use crate::violation::Violation;
 
 /// An error from parsing a trace line as an event.
 #[derive(Debug)]
@@ -404,7 +406,7 @@ macro_rules! fields {
         impl $crate::codec::Codec<Box<$Type>> for $crate::codec::Flatten {
             const TYPE: &'static str = "";
 
-            fn write(value: &Box<$Type>, _: &str, line: &mut impl squall_history::json::FieldSink) {
+            fn write(value: &Box<$Type>, _: &str, line: &mut impl $crate::json::FieldSink) {
                 $(<$Codec as $crate::codec::Codec<$Value>>::write(
                     &value.$field, $crate::codec::key!($field $($key)?), line,
                 );)*
@@ -758,7 +760,7 @@ impl KindTable for Box<Outcome> {
 
     #[inline]
     fn write(&self, line: &mut impl FieldSink) {
-        ops::write_outcome(line, self);
+        crate::json::write_outcome(line, self);
     }
 
     fn has_kind(kind: &str) -> bool {
@@ -766,7 +768,7 @@ impl KindTable for Box<Outcome> {
     }
 
     fn parse(kind: &str, line: JsonFields<'_>) -> Result<Self, ParseError> {
-        Ok(Box::new(ops::parse_outcome(kind.trim_start_matches("op."), line)?))
+        Ok(Box::new(crate::json::parse_outcome(kind.trim_start_matches("op."), line)?))
     }
 
     fn kinds() -> Vec<KindSchema> {
@@ -806,7 +808,7 @@ impl Codec<OpId> for OpRef {
 
     #[inline]
     fn write(value: &OpId, _key: &str, line: &mut impl FieldSink) {
-        ops::write_op_id(line, *value);
+        crate::json::write_op_id(line, *value);
     }
 
     fn parse(_key: &str, line: JsonFields<'_>) -> Result<OpId, ParseError> {
@@ -882,7 +884,7 @@ impl Codec<Box<Op>> for OpFields {
 
     #[inline]
     fn write(value: &Box<Op>, _key: &str, line: &mut impl FieldSink) {
-        ops::write_op(line, value);
+        crate::json::write_op(line, value);
     }
 
     fn parse(_key: &str, line: JsonFields<'_>) -> Result<Box<Op>, ParseError> {

@@ -11,7 +11,7 @@
 use std::fmt;
 
 use squall_history::line::{parse_canonical_number, parse_prefixed_number};
-use squall_history::{CowStr, OpId, Outcome, Violation};
+use squall_history::{CowStr, OpId, Outcome};
 use squall_system::{
     AdminRequest, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind, MessageName,
     MessageSummary, Nanos, NodeId, Op, RaftEvent, RaftEventKinds,
@@ -25,6 +25,7 @@ use crate::codec::{
 };
 use crate::fault::FaultDetail;
 use crate::line::{KindTable, events};
+use crate::violation::Violation;
 
 /// A single occurrence in a run, such as a message being sent or a node crashing, along with its
 /// time and cause.

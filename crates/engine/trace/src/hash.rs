@@ -9,10 +9,10 @@
 
 use std::fmt;
 
-use squall_history::json::FieldSink;
 use squall_system::Digest;
 
 use crate::event::Event;
+use crate::json::FieldSink;
 use crate::line::KindTable;
 
 /// A rolling hash over the events of a run.

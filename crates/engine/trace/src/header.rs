@@ -1,10 +1,11 @@
 //! The header of a trace, which holds everything needed to replay the run.
 
 use serde_json::Value;
-use squall_history::json::{FieldSink as _, JsonFields, JsonObjectWriter};
+use squall_history::json::JsonFields;
 use squall_system::Digest;
 
 use crate::hash::format_hash;
+use crate::json::{FieldSink as _, JsonObjectWriter};
 
 /// The trace format version that this build writes, as `major.minor`. This build can read any trace
 /// with the same major version.

@@ -14,8 +14,8 @@
 //! * **Inspection.** [`text`] formats events for display, a [`Query`] filters them, and a
 //!   [`StateTable`] reconstructs the state of each node at any point. [`client_history`] extracts
 //!   the client operations.
-//! * **Results.** A run ends with a [`Verdict`] and the set of [`CoveragePoint`]s that it reached.
-//!   A [`Histogram`] aggregates durations across runs.
+//! * **Results.** A run ends with a [`Verdict`], which lists any [`Violation`]s, and the set of
+//!   [`CoveragePoint`]s that it reached. A [`Histogram`] aggregates durations across runs.
 //!
 //! The output of this crate is a pure function of its input: it uses no clocks, threads or floating
 //! point, and does I/O only through `Read` and `Write`. It treats the scenario in a header as
@@ -43,6 +43,7 @@ pub mod fault;
 pub mod hash;
 pub mod header;
 pub mod histogram;
+mod json;
 pub mod line;
 pub mod logs;
 pub mod query;
@@ -52,6 +53,7 @@ mod suggest;
 pub mod text;
 pub mod trace_schema;
 pub mod verdict;
+pub mod violation;
 pub mod write;
 
 pub use checkpoint::{Checkpoint, TraceFooter, increment_event_count};
@@ -71,4 +73,5 @@ pub use state::{NodeState, StateTable};
 pub use suggest::closest_match;
 pub use trace_schema::trace_schema;
 pub use verdict::Verdict;
+pub use violation::Violation;
 pub use write::{CHECKPOINT_INTERVAL, TraceWriter, zstd_encoder};

@@ -10,7 +10,7 @@
 //! and `squall_system`.
 
 use serde_json::Value;
-use squall_history::json::{FieldSink, JsonFields, JsonObjectWriter};
+use squall_history::json::JsonFields;
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, ReadPath, RequestId, Role};
 
 use crate::codec::{
@@ -18,6 +18,7 @@ use crate::codec::{
     ReportedTerm, Request, Term,
 };
 use crate::event::{Event, EventKind, EventSubject};
+use crate::json::{FieldSink, JsonObjectWriter};
 
 /// A trait for enums whose variants correspond to kinds of trace line. It is usually implemented by
 /// the `lines!` macro.
@@ -98,7 +99,7 @@ macro_rules! lines {
             }
 
             #[inline(always)]
-            fn write(&self, line: &mut impl squall_history::json::FieldSink) {
+            fn write(&self, line: &mut impl $crate::json::FieldSink) {
                 match self { $($Type::$Kind { $($field),* } => {
                     $(<$Codec as $crate::codec::Codec<$Value>>::write($field, $crate::codec::key!($field $($key)?), line);)*
                 })* }

@@ -23,7 +23,7 @@ const SECOND: Nanos = 1_000_000_000;
 /// omitted.
 #[must_use]
 pub fn format_bytes(bytes: &[u8]) -> String {
-    let bytes = &*squall_history::violation::strip_value_padding(bytes);
+    let bytes = &*squall_history::display::strip_value_padding(bytes);
     let printable = |text: &&str| !text.is_empty() && !text.chars().any(char::is_control);
     if let Some(text) = std::str::from_utf8(bytes).ok().filter(printable) {
         return shorten_padding(text);

@@ -1,6 +1,6 @@
 //! The result of checking a run.
 
-use squall_history::Violation;
+use crate::violation::Violation;
 
 /// The overall result of checking a run.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -33,7 +33,7 @@ fn observed_signatures(
 ) -> Vec<String> {
     match squall_bugs::run(&squall_simulator::build_plan(scenario, seed), observer).verdict {
         Verdict::Fail(violations) => {
-            violations.iter().map(squall_history::Violation::signature).collect()
+            violations.iter().map(squall_trace::Violation::signature).collect()
         }
         _ => Vec::new(),
     }

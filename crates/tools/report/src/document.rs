@@ -11,10 +11,12 @@ use serde_json::{Map, Value, json};
 use squall_history::linearizability::{
     Counterexample, DetailedVerdict, Linearization, SearchLimits, explain, linearizations,
 };
-use squall_history::{History, HistoryBuilder, OpId, Violation};
+use squall_history::{History, HistoryBuilder, OpId};
 use squall_system::{Nanos, NodeId};
 use squall_trace::logs::{EventOrLog, interleave};
-use squall_trace::{Event, EventKind, NodeState, StateTable, format_hash, text, write_line};
+use squall_trace::{
+    Event, EventKind, NodeState, StateTable, Violation, format_hash, text, write_line,
+};
 
 use crate::elide::{MAX_REPORT_EVENTS, elide_events};
 use crate::input::ReportInput;
@@ -108,7 +110,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
     let build = header.map(|header| &header.build);
     json!({
         "verdict": input.verdict,
-        "signature": first.map_or(String::new(), squall_history::Violation::signature),
+        "signature": first.map_or(String::new(), squall_trace::Violation::signature),
         "sentence": first.map_or(&input.reason, |found| &found.message),
         "others": input.violations.iter().skip(1).map(|found| found.signature()).collect::<Vec<_>>(),
         "name": input.name,

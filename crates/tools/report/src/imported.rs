@@ -1,11 +1,11 @@
 //! Converts an imported history to the events that a report draws.
 
+use squall_history::Outcome;
 use squall_history::formats::{ImportedHistory, NemesisEvent};
 use squall_history::linearizability::{Counterexample, Linearization};
 use squall_history::operation::UNTIMED_FLAG;
-use squall_history::{Outcome, Violation};
 use squall_system::{Nanos, Output, Value};
-use squall_trace::{Event, EventKind};
+use squall_trace::{Event, EventKind, Violation};
 
 /// Results are cut off after this many bytes, because a read of a set can be megabytes long.
 const MAX_RESULT_BYTES: usize = 512;

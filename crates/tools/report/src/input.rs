@@ -1,10 +1,9 @@
 //! The input to an HTML report: a trace or an imported history.
 
-use squall_history::Violation;
 use squall_history::formats::ImportedHistory;
 use squall_history::linearizability::{DetailedVerdict, Linearization};
 use squall_system::diagnostics::LogRecord;
-use squall_trace::{Event, LoadedTrace, TraceHeader};
+use squall_trace::{Event, LoadedTrace, TraceHeader, Violation};
 
 use crate::imported::{self, HistoryDetails};
 
@@ -87,9 +86,9 @@ impl ReportInput {
         let (verdict, reason, counterexample) = match explained {
             DetailedVerdict::Yes => ("pass", "The history is linearizable".to_owned(), None),
             DetailedVerdict::Unknown(reason) => ("unknown", reason, None),
-            DetailedVerdict::No(proof) => ("fail", proof.violation.message.clone(), Some(proof)),
+            DetailedVerdict::No(proof) => ("fail", proof.message.clone(), Some(proof)),
         };
-        let mut violation = counterexample.as_ref().map(|proof| proof.violation.clone());
+        let mut violation = counterexample.as_deref().map(Violation::from);
         let faults = imported::reconstruct_faults(&found.nemesis);
         ReportInput {
             name: name.to_owned(),

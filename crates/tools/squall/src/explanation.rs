@@ -1,9 +1,8 @@
 //! Produces the short explanation that accompanies a failure.
 
-use squall_history::Violation;
 use squall_report::why::{self, ExplainTarget};
 use squall_simulator::RunReport;
-use squall_trace::{Event, Verdict, text};
+use squall_trace::{Event, Verdict, Violation, text};
 
 use crate::recording::MAX_BUFFERED_EVENTS;
 

@@ -206,7 +206,7 @@ pub use error::Error;
 pub use openraft_modules::*;
 pub use report::SimulationReport;
 pub use simulation::Simulation;
-pub use squall_history::Violation;
+pub use squall_trace::Violation;
 pub use squall_scenario::Scenario;
 #[cfg(feature = "tokio")]
 #[doc(inline)]

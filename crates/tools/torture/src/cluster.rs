@@ -11,14 +11,13 @@ use std::time::Duration;
 
 use squall_environment::KeyedRng;
 use squall_environment::partition::DirectedLink;
-use squall_history::Violation;
 use squall_scenario::Scenario;
 use squall_simulator::ClusterMembers;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskFault, HaltReason, NodeId, NodeSet, Op, Output,
     RaftEventKinds, ReadMode, Value,
 };
-use squall_trace::{CrashKind, Event, EventKind, FaultId};
+use squall_trace::{CrashKind, Event, EventKind, FaultId, Violation};
 
 use crate::api::{ApiClient, ApiOutcome};
 use crate::binary::ServerBinary;

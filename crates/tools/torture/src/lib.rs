@@ -58,8 +58,8 @@ pub const SIGNATURES: &[(&str, &str)] = &[
 ];
 
 /// Creates a violation with the given signature and no supporting events.
-fn violation(signature: &'static str, message: String) -> squall_history::Violation {
+fn violation(signature: &'static str, message: String) -> squall_trace::Violation {
     let (check, kind) = signature.split_once('/').expect("signatures have the form check/kind");
     let (check, kind) = (check.into(), kind.to_owned());
-    squall_history::Violation { check, kind, message, ..squall_history::Violation::default() }
+    squall_trace::Violation { check, kind, message, ..squall_trace::Violation::default() }
 }

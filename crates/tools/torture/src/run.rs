@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use squall_environment::KeyedRng;
-use squall_history::{History, HistoryBuilder, OpId, Violation};
+use squall_history::{History, HistoryBuilder, OpId};
 use squall_scenario::Plan;
 use squall_system::{Key, Op, Output, ReadMode, Value};
-use squall_trace::{Event, EventKind, Phase};
+use squall_trace::{Event, EventKind, Phase, Violation};
 
 use crate::admin::MembershipAdmin;
 use crate::api::{ApiClient, ApiOutcome};

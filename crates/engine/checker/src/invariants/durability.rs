@@ -18,9 +18,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_history::{History, OpId, Operation, Outcome, Violation};
+use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{ClientId, NodeId, NodeSet, Op, Output};
-use squall_trace::DiskContents;
+use squall_trace::{DiskContents, Violation};
 
 use crate::committed::{Committed, CommittedEntry};
 use crate::configuration::{Configuration, voter_list};

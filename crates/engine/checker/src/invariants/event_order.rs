@@ -11,8 +11,8 @@
 //! `adapter/event-order`. Later violations triggered by that node's events are discarded, because
 //! its reports can't be trusted.
 
-use squall_history::violation::ViolationKind;
 use squall_system::{Nanos, NodeId, NodeSet, RaftEvent, RaftEventKind, Role};
+use squall_trace::violation::ViolationKind;
 
 use crate::per_node::PerNode;
 use crate::replica::Replica;

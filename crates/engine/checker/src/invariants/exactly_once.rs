@@ -15,9 +15,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_history::violation::display_bytes;
-use squall_history::{History, Operation, Outcome, Violation};
+use squall_history::display::display_bytes;
+use squall_history::{History, Operation, Outcome};
 use squall_system::{Key, Output, Value, ValueChange};
+use squall_trace::Violation;
 
 use crate::violation_log::ViolationLog;
 

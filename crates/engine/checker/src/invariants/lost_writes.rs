@@ -11,9 +11,10 @@
 
 use std::collections::BTreeMap;
 
-use squall_history::violation::display_bytes;
-use squall_history::{History, Operation, Outcome, Violation};
+use squall_history::display::display_bytes;
+use squall_history::{History, Operation, Outcome};
 use squall_system::{Key, Op, Output, Value, ValueChange};
+use squall_trace::Violation;
 
 use super::durability::Kind;
 use crate::violation_log::ViolationLog;

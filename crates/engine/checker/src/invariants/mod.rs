@@ -16,7 +16,7 @@ macro_rules! invariant {
     (#[doc = $about:literal] $name:literal needs $($seen:ident),+ {
         $(#[doc = $meaning:literal] $Value:ident = $kind:literal from [$($input:ident),*],)+
     }) => {
-        squall_history::check! {
+        squall_trace::check! {
             #[doc = $about]
             pub(crate) enum Kind: $name { $(#[doc = $meaning] $Value = $kind,)+ }
         }
@@ -60,7 +60,7 @@ pub(crate) mod term_monotonic;
 pub(crate) mod vote_durability;
 
 use squall_history::linearizability;
-use squall_history::violation::{Check, ViolationKind};
+use squall_trace::violation::{Check, ViolationKind};
 
 use squall_system::RaftEventKinds;
 

@@ -1,8 +1,7 @@
 //! The system under test doesn't panic, fail its own assertions, or halt without a good reason.
 
-use squall_history::Violation;
 use squall_system::{AdminRequest, ConfChange, HaltReason, NodeId, NodeSet};
-use squall_trace::{EventKind, FaultDetail, PanicInfo};
+use squall_trace::{EventKind, FaultDetail, PanicInfo, Violation};
 
 use crate::violation_log::ViolationLog;
 

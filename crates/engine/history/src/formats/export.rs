@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 use std::io::{self, Write};
 
-use squall_system::{Output, Value};
+use serde_json::{Value as Json, json};
+use squall_system::{Op, Output, Value};
 
 use super::jepsen::{NIL_IS_ABSENCE, name_of};
 use super::objects;
-use crate::json::{FieldSink as _, JsonObjectWriter, write_quoted};
 use crate::operation::{History, Operation, Outcome, UNTIMED_FLAG};
 
 /// The invocation or the completion of an operation.
@@ -63,40 +63,51 @@ fn timeout_position(history: &History, operation: &Operation) -> (u64, u64) {
 ///
 /// Returns any I/O error from `out`.
 pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result<()> {
-    let mut line = String::new();
-    let mut object = JsonObjectWriter::open(&mut line);
-    object.text("squall", "history");
-    object.text("v", "1.0");
-    match &history.initial {
-        Some(initial) => object.bytes("initial", initial),
-        None => object.null("initial"),
-    }
-    object.close();
-    writeln!(out, "{line}")?;
-    for event in events(history) {
-        line.clear();
-        let operation = event.operation;
-        let mut object = JsonObjectWriter::open(&mut line);
-        let at = if event.returns { operation.returned_at } else { operation.invoked_at };
-        if at & UNTIMED_FLAG == 0 {
-            object.number("t", at);
-        }
-        let kind = match (&operation.outcome, event.returns) {
-            (_, false) => "op.invoke",
-            (Outcome::Ok { .. }, _) => "op.ok",
-            (Outcome::Failed(_), _) => "op.fail",
-            (Outcome::Unknown(_), _) => "op.info",
+    let initial = json_value(history.initial.as_ref());
+    writeln!(out, r#"{{"squall":"history","v":"1.0","initial":{initial}}}"#)?;
+    for HistoryEvent { operation, returns } in events(history) {
+        let at = if returns { operation.returned_at } else { operation.invoked_at };
+        let time = if at & UNTIMED_FLAG == 0 { format!(r#""t":{at},"#) } else { String::new() };
+        let (kind, fields) = match (&operation.outcome, returns) {
+            (_, false) => ("invoke", json_request(&operation.op, ["f", "key", "expect", "in"])),
+            (Outcome::Ok { output, path, index }, _) => {
+                let output = json_output(output).map(|output| format!(r#""out":{output},"#));
+                let index =
+                    if *index == 0 { String::new() } else { format!(r#","index":{index}"#) };
+                ("ok", format!(r#"{}"serve":"{}"{index}"#, output.unwrap_or_default(), path.name()))
+            }
+            (Outcome::Failed(why), _) => ("fail", format!(r#""err":{}"#, Json::from(&**why))),
+            (Outcome::Unknown(why), _) => ("info", format!(r#""err":{}"#, Json::from(&**why))),
         };
-        object.text("k", kind);
-        crate::line::write_op_id(&mut object, operation.id);
-        match (&operation.outcome, event.returns) {
-            (_, false) => crate::line::write_op(&mut object, &operation.op),
-            (outcome, true) => crate::line::write_outcome(&mut object, outcome),
-        }
-        object.close();
-        writeln!(out, "{line}")?;
+        writeln!(out, r#"{{{time}"k":"op.{kind}","op":"{}",{fields}}}"#, operation.id)?;
     }
     Ok(())
+}
+
+/// Formats a request as comma-separated JSON fields with the given names.
+fn json_request(op: &Op, [kind, key, expect, value]: [&str; 4]) -> String {
+    let fields = [
+        Some((kind, op.name().into())),
+        Some((key, json_value(Some(op.key())))),
+        op.expected_value().map(|expected| (expect, json_value(expected))),
+        op.value().map(|written| (value, json_value(Some(written)))),
+    ];
+    let fields = fields.iter().flatten().map(|(name, value)| format!(r#""{name}":{value}"#));
+    fields.collect::<Vec<_>>().join(",")
+}
+
+fn json_output(output: &Output) -> Option<Json> {
+    match output {
+        Output::Value(value) => Some(json_value(value.as_ref())),
+        Output::Swapped(swapped) => Some((*swapped).into()),
+        Output::Done => None,
+    }
+}
+
+/// Encodes a value as [`crate::json::parse_bytes`] reads it, or as `null` if it is absent.
+fn json_value(value: Option<&Value>) -> Json {
+    let Some(value) = value else { return Json::Null };
+    std::str::from_utf8(value).map_or_else(|_| json!({ "hex": format!("{value:x}") }), Json::from)
 }
 
 /// Writes `history` as Jepsen EDN, with one map per line and keys in `:key`. A comment on the first
@@ -165,10 +176,9 @@ fn optional_edn_text(line: &mut String, value: Option<&Value>) {
 
 /// Appends `bytes` as an EDN string. Invalid UTF-8 is escaped and enclosed in angle brackets.
 pub(super) fn edn_text(line: &mut String, bytes: &[u8]) {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => write_quoted(line, text),
-        Err(_) => write_quoted(line, &format!("<{}>", bytes.escape_ascii())),
-    }
+    let escaped = |_| format!("<{}>", bytes.escape_ascii());
+    let text = std::str::from_utf8(bytes).map_or_else(escaped, str::to_owned);
+    line.push_str(&Json::String(text).to_string());
 }
 
 /// Writes `history` as a JSON array of Porcupine operations, one per line.
@@ -183,46 +193,26 @@ pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Resul
     let last =
         |o: &Operation| if o.returned_seq == u64::MAX { o.invoked_seq } else { o.returned_seq };
     let end = history.operations.iter().map(last).max().unwrap_or(0) + 1;
-    let mut text = String::new();
-    let mut first = true;
+    let mut separator = "";
     out.write_all(b"[")?;
     for operation in &history.operations {
-        if matches!(operation.outcome, Outcome::Failed(_)) {
-            continue;
-        }
-        text.clear();
-        text.push_str(if std::mem::take(&mut first) { "\n" } else { ",\n" });
-        let mut object = JsonObjectWriter::open(&mut text);
-        object.number("ClientId", operation.id.client);
-        let mut input = JsonObjectWriter::open(object.write_key("Input"));
-        input.text("Op", operation.op.name());
-        input.bytes("Key", operation.op.key());
-        if let Some(expect) = operation.op.expected_value() {
-            input.optional_bytes("Expect", expect);
-        }
-        if let Some(value) = operation.op.value() {
-            input.bytes("Value", value);
-        }
-        input.close();
-        object.number("Call", operation.invoked_seq);
-        match &operation.outcome {
+        let (output, returned) = match &operation.outcome {
+            Outcome::Failed(_) => continue,
+            Outcome::Unknown(_) => (Json::Null, end),
             Outcome::Ok { output, .. } => {
-                let mut response = JsonObjectWriter::open(object.write_key("Output"));
-                match output {
-                    Output::Value(value) => response.optional_bytes("Value", value.as_ref()),
-                    Output::Swapped(swapped) => response.flag("Swapped", *swapped),
-                    Output::Done => {}
-                }
-                response.close();
-                object.number("Return", operation.returned_seq);
+                let name = if matches!(output, Output::Swapped(_)) { "Swapped" } else { "Value" };
+                let output =
+                    json_output(output).map_or(json!({}), |output| json!({ name: output }));
+                (output, operation.returned_seq)
             }
-            _ => {
-                object.null("Output");
-                object.number("Return", end);
-            }
-        }
-        object.close();
-        out.write_all(text.as_bytes())?;
+        };
+        let input = json_request(&operation.op, ["Op", "Key", "Expect", "Value"]);
+        let (client, call) = (operation.id.client, operation.invoked_seq);
+        writeln!(out, "{}", std::mem::replace(&mut separator, ","))?;
+        write!(
+            out,
+            r#"{{"ClientId":{client},"Input":{{{input}}},"Call":{call},"Output":{output},"Return":{returned}}}"#
+        )?;
     }
     out.write_all(b"\n]\n")
 }

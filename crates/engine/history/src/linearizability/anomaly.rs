@@ -27,7 +27,7 @@ use super::effects::{
 use super::explanation::{AnomalyKind, ViolationExplanation};
 use super::subhistory::Subhistory;
 use crate::formats::lock::{is_acquire, is_release};
-use crate::{Operation, Outcome, Violation};
+use crate::{Operation, Outcome};
 
 /// The maximum number of operations that a violation lists. Operations that its message relies on
 /// are listed first, and any remaining room goes to the most recent operations.
@@ -40,13 +40,9 @@ const MAX_SUSPECTS: usize = 64;
 /// The number of recent acquisitions to consider when looking for a lock's holder.
 const MAX_HOLDERS: usize = 64;
 
-/// Builds the violation for the last response in the subhistory `part`. `claim` explains why that
-/// response is impossible.
-pub(super) fn violation(
-    part: &Subhistory<'_>,
-    claim: &ViolationExplanation,
-    vocabulary: OperationTerminology,
-) -> Violation {
+/// Selects the operations to cite for the last response in `part`, in invocation order. `claim`
+/// explains why that response is impossible.
+pub(super) fn cited(part: &Subhistory<'_>, claim: &ViolationExplanation) -> Vec<Operation> {
     let last = part.last();
     let mut operations: Vec<&Operation> = claim.supporting_operations();
     operations.push(last);
@@ -55,10 +51,7 @@ pub(super) fn violation(
     others.drain(..others.len().saturating_sub(MAX_OPS.saturating_sub(operations.len())));
     operations.extend(others);
     operations.sort_by_key(|operation| operation.invoked_seq);
-    let message = claim.message(last, vocabulary);
-    let mut found = Violation::new(claim.kind(), message).with_operations(&operations);
-    found.core.retain(|&seq| seq <= part.horizon);
-    found
+    operations.into_iter().cloned().collect()
 }
 
 /// Determines why the last response in `part` is impossible. `all` holds every operation on the

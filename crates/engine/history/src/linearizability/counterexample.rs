@@ -11,7 +11,7 @@ use super::effects::failed;
 use super::explanation::ViolationExplanation;
 use super::objects::Decision;
 use super::subhistory::{self, Subhistory};
-use crate::{OpId, Operation, Outcome, Violation};
+use crate::{OpId, Operation, Outcome};
 
 /// The maximum number of operations in a counterexample for which an example order is computed.
 /// [`OrderSearch`] tracks operations in a 64-bit set.
@@ -46,10 +46,14 @@ pub struct LinearizationStep {
 /// Evidence that the operations on one key are not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counterexample {
-    /// The violation to report. It lists up to 64 operations: those that support the explanation,
-    /// the failing operation, and other operations from the counterexample.
-    pub violation: Violation,
-    /// The contradiction that the violation's message describes.
+    /// A sentence that states the contradiction, without a final period.
+    pub message: String,
+    /// Up to 64 operations to report: those that support the explanation, the failing operation,
+    /// and other operations from the counterexample.
+    pub cited: Vec<Operation>,
+    /// The sequence number at which the counterexample ends. Later responses play no part in it.
+    pub horizon: u64,
+    /// The contradiction that the message describes.
     pub claim: ViolationExplanation,
     /// Whether to describe the operations as key-value operations or as lock operations.
     pub vocabulary: OperationTerminology,
@@ -76,6 +80,16 @@ pub struct Counterexample {
     pub order: Vec<LinearizationStep>,
 }
 
+impl Counterexample {
+    /// Returns the sequence numbers of the cited invocations and returns, in ascending order.
+    #[must_use]
+    pub fn events(&self) -> Vec<u64> {
+        let events = self.cited.iter().flat_map(|o| [o.invoked_seq, o.returned_seq]);
+        let events = events.filter(|&seq| seq <= self.horizon && seq != u64::MAX);
+        events.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+}
+
 /// Builds the counterexample from a minimized subhistory. `all` holds every operation on the key.
 pub(super) fn from_subhistory(part: &Subhistory<'_>, all: &[&Operation]) -> Counterexample {
     let is_response = |o: &&&Operation| matches!(o.outcome, Outcome::Ok { .. });
@@ -84,7 +98,9 @@ pub(super) fn from_subhistory(part: &Subhistory<'_>, all: &[&Operation]) -> Coun
     let claim = anomaly::claim(part, all);
     let vocabulary = OperationTerminology::for_key(part.initial, all);
     Counterexample {
-        violation: anomaly::violation(part, &claim, vocabulary),
+        message: claim.message(last, vocabulary),
+        cited: anomaly::cited(part, &claim),
+        horizon: part.horizon,
         operations: part.operations.iter().filter(|o| !failed(o)).map(|o| o.id).collect(),
         claim,
         vocabulary,
@@ -204,11 +220,10 @@ pub(super) fn from_object_order(
     part.push(next);
     part.sort_by_key(|operation| operation.invoked_seq);
     let vocabulary = OperationTerminology::Store;
-    let mut violation =
-        Violation::new(claim.kind(), claim.message(next, vocabulary)).with_operations(&part);
-    violation.core.retain(|&seq| seq <= next.returned_seq);
     Counterexample {
-        violation,
+        message: claim.message(next, vocabulary),
+        cited: part.iter().copied().cloned().collect(),
+        horizon: next.returned_seq,
         operations: part.iter().map(|operation| operation.id).collect(),
         claim,
         vocabulary,

@@ -110,13 +110,13 @@ impl OperationTerminology {
 
 /// Formats a value in quotes.
 pub(super) fn quoted(bytes: &[u8]) -> String {
-    format!("\"{}\"", crate::violation::display_bytes(bytes))
+    format!("\"{}\"", crate::display::display_bytes(bytes))
 }
 
 /// Formats an element of an object, such as a queue or set. No quotes are added, because string
 /// elements already include them.
 pub(super) fn element(bytes: &[u8]) -> String {
-    crate::violation::display_bytes(bytes).replace("\\\"", "\"").replace("\\\\", "\\")
+    crate::display::display_bytes(bytes).replace("\\\"", "\"").replace("\\\\", "\\")
 }
 
 /// Formats a key, showing an empty one as `""`.
@@ -124,7 +124,7 @@ pub(super) fn text(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return "\"\"".to_owned();
     }
-    crate::violation::display_bytes(bytes)
+    crate::display::display_bytes(bytes)
 }
 
 /// Formats a time as `1.500s`, or as `event 5` if the history has no timestamps.

@@ -9,35 +9,47 @@ use squall_system::{Output, Value};
 
 use super::describe::{OperationTerminology, element, quoted, text, time};
 use super::effects::{observed, swapped_from};
-use crate::{Operation, Outcome, check};
+use crate::{Operation, Outcome};
 
 /// The maximum number of operations that a message lists by name.
 const MAX_NAMED: usize = 6;
 
-check! {
-    /// each operation appears to take effect atomically while in flight (Herlihy and Wing 1990)
-    pub enum AnomalyKind: "linearizable" {
-        /// a read returned a value that had been overwritten before the read was invoked
-        StaleRead = "stale-read",
-        /// an acknowledged write was lost, or two compare-and-swaps replaced the same value
-        LostUpdate = "lost-update",
-        /// an operation observed a value that no client had written
-        ValueNeverWritten = "value-never-written",
-        /// an operation observed the value of a write that failed
-        DirtyRead = "dirty-read",
-        /// a value reappeared after clients had seen it overwritten
-        ValueReappeared = "value-reappeared",
-        /// a client read a newer value and then an older one
-        NonMonotonicReads = "non-monotonic-reads",
-        /// an append was applied more often than it was requested
-        DuplicateApplication = "duplicate-application",
-        /// a lock was acquired while another client held it
-        TwoHolders = "two-holders",
-        /// a lock was released while no client held it
-        NotHeld = "not-held",
-        /// no sequential order of the operations produces the recorded responses
-        NotLinearizable = "not-linearizable",
-    }
+/// Declares [`AnomalyKind`]. Each variant's doc comment is shown to users as its description.
+macro_rules! anomaly_kinds {
+    ($(#[doc = $meaning:literal] $Kind:ident = $name:literal,)+) => {
+        squall_system::named! {
+            /// A way in which a history can fail to be linearizable.
+            pub enum AnomalyKind { $(#[doc = $meaning] $Kind = $name,)+ }
+        }
+
+        impl AnomalyKind {
+            /// The name and description of each kind.
+            pub const DESCRIPTIONS: &[(&str, &str)] = &[$(($name, $meaning.trim_ascii()),)+];
+        }
+    };
+}
+
+anomaly_kinds! {
+    /// a read returned a value that had been overwritten before the read was invoked
+    StaleRead = "stale-read",
+    /// an acknowledged write was lost, or two compare-and-swaps replaced the same value
+    LostUpdate = "lost-update",
+    /// an operation observed a value that no client had written
+    ValueNeverWritten = "value-never-written",
+    /// an operation observed the value of a write that failed
+    DirtyRead = "dirty-read",
+    /// a value reappeared after clients had seen it overwritten
+    ValueReappeared = "value-reappeared",
+    /// a client read a newer value and then an older one
+    NonMonotonicReads = "non-monotonic-reads",
+    /// an append was applied more often than it was requested
+    DuplicateApplication = "duplicate-application",
+    /// a lock was acquired while another client held it
+    TwoHolders = "two-holders",
+    /// a lock was released while no client held it
+    NotHeld = "not-held",
+    /// no sequential order of the operations produces the recorded responses
+    NotLinearizable = "not-linearizable",
 }
 
 /// An explanation of why the failing response in a [`Counterexample`](super::Counterexample) is

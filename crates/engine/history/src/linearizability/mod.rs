@@ -11,8 +11,8 @@
 //! is checked separately (Herlihy and Wing, "Linearizability: A Correctness Condition for
 //! Concurrent Objects", 1990, Theorem 1).
 //!
-//! [`check_linearizable`] returns only the verdict. [`linearizable`] adds a [`Violation`] that
-//! names the anomaly, and [`explain`] returns the full [`Counterexample`]. The problem is
+//! [`check_linearizable`] returns only the verdict. [`linearizable`] adds a [`Counterexample`] that
+//! names the anomaly, and [`explain`] does the same with more control over the search. The problem is
 //! NP-complete, so all three take a budget, and report an unknown result if it runs out. The [crate
 //! documentation](crate) has an example.
 //!
@@ -60,7 +60,7 @@ mod zones;
 
 use std::collections::BTreeMap;
 
-use crate::{History, Operation, Violation};
+use crate::{History, Operation};
 use limits::{Budget, Meter, Progress, SearchResult};
 use model::KeyModel;
 use zones::KeyDecision;
@@ -70,18 +70,6 @@ pub use describe::OperationTerminology;
 pub use explanation::{AnomalyKind, ViolationExplanation};
 pub use limits::{DEFAULT_MEMORY_LIMIT, SearchLimits, SearchMethod};
 pub use order::{Linearization, linearizations};
-
-/// The verdict of [`linearizable`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LinearizabilityVerdict {
-    /// The history is linearizable.
-    Yes,
-    /// The history is not linearizable. The violation lists a small set of operations that proves
-    /// it.
-    No(Violation),
-    /// The check reached a resource limit. The string names the key and the limit.
-    Unknown(String),
-}
 
 /// The verdict of [`check_linearizable`], which carries no counterexample.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,13 +87,8 @@ pub enum BriefVerdict {
 /// A violation on one key is reported even if other keys remain undecided. If several keys have
 /// violations, the earliest one is reported.
 #[must_use]
-pub fn linearizable(history: &History, search_states_max: u64) -> LinearizabilityVerdict {
-    let limits = SearchLimits::new(search_states_max);
-    match explain(history, limits, &mut |_, _| true) {
-        DetailedVerdict::Yes => LinearizabilityVerdict::Yes,
-        DetailedVerdict::No(proof) => LinearizabilityVerdict::No(proof.violation),
-        DetailedVerdict::Unknown(reason) => LinearizabilityVerdict::Unknown(reason),
-    }
+pub fn linearizable(history: &History, search_states_max: u64) -> DetailedVerdict {
+    explain(history, SearchLimits::new(search_states_max), &mut |_, _| true)
 }
 
 /// Checks whether `history` is linearizable, and returns a detailed counterexample if it isn't.
@@ -129,7 +112,7 @@ pub fn explain(
             operations,
         ),
     });
-    let first = shown.min_by_key(|proof| proof.violation.core.last().copied());
+    let first = shown.min_by_key(|proof| proof.events().pop());
     match (first, unknown) {
         (Some(proof), _) => DetailedVerdict::No(Box::new(proof)),
         (None, Some(reason)) => DetailedVerdict::Unknown(reason),

@@ -1,6 +1,6 @@
 //! Hand-written examples of each anomaly, with the exact message that the checker must report.
 
-use squall_history::{History, LinearizabilityVerdict, OpId, Operation, Outcome, linearizable};
+use squall_history::{DetailedVerdict, History, OpId, Operation, Outcome, linearizable};
 use squall_system::{Op, Output, ReadPath};
 
 /// Builds a history from `(client, operation, invoked, returned)` rows. Times are in milliseconds,
@@ -54,11 +54,11 @@ fn parse(what: &str) -> (Op, Outcome) {
 #[track_caller]
 fn assert_violation(lines: &[(u64, &str, u64, u64)], kind: &str, operations: usize, message: &str) {
     match linearizable(&history(lines), 100_000) {
-        LinearizabilityVerdict::No(violation) => {
-            assert_eq!(violation.signature(), format!("linearizable/{kind}"));
-            assert_eq!(violation.message, message);
-            assert_eq!(violation.ops.len(), operations);
-            assert!(violation.core.is_sorted() && !violation.core.contains(&u64::MAX));
+        DetailedVerdict::No(proof) => {
+            assert_eq!(proof.claim.kind().name(), kind);
+            assert_eq!(proof.message, message);
+            assert_eq!(proof.cited.len(), operations);
+            assert!(proof.events().is_sorted() && !proof.events().contains(&u64::MAX));
         }
         other => panic!("expected {kind}, got {other:?}"),
     }
@@ -66,7 +66,7 @@ fn assert_violation(lines: &[(u64, &str, u64, u64)], kind: &str, operations: usi
 
 #[track_caller]
 fn assert_linearizable(lines: &[(u64, &str, u64, u64)]) {
-    assert_eq!(linearizable(&history(lines), 100_000), LinearizabilityVerdict::Yes);
+    assert_eq!(linearizable(&history(lines), 100_000), DetailedVerdict::Yes);
 }
 
 #[test]
@@ -143,11 +143,11 @@ fn swap_of_value_never_written() {
     );
     let mut history = history(&[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)]);
     history.initial = Some("7".into());
-    let LinearizabilityVerdict::No(violation) = linearizable(&history, 100_000) else {
+    let DetailedVerdict::No(proof) = linearizable(&history, 100_000) else {
         panic!("expected a violation")
     };
     // With 7 as the initial value, the anomaly is that it had been overwritten.
-    assert_eq!(violation.kind, "stale-read");
+    assert_eq!(proof.claim.kind().name(), "stale-read");
 }
 
 #[test]
@@ -208,12 +208,15 @@ fn spurious_cas_failure() {
     assert_violation(&lines, "stale-read", 2, message);
     let mut history = history(&lines[1..]);
     history.initial = Some("1".into());
-    let LinearizabilityVerdict::No(found) = linearizable(&history, 100_000) else {
+    let DetailedVerdict::No(found) = linearizable(&history, 100_000) else {
         panic!("expected a violation")
     };
     let message = "op c2.1 (cas x \"1\"->\"2\") found a different value at 0.040s, but no client \
          had changed the key";
-    assert_eq!((found.kind.as_str(), found.message.as_str()), ("value-never-written", message));
+    assert_eq!(
+        (found.claim.kind().name(), found.message.as_str()),
+        ("value-never-written", message)
+    );
 }
 
 #[test]
@@ -221,11 +224,11 @@ fn double_acquire_and_double_release() {
     let locks = |lines: &[(u64, &str, u64, u64)], message: &str| {
         let mut history = history(lines);
         history.initial = Some("free".into());
-        let LinearizabilityVerdict::No(found) = linearizable(&history, 100_000) else {
+        let DetailedVerdict::No(found) = linearizable(&history, 100_000) else {
             panic!("{message}")
         };
         assert_eq!(found.message, message);
-        (found.kind, found.ops.len())
+        (found.claim.kind().name().to_owned(), found.cited.len())
     };
     let mut lines = vec![
         (1, "cas free held", 10, 20),
@@ -298,7 +301,7 @@ fn exhausted_budget_gives_unknown() {
         (3, "get 2", 70, 80),
         (3, "get 1", 90, 100),
     ];
-    assert!(matches!(linearizable(&history(&lines), 2), LinearizabilityVerdict::Unknown(_)));
+    assert!(matches!(linearizable(&history(&lines), 2), DetailedVerdict::Unknown(_)));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use crate::reference::{Held, apply, brute_force};
 use crate::scale;
 use proptest::prelude::*;
-use squall_history::{History, LinearizabilityVerdict, OpId, Operation, Outcome, linearizable};
+use squall_history::{DetailedVerdict, History, OpId, Operation, Outcome, linearizable};
 use squall_system::{Op, Output, ReadPath};
 
 /// The random parameters of one operation.
@@ -112,18 +112,16 @@ fn plausible(mut drawn: Vec<OpParams>, anomalies: u8, unknown: u8) -> History {
 fn assert_same_verdict(history: &History) -> Result<bool, TestCaseError> {
     let expected = brute_force(history);
     match linearizable(history, 1_000_000) {
-        LinearizabilityVerdict::Yes => {
+        DetailedVerdict::Yes => {
             prop_assert!(expected, "the checker accepted a non-linearizable history")
         }
-        LinearizabilityVerdict::No(violation) => {
+        DetailedVerdict::No(proof) => {
             prop_assert!(!expected, "the checker rejected a linearizable history");
             // The reported operations must be non-linearizable by themselves.
-            let shown = &violation.ops;
-            let operations = history.operations.iter().filter(|o| shown.contains(&o.id));
-            let part = History { initial: None, operations: operations.cloned().collect() };
-            prop_assert!(!brute_force(&part), "the counterexample is linearizable: {shown:?}");
+            let part = History { initial: None, operations: proof.cited };
+            prop_assert!(!brute_force(&part), "the counterexample is linearizable: {part:?}");
         }
-        LinearizabilityVerdict::Unknown(reason) => prop_assert!(false, "{reason}"),
+        DetailedVerdict::Unknown(reason) => prop_assert!(false, "{reason}"),
     }
     Ok(expected)
 }

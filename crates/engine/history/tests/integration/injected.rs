@@ -68,14 +68,14 @@ fn injected_anomalies_are_detected_and_classified() {
         let DetailedVerdict::No(proof) = explain(&history, limits(), &mut |_, _| true) else {
             panic!("{anomaly:?}, seed {seed}: not detected");
         };
-        let violation = &proof.violation;
-        sizes.push(violation.ops.len());
-        let horizon = *violation.core.last().expect("the violation has evidence");
+        sizes.push(proof.cited.len());
+        let horizon = proof.horizon;
         assert_minimal(&history, &proof.operations, horizon);
-        if violation.kind != anomaly.kind() {
+        if proof.claim.kind().name() != anomaly.kind() {
             misnamed.push(format!(
                 "{anomaly:?}, seed {seed}: {} {}",
-                violation.kind, violation.message
+                proof.claim.kind().name(),
+                proof.message
             ));
         }
     }

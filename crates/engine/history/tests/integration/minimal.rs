@@ -83,13 +83,12 @@ fn shown(history: &History) -> Option<History> {
     else {
         return None;
     };
-    let violation = &proof.violation;
-    let horizon = *violation.core.last().expect("the violation has evidence");
+    let horizon = proof.horizon;
     let is_shown = |o: &&Operation| proof.operations.contains(&o.id);
     let mut operations: Vec<Operation> =
         history.operations.iter().filter(is_shown).cloned().collect();
     let witnesses = proof.claim.supporting_operations();
-    for id in &violation.ops {
+    for Operation { id, .. } in &proof.cited {
         let is_witness = witnesses.iter().any(|witness| witness.id == *id);
         assert!(
             is_witness || proof.operations.contains(id),

@@ -256,7 +256,7 @@ fn counterexample_shows_object_state() {
         panic!("dequeuing out of order should be a violation");
     };
     assert_eq!(
-        proof.violation.message,
+        proof.message,
         "op c1.3 (dequeue on q) returned \"2\" at 3.001s, which is impossible in any order of the calls; after the longest valid prefix, the object holds \"1 2\""
     );
     assert_eq!(

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use squall_history::formats::{self, FormatHints, HistoryModel};
-use squall_history::linearizability::{LinearizabilityVerdict, linearizable};
+use squall_history::linearizability::{DetailedVerdict, linearizable};
 use squall_system::Random;
 
 use crate::objects::SplitMix64;
@@ -28,9 +28,9 @@ fn check(text: &str, model: Option<&str>, initial: Option<&str>) -> String {
         assert_eq!(std::mem::discriminant(before), std::mem::discriminant(after), "{text}");
     }
     match verdict {
-        LinearizabilityVerdict::Yes => "pass".to_owned(),
-        LinearizabilityVerdict::No(violation) => format!("fail: {}", violation.message),
-        LinearizabilityVerdict::Unknown(reason) => panic!("{reason}"),
+        DetailedVerdict::Yes => "pass".to_owned(),
+        DetailedVerdict::No(proof) => format!("fail: {}", proof.message),
+        DetailedVerdict::Unknown(reason) => panic!("{reason}"),
     }
 }
 
@@ -330,7 +330,7 @@ fn nil_reads_are_either_checked_or_reported() {
     let parse = |text: &str, nil_is_absent| {
         let hints = FormatHints { nil_is_absent, ..FormatHints::default() };
         let found = formats::parse_history(text.as_bytes(), &hints).expect("the history is valid");
-        (matches!(linearizable(&found.history, 100), LinearizabilityVerdict::Yes), found.warnings())
+        (matches!(linearizable(&found.history, 100), DetailedVerdict::Yes), found.warnings())
     };
     let (passes, warnings) = parse(&lost, false);
     assert!(passes && warnings[0].starts_with("1 read returned nil"), "{warnings:?}");

@@ -4,11 +4,10 @@
 use std::collections::BTreeMap;
 
 use squall_bugs::{InjectionPoint, NodeEffect};
-use squall_history::Violation;
 use squall_node::RaftNode;
 use squall_scenario::Scenario;
 use squall_system::{MessageKind, NodeSet, ReadPath, Refusal, Reply, Response, System};
-use squall_trace::{Event, EventKind, Verdict};
+use squall_trace::{Event, EventKind, Verdict, Violation};
 
 /// Drops outgoing messages of the given type.
 fn drop_messages(effects: &mut Vec<NodeEffect>, kind: MessageKind) {

@@ -8,7 +8,7 @@ use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use squall_history::{CowStr, OpId, Outcome, Violation};
+use squall_history::{CowStr, OpId, Outcome};
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskError, DiskFault, EffectKind, EntryKind,
     HaltReason, MessageKind, MessageName, MessageSummary, NodeSet, Op, OpKind, Output, RaftEvent,
@@ -19,6 +19,7 @@ use crate::codec::DISK_KINDS;
 use crate::event::MessageId;
 use crate::event::{CrashKind, DropReason, Event, EventKind, Phase};
 use crate::fault::FaultParameter;
+use crate::violation::Violation;
 
 /// A type with a default proptest strategy.
 pub(crate) trait AnyValue: Sized {

@@ -1,7 +1,7 @@
 //! Tests of `--help`, `list`, `explain`, `schema`, completions and color output.
 
 use squall_history::linearizability::AnomalyKind;
-use squall_history::violation::ViolationKind;
+use squall_trace::violation::ViolationKind;
 
 use crate::test_dir::{CompletedProcess, TestDir};
 

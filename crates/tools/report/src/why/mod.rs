@@ -27,10 +27,10 @@ mod target;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use squall_history::violation::{ViolationKind, strip_signature_location};
-use squall_history::{OpId, Violation};
+use squall_history::OpId;
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent};
-use squall_trace::{Event, EventKind, Phase, text};
+use squall_trace::violation::{ViolationKind, strip_signature_location};
+use squall_trace::{Event, EventKind, Phase, Violation, text};
 
 pub use explanation::{DEFAULT_MAX_ROWS, Explanation, ExplanationSection};
 pub use fact::{Claim, DisplayTime, EntryPosition, Fact, NodeView, ReportedConfiguration};

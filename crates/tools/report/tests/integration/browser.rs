@@ -263,7 +263,7 @@ fn logs_are_centered_on_the_failing_index() {
         ReportInput::from_trace(golden("chaos.jsonl.zst"), SuggestedCommands::default());
     let at = input.events.last().map_or(0, |event| event.at);
     let violation = &failing().violations[0];
-    input.violations = vec![squall_history::Violation {
+    input.violations = vec![squall_trace::Violation {
         check: "log-matching".into(),
         indexes: vec![8],
         core: Vec::new(),

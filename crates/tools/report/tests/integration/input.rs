@@ -1,8 +1,7 @@
 //! Tests of the conversion from a trace to the input of a report.
 
-use squall_history::Violation;
 use squall_report::{ReportInput, SuggestedCommands};
-use squall_trace::EventKind;
+use squall_trace::{EventKind, Violation};
 
 use crate::browser::golden;
 

@@ -2,10 +2,9 @@
 //!
 //! A case is a self-contained scenario plus a seed and an expected verdict.
 
-use squall_history::Violation;
 use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Scenario, signature_matches};
 use squall_simulator::RunReport;
-use squall_trace::Verdict;
+use squall_trace::{Verdict, Violation};
 
 use crate::cli::output::CommandError;
 use crate::cli::{exit, format, record, registry, rerun};

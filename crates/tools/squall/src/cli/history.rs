@@ -17,8 +17,8 @@ use squall_history::formats::{
 use squall_history::linearizability::{
     Counterexample, DetailedVerdict, OperationTerminology, SearchLimits, explain,
 };
-use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG, Violation, formats};
-use squall_trace::text;
+use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG, formats};
+use squall_trace::{Violation, text};
 
 use crate::cli::args::parse_duration;
 use crate::cli::output::{CommandError, Style, detail};
@@ -331,7 +331,7 @@ impl CheckResult<'_> {
     }
 
     fn format_failure(&self, proof: &Counterexample, color: bool) -> String {
-        let violation = &proof.violation;
+        let violation = Violation::from(proof);
         let mut out = format!(
             "{}  {}   wall {}\n\n  {}\n\n",
             output::label("FAIL", Style::Failure, color),
@@ -393,9 +393,9 @@ impl CheckResult<'_> {
         };
         let mut violations = Vec::new();
         if let DetailedVerdict::No(proof) = &self.explained {
-            violations.push(&proof.violation);
+            violations.push(Violation::from(&**proof));
         }
-        violations.extend(&self.other_violations);
+        violations.extend_from_slice(&self.other_violations);
         let violations: Vec<_> = violations
             .iter()
             .map(|violation| {
@@ -457,7 +457,7 @@ fn witnesses(proof: &Counterexample) -> impl Iterator<Item = OpId> {
 /// returns the non-linearizable operation and the operations that conflict with it, followed by the
 /// most recent of the rest.
 fn operations_to_list(proof: &Counterexample) -> Vec<OpId> {
-    let ops = &proof.violation.ops;
+    let ops = &Violation::from(proof).ops;
     if ops.len() <= MAX_LISTED {
         return ops.clone();
     }
@@ -481,7 +481,7 @@ fn format_operation_line(operation: &Operation, vocabulary: OperationTerminology
         Outcome::Ok { output, .. } => {
             let response = match output {
                 squall_system::Output::Value(Some(value)) if value.len() > 64 => {
-                    format!(" -> {}", squall_history::violation::display_bytes(value))
+                    format!(" -> {}", squall_history::display::display_bytes(value))
                 }
                 squall_system::Output::Value(value) => {
                     format!(" -> {}", format::format_optional(value.as_deref()))

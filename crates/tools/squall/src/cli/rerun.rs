@@ -11,10 +11,9 @@ use std::process::{Child, ChildStdin, Stdio};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use squall_history::Violation;
 use squall_scenario::Plan;
 use squall_system::Nanos;
-use squall_trace::{TraceHeader, Verdict};
+use squall_trace::{TraceHeader, Verdict, Violation};
 
 use crate::cli::output::CommandError;
 use crate::cli::record::TraceDifference;

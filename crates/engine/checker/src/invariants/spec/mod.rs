@@ -17,13 +17,13 @@
 mod knowledge;
 mod rules;
 
-use squall_history::violation::ViolationKind as _;
 use squall_history::{OpId, Outcome};
 use squall_system::{
     ConfigOverrides, Contract, EffectKind, MessageKind, Nanos, NodeId, NodeSet, PortableSettings,
     RaftEvent, RaftVariation, RestartContract, Role, Support,
 };
 use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, PAUSE_KIND, RESTART_KIND, TICK_STALL_KIND};
+use squall_trace::violation::ViolationKind as _;
 use squall_trace::{Event, EventKind, FaultDetail, FaultId, MessageId};
 
 use self::knowledge::{Knowledge, Message, Moment, TurnsWithoutDiskIo};

@@ -1,8 +1,9 @@
 //! Tests for the exactly-once check.
 
 use squall_history::linearizability::SearchLimits;
-use squall_history::{History, OpId, Operation, Outcome, Violation};
+use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, ReadPath, Value};
+use squall_trace::Violation;
 
 use super::run::Run;
 

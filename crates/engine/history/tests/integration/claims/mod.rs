@@ -14,7 +14,6 @@ use squall_history::formats::lock;
 use squall_history::linearizability::{
     AnomalyKind, Counterexample, DetailedVerdict, SearchLimits, explain,
 };
-use squall_history::violation::ViolationKind;
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG};
 use squall_system::{Op, Output, Value};
 
@@ -27,7 +26,7 @@ const MAX_PART: usize = 24;
 /// Returns the operations of a counterexample. Any that returned after its last event are given an
 /// unknown outcome.
 fn part(proof: &Counterexample, history: &History) -> Vec<Operation> {
-    let horizon = *proof.violation.core.last().expect("the violation has evidence");
+    let horizon = proof.horizon;
     let shown = |o: &&Operation| proof.operations.contains(&o.id);
     let mut operations: Vec<Operation> = history.operations.iter().filter(shown).cloned().collect();
     for operation in operations.iter_mut().filter(|o| o.returned_seq > horizon) {
@@ -86,29 +85,22 @@ fn verify(history: &History, what: &str) -> Option<AnomalyKind> {
         history.operations.iter().find(|o| o.id == id).expect("the operation is in the history")
     };
     let last = find(proof.failing_op);
-    let violation = &proof.violation;
-    let show = || format!("{what}: {}\n{:#?}\n{history:#?}", violation.message, proof.claim);
+    let show = || format!("{what}: {}\n{:#?}\n{history:#?}", proof.message, proof.claim);
     let part = part(&proof, history);
     let result = std::panic::catch_unwind(|| {
         let initial = history.initial.as_ref().map(bytes);
         Case { initial, all: &history.operations, last, part: &part }.verify(&proof.claim);
     });
     assert!(result.is_ok(), "{}", show());
-    assert_eq!(violation.kind, proof.claim.kind().name());
-    assert!(violation.message.starts_with(&format!("op {} ", last.id)), "{}", show());
+    assert!(proof.message.starts_with(&format!("op {} ", last.id)), "{}", show());
     for witness in proof.claim.supporting_operations() {
         assert_eq!(witness, find(witness.id), "{}", show());
-        assert!(
-            violation.ops.contains(&witness.id),
-            "witness {} is not listed: {}",
-            witness.id,
-            show()
-        );
+        assert!(proof.cited.contains(witness), "witness {} is not listed: {}", witness.id, show());
     }
-    assert!(violation.ops.contains(&last.id), "{}", show());
+    assert!(proof.cited.contains(last), "{}", show());
     // Messages use event numbers if and only if the history has no timestamps.
     let is_timed = last.returned_at & UNTIMED_FLAG == 0;
-    assert_eq!(violation.message.contains(" at event "), !is_timed, "{}", show());
+    assert_eq!(proof.message.contains(" at event "), !is_timed, "{}", show());
     if part.len() <= MAX_PART {
         assert!(
             has_no_order(&part, history.initial.as_ref()),

@@ -20,7 +20,7 @@ use order::{Event, is_linearizable, is_linearizable_by_all_orders};
 use record::{Params, Record, Rng, draw};
 use squall_history::formats::{self, FormatHints, HistoryModel};
 use squall_history::linearizability::{
-    BriefVerdict, LinearizabilityVerdict, SearchLimits, check_linearizable, linearizable,
+    BriefVerdict, DetailedVerdict, SearchLimits, check_linearizable, linearizable,
 };
 
 /// The sampling interval for counterexamples: one is constructed for one in every `EXPLAINED`
@@ -109,7 +109,7 @@ fn compare(test_case: TestCase, seed: u64, tallies: &mut BTreeMap<&str, Tally>) 
     if rng.once_in(EXPLAINED) {
         let explained = linearizable(&found.history, MAX_CONFIGURATIONS);
         assert_eq!(
-            explained == LinearizabilityVerdict::Yes,
+            explained == DetailedVerdict::Yes,
             expected,
             "seed {seed}: {explained:?}\n{text}"
         );

@@ -1,12 +1,12 @@
 //! A builder for short handwritten traces.
 
-use squall_history::{OpId, Outcome, Violation};
+use squall_history::{OpId, Outcome};
 use squall_report::why::{ExplainTarget, Explanation, explain_failure};
 use squall_system::{
     DiskError, DiskFault, EffectKind, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, Op,
     Output, RaftEvent, ReadPath, Role,
 };
-use squall_trace::{CrashKind, DropReason, Event, EventKind, MessageId};
+use squall_trace::{CrashKind, DropReason, Event, EventKind, MessageId, Violation};
 
 /// Builds a trace in which events are one millisecond apart.
 #[derive(Debug, Default)]

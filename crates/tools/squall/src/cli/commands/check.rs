@@ -64,7 +64,7 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
 fn invariant_violations(
     path: &Path,
     bytes: &[u8],
-) -> Result<Vec<squall_history::Violation>, CommandError> {
+) -> Result<Vec<squall_trace::Violation>, CommandError> {
     let reader = squall_trace::open_trace(bytes).map_err(CommandError::bad_input)?;
     let cluster = record::plan(path, reader.header())?.scenario.cluster;
     let voters = NodeSet::first_n(cluster.nodes);

@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use clap::Args as ClapArgs;
-use squall_history::Violation;
 use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_subprocess::{PROTOCOL_LOG_TARGET, PROTOCOL_VERSION};
 use squall_system::diagnostics::DiagnosticsContext;
 use squall_system::{NodeId, RaftEventKinds, RestartContract};
-use squall_trace::Verdict;
+use squall_trace::{Verdict, Violation};
 
 use crate::cli::output::{self, Color, CommandError, Style};
 use crate::cli::registry::subprocess::{self, PREFIX};

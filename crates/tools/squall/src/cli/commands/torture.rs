@@ -16,13 +16,13 @@ use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 use squall_history::formats::{HistoryFormat as FileFormat, ImportedHistory};
 use squall_history::linearizability::DetailedVerdict;
-use squall_history::{CowStr, Outcome, Violation, formats};
+use squall_history::{CowStr, Outcome, formats};
 use squall_scenario::{Plan, Scenario, ScriptedOp};
 use squall_system::{Nanos, OpKind};
 use squall_torture::{
     ServerBinary, ServerInterface, ServerSpec, TortureError, TortureOptions, TortureReport,
 };
-use squall_trace::{Event, EventKind, text};
+use squall_trace::{Event, EventKind, Violation, text};
 
 use crate::cli::args::{OutputArgs, SeedArgs, SetArgs, parse_duration};
 use crate::cli::history::{CheckLimits, CheckResult};
@@ -548,7 +548,7 @@ impl TortureResult<'_> {
             format::format_count(connections + broken, "connection", "connections"),
         );
         if let Some(violation) = self.violation() {
-            let time = failure_time(violation, Nanos::MAX);
+            let time = failure_time(&violation, Nanos::MAX);
             let events = self.report.events.iter().take_while(|event| event.at <= time);
             let faults: Vec<&Event> =
                 events.filter(|event| matches!(event.kind, EventKind::FaultStart { .. })).collect();
@@ -565,10 +565,10 @@ impl TortureResult<'_> {
         text + &detail("same plan", &self.args.command(&registry::command_name(), self.plan.seed))
     }
 
-    fn violation(&self) -> Option<&Violation> {
+    fn violation(&self) -> Option<Violation> {
         match &self.explained {
-            DetailedVerdict::No(proof) => Some(&proof.violation),
-            _ => self.report.findings.first(),
+            DetailedVerdict::No(proof) => Some(Violation::from(&**proof)),
+            _ => self.report.findings.first().cloned(),
         }
     }
 
@@ -587,7 +587,7 @@ impl TortureResult<'_> {
             "seed": self.plan.seed,
             "set": overrides,
             "exit": self.exit_code(),
-            "sig": self.violation().map(Violation::signature),
+            "sig": self.violation().as_ref().map(Violation::signature),
             "check": check,
             "ok": counts.ok,
             "failed": counts.failed,

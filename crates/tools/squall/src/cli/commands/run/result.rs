@@ -8,13 +8,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use squall_history::Violation;
 use squall_scenario::Plan;
 use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
 use squall_system::RaftEventKind;
-use squall_trace::Verdict;
+use squall_trace::{Verdict, Violation};
 
 use crate::cli::format::{format_count, format_thousands, wrap_text};
 use crate::cli::output::detail;

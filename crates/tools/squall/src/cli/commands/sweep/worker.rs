@@ -12,13 +12,13 @@ use std::io::{BufRead, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, abort};
 
-use squall_history::Violation;
 use squall_scenario::Scenario;
 use squall_simulator::RunReport;
 use squall_sweep::record::RunRecord;
 use squall_sweep::{
     ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
 };
+use squall_trace::Violation;
 
 use crate::cli::output::CommandError;
 use crate::cli::record::TraceDifference;

@@ -1,11 +1,8 @@
 //! The macro and types for declaring checks, and the [`Violation`] that a failed check reports.
 
-use std::borrow::Cow;
-
+use squall_history::linearizability::{AnomalyKind, Counterexample};
+use squall_history::{CowStr, OpId, Operation, Outcome};
 use squall_system::{Nanos, NodeId};
-
-use crate::line::parse_canonical_number;
-use crate::operation::{CowStr, OpId, Operation, Outcome};
 
 /// The description of a check, as declared with [`check!`](crate::check!).
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +31,7 @@ pub trait ViolationKind: Copy {
 /// any kind of a private enum that is never reported.
 ///
 /// ```
-/// squall_history::check! {
+/// squall_trace::check! {
 ///     /// at most one leader is elected per term (Raft §5.2)
 ///     enum Election: "election-safety" {
 ///         /// two nodes became leader in the same term
@@ -42,7 +39,7 @@ pub trait ViolationKind: Copy {
 ///     }
 /// }
 ///
-/// let violation = squall_history::Violation::new(Election::TwoLeaders, "n1 and n2 lead term 3");
+/// let violation = squall_trace::Violation::new(Election::TwoLeaders, "n1 and n2 lead term 3");
 /// assert_eq!(violation.signature(), "election-safety/two-leaders");
 /// ```
 #[macro_export]
@@ -69,6 +66,18 @@ macro_rules! check {
             }
         }
     };
+}
+
+impl ViolationKind for AnomalyKind {
+    const CHECK: Check = Check {
+        name: "linearizable",
+        about: "each operation appears to take effect atomically while in flight (Herlihy and Wing 1990)",
+        kinds: AnomalyKind::DESCRIPTIONS,
+    };
+
+    fn name(self) -> &'static str {
+        AnomalyKind::name(self)
+    }
 }
 
 /// A failed check, with references to the events that prove the failure.
@@ -153,55 +162,16 @@ impl Violation {
     }
 }
 
+impl From<&Counterexample> for Violation {
+    fn from(proof: &Counterexample) -> Violation {
+        let cited: Vec<&Operation> = proof.cited.iter().collect();
+        let violation = Violation::new(proof.claim.kind(), &proof.message).with_operations(&cited);
+        Violation { core: proof.events(), ..violation }
+    }
+}
+
 /// Strips the `#` and source location from a signature, if it has them.
 #[must_use]
 pub fn strip_signature_location(signature: &str) -> &str {
     signature.split('#').next().unwrap_or(signature)
-}
-
-/// The length in bytes up to which [`display_bytes`] prints a value in full.
-const MAX_SHOWN: usize = 64;
-
-/// Formats a key or value for a message, escaping non-printable bytes.
-///
-/// Values longer than 64 bytes are shortened to their first and last 16 bytes, since similar keys
-/// can differ at either end.
-#[must_use]
-pub fn display_bytes(bytes: &[u8]) -> String {
-    let bytes = &*strip_value_padding(bytes);
-    if bytes.len() <= MAX_SHOWN {
-        return bytes.escape_ascii().to_string();
-    }
-    let (first, last) = (&bytes[..MAX_SHOWN / 4], &bytes[bytes.len() - MAX_SHOWN / 4..]);
-    format!("{}..{}", first.escape_ascii(), last.escape_ascii())
-}
-
-/// Removes the padding from a value that the simulated workload wrote, for display.
-///
-/// The workload pads an operation's ID to a fixed size, so `4.1___` becomes `4.1`. Appended values
-/// are separated by a plus sign: `4.1___2.7___` becomes `4.1+2.7`. Other values are left unchanged.
-#[must_use]
-pub fn strip_value_padding(value: &[u8]) -> Cow<'_, [u8]> {
-    let Ok(text) = std::str::from_utf8(value) else { return value.into() };
-    let ids = || text.split('_').filter(|id| !id.is_empty());
-    let is_number = |digits| parse_canonical_number(digits).is_some();
-    let is_id = |id| str::split_once(id, '.').is_some_and(|(a, b)| is_number(a) && is_number(b));
-    if text.starts_with('_') || !text.ends_with('_') || !ids().all(is_id) {
-        return value.into();
-    }
-    ids().collect::<Vec<_>>().join("+").into_bytes().into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_workload_padding_is_stripped() {
-        assert_eq!(display_bytes(b"4.1___"), "4.1");
-        assert_eq!(display_bytes(b"4.1___2.7___"), "4.1+2.7");
-        for other in ["", "___", "key_", "_4.1_", "4.1_2.7"] {
-            assert_eq!(display_bytes(other.as_bytes()), other);
-        }
-    }
 }
