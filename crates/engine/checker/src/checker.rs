@@ -35,7 +35,6 @@ use squall_trace::violation::ViolationKind as _;
 use squall_trace::{Event, EventKind, Phase, Verdict, Violation};
 
 use crate::committed::Committed;
-use crate::configuration::PendingConfigs;
 use crate::configuration::{Configuration, InitialMembers};
 use crate::exercised::ExercisedChecks;
 use crate::index_table::{Prunable, RetainedIndexes};
@@ -58,6 +57,7 @@ use crate::invariants::{
     lost_writes, read_freshness, snapshot_prefix, state_machine_safety, sut,
 };
 use crate::membership::{Membership, MembershipTracker};
+use crate::pending_configs::PendingConfigs;
 use crate::per_node::PerNode;
 use crate::replica::LogEntry;
 use crate::replica::Replica;

@@ -14,88 +14,10 @@ use squall_system::{
 use squall_trace::{Event, EventKind, Phase};
 
 use crate::invariants::CHECKS;
-
-/// Something that must occur in a run for a check to be exercised. The discriminants are bit flags.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u32)]
-pub(crate) enum Prerequisite {
-    /// A node starts for the first time.
-    Start = 1,
-    /// A node restarts.
-    Restart = 1 << 1,
-    /// A node becomes leader.
-    Leader = 1 << 2,
-    /// A node reports its term as part of a role change, a vote or its persisted state.
-    Term = 1 << 3,
-    /// A node grants a vote.
-    Vote = 1 << 4,
-    /// A node appends an entry.
-    Append = 1 << 5,
-    /// A node advances its commit index.
-    Commit = 1 << 6,
-    /// A node applies an entry.
-    Apply = 1 << 7,
-    /// A node takes or installs a snapshot.
-    Snapshot = 1 << 8,
-    /// A membership change takes effect.
-    Change = 1 << 9,
-    /// A node serves a read.
-    Read = 1 << 10,
-    /// A leader serves a read under its lease.
-    LeaseRead = 1 << 11,
-    /// A client retries an operation.
-    Retry = 1 << 12,
-    /// A node reports its persisted state.
-    Durable = 1 << 13,
-    /// A client write succeeds.
-    Write = 1 << 14,
-    /// A membership change or leadership transfer succeeds.
-    AdminDone = 1 << 15,
-    /// The run reaches the final reads, after all faults have been healed.
-    End = 1 << 16,
-    /// A node reports any Raft event.
-    AnyRaftEvent = 1 << 17,
-    /// A node reports its configuration.
-    Members = 1 << 18,
-    /// A node sends a message that its summary identifies as a Raft append.
-    AppendMessage = 1 << 19,
-    /// The nodes lose power in the final durability check.
-    FinalPowerFailure = 1 << 20,
-}
-
-use Prerequisite::{
-    AdminDone, Append, AppendMessage, Apply, Change, Commit, Durable, End, Leader, LeaseRead,
+use crate::prerequisite::Prerequisite::{
+    self, AdminDone, Append, AppendMessage, Apply, Change, Commit, Durable, End, Leader, LeaseRead,
     Members, Read, Restart, Retry, Snapshot, Start, Term, Vote, Write,
 };
-
-impl Prerequisite {
-    /// Returns a noun phrase for this prerequisite, for use in `squall explain`.
-    const fn about(self) -> &'static str {
-        match self {
-            Start => "a node start",
-            Restart => "a node restart",
-            Leader => "an elected leader",
-            Term => "a reported term",
-            Vote => "a granted vote",
-            Append => "an appended entry",
-            Commit => "a committed entry",
-            Apply => "an applied entry",
-            Snapshot => "a snapshot",
-            Change => "a completed membership change",
-            Read => "a served read",
-            AppendMessage => "a message that is summarized as an append",
-            LeaseRead => "a lease read",
-            Retry => "a client retry",
-            Durable => "a report of persisted state",
-            Prerequisite::AnyRaftEvent => "a Raft event of any kind",
-            Members => "a reported configuration",
-            Write => "a successful write",
-            AdminDone => "a successful membership change or leadership transfer",
-            End => "the final reads at the end of the run",
-            Prerequisite::FinalPowerFailure => "the power failure at the end of the run",
-        }
-    }
-}
 
 /// Describes what must occur in a run for `check` to be exercised, for example "a served read and a
 /// committed entry".

@@ -38,7 +38,7 @@
 //! assert_eq!(checker.violations()[0].signature(), "election-safety/two-leaders-one-term");
 //! ```
 
-use squall_trace::violation::{Check};
+use squall_trace::violation::Check;
 
 pub mod availability;
 pub mod checker;
@@ -50,12 +50,13 @@ mod index_table;
 mod invariants;
 pub mod liveness;
 mod membership;
+mod pending_configs;
 mod per_node;
+mod prerequisite;
 mod replica;
 mod requests;
 mod state_digests;
 mod violation_log;
-
 
 /// Returns every check that [`Checker`] performs: linearizability, followed by the Raft invariants.
 pub fn checks() -> impl Iterator<Item = Check> {

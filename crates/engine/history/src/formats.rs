@@ -20,6 +20,7 @@
 //! [`UNTIMED_FLAG`](crate::UNTIMED_FLAG). In Jepsen's formats, a process may have only one
 //! operation in flight at a time.
 
+mod datum;
 mod edn;
 mod events;
 mod export;

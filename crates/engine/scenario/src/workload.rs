@@ -365,7 +365,7 @@ fn accepted_keys(kind: OpKind) -> &'static [&'static str] {
 pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp> {
     let known = [&["client", "at", "when", "to", "optional"], OP_KINDS].concat();
     let entry = reader.table(node, "[[op]]", &known);
-    let client = reader.required(entry, "client", client);
+    let client = reader.required(entry, "client", Reader::client);
     let when = reader.optional(entry, "when", |r, n| TriggerCondition::read_once(r, n, "`when`"));
     let at = match entry.get("when") {
         Some(_) => reader.optional(entry, "at", Reader::duration).or(Some(0)),
@@ -384,21 +384,6 @@ pub(crate) fn scripted_op(reader: &mut Reader, node: &Node) -> Option<ScriptedOp
     let expect = reader.optional(table, "expect", bytes);
     let op = kind.to_op(key?, expect, value?);
     Some(ScriptedOp { client: client?, at: at?, when, optional, to, op })
-}
-
-/// Parses a client, written as `2` or `"c2"`, and checks that it exists.
-pub(crate) fn client(reader: &mut Reader, node: &Node) -> Option<u64> {
-    let number = match &node.value {
-        Value::Int(number) => u64::try_from(*number).ok(),
-        Value::String(text) => text.strip_prefix('c').and_then(|digits| digits.parse().ok()),
-        _ => return reader.wrong_type(node, "a client, such as 2 or \"c2\""),
-    };
-    let known = number.filter(|number| (1..=reader.clients).contains(number));
-    if known.is_none() {
-        let label = format!("expected a client from 1 to {}", reader.clients);
-        reader.error("S025", "this client does not exist", node.span, label);
-    }
-    known
 }
 
 /// Parses a byte string, written as text or as `{ hex = "00ff" }`.

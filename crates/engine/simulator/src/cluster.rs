@@ -3,7 +3,6 @@
 
 mod clock;
 mod node;
-mod protocol;
 mod timers;
 
 use std::ops::{Index, IndexMut};
@@ -23,7 +22,6 @@ use crate::world::{Arrival, ScheduledEvent, World, initial_learners, initial_vot
 use node::{RECALL_INTERVAL, new_effects};
 
 pub(crate) use node::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
-pub(crate) use protocol::Bounds;
 
 /// All nodes of a run, indexed by node id.
 pub(crate) struct Cluster {

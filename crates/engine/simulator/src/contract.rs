@@ -23,8 +23,6 @@ use squall_system::{
 };
 use squall_trace::FaultId;
 
-use crate::nemesis::missed::{MissReason, MissedOperation};
-
 // Reasons for skipping a fault or setting. Each is a clause about the system that can follow
 // "because".
 const UNSUPPORTED_SETTING: &str = "the system does not support these settings";
@@ -68,7 +66,7 @@ pub struct EffectivePlan<'a> {
     /// The faults that are only partly injected, each with the reason.
     weakened_faults: BTreeMap<FaultId, &'static str>,
     /// The scripted operations that were removed from the plan.
-    pub(crate) skipped_operations: Vec<MissedOperation>,
+    pub(crate) skipped_operations: Vec<ScriptedOp>,
 }
 
 impl<'a> EffectivePlan<'a> {
@@ -187,8 +185,7 @@ impl<'a> EffectivePlan<'a> {
         let is_supported = |scripted: &ScriptedOp| capabilities.supports(scripted.op.kind());
         if !original.script.iter().all(is_supported) {
             let skipped = original.script.iter().filter(|scripted| !is_supported(scripted));
-            let reason = MissReason::Unsupported(OPERATION);
-            self.skipped_operations = skipped.map(|op| MissedOperation::new(op, reason)).collect();
+            self.skipped_operations = skipped.cloned().collect();
             let scenario = self.replace_unsupported("workload.script", OPERATION);
             scenario.workload.script.retain(is_supported);
             if scenario.workload.script.is_empty() {

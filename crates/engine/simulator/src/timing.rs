@@ -17,7 +17,7 @@ use squall_system::options::{Delay, SECOND};
 use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::text::format_time;
 
-use crate::nemesis::network::resolve_links;
+use crate::links::resolve_links;
 
 /// The loss rate, in parts per million, at or above which a link is considered unusable.
 pub(crate) const UNUSABLE_LOSS: u32 = 250_000;

@@ -16,7 +16,7 @@ use squall_checker::availability::{
 };
 use squall_checker::liveness::{Liveness, LivenessFailure, LivenessMonitor};
 use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint, SystemProfile};
-use squall_environment::network::{FIRST_CLIENT_ADDRESS, MessageInfo};
+use squall_environment::network::MessageInfo;
 use squall_environment::{EventQueue, KeyedRng, Network, StreamKey};
 use squall_history::linearizability::SearchLimits;
 use squall_history::{History, OpId};
@@ -32,15 +32,16 @@ use squall_trace::{
 };
 
 use crate::assertions::{AssertionMonitor, AssertionResults};
-use crate::cluster::Bounds;
 use crate::contract::{EffectivePlan, UnsupportedFeature};
 use crate::counters::Counters;
 use crate::deadlines::Deadlines;
 use crate::erased::Message;
+use crate::links::client_endpoint;
 use crate::nemesis::conditions::{Action, TriggeringEvent};
 use crate::nemesis::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
 use crate::phase::{Phase, PhaseState};
 use crate::probes::Probes;
+use crate::protocol::Bounds;
 use crate::recorder::{Prefix, Recorder};
 use crate::timing::obstacle_to_progress;
 use transport::Transport;
@@ -912,11 +913,6 @@ pub(crate) enum ScheduledNodeEvent {
     CrashAgain,
     /// The deadline for a graceful stop expires.
     StopOverdue,
-}
-
-/// Returns a client's network address. Client addresses are higher than all node IDs.
-pub(crate) fn client_endpoint(client: u64) -> u64 {
-    FIRST_CLIENT_ADDRESS + client
 }
 
 /// Returns the network address of the client that made a request.

@@ -12,14 +12,15 @@ use squall_system::diagnostics::{Level, LogRecord};
 use squall_system::{MessageKind, Nanos, NodeId};
 
 use crate::codec::{
-    Counts, FaultRef, Flatten, Hex, MaybeText, Name, Node, NonEmptyText, Number, ParseError, Text,
-    fields,
+    Counts, FaultRef, Flatten, Hex, KindTable as _, MaybeText, Name, Node, NonEmptyText, Number,
+    ParseError, Text, fields,
 };
-use crate::event::{Event, EventKind, FaultId};
+use crate::event::{Event, EventKind};
 use crate::fault::FaultDetail;
-use crate::json::{FieldSink as _, JsonObjectWriter, TraceFields as _};
-use crate::line::{KindTable as _, events};
+use crate::json::{FieldSink as _, JsonObjectWriter};
+use crate::kinds::events;
 use crate::state::{NodeState, StateTable};
+use crate::subject::FaultId;
 
 events! {
     /// A trace line that summarizes or annotates the events around it.

@@ -17,16 +17,14 @@ use std::marker::PhantomData;
 use serde_json::{Value, json};
 use squall_history::json::{JsonFields, invalid_field_message};
 use squall_history::line::{parse_op_id, parse_prefixed_number};
-use squall_history::{CowStr, OpId, Outcome, line as ops};
+use squall_history::{OpId, Outcome, line as ops};
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, EffectKind, MessageKind, MessageName, MessageSummary,
     Named, NodeId, NodeSet, Op, RaftEventKind, RaftEventKinds, RequestId,
 };
 
-use crate::event::{EventSubject, FaultId, MessageId};
-use crate::fault::FaultParameter;
 use crate::json::{FieldSink, TraceFields as _, parse_hex, parse_nodes};
-use crate::line::{KindName, KindSchema, KindTable};
+use crate::subject::{EventSubject, FaultId, MessageId};
 use crate::violation::Violation;
 
 /// An error from parsing a trace line as an event.
@@ -76,6 +74,67 @@ pub(crate) trait Codec<T> {
     fn add_schema(_kind: &str, key: &'static str, about: &'static str, out: &mut Vec<FieldSchema>) {
         out.push(field(key, Self::TYPE, about));
         out.extend(Self::EXTRA_KEYS.iter().map(|[key, of, about]| field(key, of, about)));
+    }
+}
+
+/// A trait for enums whose variants correspond to kinds of trace line. It is usually implemented by
+/// the `lines!` macro.
+pub(crate) trait KindTable: Sized {
+    /// Returns the name of this value's kind, such as `msg.send`.
+    fn name(&self) -> KindName;
+
+    /// Writes the fields that are specific to this kind.
+    fn write(&self, _line: &mut impl FieldSink) {}
+
+    /// Returns `true` if `kind` is the name of one of the event kinds that this type represents.
+    fn has_kind(kind: &str) -> bool;
+
+    /// Parses a line of the given `kind`.
+    fn parse(kind: &str, line: JsonFields<'_>) -> Result<Self, ParseError>;
+
+    /// Stores the node, message, operation and other IDs that this value refers to in an
+    /// [`EventSubject`].
+    fn add_subject(&self, _subject: &mut EventSubject) {}
+
+    /// Returns the schema of every event kind that this type represents.
+    fn kinds() -> Vec<KindSchema>;
+}
+
+/// The name of an event kind, with its precomputed hash.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KindName {
+    /// The name, as it appears in the `k` field.
+    pub(crate) text: &'static str,
+    /// The FNV-1a hash of the name, which represents the kind in the run hash.
+    pub(crate) hash: u64,
+}
+
+impl KindName {
+    pub(crate) const fn new(text: &'static str) -> Self {
+        let (bytes, mut hash, mut at) = (text.as_bytes(), 0xcbf2_9ce4_8422_2325_u64, 0);
+        while at < bytes.len() {
+            hash = (hash ^ bytes[at] as u64).wrapping_mul(0x0000_0100_0000_01b3);
+            at += 1;
+        }
+        KindName { text, hash }
+    }
+}
+
+/// The schema of one event kind.
+#[derive(Clone, Debug)]
+pub(crate) struct KindSchema {
+    pub(crate) name: &'static str,
+    pub(crate) about: &'static str,
+    pub(crate) fields: Vec<FieldSchema>,
+}
+
+impl KindSchema {
+    pub(crate) fn new(
+        name: &'static str,
+        about: &'static str,
+        fields: impl Into<Vec<FieldSchema>>,
+    ) -> Self {
+        KindSchema { name, about, fields: fields.into() }
     }
 }
 
@@ -422,7 +481,7 @@ macro_rules! fields {
                 Ok(Box::new($Type { $($field),* }))
             }
 
-            fn add_subject(value: &Box<$Type>, subject: &mut $crate::event::EventSubject) {
+            fn add_subject(value: &Box<$Type>, subject: &mut $crate::subject::EventSubject) {
                 $(<$Codec as $crate::codec::Codec<$Value>>::add_subject(&value.$field, subject);)*
             }
 
@@ -475,6 +534,8 @@ macro_rules! list_codecs {
     )*};
 }
 
+pub(crate) use list_codecs;
+
 list_codecs! {
     /// Encodes a list of node sets.
     GroupList: NodeSet = "groups", "a list of lists of nodes",
@@ -485,23 +546,6 @@ list_codecs! {
         |value| {
             let (from, to) = value.as_str()?.split_once('>')?;
             Some((parse_prefixed_number(from, 'n')?, parse_prefixed_number(to, 'n')?))
-        };
-    /// Encodes fault parameters as `[name, value]` pairs.
-    SettingList: (CowStr, FaultParameter) = "settings", "a list of [name, value] pairs",
-        |list, setting| list.list("", [true, false].into_iter(), |pair, is_name| {
-            match &setting.1 {
-                _ if is_name => pair.text("", &setting.0),
-                FaultParameter::Number(number) => pair.value("", number, [number.cast_unsigned()]),
-                FaultParameter::Text(word) => pair.text("", word),
-            }
-        }),
-        |value| {
-            let [name, value] = value.as_array()?.as_slice() else { return None };
-            let setting = match value.as_str() {
-                Some(word) => FaultParameter::Text(word.to_owned().into()),
-                None => FaultParameter::Number(value.as_i64()?),
-            };
-            Some((name.as_str()?.to_owned().into(), setting))
         };
     /// Encodes log entries as `[term, digest]` pairs.
     LogEntries: (u64, u64) = "entries", "a list of [term, digest] pairs",
@@ -528,9 +572,6 @@ pub(crate) type Groups = NonDefault<GroupList>;
 
 /// Encodes a list of links, omitting it if it is empty.
 pub(crate) type Links = NonDefault<LinkList>;
-
-/// Encodes fault parameters, omitting them if there are none.
-pub(crate) type Settings = NonDefault<SettingList>;
 
 /// Encodes named counters as a JSON object.
 pub(crate) struct Counts;

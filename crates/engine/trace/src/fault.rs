@@ -1,14 +1,16 @@
 //! Structured descriptions of injected faults: their targets and parameters.
 
-use std::fmt;
-
 use squall_history::CowStr;
+use squall_history::json::JsonFields;
 use squall_history::line::parse_prefixed_number;
 use squall_system::options::OptionValue;
 use squall_system::{AdminRequest, ConfigOverrides, NodeId, NodeSet};
 
-use crate::codec::{Groups, Links, NonEmptyNodes, NonEmptyText, Settings, action_name, fields};
-use crate::text::format_duration;
+use crate::codec::{
+    Codec, Groups, Links, NonDefault, NonEmptyNodes, NonEmptyText, ParseError, action_name, fields,
+    list_codecs,
+};
+use crate::json::FieldSink;
 
 /// The name of the fault kind that crashes nodes.
 pub const CRASH_KIND: &str = "crash";
@@ -57,6 +59,29 @@ pub enum FaultParameter {
     /// A text value, such as a keyword or a node name.
     Text(CowStr),
 }
+
+list_codecs! {
+    /// Encodes fault parameters as `[name, value]` pairs.
+    SettingList: (CowStr, FaultParameter) = "settings", "a list of [name, value] pairs",
+        |list, setting| list.list("", [true, false].into_iter(), |pair, is_name| {
+            match &setting.1 {
+                _ if is_name => pair.text("", &setting.0),
+                FaultParameter::Number(number) => pair.value("", number, [number.cast_unsigned()]),
+                FaultParameter::Text(word) => pair.text("", word),
+            }
+        }),
+        |value| {
+            let [name, value] = value.as_array()?.as_slice() else { return None };
+            let setting = match value.as_str() {
+                Some(word) => FaultParameter::Text(word.to_owned().into()),
+                None => FaultParameter::Number(value.as_i64()?),
+            };
+            Some((name.as_str()?.to_owned().into(), setting))
+        };
+}
+
+/// Encodes fault parameters, omitting them if there are none.
+type Settings = NonDefault<SettingList>;
 
 impl FaultDetail {
     /// Creates a description of a fault that targets no particular node. `how` names the variant of
@@ -124,50 +149,5 @@ impl FaultDetail {
     pub fn with_text(mut self, name: impl Into<CowStr>, value: impl Into<CowStr>) -> Self {
         self.settings.push((name.into(), FaultParameter::Text(value.into())));
         self
-    }
-}
-
-/// Formats the non-empty fields, for example as `{n1 n2}|{n3}, every 50ms`.
-impl fmt::Display for FaultDetail {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let groups: Vec<String> = self.groups.iter().map(ToString::to_string).collect();
-        let links: Vec<String> = self.links.iter().map(|(a, b)| format!("n{a}>n{b}")).collect();
-        let is_named = |node| self.settings.iter().any(|(name, _)| applies_to_node(name, node));
-        let affected = match (self.nodes.is_empty(), self.how.is_empty()) {
-            (false, true) if self.nodes.iter().all(is_named) => String::new(),
-            (false, true) => self.nodes.to_string(),
-            (false, false) => format!("{} on {}", self.how, self.nodes),
-            (true, false) if links.len() == 1 => format!("{} {}", self.how, links[0]),
-            (true, false) if self.settings.iter().any(|(name, _)| *name == self.how) => {
-                String::new()
-            }
-            (true, false) => self.how.to_string(),
-            (true, true) if groups.is_empty() => links.join(" "),
-            (true, true) => String::new(),
-        };
-        let settings = self.settings.iter().map(|(name, value)| format_parameter(name, value));
-        let parts = [affected, groups.join("|")].into_iter().chain(settings);
-        let parts: Vec<String> = parts.filter(|part| !part.is_empty()).collect();
-        f.write_str(&parts.join(", "))
-    }
-}
-
-/// Returns `true` if the parameter named `setting` is specific to `node`. For example, `n1_ppm` is
-/// specific to n1.
-fn applies_to_node(setting: &str, node: NodeId) -> bool {
-    setting.split_once('_').is_some_and(|(name, _)| name == format!("n{node}"))
-}
-
-/// Formats a parameter with its unit, for example as `every 50ms`, `n1 -20ppm` or
-/// `snapshot-every 60`.
-fn format_parameter(name: &str, value: &FaultParameter) -> String {
-    match (name.rsplit_once('_'), value) {
-        (Some((name, "ns")), FaultParameter::Number(nanos)) => {
-            let sign = if *nanos < 0 { "-" } else { "" };
-            format!("{name} {sign}{}", format_duration(nanos.unsigned_abs()))
-        }
-        (Some((name, "ppm")), FaultParameter::Number(rate)) => format!("{name} {rate:+}ppm"),
-        (_, FaultParameter::Number(number)) => format!("{name} {number}"),
-        (_, FaultParameter::Text(word)) => format!("{name} {word}"),
     }
 }

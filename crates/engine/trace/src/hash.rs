@@ -11,9 +11,9 @@ use std::fmt;
 
 use squall_system::Digest;
 
+use crate::codec::KindTable;
 use crate::event::Event;
 use crate::json::FieldSink;
-use crate::line::KindTable;
 
 /// A rolling hash over the events of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

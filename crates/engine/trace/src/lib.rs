@@ -44,11 +44,13 @@ pub mod hash;
 pub mod header;
 pub mod histogram;
 mod json;
+mod kinds;
 pub mod line;
 pub mod logs;
 pub mod query;
 pub mod read;
 pub mod state;
+mod subject;
 mod suggest;
 pub mod text;
 pub mod trace_schema;
@@ -59,8 +61,7 @@ pub mod write;
 pub use checkpoint::{Checkpoint, TraceFooter, increment_event_count};
 pub use coverage::{CoveragePoint, Precondition};
 pub use event::{
-    CrashKind, DiskContents, DropReason, Event, EventKind, EventSubject, FaultId, MessageId,
-    PanicInfo, Phase, reported_raft_events,
+    CrashKind, DiskContents, DropReason, Event, EventKind, PanicInfo, Phase, reported_raft_events,
 };
 pub use fault::{FaultDetail, FaultParameter};
 pub use hash::{RunHash, format_hash};
@@ -70,6 +71,7 @@ pub use line::{parse_line, write_line};
 pub use query::{Query, QueryError};
 pub use read::{LoadedTrace, MAX_LINE_BYTES, TraceError, TraceLine, TraceReader, open_trace};
 pub use state::{NodeState, StateTable};
+pub use subject::{EventSubject, FaultId, MessageId};
 pub use suggest::closest_match;
 pub use trace_schema::trace_schema;
 pub use verdict::Verdict;

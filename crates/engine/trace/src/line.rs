@@ -11,179 +11,10 @@
 
 use serde_json::Value;
 use squall_history::json::JsonFields;
-use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, ReadPath, RequestId, Role};
 
-use crate::codec::{
-    FieldSchema, Flag, Hex, Index, MaybePeer, Name, Nodes, Number, ParseError, Peer, ReportedHex,
-    ReportedTerm, Request, Term,
-};
-use crate::event::{Event, EventKind, EventSubject};
+use crate::codec::{KindTable, ParseError};
+use crate::event::{Event, EventKind};
 use crate::json::{FieldSink, JsonObjectWriter};
-
-/// A trait for enums whose variants correspond to kinds of trace line. It is usually implemented by
-/// the `lines!` macro.
-pub(crate) trait KindTable: Sized {
-    /// Returns the name of this value's kind, such as `msg.send`.
-    fn name(&self) -> KindName;
-
-    /// Writes the fields that are specific to this kind.
-    fn write(&self, _line: &mut impl FieldSink) {}
-
-    /// Returns `true` if `kind` is the name of one of the event kinds that this type represents.
-    fn has_kind(kind: &str) -> bool;
-
-    /// Parses a line of the given `kind`.
-    fn parse(kind: &str, line: JsonFields<'_>) -> Result<Self, ParseError>;
-
-    /// Stores the node, message, operation and other IDs that this value refers to in an
-    /// [`EventSubject`].
-    fn add_subject(&self, _subject: &mut EventSubject) {}
-
-    /// Returns the schema of every event kind that this type represents.
-    fn kinds() -> Vec<KindSchema>;
-}
-
-/// The name of an event kind, with its precomputed hash.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct KindName {
-    /// The name, as it appears in the `k` field.
-    pub(crate) text: &'static str,
-    /// The FNV-1a hash of the name, which represents the kind in the run hash.
-    pub(crate) hash: u64,
-}
-
-impl KindName {
-    pub(crate) const fn new(text: &'static str) -> Self {
-        let (bytes, mut hash, mut at) = (text.as_bytes(), 0xcbf2_9ce4_8422_2325_u64, 0);
-        while at < bytes.len() {
-            hash = (hash ^ bytes[at] as u64).wrapping_mul(0x0000_0100_0000_01b3);
-            at += 1;
-        }
-        KindName { text, hash }
-    }
-}
-
-/// The schema of one event kind.
-#[derive(Clone, Debug)]
-pub(crate) struct KindSchema {
-    pub(crate) name: &'static str,
-    pub(crate) about: &'static str,
-    pub(crate) fields: Vec<FieldSchema>,
-}
-
-impl KindSchema {
-    pub(crate) fn new(
-        name: &'static str,
-        about: &'static str,
-        fields: impl Into<Vec<FieldSchema>>,
-    ) -> Self {
-        KindSchema { name, about, fields: fields.into() }
-    }
-}
-
-/// Implements [`KindTable`] for an enum declared with [`squall_system::kinds!`], given the same
-/// declaration.
-macro_rules! lines {
-    ($(#[$about:meta])* $Type:ident { $(
-        $(#[doc = $doc:literal])* $Kind:ident $name:tt {
-            $($(#[doc = $part:literal])* $field:ident: $Value:ty = $Codec:ident $(($key:literal))?,)*
-        },
-    )* }) => {
-        impl $crate::line::KindTable for $Type {
-            #[inline(always)]
-            #[allow(unused_variables)]
-            fn name(&self) -> $crate::line::KindName {
-                match self {
-                    $($Type::$Kind { $($field),* } => $crate::line::name!(of $name),)*
-                }
-            }
-
-            #[inline(always)]
-            fn write(&self, line: &mut impl $crate::json::FieldSink) {
-                match self { $($Type::$Kind { $($field),* } => {
-                    $(<$Codec as $crate::codec::Codec<$Value>>::write($field, $crate::codec::key!($field $($key)?), line);)*
-                })* }
-            }
-
-            fn has_kind(kind: &str) -> bool {
-                $($crate::line::name!(is $name, kind))||*
-            }
-
-            fn parse(kind: &str, line: squall_history::json::JsonFields<'_>) -> Result<Self, $crate::codec::ParseError> {
-                $(if $crate::line::name!(is $name, kind) {
-                    return Ok($Type::$Kind {
-                        $($field: <$Codec as $crate::codec::Codec<$Value>>::parse($crate::codec::key!($field $($key)?), line)?,)*
-                    });
-                })*
-                Err($crate::codec::ParseError::UnknownKind)
-            }
-
-            fn add_subject(&self, subject: &mut $crate::event::EventSubject) {
-                match self { $($Type::$Kind { $($field),* } => {
-                    $(<$Codec as $crate::codec::Codec<$Value>>::add_subject($field, subject);)*
-                })* }
-            }
-
-            fn kinds() -> Vec<$crate::line::KindSchema> {
-                let mut kinds = Vec::new();
-                $(for (name, about) in $crate::line::name!(all $name, concat!($($doc),*)) {
-                    let mut fields = Vec::new();
-                    $(<$Codec as $crate::codec::Codec<$Value>>::add_schema(
-                        name, $crate::codec::key!($field $($key)?), concat!($($part),*), &mut fields,
-                    );)*
-                    kinds.push($crate::line::KindSchema::new(name, about, fields));
-                })*
-                kinds
-            }
-        }
-
-        #[cfg(test)]
-        impl $crate::line::arbitrary::AnyValue for $Type {
-            fn any() -> proptest::strategy::BoxedStrategy<Self> {
-                use proptest::strategy::{Strategy, Union};
-                Union::new([$({
-                    let fields = ($(<$Value as $crate::line::arbitrary::AnyValue>::any(),)*);
-                    fields.prop_map(|($($field,)*)| $Type::$Kind { $($field),* }).boxed()
-                }),*]).boxed()
-            }
-        }
-    };
-}
-
-/// A helper for `lines!` that determines the name of an event kind. The name is either a literal or
-/// is taken from a field that implements [`KindTable`].
-macro_rules! name {
-    (of ($field:ident: $Value:ty)) => {
-        $crate::line::KindTable::name($field)
-    };
-    (of $name:literal) => {
-        const { $crate::line::KindName::new($name) }
-    };
-    (is ($field:ident: $Value:ty), $kind:expr) => {
-        <$Value as $crate::line::KindTable>::has_kind($kind)
-    };
-    (is $name:literal, $kind:expr) => {
-        $kind == $name
-    };
-    (all ($field:ident: $Value:ty), $about:expr) => {
-        <$Value as $crate::line::KindTable>::kinds().into_iter().map(|kind| (kind.name, kind.about))
-    };
-    (all $name:literal, $about:expr) => {
-        [($name, $about)]
-    };
-}
-
-/// Declares an enum of event kinds and implements [`KindTable`] for it.
-macro_rules! events {
-    ($($table:tt)*) => {
-        squall_system::kinds! { $($table)* }
-        $crate::line::lines! { $($table)* }
-    };
-}
-
-pub(crate) use {events, lines, name};
-
-squall_system::raft_events!(lines);
 
 /// Appends `event` to `out` as JSON, without a trailing newline.
 pub fn write_line(event: &Event, out: &mut String) {
@@ -235,8 +66,9 @@ mod tests {
 
     use super::arbitrary::event;
     use super::{parse_line, write_line};
-    use crate::event::{DropReason, Event, EventKind, MessageId};
+    use crate::event::{DropReason, Event, EventKind};
     use crate::hash::RunHash;
+    use crate::subject::MessageId;
 
     fn written(event: &Event) -> String {
         let mut out = String::new();

@@ -35,8 +35,9 @@ use squall_history::line::{parse_op_id, parse_prefixed_number};
 use squall_system::diagnostics::LogRecord;
 use squall_system::{EntryKind, MessageKind, MessageName, Named, Nanos, RaftEvent, Role};
 
-use crate::event::{Event, EventKind, EventSubject, MessageId};
-use crate::line::{KindName, KindTable};
+use crate::codec::{KindName, KindTable};
+use crate::event::{Event, EventKind};
+use crate::subject::{EventSubject, MessageId};
 use crate::text::{format_event_line, format_log_line};
 
 pub use audit::{FilterAudit, RunSize};
@@ -456,8 +457,9 @@ mod tests {
     use squall_system::{MessageKind, MessageSummary, RaftEvent, Role};
 
     use super::{KindPrefilter, Query, parse_duration};
-    use crate::event::{Event, EventKind, MessageId};
+    use crate::event::{Event, EventKind};
     use crate::line::arbitrary::event;
+    use crate::subject::MessageId;
 
     const MESSAGE: MessageId = MessageId { from: 1, to: 3, number: 88 };
 

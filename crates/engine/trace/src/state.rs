@@ -15,8 +15,9 @@ use crate::codec::{
     Flag, IfTrue, LogTerms, MaybeName, MaybePeer, NonEmptyNodes, NonEmptyText, NonZero, Number,
     ReportedNumber, ReportedTerm, fields,
 };
-use crate::event::{Event, EventKind, FaultId};
+use crate::event::{Event, EventKind};
 use crate::fault::{self, FaultDetail};
+use crate::subject::FaultId;
 use crate::text;
 
 fields! {

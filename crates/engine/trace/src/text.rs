@@ -3,7 +3,7 @@
 //! Text terms in a [`Query`](crate::Query) match against [`format_event_line`], and scenarios use
 //! such filters as fault triggers. Rewording an event can therefore change when a fault fires.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 use squall_history::{OpId, Outcome};
 use squall_system::diagnostics::LogRecord;
@@ -13,8 +13,9 @@ use squall_system::{
 };
 
 use crate::codec::action_name;
-use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind, EventSubject, FaultId};
-use crate::fault::FaultDetail;
+use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind};
+use crate::fault::{FaultDetail, FaultParameter};
+use crate::subject::{EventSubject, FaultId};
 
 const SECOND: Nanos = 1_000_000_000;
 
@@ -445,6 +446,51 @@ pub fn format_exact_time(nanos: Nanos) -> String {
 #[must_use]
 pub fn format_time(nanos: Nanos) -> String {
     format!("{}.{:03}s", nanos / SECOND, nanos % SECOND / 1_000_000)
+}
+
+/// Formats the non-empty fields, for example as `{n1 n2}|{n3}, every 50ms`.
+impl fmt::Display for FaultDetail {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let groups: Vec<String> = self.groups.iter().map(ToString::to_string).collect();
+        let links: Vec<String> = self.links.iter().map(|(a, b)| format!("n{a}>n{b}")).collect();
+        let is_named = |node| self.settings.iter().any(|(name, _)| applies_to_node(name, node));
+        let affected = match (self.nodes.is_empty(), self.how.is_empty()) {
+            (false, true) if self.nodes.iter().all(is_named) => String::new(),
+            (false, true) => self.nodes.to_string(),
+            (false, false) => format!("{} on {}", self.how, self.nodes),
+            (true, false) if links.len() == 1 => format!("{} {}", self.how, links[0]),
+            (true, false) if self.settings.iter().any(|(name, _)| *name == self.how) => {
+                String::new()
+            }
+            (true, false) => self.how.to_string(),
+            (true, true) if groups.is_empty() => links.join(" "),
+            (true, true) => String::new(),
+        };
+        let settings = self.settings.iter().map(|(name, value)| format_parameter(name, value));
+        let parts = [affected, groups.join("|")].into_iter().chain(settings);
+        let parts: Vec<String> = parts.filter(|part| !part.is_empty()).collect();
+        f.write_str(&parts.join(", "))
+    }
+}
+
+/// Returns `true` if the parameter named `setting` is specific to `node`. For example, `n1_ppm` is
+/// specific to n1.
+fn applies_to_node(setting: &str, node: NodeId) -> bool {
+    setting.split_once('_').is_some_and(|(name, _)| name == format!("n{node}"))
+}
+
+/// Formats a parameter with its unit, for example as `every 50ms`, `n1 -20ppm` or
+/// `snapshot-every 60`.
+fn format_parameter(name: &str, value: &FaultParameter) -> String {
+    match (name.rsplit_once('_'), value) {
+        (Some((name, "ns")), FaultParameter::Number(nanos)) => {
+            let sign = if *nanos < 0 { "-" } else { "" };
+            format!("{name} {sign}{}", format_duration(nanos.unsigned_abs()))
+        }
+        (Some((name, "ppm")), FaultParameter::Number(rate)) => format!("{name} {rate:+}ppm"),
+        (_, FaultParameter::Number(number)) => format!("{name} {number}"),
+        (_, FaultParameter::Text(word)) => format!("{name} {word}"),
+    }
 }
 
 #[cfg(test)]

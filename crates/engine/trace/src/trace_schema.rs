@@ -7,10 +7,9 @@ use serde_json::{Map, Value, json};
 use squall_system::{MessageKind, ReadPath};
 
 use crate::checkpoint::Checkpoint;
-use crate::codec::{FieldSchema, field};
+use crate::codec::{FieldSchema, KindSchema, KindTable as _, field};
 use crate::event::EventKind;
 use crate::header::TRACE_VERSION;
-use crate::line::{KindSchema, KindTable as _};
 
 /// Returns the JSON Schema for one line of a trace: the header, an event, a checkpoint or the
 /// footer.
@@ -180,9 +179,10 @@ mod tests {
 
     use super::trace_schema;
     use crate::checkpoint::Checkpoint;
+    use crate::codec::{KindName, KindTable as _};
     use crate::event::EventKind;
     use crate::line::arbitrary::{AnyValue as _, event};
-    use crate::line::{KindName, KindTable as _, write_line};
+    use crate::line::write_line;
 
     /// Validates `value` against the subset of JSON Schema that the trace schema uses, ignoring
     /// `pattern`.

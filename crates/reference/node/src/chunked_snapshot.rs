@@ -320,7 +320,7 @@ impl SnapshotReceiver {
         assert!(self.has_last_chunk, "installing a snapshot before its last chunk arrived");
         assert_eq!(self.durable, self.received, "installing a snapshot before it is durable");
         let SnapshotReceiver { snapshot, file, state, .. } = self;
-        let received = state.finish();
+        let received = ReplicatedState::from_reader(state);
         let received =
             received.map(|(conf_index, machine)| ReceivedSnapshot { file, conf_index, machine });
         (snapshot, received)

@@ -10,8 +10,8 @@ mod snapshots;
 use protobuf::Message as _;
 use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{Error, Raft, RawNode, SnapshotStatus, StateRole, Storage};
-use squall_kit::command::{Command, CommandAction, ProposalId};
-use squall_kit::replicated_state::{ReplicatedState, check_op_size};
+use squall_kit::command::{Command, CommandAction, ProposalId, check_op_size};
+use squall_kit::replicated_state::ReplicatedState;
 use squall_kit::state_machine::StateMachineFactory;
 use squall_system::{
     AdminRequest, BootContext, Capabilities, ConfChange, ConfTransition, ConfigOverrides, Contract,

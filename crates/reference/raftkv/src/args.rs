@@ -4,12 +4,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
-use squall_system::NodeId;
+use squall_system::{NodeId, NodeSet};
 
 use crate::access::AccessArgs;
 use crate::client::args::ClientCommand;
-use crate::settings;
 use crate::url::Url;
+
+/// The number of ticks per heartbeat interval.
+pub(crate) const HEARTBEAT_TICKS: u64 = 5;
 
 /// A replicated key-value store that runs Squall's reference Raft node on real files and sockets.
 #[derive(Debug, Parser)]
@@ -89,18 +91,18 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "NAME")]
     pub(crate) allow_host: Vec<String>,
     /// Override a peer's URL on this machine, for example to connect through a proxy
-    #[arg(long, value_name = "ID=URL", value_parser = settings::parse_peer)]
+    #[arg(long, value_name = "ID=URL", value_parser = parse_peer)]
     pub(crate) peer: Vec<(NodeId, Url)>,
     /// Address to listen on for peers [default: this node's URL in --cluster]
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen_peers: Option<SocketAddr>,
     /// Cluster name; peers with a different name are rejected [default: the service name, raftkv]
     #[arg(long, value_name = "NAME")]
-    #[arg(value_parser = settings::cluster_name)]
+    #[arg(value_parser = cluster_name)]
     pub(crate) cluster_name: Option<String>,
     /// Derive the cluster id from this label instead of the URLs in --cluster, for initial members
     /// that know each other under different URLs. Use a new label for each cluster
-    #[arg(long, value_name = "LABEL", value_parser = settings::cluster_name)]
+    #[arg(long, value_name = "LABEL", value_parser = cluster_name)]
     pub(crate) bootstrap_label: Option<String>,
     /// File containing the secret token shared by all peers
     #[arg(long, value_name = "FILE")]
@@ -124,7 +126,7 @@ pub(crate) struct ServeArgs {
     pub(crate) compat: Option<CompatMode>,
     /// Heartbeat interval
     #[arg(long, default_value_t = 100, value_name = "MS")]
-    #[arg(value_parser = clap::value_parser!(u64).range(settings::HEARTBEAT_TICKS..=60_000))]
+    #[arg(value_parser = clap::value_parser!(u64).range(HEARTBEAT_TICKS..=60_000))]
     pub(crate) heartbeat_millis: u64,
     /// Minimum election timeout; each timeout is chosen between this value and twice this value
     #[arg(long, default_value_t = 1_000, value_name = "MS")]
@@ -208,4 +210,21 @@ pub(crate) struct InspectArgs {
     /// Data directory to inspect
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
+}
+
+/// Parses a `--peer` argument.
+fn parse_peer(text: &str) -> Result<(NodeId, Url), String> {
+    let (id, url) = text.split_once('=').ok_or("expected ID=URL")?;
+    let id = id.parse().ok().filter(|id| (1..=NodeSet::MAX).contains(id));
+    Ok((id.ok_or("expected an ID from 1 to 63")?, Url::parse(url)?))
+}
+
+/// Validates a `--cluster-name` argument.
+pub(crate) fn cluster_name(text: &str) -> Result<String, String> {
+    let fits = (1..=64).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic());
+    if fits {
+        Ok(text.to_owned())
+    } else {
+        Err("expected 1 to 64 printable characters without spaces".to_owned())
+    }
 }

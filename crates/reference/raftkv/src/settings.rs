@@ -8,15 +8,12 @@ use squall_node::Config;
 use squall_system::{NodeId, NodeSet, StartMode};
 
 use crate::access::Credentials;
-use crate::args::{CompatMode, ServeArgs};
+use crate::args::{CompatMode, HEARTBEAT_TICKS, ServeArgs, cluster_name};
 use crate::cluster_id::ClusterId;
 use crate::credentials;
 
 use crate::service::Service;
 use crate::url::Url;
-
-/// The number of ticks per heartbeat interval.
-pub(crate) const HEARTBEAT_TICKS: u64 = 5;
 
 /// The validated settings of a server.
 #[derive(Clone, Debug)]
@@ -195,23 +192,6 @@ fn check_cluster(urls: &[Url]) -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-/// Parses a `--peer` argument.
-pub(crate) fn parse_peer(text: &str) -> Result<(NodeId, Url), String> {
-    let (id, url) = text.split_once('=').ok_or("expected ID=URL")?;
-    let id = id.parse().ok().filter(|id| (1..=NodeSet::MAX).contains(id));
-    Ok((id.ok_or("expected an ID from 1 to 63")?, Url::parse(url)?))
-}
-
-/// Validates a `--cluster-name` argument.
-pub(crate) fn cluster_name(text: &str) -> Result<String, String> {
-    let fits = (1..=64).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic());
-    if fits {
-        Ok(text.to_owned())
-    } else {
-        Err("expected 1 to 64 printable characters without spaces".to_owned())
-    }
 }
 
 fn config(args: &ServeArgs) -> Result<Config, String> {

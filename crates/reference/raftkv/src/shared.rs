@@ -18,11 +18,8 @@ use crate::cluster_id::ClusterId;
 use crate::disk::DirMetadata;
 use crate::log::LogRateLimiter;
 use crate::metrics::{FrameDropReason, Metrics};
-use crate::peers::PeerFrame;
+use crate::peers::{PeerFrame, RaftMessage};
 use crate::settings::ServerSettings;
-
-/// A Raft message.
-pub(crate) type RaftMessage = <squall_node::RaftNode as System>::Message;
 
 /// A snapshot of the key-value pairs at or after a given key, taken after applying the entry at
 /// `index`.

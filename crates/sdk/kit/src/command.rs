@@ -5,7 +5,22 @@ use serde::{Deserialize, Serialize};
 use squall_system::{NodeId, Op, OpKind, OutputKind, Refusal, Request, SessionSeq, Value};
 
 use crate::codec::{Reader, encode_into, put_bytes};
-use crate::replicated_state::check_op_size;
+
+/// The maximum size of a key, in bytes.
+pub const MAX_KEY_BYTES: usize = 4 << 10;
+/// The maximum combined size of an operation's values, in bytes.
+pub const MAX_VALUE_BYTES: usize = 1 << 20;
+
+/// Checks an operation against the size limits.
+///
+/// # Errors
+///
+/// Returns [`Refusal::TooLarge`] if the key exceeds [`MAX_KEY_BYTES`] or the values exceed
+/// [`MAX_VALUE_BYTES`].
+pub fn check_op_size(op: &Op) -> Result<(), Refusal> {
+    let fits = op.key().len() <= MAX_KEY_BYTES && op_value_bytes(op) <= MAX_VALUE_BYTES;
+    if fits { Ok(()) } else { Err(Refusal::TooLarge) }
+}
 
 /// Identifies a proposal uniquely across nodes, restarts and retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! A node's complete replicated state, and its serialization in snapshots.
 
-use squall_system::{Digest, Key, ReadPath, Refusal, Reply, Response, Value};
+use squall_system::{Digest, Key, ReadPath, Reply, Response, Value};
 
 use crate::command::{Command, CommandAction};
 use crate::session::{DedupDecision, Sessions};
@@ -115,6 +115,14 @@ impl ReplicatedState {
         StateReader::new(self.state.empty(), self.max_sessions)
     }
 
+    /// Returns the log index of a snapshot's cluster configuration and the state that `reader` has
+    /// restored, or `None` if the snapshot was incomplete or invalid.
+    #[must_use]
+    pub fn from_reader(reader: StateReader) -> Option<(u64, Self)> {
+        let (conf_index, state, sessions, max_sessions) = reader.finish()?;
+        Some((conf_index, ReplicatedState { state, sessions, max_sessions }))
+    }
+
     /// Asserts that restoring `data` reproduces the current state.
     fn assert_readable(&self, data: &[u8], conf_index: u64) {
         let mut copy =
@@ -154,31 +162,14 @@ impl ReplicatedState {
         for part in parts {
             part.as_ref().chunks(1 << 20).for_each(|chunk| reader.push(chunk));
         }
-        let (conf_index, machine) = reader.finish()?;
+        let (conf_index, machine) = ReplicatedState::from_reader(reader)?;
         *self = machine;
         Some(conf_index)
     }
 
-    pub(crate) fn from_parts(state: StateRouter, sessions: Sessions, max_sessions: u64) -> Self {
+    fn from_parts(state: StateRouter, sessions: Sessions, max_sessions: u64) -> Self {
         ReplicatedState { state, sessions, max_sessions }
     }
-}
-
-/// The maximum size of a key, in bytes.
-pub const MAX_KEY_BYTES: usize = 4 << 10;
-/// The maximum combined size of an operation's values, in bytes.
-pub const MAX_VALUE_BYTES: usize = 1 << 20;
-
-/// Checks an operation against the size limits.
-///
-/// # Errors
-///
-/// Returns [`Refusal::TooLarge`] if the key exceeds [`MAX_KEY_BYTES`] or the values exceed
-/// [`MAX_VALUE_BYTES`].
-pub fn check_op_size(op: &squall_system::Op) -> Result<(), Refusal> {
-    let fits =
-        op.key().len() <= MAX_KEY_BYTES && crate::command::op_value_bytes(op) <= MAX_VALUE_BYTES;
-    if fits { Ok(()) } else { Err(Refusal::TooLarge) }
 }
 
 #[cfg(test)]

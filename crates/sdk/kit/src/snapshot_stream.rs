@@ -11,7 +11,6 @@ use std::ops::Range;
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::codec::{Reader, put_bytes, put_varint, read_u64};
-use crate::replicated_state::ReplicatedState;
 use crate::session::Sessions;
 use crate::state::StateRouter;
 use crate::state_machine::SnapshotRecords;
@@ -118,15 +117,18 @@ impl StateReader {
         }
     }
 
-    /// Returns the log index of the snapshot's cluster configuration and the restored state, or
-    /// `None` if the snapshot was incomplete or invalid.
-    #[must_use]
-    pub fn finish(self) -> Option<(u64, ReplicatedState)> {
+    /// Returns the log index of the snapshot's cluster configuration, the state, its sessions and
+    /// their maximum number. Returns `None` if the snapshot was incomplete or invalid.
+    pub(crate) fn finish(self) -> Option<(u64, StateRouter, Sessions, u64)> {
         let (conf_index, 0) = self.header? else { return None };
         let mut reader = Reader::new(self.buffer.freeze());
         let sessions = Sessions::decode(self.max_sessions, &mut reader)?;
-        let machine = ReplicatedState::from_parts(self.state, sessions, self.max_sessions);
-        (self.is_valid && reader.is_empty()).then_some((conf_index, machine))
+        (self.is_valid && reader.is_empty()).then_some((
+            conf_index,
+            self.state,
+            sessions,
+            self.max_sessions,
+        ))
     }
 }
 
@@ -146,8 +148,8 @@ fn parse_record(bytes: &[u8]) -> Result<[Range<usize>; 2], usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::command::{Command, CommandAction, ProposalId};
+    use crate::replicated_state::ReplicatedState;
     use squall_system::Op;
 
     fn machine() -> ReplicatedState {
@@ -182,7 +184,7 @@ mod tests {
                 all.extend(chunk);
             }
             assert!(all == whole, "output differs with chunks of {size} bytes");
-            let (conf_index, read) = reader.finish().unwrap();
+            let (conf_index, read) = ReplicatedState::from_reader(reader).unwrap();
             assert_eq!((conf_index, read.digest()), (3, machine.digest()));
         }
     }

@@ -206,12 +206,12 @@ pub use error::Error;
 pub use openraft_modules::*;
 pub use report::SimulationReport;
 pub use simulation::Simulation;
-pub use squall_trace::Violation;
 pub use squall_scenario::Scenario;
 #[cfg(feature = "tokio")]
 #[doc(inline)]
 pub use squall_tokio as tokio;
 pub use squall_trace::Verdict;
+pub use squall_trace::Violation;
 pub use sut::Sut;
 
 /// The interface that a system under test implements. Start at [`System`](system::System).

@@ -4,7 +4,7 @@
 //! and call it from [`Checker`](crate::Checker).
 
 /// Declares an invariant: its description, its name, its
-/// [prerequisites](crate::exercised::Prerequisite) and its kinds of violation.
+/// [prerequisites](crate::prerequisite::Prerequisite) and its kinds of violation.
 ///
 /// Each kind of violation lists the [`inputs`] from which it is inferred. It is reported only if
 /// the system reports all of them. List every kind of event whose absence the check relies on; an
@@ -21,7 +21,7 @@ macro_rules! invariant {
             pub(crate) enum Kind: $name { $(#[doc = $meaning] $Value = $kind,)+ }
         }
 
-        pub(crate) const PREREQUISITES: &[crate::exercised::Prerequisite] = &[$(crate::exercised::Prerequisite::$seen),+];
+        pub(crate) const PREREQUISITES: &[crate::prerequisite::Prerequisite] = &[$(crate::prerequisite::Prerequisite::$seen),+];
 
         pub(crate) const INPUTS: &[squall_system::RaftEventKinds] = &[
             $(squall_system::RaftEventKinds::NONE$(.union(crate::invariants::inputs::$input))*,)+
@@ -64,7 +64,7 @@ use squall_trace::violation::{Check, ViolationKind};
 
 use squall_system::RaftEventKinds;
 
-use crate::exercised::Prerequisite;
+use crate::prerequisite::Prerequisite;
 
 /// A kind of violation that is inferred from Raft events.
 pub(crate) trait Invariant: ViolationKind {

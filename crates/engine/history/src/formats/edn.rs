@@ -7,13 +7,20 @@
 use std::borrow::Cow;
 
 use super::HistoryFileError;
-use super::value::{Datum, truncate};
+use super::datum::{Datum, truncate};
 
 /// The nesting limit, which keeps malformed input from overflowing the stack.
 const MAX_DEPTH: usize = 64;
 
 /// A callback that receives each event of a history with its line number.
 pub(super) type Visitor<'v> = dyn FnMut(u64, &Datum<'_>) -> Result<(), HistoryFileError> + 'v;
+
+/// Appends `bytes` as an EDN string. Invalid UTF-8 is escaped and enclosed in angle brackets.
+pub(super) fn edn_text(line: &mut String, bytes: &[u8]) {
+    let escaped = |_| format!("<{}>", bytes.escape_ascii());
+    let text = std::str::from_utf8(bytes).map_or_else(escaped, str::to_owned);
+    line.push_str(&serde_json::Value::String(text).to_string());
+}
 
 /// Parses a sequence of maps, optionally enclosed in a vector or list, and passes each to `visit`.
 pub(super) fn for_each_map(text: &str, visit: &mut Visitor<'_>) -> Result<(), HistoryFileError> {

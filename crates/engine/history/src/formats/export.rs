@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use serde_json::{Value as Json, json};
 use squall_system::{Op, Output, Value};
 
+use super::edn::edn_text;
 use super::jepsen::{NIL_IS_ABSENCE, name_of};
 use super::objects;
 use crate::operation::{History, Operation, Outcome, UNTIMED_FLAG};
@@ -172,13 +173,6 @@ fn optional_edn_text(line: &mut String, value: Option<&Value>) {
         Some(value) => edn_text(line, value),
         None => line.push_str("nil"),
     }
-}
-
-/// Appends `bytes` as an EDN string. Invalid UTF-8 is escaped and enclosed in angle brackets.
-pub(super) fn edn_text(line: &mut String, bytes: &[u8]) {
-    let escaped = |_| format!("<{}>", bytes.escape_ascii());
-    let text = std::str::from_utf8(bytes).map_or_else(escaped, str::to_owned);
-    line.push_str(&Json::String(text).to_string());
 }
 
 /// Writes `history` as a JSON array of Porcupine operations, one per line.

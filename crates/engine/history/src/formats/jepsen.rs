@@ -15,11 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use squall_system::{Key, Model, Op, OpKind, Output, OutputKind, Value, model};
 
+use super::datum::{Datum, keyword, value_of};
 use super::edn::{self, Visitor};
 use super::events::{EventKind, Events};
 use super::keys::{KeySurvey, Keys};
 use super::objects::Calls;
-use super::value::{Datum, Encoder, Role, invalid_initial};
+use super::value::{Encoder, Role, invalid_initial};
 use super::{
     FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, lock, unsupported,
 };
@@ -152,16 +153,6 @@ impl Survey {
         let first = errors.filter_map(|(_, error)| error.as_ref()).min_by_key(|error| error.line);
         first.cloned().map_or(Ok(()), Err)
     }
-}
-
-/// Returns the field `name` of an event if it is a keyword.
-pub(super) fn keyword<'a>(form: &'a Datum<'_>, name: &str) -> Option<&'a str> {
-    form.get(name)?.keyword()
-}
-
-/// Returns the `:value` of an event, which defaults to `nil`.
-pub(super) fn value_of<'a>(form: &'a Datum<'a>) -> &'a Datum<'a> {
-    form.get("value").unwrap_or(&Datum::Nil)
 }
 
 fn number(form: &Datum<'_>, name: &str) -> Result<u64, String> {

@@ -14,8 +14,8 @@
 //! operation's error may also continue over several lines, up to the next line that starts like an
 //! operation. Any other line that can't be parsed is an error.
 
+use super::datum::{Datum, truncate};
 use super::edn::{EdnReader, Visitor};
-use super::value::{Datum, truncate};
 use super::{FormatHints, HistoryFileError, HistoryFormat, ImportedHistory, jepsen};
 
 const TYPES: [&str; 4] = [":invoke", ":ok", ":fail", ":info"];

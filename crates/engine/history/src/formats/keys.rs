@@ -17,8 +17,7 @@
 //! Contradictory evidence is an error.
 
 use super::HistoryFileError;
-use super::jepsen::{keyword, value_of};
-use super::value::Datum;
+use super::datum::{Datum, keyword, value_of};
 
 /// The location of the keys in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,9 +12,8 @@ use std::collections::BTreeMap;
 use squall_system::model::READ_CALL;
 use squall_system::{Key, Model, ModelCall, Op, Output, Value};
 
-use super::edn;
-use super::export::edn_text;
-use super::value::{Datum, truncate};
+use super::datum::{Datum, truncate};
+use super::edn::{self, edn_text};
 use crate::operation::{Operation, Outcome};
 
 /// The form of a call's argument or result.

@@ -1,7 +1,7 @@
 //! Recognizes input that Squall can't check, so that the error can name it and suggest an
 //! alternative.
 
-use super::value::Datum;
+use super::datum::Datum;
 
 /// A Jepsen workload that Squall doesn't support.
 struct Workload {

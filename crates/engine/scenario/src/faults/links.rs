@@ -13,7 +13,7 @@ use super::shape::{
 use super::{FaultTarget, LinkSelector};
 use crate::faults::field::{FaultField, KnobValues};
 use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{delay, format_duration, format_ppm, write_delay};
+use crate::parse::quantity::{format_duration, format_ppm, write_delay};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::{flag, one_or_more, one_or_range, property, reference, table, text};
@@ -56,7 +56,7 @@ impl LinkConditionsDistribution {
             ["loss", "duplicate", "reorder", "corrupt"].map(&mut chance);
         let bytes = |r: &mut Reader, n: &_| r.int(n, 1..=MAX_BANDWIDTH);
         LinkConditionsDistribution {
-            delay: reader.optional(table, "delay", delay),
+            delay: reader.optional(table, "delay", Reader::delay),
             loss,
             duplicate,
             reorder,

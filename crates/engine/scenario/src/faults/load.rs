@@ -9,7 +9,7 @@ use crate::parse::codec::ValueCodec;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{one_of, one_or_more, property, reference, text};
-use crate::workload::{PaceCodec, Pacing, client};
+use crate::workload::{PaceCodec, Pacing};
 
 /// The rate at which clients start operations while a `load` fault is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl FaultField for LoadChange {
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<LoadChange> {
-        let clients = reader.optional(table, "clients", |r, n| r.nonempty_list(n, client));
+        let clients = reader.optional(table, "clients", |r, n| r.nonempty_list(n, Reader::client));
         let pace = reader.optional(table, "pace", pace_override);
         let to = reader.optional(table, "to", Reader::node_id);
         if table.get("pace").is_none() && table.get("to").is_none() {

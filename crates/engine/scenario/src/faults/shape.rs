@@ -11,7 +11,6 @@ use crate::faults::field::FaultField;
 use crate::parse::reader::{Reader, Table, parse_node_name, suggestion};
 use crate::parse::source::{Node, Span, Value};
 use crate::schema::build::{described, one_or_more, property, reference};
-use crate::workload::client;
 
 /// The TOML keys that select links by naming the nodes at their ends. The keys are mutually
 /// exclusive, except that `from` and `to` can be combined.
@@ -85,7 +84,7 @@ impl Endpoint {
 
     fn read(reader: &mut Reader, node: &Node) -> Option<Endpoint> {
         if is_client_name(node) {
-            client(reader, node).map(Endpoint::Client)
+            reader.client(node).map(Endpoint::Client)
         } else {
             FaultTarget::read_one(reader, node).map(Endpoint::Nodes)
         }
@@ -425,7 +424,7 @@ fn groups(reader: &mut Reader, node: &Node) -> Option<LinkSelector> {
         let mut group = LinkGroup::default();
         reader.nonempty_list(list, |reader, node| {
             let name = if is_client_name(node) {
-                let id = client(reader, node)?;
+                let id = reader.client(node)?;
                 group.clients.push(id);
                 format!("client `c{id}`")
             } else {

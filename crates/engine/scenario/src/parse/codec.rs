@@ -12,10 +12,9 @@ use squall_system::options::{
     MAX_INT_OPTION, OptionField, OptionKind, OptionType, OptionValue as Plain, Options, Ppm,
 };
 
-use super::quantity::{format_duration, format_ppm};
+use super::quantity::{format_duration, format_ppm, write_delay};
 use super::reader::{Reader, Table};
 use super::source::Node;
-use crate::parse::quantity::{delay, write_delay};
 use crate::schema::build::{described, object, one_of, reference, table};
 
 /// The parser, serializer and schema of one type of value. Serialized values must parse back
@@ -37,7 +36,7 @@ impl<T: OptionType> ValueCodec<T> for OptionKind {
             OptionKind::Limit(min, max) => reader.int(node, min..=max).map(Some).map(Plain::Limit),
             OptionKind::Probability => reader.ppm(node).map(u64::from).map(Plain::Int),
             OptionKind::Duration(min) => reader.duration_at_least(node, min).map(Plain::Int),
-            OptionKind::Delay => delay(reader, node).map(Plain::Delay),
+            OptionKind::Delay => reader.delay(node).map(Plain::Delay),
         };
         value.map(T::from_value)
     }

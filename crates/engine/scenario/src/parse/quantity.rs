@@ -7,9 +7,6 @@ use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::{Delay, Ppm};
 
-use crate::parse::reader::Reader;
-use crate::parse::source::{Node, Value};
-
 /// A probability of 1, in parts per million.
 pub const PPM_ONE: Ppm = 1_000_000;
 
@@ -109,46 +106,6 @@ fn scaled(digits: &str, scale: u128) -> Option<u64> {
         product.is_multiple_of(power).then(|| product / power)?
     };
     u64::try_from(product).ok()
-}
-
-/// Parses a delay distribution. A plain duration is shorthand for a fixed delay.
-pub(crate) fn delay(reader: &mut Reader, node: &Node) -> Option<Delay> {
-    if matches!(node.value, Value::String(_)) {
-        return reader.duration(node).map(Delay::Fixed);
-    }
-    let table = reader.table(node, "this delay", &["dist", "value", "min", "median", "max"]);
-    let distributions: [(&str, &[&str]); 3] = [
-        ("fixed", &["value"]),
-        ("uniform", &["min", "max"]),
-        ("long-tail", &["min", "median", "max"]),
-    ];
-    let keys =
-        reader.required(table, "dist", |r, n| r.keyword(n, "distribution", &distributions))?;
-    // The valid keys depend on `dist`, so they can only be checked now.
-    for key in ["value", "min", "median", "max"] {
-        if let (Some(span), false) = (table.key_span(key), keys.contains(&key)) {
-            let message = format!("`{key}` does not apply to this distribution");
-            reader.error("S010", message, span, "remove this key");
-        }
-    }
-    let values: Vec<Option<Nanos>> =
-        keys.iter().map(|key| reader.required(table, key, Reader::duration)).collect();
-    let values: Vec<Nanos> = values.into_iter().collect::<Option<_>>()?;
-    if !values.is_sorted() {
-        let written: Vec<String> = values.iter().map(|nanos| format_duration(*nanos)).collect();
-        let message = format!(
-            "the values of this delay distribution are not in ascending order: {}",
-            written.join(" > ")
-        );
-        let label = format!("expected {}", keys.join(" <= "));
-        return reader.reject("S019", message, node.span, label);
-    }
-    Some(match values[..] {
-        [value] => Delay::Fixed(value),
-        [min, max] => Delay::Uniform { min, max },
-        [min, median, max] => Delay::LongTail { min, median, max },
-        _ => unreachable!("each distribution has one to three durations"),
-    })
 }
 
 /// Serializes a delay distribution in scenario syntax.

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use squall_system::options::Ppm;
+use squall_system::options::{Delay, Ppm};
 use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::closest_match;
 
@@ -241,6 +241,61 @@ impl Reader {
             self.error("S018", message, node.span, label);
         }
         value
+    }
+
+    /// Parses a client, written as `2` or `"c2"`, and checks that it exists.
+    pub(crate) fn client(&mut self, node: &Node) -> Option<u64> {
+        let number = match &node.value {
+            Value::Int(number) => u64::try_from(*number).ok(),
+            Value::String(text) => text.strip_prefix('c').and_then(|digits| digits.parse().ok()),
+            _ => return self.wrong_type(node, "a client, such as 2 or \"c2\""),
+        };
+        let known = number.filter(|number| (1..=self.clients).contains(number));
+        if known.is_none() {
+            let label = format!("expected a client from 1 to {}", self.clients);
+            self.error("S025", "this client does not exist", node.span, label);
+        }
+        known
+    }
+
+    /// Parses a delay distribution. A plain duration is shorthand for a fixed delay.
+    pub(crate) fn delay(&mut self, node: &Node) -> Option<Delay> {
+        if matches!(node.value, Value::String(_)) {
+            return self.duration(node).map(Delay::Fixed);
+        }
+        let table = self.table(node, "this delay", &["dist", "value", "min", "median", "max"]);
+        let distributions: [(&str, &[&str]); 3] = [
+            ("fixed", &["value"]),
+            ("uniform", &["min", "max"]),
+            ("long-tail", &["min", "median", "max"]),
+        ];
+        let keys =
+            self.required(table, "dist", |r, n| r.keyword(n, "distribution", &distributions))?;
+        // The valid keys depend on `dist`, so they can only be checked now.
+        for key in ["value", "min", "median", "max"] {
+            if let (Some(span), false) = (table.key_span(key), keys.contains(&key)) {
+                let message = format!("`{key}` does not apply to this distribution");
+                self.error("S010", message, span, "remove this key");
+            }
+        }
+        let values: Vec<Option<Nanos>> =
+            keys.iter().map(|key| self.required(table, key, Reader::duration)).collect();
+        let values: Vec<Nanos> = values.into_iter().collect::<Option<_>>()?;
+        if !values.is_sorted() {
+            let written: Vec<String> = values.iter().map(|nanos| format_duration(*nanos)).collect();
+            let message = format!(
+                "the values of this delay distribution are not in ascending order: {}",
+                written.join(" > ")
+            );
+            let label = format!("expected {}", keys.join(" <= "));
+            return self.reject("S019", message, node.span, label);
+        }
+        Some(match values[..] {
+            [value] => Delay::Fixed(value),
+            [min, max] => Delay::Uniform { min, max },
+            [min, median, max] => Delay::LongTail { min, median, max },
+            _ => unreachable!("each distribution has one to three durations"),
+        })
     }
 
     /// Parses a seed. TOML integers are signed, so the largest seeds are written as strings.

@@ -47,11 +47,11 @@ use squall_trace::text::format_duration;
 use squall_trace::{CrashKind, Event, EventKind, FaultId};
 
 use crate::cluster::clock::Clock;
-use crate::cluster::protocol::{self, Bounds, ProtocolError, ResponseKind};
 use crate::cluster::timers::Timers;
 use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS};
 use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::plan;
+use crate::protocol::{self, Bounds, ProtocolError, ResponseKind};
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
 
 /// The interval at which an expired one-shot timer is rescheduled while a fault keeps the node's

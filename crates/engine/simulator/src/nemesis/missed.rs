@@ -15,7 +15,7 @@ use squall_system::{ClientId, Nanos, NodeId};
 use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind, FaultId};
 
-use crate::contract::EffectivePlan;
+use crate::contract::{EffectivePlan, OPERATION};
 
 /// A planned fault that had no effect, or only part of the effect that the scenario describes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub struct MissedOperation {
 }
 
 impl MissedOperation {
-    pub(crate) fn new(scripted: &ScriptedOp, reason: MissReason) -> Self {
+    fn new(scripted: &ScriptedOp, reason: MissReason) -> Self {
         let ScriptedOp { client, at, optional, .. } = *scripted;
         let kind = scripted.op.kind().name();
         MissedOperation { client, kind, at, optional, reason: reason.message() }
@@ -344,7 +344,9 @@ impl MissTracker {
         let script = plan.scenario.workload.script.iter().zip(self.operations);
         let missed =
             script.filter_map(|(op, state)| Some(MissedOperation::new(op, reason(state)?)));
-        let operations = effective_plan.skipped_operations.iter().cloned().chain(missed).collect();
+        let unsupported = |op| MissedOperation::new(op, MissReason::Unsupported(OPERATION));
+        let operations =
+            effective_plan.skipped_operations.iter().map(unsupported).chain(missed).collect();
         let links = if is_complete { self.unmatched_links } else { Vec::new() };
         Misses { faults, operations, links, fault_kinds }
     }

@@ -328,15 +328,6 @@ pub fn resolve_target(
     picked.into_iter().collect()
 }
 
-/// Returns the nodes in a random order.
-pub(crate) fn shuffled(nodes: NodeSet, stream: &mut RngStream) -> Vec<NodeId> {
-    let mut order: Vec<NodeId> = nodes.iter().collect();
-    for i in (1..order.len()).rev() {
-        order.swap(i, stream.uniform_below(i as u64 + 1) as usize);
-    }
-    order
-}
-
 /// Picks a random node, or returns `None` if the set is empty.
 fn pick_one(set: NodeSet, stream: &mut RngStream) -> Option<NodeId> {
     if set.is_empty() {

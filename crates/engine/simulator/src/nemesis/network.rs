@@ -1,22 +1,19 @@
 //! Injection of network faults: partitions, clogs, held messages, flapping partitions and changed
 //! link conditions.
 
-use std::collections::BTreeSet;
-
-use squall_environment::network::FIRST_CLIENT_ADDRESS;
+use squall_environment::RngStream;
 use squall_environment::partition::DirectedLink;
-use squall_environment::{RngStream, partition};
 use squall_scenario::{
-    Clog, Endpoint, FaultTarget, Flap, Hold, LinkGroup, LinkSelector, Links, MessageSelector,
-    Partition,
+    Clog, FaultTarget, Flap, Hold, LinkSelector, Links, MessageSelector, Partition,
 };
-use squall_system::{Nanos, NodeId, NodeSet};
+use squall_system::{Nanos, NodeSet};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::conditions::Action;
-use super::{Inject, Injection, Injector, StartResult, shuffled};
+use super::{Inject, Injection, Injector, StartResult};
+use crate::links::resolve_links;
 use crate::nemesis::missed::MissReason;
-use crate::world::{MessageHold, ScheduledEvent, client_endpoint};
+use crate::world::{MessageHold, ScheduledEvent};
 
 /// The network links that are currently blocked by faults. Nodes isolated by these links count
 /// toward `budget.unavailable`.
@@ -198,130 +195,4 @@ impl Injector<'_, '_> {
         let (pairs, detail) = resolve_links(shape, all, victim, stream);
         if pairs.is_empty() { Err(MissReason::NoLink) } else { Ok((pairs, detail)) }
     }
-}
-
-/// Resolves a partition shape to directed links. The links connect the nodes in `all` and any
-/// clients that the shape names.
-///
-/// Returns the links, as pairs of network addresses, and their description for the trace. The
-/// `victim` callback resolves each of the shape's targets to a node; if it returns `None`, a random
-/// node is used.
-///
-/// # Panics
-///
-/// May panic if `all` has fewer than two nodes.
-pub fn resolve_links(
-    shape: &LinkSelector,
-    all: NodeSet,
-    victim: impl Fn(FaultTarget, &mut RngStream) -> Option<NodeId>,
-    stream: &mut RngStream,
-) -> (Vec<DirectedLink>, FaultDetail) {
-    let order = shuffled(all, stream);
-    let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
-    let victim = |target, stream: &mut RngStream| victim(target, stream).unwrap_or(order[0]);
-    let separate = |groups: Vec<NodeSet>| FaultDetail { groups, ..FaultDetail::default() };
-    let affects = |how, nodes: &[NodeId]| FaultDetail::for_nodes(how, set(nodes));
-    let addresses = |ends: &[Endpoint], stream: &mut RngStream| {
-        let resolve = |end: &Endpoint| match *end {
-            Endpoint::Nodes(FaultTarget::All) => all.iter().collect(),
-            Endpoint::Nodes(one) => vec![victim(one, stream)],
-            Endpoint::Client(id) => vec![client_endpoint(id)],
-        };
-        ends.iter().flat_map(resolve).collect::<BTreeSet<u64>>()
-    };
-    let (pairs, detail) = match shape {
-        LinkSelector::Groups(groups) => {
-            let sides: Vec<NodeSet> =
-                groups.iter().map(|group| group.nodes).filter(|nodes| !nodes.is_empty()).collect();
-            let mut links = partition::split_into_groups(&sides, all);
-            links.extend(groups.iter().flat_map(|group| links_leaving(group, all)));
-            (links, separate(sides))
-        }
-        LinkSelector::Halves => {
-            let small = 1 + stream.uniform_below((order.len() as u64 / 2).max(1)) as usize;
-            let groups = [set(&order[..small]), set(&order[small..])];
-            (partition::split_into_groups(&groups, all), separate(groups.into()))
-        }
-        LinkSelector::Isolate(target) => {
-            let node = victim(*target, stream);
-            (partition::isolate(node, all), affects("isolation", &[node]))
-        }
-        LinkSelector::Mute(target) => {
-            let node = victim(*target, stream);
-            (partition::cut_outgoing(node, all), affects("mute", &[node]))
-        }
-        LinkSelector::Deaf(target) => {
-            let node = victim(*target, stream);
-            (partition::cut_incoming(node, all), affects("deaf", &[node]))
-        }
-        LinkSelector::Pair => {
-            let (a, b) = (order[0], order[order.len() - 1]);
-            (partition::cut_between(a, b), affects("pair", &[a, b]))
-        }
-        LinkSelector::OneWay => {
-            let (from, to) = (order[0], order[order.len() - 1]);
-            (partition::cut_one_way(from, to), FaultDetail::new("one-way"))
-        }
-        LinkSelector::Bridge => {
-            let middle = order.len() / 2;
-            let (left, right) = (set(&order[..middle]), set(&order[middle + 1..]));
-            let detail = affects("bridge", &[order[middle]]);
-            let detail = FaultDetail { groups: vec![left, right], ..detail };
-            (partition::cut_with_bridge(order[middle], left, right), detail)
-        }
-        LinkSelector::Pairs(named) => {
-            let mut links = Vec::new();
-            for &(a, b) in named {
-                let (a, b) = (addresses(&[a], stream), addresses(&[b], stream));
-                links.extend(links_between(&a, &b).flat_map(|(a, b)| partition::cut_between(a, b)));
-            }
-            let between_nodes = links.iter().filter(|link| is_between_nodes(link));
-            let ends: Vec<NodeId> = between_nodes.map(|link| link.0).collect();
-            (links, affects("pair", &ends))
-        }
-        LinkSelector::FromTo(from, to) => {
-            let (from, to) = (addresses(from, stream), addresses(to, stream));
-            (links_between(&from, &to).collect(), FaultDetail::new("one-way"))
-        }
-        LinkSelector::MajorityRing => (partition::majority_ring(&order), affects("ring", &order)),
-    };
-    let detail = with_links(detail, &pairs);
-    (pairs, detail)
-}
-
-/// Returns the links from every address in `from` to every address in `to`. Clients have no links
-/// to each other.
-fn links_between(from: &BTreeSet<u64>, to: &BTreeSet<u64>) -> impl Iterator<Item = DirectedLink> {
-    let links = from.iter().flat_map(move |&a| to.iter().map(move |&b| (a, b)));
-    links.filter(|&(a, b)| a != b && a.min(b) < FIRST_CLIENT_ADDRESS)
-}
-
-/// Returns the links, in both directions, between the clients in `group` and the nodes outside the
-/// group.
-fn links_leaving(group: &LinkGroup, all: NodeSet) -> impl Iterator<Item = DirectedLink> {
-    let outside = all.difference(group.nodes);
-    group.clients.iter().flat_map(move |&client| {
-        outside.iter().flat_map(move |node| partition::cut_between(client_endpoint(client), node))
-    })
-}
-
-fn is_between_nodes(&(from, to): &DirectedLink) -> bool {
-    from.max(to) < FIRST_CLIENT_ADDRESS
-}
-
-/// Adds the affected links to a fault's description. The links of clients are listed in the
-/// `client-links` parameter, as in `c1>n2 n2>c1`.
-fn with_links(detail: FaultDetail, all_links: &[DirectedLink]) -> FaultDetail {
-    let (links, client_links): (Vec<_>, Vec<_>) =
-        all_links.iter().copied().partition(is_between_nodes);
-    let detail = FaultDetail { links, ..detail };
-    if client_links.is_empty() {
-        return detail;
-    }
-    let name = |address: u64| match address.checked_sub(FIRST_CLIENT_ADDRESS) {
-        Some(client) => format!("c{client}"),
-        None => format!("n{address}"),
-    };
-    let names = client_links.iter().map(|&(from, to)| format!("{}>{}", name(from), name(to)));
-    detail.with_text("client-links", names.collect::<Vec<_>>().join(" "))
 }

@@ -7,7 +7,7 @@ use squall_system::{LinkContract, MessageKind, MessageName, MessageSummary, Node
 use squall_trace::{FaultId, MessageId};
 
 use crate::erased::Message;
-use crate::nemesis::network::resolve_links;
+use crate::links::resolve_links;
 
 /// A peer message in flight.
 pub(crate) struct Arrival {

@@ -16,9 +16,9 @@ use squall_system::{
 };
 
 use crate::codec::DISK_KINDS;
-use crate::event::MessageId;
 use crate::event::{CrashKind, DropReason, Event, EventKind, Phase};
 use crate::fault::FaultParameter;
+use crate::subject::MessageId;
 use crate::violation::Violation;
 
 /// A type with a default proptest strategy.

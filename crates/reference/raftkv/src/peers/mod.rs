@@ -24,7 +24,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::args::ServeArgs;
 use crate::credentials;
 
-pub(crate) use wire::PeerFrame;
+pub(crate) use wire::{PeerFrame, RaftMessage};
 
 /// A bidirectional byte stream, with or without TLS.
 pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send {}

@@ -23,7 +23,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::admin;
 use crate::metrics::FrameDropReason;
-use crate::shared::RaftMessage;
+
+/// A Raft message.
+pub(crate) type RaftMessage = <RaftNode as System>::Message;
 
 /// The maximum frame size after the handshake. This exceeds the largest snapshot chunk and the
 /// largest log entry.

@@ -12,16 +12,16 @@ use squall_system::{
 };
 
 /// The maximum number of effects that a node may queue.
-pub(super) const MAX_QUEUED_EFFECTS: usize = 1 << 20;
+pub(crate) const MAX_QUEUED_EFFECTS: usize = 1 << 20;
 
 /// The maximum number of consecutive turns that a node may take without virtual time advancing.
-pub(super) const MAX_TURNS_WITHOUT_WAITING: u32 = 10_000;
+pub(crate) const MAX_TURNS_WITHOUT_WAITING: u32 = 10_000;
 
 /// The maximum number of timers that a node may have running.
-pub(super) const MAX_TIMERS: usize = 4096;
+pub(crate) const MAX_TIMERS: usize = 4096;
 
 /// The maximum number of unfinished batches of asynchronous disk operations per node.
-pub(super) const MAX_SUBMISSIONS: usize = 1 << 16;
+pub(crate) const MAX_SUBMISSIONS: usize = 1 << 16;
 
 /// The minimum period of a periodic timer.
 const MIN_PERIOD: Nanos = 1_000;
@@ -98,7 +98,7 @@ pub(crate) enum ResponseKind {
 }
 
 impl ResponseKind {
-    pub(super) fn needed_by(request: &Request) -> Self {
+    pub(crate) fn needed_by(request: &Request) -> Self {
         match request {
             Request::Op { op, .. } => ResponseKind::Output(op.output_kind()),
             Request::OpenSession => ResponseKind::Session,
@@ -139,7 +139,7 @@ type Checked = Result<(), ProtocolError>;
 
 impl Bounds {
     #[inline]
-    pub(super) fn node(self, place: &'static str, node: NodeId) -> Checked {
+    pub(crate) fn node(self, place: &'static str, node: NodeId) -> Checked {
         match (1..=self.nodes).contains(&node) {
             true => Ok(()),
             false => Err(ProtocolError::UnknownNode { place, node, nodes: self.nodes }),
@@ -167,7 +167,7 @@ impl Bounds {
 
     /// Checks that the node IDs, log indexes and terms in a Raft event are in range.
     #[inline]
-    pub(super) fn raft_event(self, event: &RaftEvent) -> Checked {
+    pub(crate) fn raft_event(self, event: &RaftEvent) -> Checked {
         let place = event.kind().name();
         let (index, term, peer) = match *event {
             RaftEvent::Recovered {
@@ -222,7 +222,7 @@ impl Bounds {
 
     /// Checks that the node IDs, log indexes and terms in a node's status are in range.
     #[inline]
-    pub(super) fn status(self, status: &NodeStatus) -> Checked {
+    pub(crate) fn status(self, status: &NodeStatus) -> Checked {
         let place = "its status";
         let index =
             status.commit.max(status.applied).max(status.first_index).max(status.last_index);
@@ -233,7 +233,7 @@ impl Bounds {
 
     /// Checks that a reply answers an open request with the right kind of response. `needed` is the
     /// expected kind, or `None` if the node has no such open request.
-    pub(super) fn reply(
+    pub(crate) fn reply(
         self,
         request: RequestId,
         reply: &Reply,
@@ -252,7 +252,7 @@ impl Bounds {
 
 /// Checks that a timer's name is not too long and, for a periodic timer, that its period is not too
 /// short.
-pub(super) fn check_timer(name: &'static str, after: Nanos, periodic: bool) -> Checked {
+pub(crate) fn check_timer(name: &'static str, after: Nanos, periodic: bool) -> Checked {
     check_length(name)?;
     match periodic && after < MIN_PERIOD {
         true => Err(ProtocolError::ShortPeriod(name, after)),
@@ -261,7 +261,7 @@ pub(super) fn check_timer(name: &'static str, after: Nanos, periodic: bool) -> C
 }
 
 /// Checks that `effect` is a file effect with valid paths.
-pub(super) fn check_file_effect<M>(effect: &Effect<M>) -> Checked {
+pub(crate) fn check_file_effect<M>(effect: &Effect<M>) -> Checked {
     match effect {
         Effect::Resolved(resolved) if matches!(resolved.effect, Effect::Resolved(_)) => {
             Err(ProtocolError::UnknownDiskCall)

@@ -1,0 +1,73 @@
+//! Configurations that nodes have adopted, but that are not committed yet.
+
+use squall_system::{NodeId, RaftEvent};
+
+use crate::per_node::PerNode;
+use crate::replica::Replica;
+use crate::violation_log::NodeEvent;
+
+/// Holds back reported configurations until they are committed.
+///
+/// A node may adopt a configuration as soon as it appends the entry, as in the paper (Raft §6).
+/// That configuration determines the node's own quorums immediately, but a new leader can still
+/// overwrite it. Checks that compare configurations across nodes must therefore wait for the
+/// commit.
+#[derive(Debug, Default)]
+pub(crate) struct PendingConfigs(PerNode<Vec<(u64, RaftEvent)>>);
+
+impl PendingConfigs {
+    /// Discards the uncommitted configurations of a restarting node. The node reports them again
+    /// when it recovers its log.
+    pub(crate) fn start(&mut self, node: NodeId) {
+        self.0[node].clear();
+    }
+
+    /// Processes a Raft event, and returns the configuration events that have become committed as a
+    /// result, with their sequence numbers. `replica` must already have been updated with the
+    /// event.
+    ///
+    /// `knows_commits` is false if the system reports neither commits nor applied entries. Every
+    /// configuration then counts as committed, because it would otherwise be held back forever.
+    pub(crate) fn observe(
+        &mut self,
+        event: NodeEvent<'_>,
+        replica: &Replica,
+        knows_commits: bool,
+    ) -> Vec<(u64, RaftEvent)> {
+        let waiting = &mut self.0[event.node];
+        match *event.raft_event {
+            RaftEvent::Conf { index, .. } => {
+                let is_open = knows_commits
+                    && index > replica.commit.max(replica.applied)
+                    && replica.log.entry(index).is_some();
+                if is_open {
+                    waiting.push((event.seq, *event.raft_event));
+                    return Vec::new();
+                }
+                // This configuration is committed, so all earlier ones are too.
+                let before =
+                    waiting.extract_if(.., |(_, raft_event)| self::index(raft_event) < index);
+                return before.chain([(event.seq, *event.raft_event)]).collect();
+            }
+            RaftEvent::Truncate { from } => {
+                waiting.retain(|(_, raft_event)| index(raft_event) < from)
+            }
+            // The discarded log may have contained configurations that were never committed.
+            RaftEvent::SnapshotInstalled { .. } => waiting.clear(),
+            RaftEvent::Commit { index: commit } => {
+                return waiting
+                    .extract_if(.., |(_, raft_event)| index(raft_event) <= commit)
+                    .collect();
+            }
+            _ => {}
+        }
+        Vec::new()
+    }
+}
+
+fn index(raft_event: &RaftEvent) -> u64 {
+    let RaftEvent::Conf { index, .. } = *raft_event else {
+        unreachable!("only configuration events are queued")
+    };
+    index
+}

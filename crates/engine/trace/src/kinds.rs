@@ -1,0 +1,115 @@
+//! Macros that generate the encoding, parser, hash and schema of each kind of trace line from its
+//! declaration.
+
+use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, ReadPath, RequestId, Role};
+
+use crate::codec::{
+    Flag, Hex, Index, MaybePeer, Name, Nodes, Number, Peer, ReportedHex, ReportedTerm, Request,
+    Term,
+};
+
+/// Implements `KindTable` for an enum declared with [`squall_system::kinds!`], given the same
+/// declaration.
+macro_rules! lines {
+    ($(#[$about:meta])* $Type:ident { $(
+        $(#[doc = $doc:literal])* $Kind:ident $name:tt {
+            $($(#[doc = $part:literal])* $field:ident: $Value:ty = $Codec:ident $(($key:literal))?,)*
+        },
+    )* }) => {
+        impl $crate::codec::KindTable for $Type {
+            #[inline(always)]
+            #[allow(unused_variables)]
+            fn name(&self) -> $crate::codec::KindName {
+                match self {
+                    $($Type::$Kind { $($field),* } => $crate::kinds::name!(of $name),)*
+                }
+            }
+
+            #[inline(always)]
+            fn write(&self, line: &mut impl $crate::json::FieldSink) {
+                match self { $($Type::$Kind { $($field),* } => {
+                    $(<$Codec as $crate::codec::Codec<$Value>>::write($field, $crate::codec::key!($field $($key)?), line);)*
+                })* }
+            }
+
+            fn has_kind(kind: &str) -> bool {
+                $($crate::kinds::name!(is $name, kind))||*
+            }
+
+            fn parse(kind: &str, line: squall_history::json::JsonFields<'_>) -> Result<Self, $crate::codec::ParseError> {
+                $(if $crate::kinds::name!(is $name, kind) {
+                    return Ok($Type::$Kind {
+                        $($field: <$Codec as $crate::codec::Codec<$Value>>::parse($crate::codec::key!($field $($key)?), line)?,)*
+                    });
+                })*
+                Err($crate::codec::ParseError::UnknownKind)
+            }
+
+            fn add_subject(&self, subject: &mut $crate::subject::EventSubject) {
+                match self { $($Type::$Kind { $($field),* } => {
+                    $(<$Codec as $crate::codec::Codec<$Value>>::add_subject($field, subject);)*
+                })* }
+            }
+
+            fn kinds() -> Vec<$crate::codec::KindSchema> {
+                let mut kinds = Vec::new();
+                $(for (name, about) in $crate::kinds::name!(all $name, concat!($($doc),*)) {
+                    let mut fields = Vec::new();
+                    $(<$Codec as $crate::codec::Codec<$Value>>::add_schema(
+                        name, $crate::codec::key!($field $($key)?), concat!($($part),*), &mut fields,
+                    );)*
+                    kinds.push($crate::codec::KindSchema::new(name, about, fields));
+                })*
+                kinds
+            }
+        }
+
+        #[cfg(test)]
+        impl $crate::line::arbitrary::AnyValue for $Type {
+            fn any() -> proptest::strategy::BoxedStrategy<Self> {
+                use proptest::strategy::{Strategy, Union};
+                Union::new([$({
+                    let fields = ($(<$Value as $crate::line::arbitrary::AnyValue>::any(),)*);
+                    fields.prop_map(|($($field,)*)| $Type::$Kind { $($field),* }).boxed()
+                }),*]).boxed()
+            }
+        }
+    };
+}
+
+/// A helper for `lines!` that determines the name of an event kind. The name is either a literal or
+/// is taken from a field that implements `KindTable`.
+macro_rules! name {
+    (of ($field:ident: $Value:ty)) => {
+        $crate::codec::KindTable::name($field)
+    };
+    (of $name:literal) => {
+        const { $crate::codec::KindName::new($name) }
+    };
+    (is ($field:ident: $Value:ty), $kind:expr) => {
+        <$Value as $crate::codec::KindTable>::has_kind($kind)
+    };
+    (is $name:literal, $kind:expr) => {
+        $kind == $name
+    };
+    (all ($field:ident: $Value:ty), $about:expr) => {
+        <$Value as $crate::codec::KindTable>::kinds()
+            .into_iter()
+            .map(|kind| (kind.name, kind.about))
+    };
+    (all $name:literal, $about:expr) => {
+        [($name, $about)]
+    };
+}
+
+/// Declares an enum of event kinds and implements `KindTable` for it.
+macro_rules! events {
+    ($($table:tt)*) => {
+        squall_system::kinds! { $($table)* }
+        $crate::kinds::lines! { $($table)* }
+    };
+}
+
+pub(crate) use {events, lines, name};
+
+squall_system::raft_events!(lines);
