@@ -50,6 +50,7 @@ spec:
             - --shard
             - auto/8
             - --worker
+            - --resume
           resources:
             requests:
               cpu: "2"

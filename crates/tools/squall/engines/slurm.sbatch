@@ -19,7 +19,7 @@ plan=${1:?usage: sbatch --array=0-N slurm.sbatch PLAN CHUNKS}
 chunks=${2:?usage: sbatch --array=0-N slurm.sbatch PLAN CHUNKS}
 requeues_max=5
 
-"${SQUALL:-squall}" sweep --plan "$plan" --out "$chunks" --shard auto --worker &
+"${SQUALL:-squall}" sweep --plan "$plan" --out "$chunks" --shard auto --worker --resume &
 worker=$!
 # Forward preemption, the time limit and scancel to the worker, which then exits with 75.
 trap 'kill -TERM "$worker" 2>/dev/null' USR1 TERM INT

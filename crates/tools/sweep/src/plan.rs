@@ -89,6 +89,10 @@ pub struct PlannedScenario {
     /// outside the scenario, such as environment variables, so it is included in the plan's ID.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub options: String,
+    /// The files of a system under test that is a separate program, each with a hash of its
+    /// contents. `None` if the system is part of the executable.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub program: Option<BTreeMap<String, String>>,
 }
 
 /// The error returned for an invalid sweep plan.
@@ -111,6 +115,7 @@ impl PlannedScenario {
             argument: argument.to_owned(),
             scenario: scenario.to_json_document(),
             options: String::new(),
+            program: None,
         }
     }
 
@@ -320,6 +325,13 @@ impl SweepPlan {
             return problem(format!("scenario `{}` is listed twice", pair[0]));
         }
         self.canary.canary_seed_limit().map(|_| ())
+    }
+
+    /// Returns `true` if the plan tests a separate program. Such a program can load files that the
+    /// plan's ID doesn't cover, so saved results may be stale.
+    #[must_use]
+    pub fn tests_external_program(&self) -> bool {
+        self.scenarios.iter().any(|planned| planned.program.is_some())
     }
 
     /// Returns the number of chunks per scenario.

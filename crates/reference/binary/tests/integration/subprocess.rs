@@ -140,3 +140,33 @@ fn invalid_adapter_command_is_rejected() {
         assert!(result.stderr.contains(reason), "{result:?}");
     }
 }
+
+#[test]
+fn sweep_never_reuses_results_of_a_changed_program() {
+    let tmp = TestDir::empty("exec-stale");
+    tmp.write("s.toml", SCENARIO.replace("'1s'", "'200ms'"));
+    let working = format!("exec {}", crate::test_dir::example("primary-fixture").display());
+    tmp.write("main.sh", ". ./node.sh");
+    tmp.write("node.sh", &working);
+    let sweep = |flags: &[&str]| {
+        let sweep = ["sweep", "s.toml", "--seeds", "0..1", "--sut", "exec:sh main.sh"];
+        tmp.run(&[&sweep, flags].concat())
+    };
+    let resumes = |flags| sweep(flags).stderr.contains("already complete");
+    assert_eq!(sweep(&["--out", "out"]).code, 0);
+    assert!(resumes(&["--out", "out", "--resume"]));
+
+    // The plan doesn't cover a file that the program loads. This edit keeps its description.
+    let describe =
+        "read line; case $line in *describe*) echo $line | (WORKING); exit;; esac; exit 3";
+    tmp.write("node.sh", describe.replace("WORKING", &working));
+    let result = sweep(&["--out", "out"]);
+    assert!(result.code == 100 && result.stderr.contains("pass --resume"), "{result:?}");
+
+    tmp.write("main.sh", &working);
+    assert_eq!(sweep(&["--out", "out", "--resume"]).code, 2);
+    for line in ["sweep merge out", "sweep --plan out/plan.json --out out --resume"] {
+        let result = crate::sweep::run(&tmp, line);
+        assert!(result.code == 2 && result.stderr.contains("main.sh has changed"), "{result:?}");
+    }
+}

@@ -56,6 +56,7 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
         Some(path) => {
             let plan = store::read_plan_file(path)?;
             check_same_build(&plan)?;
+            plan::check_same_programs(&plan)?;
             let words = format!("plan {}, {} runs", plan.plan, plan.run_count());
             (plan, words)
         }
@@ -85,11 +86,24 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     let sink = RecordSink::open(args, &plan)?;
     let mut set = RecordSet::new(&plan);
     args.reports.apply_baseline(&mut set)?;
+    if plan.tests_external_program() && !args.resume {
+        let discarded = sink.discard(&shard.chunks(&plan))?;
+        if discarded > 0 {
+            let chunks = format::format_count(discarded, "saved chunk", "saved chunks");
+            output::eprint_line(&format!(
+                "   rerun  discarded {chunks}; to reuse results for a separate program, pass --resume"
+            ));
+        }
+    }
     sink.load(&mut set)?;
     let mut stop = StopCondition::new(args.signatures_max(), shard.chunks(&plan), &set);
     let journal = sink.crash_record(shard);
     let pool = WorkerPool::start(WORKERS, &plan, journal, stop.missing_chunks(&set), jobs);
     run(args, color, &sink, pool, &mut set, &mut stop, &signals)?;
+    if let Err(changed) = plan::check_same_programs(&plan) {
+        sink.discard(&shard.chunks(&plan))?;
+        return Err(changed);
+    }
     result::finish_sweep(args, color, &sink, &set, &stop)
 }
 
@@ -218,6 +232,14 @@ impl RecordSink {
             output::eprint_line(&format!("warning: {refused}; the chunk will be rerun"));
         }
         Ok(())
+    }
+
+    /// Deletes the saved results of `chunks`, and returns how many there were.
+    fn discard(&self, chunks: &[u64]) -> Result<u64, CommandError> {
+        match self {
+            RecordSink::Store(store) => store.discard(chunks),
+            RecordSink::Stdout => Ok(0),
+        }
     }
 
     fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {

@@ -93,9 +93,13 @@ pub(crate) struct SweepArgs {
     #[arg(conflicts_with_all = ["scenarios", "seeds", "set", "inject_bug", "sut", "chunk", "canary", "worker_fault"])]
     pub(crate) plan: Option<PathBuf>,
     /// The results directory, or `-` for stdout. Rerunning with the same directory resumes the
-    /// sweep.
+    /// sweep; see also --resume.
     #[arg(short, long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
+    /// Reuse saved results even if the system under test is a separate program. Without this flag,
+    /// they are discarded, because the program may load files that have changed.
+    #[arg(long)]
+    pub(crate) resume: bool,
     /// Number of worker processes. Doesn't affect the results. Defaults to the number of CPUs.
     #[arg(short, long, value_name = "N")]
     pub(crate) jobs: Option<usize>,

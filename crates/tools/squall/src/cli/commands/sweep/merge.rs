@@ -15,6 +15,7 @@ use crate::cli::{exit, format};
 pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
     let (plan, path) = plan(args.plan.as_deref(), &args.from)?;
     args.reports.check(&plan)?;
+    super::plan::check_same_programs(&plan)?;
     args.reports.prepare_outputs(None, &[&args.from[..], std::slice::from_ref(&path)].concat())?;
     let mut set = read(&plan, &args.from)?;
     args.reports.apply_baseline(&mut set)?;

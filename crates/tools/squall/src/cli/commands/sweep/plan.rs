@@ -1,7 +1,8 @@
 //! Builds a sweep plan from command-line arguments.
 
-use std::io::Read;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
 
 use squall_scenario::Scenario;
 use squall_sweep::{BinaryInfo, PlannedScenario, Seeds, SweepPlan};
@@ -30,7 +31,7 @@ limits.duration = "200ms"
 expect = { verdict = "fail", signatures = ["linearizable/*"], within = 5 }
 "#;
 
-/// The read buffer size for hashing the executable.
+/// The read buffer size for hashing a file.
 const BUILD_BLOCK: usize = 1 << 16;
 
 /// A newly created plan, with a description of its seeds.
@@ -83,7 +84,8 @@ pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, Comm
         let scenario = find::load_scenario(argument, &set, color)?;
         version.get_or_insert_with(|| record::build_info(&scenario));
         let options = registry::node_config_text(&scenario);
-        Ok(PlannedScenario::new(argument, &scenario).with_options(options))
+        let planned = PlannedScenario::new(argument, &scenario).with_options(options);
+        Ok(PlannedScenario { program: program_hashes(&scenario), ..planned })
     });
     let planned = planned.collect::<Result<Vec<PlannedScenario>, CommandError>>()?;
     let (seeds, description) = seeds(what)?;
@@ -169,22 +171,53 @@ fn read_seed_file(path: &Path) -> Result<Vec<u64>, CommandError> {
 /// Returns the build ID, a hash of the running executable. The version number isn't enough, because
 /// two builds of one version can produce different runs.
 pub(crate) fn build_id() -> Result<String, CommandError> {
-    let hashed = supervisor::executable_path().and_then(|path| {
-        let mut file = std::fs::File::open(path)?;
-        let (mut digest, mut block) = (Digest::new(), Vec::with_capacity(BUILD_BLOCK));
-        loop {
-            let mut part = file.by_ref().take(BUILD_BLOCK as u64);
-            block.clear();
-            if part.read_to_end(&mut block)? == 0 {
-                return Ok(digest.finish());
-            }
-            digest = digest.add_bytes(&block);
-        }
-    });
-    let hash = hashed.map_err(|error| {
+    supervisor::executable_path().and_then(|path| hash_file(&path)).map_err(|error| {
         CommandError::environment(format!(
             "cannot read the executable to compute its build ID: {error}"
         ))
-    })?;
-    Ok(format!("{hash:016x}"))
+    })
+}
+
+/// Hashes the files that a system name such as `exec:python3 node.py` mentions, or else the program
+/// that it finds in `PATH`. Returns `None` if the system is part of this binary.
+fn program_hashes(scenario: &Scenario) -> Option<BTreeMap<String, String>> {
+    let (_, command) = scenario.sut.as_ref()?.split_once(':')?;
+    let hashed = |path: PathBuf| {
+        let hash = path.is_file().then(|| hash_file(&path).ok())??;
+        Some((path.display().to_string(), hash))
+    };
+    let mut words = command.split_whitespace().map(PathBuf::from);
+    let mut files: BTreeMap<String, String> = words.clone().filter_map(hashed).collect();
+    if files.is_empty() {
+        let (name, search) = (words.next()?, std::env::var_os("PATH").unwrap_or_default());
+        files.extend(std::env::split_paths(&search).find_map(|path| hashed(path.join(&name))));
+    }
+    Some(files)
+}
+
+/// Checks that the files of the tested programs haven't changed since the plan was created. A file
+/// may be missing, because results can be merged on a machine that doesn't have the program.
+pub(super) fn check_same_programs(plan: &SweepPlan) -> Result<(), CommandError> {
+    let programs = plan.scenarios.iter().filter_map(|planned| planned.program.as_ref());
+    let files: BTreeMap<&String, &String> = programs.flatten().collect();
+    match files
+        .iter()
+        .find(|(path, hash)| hash_file(Path::new(path)).is_ok_and(|now| now != ***hash))
+    {
+        None => Ok(()),
+        Some((path, _)) => Err(CommandError::bad_input(format!(
+            "{path} has changed since the sweep was planned, so the results would not describe it; \
+             start a new sweep"
+        ))),
+    }
+}
+
+fn hash_file(path: &Path) -> io::Result<String> {
+    let mut file = std::fs::File::open(path)?;
+    let (mut digest, mut block) = (Digest::new(), Vec::with_capacity(BUILD_BLOCK));
+    while file.by_ref().take(BUILD_BLOCK as u64).read_to_end(&mut block)? > 0 {
+        digest = digest.add_bytes(&block);
+        block.clear();
+    }
+    Ok(format!("{:016x}", digest.finish()))
 }

@@ -130,10 +130,11 @@ pub(crate) fn finish_sweep(
 /// Returns the command line that resumes an incomplete sweep.
 pub(crate) fn resume_command(plan: &SweepPlan, file: &Path, out: &Path) -> String {
     format!(
-        "{} sweep --plan {} --out {}",
+        "{} sweep --plan {} --out {}{}",
         plan.program,
         format::quote_path(file),
-        format::quote_path(out)
+        format::quote_path(out),
+        if plan.tests_external_program() { " --resume" } else { "" },
     )
 }
 

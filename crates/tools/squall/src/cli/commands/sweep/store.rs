@@ -91,6 +91,19 @@ impl ResultsDir {
         self.write_atomically(&chunk_file_name(record.footer.chunk), &record.to_json_lines())
     }
 
+    /// Deletes the results of `chunks`, and returns how many there were.
+    pub(crate) fn discard(&self, chunks: &[u64]) -> Result<u64, CommandError> {
+        let mut count = 0;
+        for path in chunks.iter().map(|chunk| self.directory.join(chunk_file_name(*chunk))) {
+            match fs::remove_file(&path) {
+                Ok(()) => count += 1,
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => return Err(write_error(&path, &error)),
+            }
+        }
+        Ok(count)
+    }
+
     /// Writes a file in the directory atomically and durably.
     fn write_atomically(&self, name: &str, text: &str) -> Result<(), CommandError> {
         let nonce = RandomState::new().build_hasher().finish();

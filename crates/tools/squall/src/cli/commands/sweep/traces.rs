@@ -43,7 +43,7 @@ pub(crate) fn save(
         let (name, seed) = (&signature.earliest.scenario, signature.earliest.seed);
         let Some(hash) = hash(set, name, seed) else { continue };
         let path = path(store, name, seed);
-        if !path.is_file() {
+        if !path.is_file() || set.plan().tests_external_program() {
             let plan = plan(set.plan(), name, seed);
             let header = record::trace_header(&plan, &set.plan().set);
             let report = record::run_traced_to_file(&path, &plan, &header)?;
