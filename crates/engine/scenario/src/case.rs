@@ -79,6 +79,8 @@ pub enum ExpectedCaseVerdict {
         /// The expected signature: `check/kind`, or `check/*` to accept any violation of that
         /// check.
         signature: String,
+        /// The signatures of the other violations that the run may have.
+        also: Vec<String>,
     },
 }
 
@@ -89,7 +91,7 @@ impl ExpectedCaseVerdict {
     pub fn signature(&self) -> Option<&str> {
         match self {
             ExpectedCaseVerdict::Pass { former_signature } => former_signature.as_deref(),
-            ExpectedCaseVerdict::Fail { signature } => Some(signature),
+            ExpectedCaseVerdict::Fail { signature, .. } => Some(signature),
         }
     }
 
@@ -227,9 +229,11 @@ impl Case {
 pub(crate) fn apply_expectation(scenario: &mut Scenario, expect: &ExpectedCaseVerdict) {
     scenario.expect = match expect {
         ExpectedCaseVerdict::Pass { .. } => SweepExpectation::Pass,
-        ExpectedCaseVerdict::Fail { signature } => {
-            SweepExpectation::Fail { signatures: vec![signature.clone()], within: 1 }
-        }
+        ExpectedCaseVerdict::Fail { signature, also } => SweepExpectation::Fail {
+            signatures: vec![signature.clone()],
+            also: also.clone(),
+            within: 1,
+        },
     };
     if expect.signature().is_some() {
         let (check, reason) = IMPLIED_EXEMPTION;
@@ -243,6 +247,11 @@ fn expect_document(case: &Case) -> Value {
     fields.insert("verdict".to_owned(), expect.name().into());
     if let Some(signature) = expect.signature() {
         fields.insert("sig".to_owned(), signature.into());
+    }
+    if let ExpectedCaseVerdict::Fail { also, .. } = expect
+        && !also.is_empty()
+    {
+        fields.insert("also".to_owned(), also.clone().into());
     }
     if !case.required_checks.is_empty() {
         fields.insert("checks".to_owned(), case.required_checks.clone().into());
@@ -321,7 +330,10 @@ mod tests {
             events: 7,
         };
         for (seed, signature) in [(3, "linearizable/stale-read"), (u64::MAX, "durability/*")] {
-            let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned() };
+            let expect = ExpectedCaseVerdict::Fail {
+                signature: signature.to_owned(),
+                also: vec!["sut/*".to_owned()],
+            };
             let run = (seed, scenario.faults.as_slice());
             let title = "What it \"shows\".".to_owned();
             let case = Case::from_run(title, expect, &scenario, run, recorded.clone());

@@ -19,10 +19,12 @@ pub enum SweepExpectation {
     #[default]
     Pass,
     /// The scenario must fail: each listed failure signature must occur in at least one of the
-    /// first `within` seeds.
+    /// first `within` seeds, and every violation must be listed.
     Fail {
         /// The expected signatures, each in the form `check/kind` or `check/*`.
         signatures: Vec<String>,
+        /// Further signatures that may occur, but don't have to.
+        also: Vec<String>,
         /// The number of seeds, starting from seed 0, within which all expected failures must
         /// occur.
         within: u64,
@@ -30,11 +32,11 @@ pub enum SweepExpectation {
 }
 
 impl SweepExpectation {
-    /// Returns `true` if the scenario expects failures with this signature.
+    /// Returns `true` if the scenario requires or tolerates violations with this signature.
     #[must_use]
     pub fn allows_signature(&self, signature: &str) -> bool {
-        let SweepExpectation::Fail { signatures, .. } = self else { return false };
-        signatures.iter().any(|pattern| signature_matches(pattern, signature))
+        let SweepExpectation::Fail { signatures, also, .. } = self else { return false };
+        signatures.iter().chain(also).any(|pattern| signature_matches(pattern, signature))
     }
 }
 
@@ -86,7 +88,8 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (SweepExpectation, 
     let Some(node) = top.get("expect") else {
         return (SweepExpectation::Pass, RecoveryBounds::default());
     };
-    let table = reader.table(node, "[expect]", &["verdict", "signatures", "within", "recovery"]);
+    let table =
+        reader.table(node, "[expect]", &["verdict", "signatures", "also", "within", "recovery"]);
     let bounds = reader.optional(table, "recovery", recovery);
     let verdict =
         |r: &mut Reader, n: &_| r.keyword(n, "verdict", &[("pass", false), ("fail", true)]);
@@ -96,7 +99,7 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (SweepExpectation, 
     };
     let bounds = bounds.unwrap_or_default();
     if fails != Some(true) {
-        for key in ["signatures", "within"] {
+        for key in ["signatures", "also", "within"] {
             if let (Some(span), Some(false)) = (table.key_span(key), fails) {
                 let message = format!("`{key}` requires `verdict = \"fail\"`");
                 reader.error("S014", message, span, "the verdict is \"pass\"");
@@ -104,10 +107,15 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (SweepExpectation, 
         }
         return (SweepExpectation::Pass, bounds);
     }
-    let signatures = reader.required(table, "signatures", |r, n| r.nonempty_list(n, signature));
+    let list = |r: &mut Reader, n: &_| r.nonempty_list(n, signature);
+    let also = reader.optional(table, "also", list).unwrap_or_default();
+    let signatures = match also.is_empty() {
+        true => reader.required(table, "signatures", list),
+        false => reader.optional(table, "signatures", list),
+    };
     let within = reader.optional(table, "within", |r, n| r.int(n, 1..=MAX_INT_OPTION));
     let signatures = signatures.unwrap_or_default();
-    (SweepExpectation::Fail { signatures, within: within.unwrap_or(50) }, bounds)
+    (SweepExpectation::Fail { signatures, also, within: within.unwrap_or(50) }, bounds)
 }
 
 /// Parses `expect.recovery`, which must set at least one bound.
@@ -150,8 +158,14 @@ pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
 pub(crate) fn expect_document(expect: &SweepExpectation, recovery: RecoveryBounds) -> Json {
     let mut document = match expect {
         SweepExpectation::Pass => json!({ "verdict": "pass" }),
-        SweepExpectation::Fail { signatures, within } => {
-            json!({ "verdict": "fail", "signatures": signatures, "within": within })
+        SweepExpectation::Fail { signatures, also, within } => {
+            let mut document = json!({ "verdict": "fail", "within": within });
+            for (key, list) in [("signatures", signatures), ("also", also)] {
+                if !list.is_empty() {
+                    document[key] = json!(list);
+                }
+            }
+            document
         }
     };
     for (name, _, bound) in recovery.iter() {
@@ -183,7 +197,12 @@ pub(crate) fn expect_schema() -> Json {
             "`pass` if every seed must pass, or `fail` if a sweep must find a failure.",
         ),
         property("recovery", table_of(&[], recovery), description),
-        property("signatures", one_or_more(signature), signatures),
+        property("signatures", one_or_more(signature.clone()), signatures),
+        property(
+            "also",
+            one_or_more(signature),
+            "Further signatures that may occur. Any other violation fails the sweep.",
+        ),
         ("within", int(1, MAX_INT_OPTION, within)),
     ];
     described(table_of(&[], fields), "The expected result. By default, every seed must pass.")

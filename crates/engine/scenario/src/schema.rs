@@ -183,9 +183,14 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
             ("verdict", one_of(&["pass", "fail"])),
             property(
                 "sig",
-                signature,
+                signature.clone(),
                 "The expected failure signature (check/kind). For a case that must pass, \
                      the signature that it failed with before the bug was fixed.",
+            ),
+            property(
+                "also",
+                build::one_or_more(signature),
+                "The signatures of the other violations that a failing case may have.",
             ),
             property(
                 "checks",

@@ -10,9 +10,6 @@ use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
 /// this list.
 pub(crate) const ALL: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/built_in.rs"));
 
-/// The value of `expect.within` that allows a failure without requiring one.
-pub(crate) const NO_DEADLINE: u64 = u32::MAX as u64;
-
 /// Returns the TOML source of a built-in scenario.
 pub(crate) fn source_text(stem: &str) -> Option<&'static str> {
     ALL.iter().find(|(known, _)| *known == stem).map(|(_, text)| *text)
@@ -30,10 +27,9 @@ pub(crate) fn is_built_in_source(bytes: &[u8]) -> bool {
 pub(crate) fn relax_expectations(scenario: &mut Scenario) {
     scenario.required_coverage.clear();
     scenario.recovery = RecoveryBounds::default();
-    if let SweepExpectation::Fail { signatures, within } = &mut scenario.expect {
-        *signatures =
-            squall_simulator::all_checks().map(|(check, _)| format!("{check}/*")).collect();
-        *within = NO_DEADLINE;
+    if let SweepExpectation::Fail { signatures, also, .. } = &mut scenario.expect {
+        signatures.clear();
+        *also = squall_simulator::all_checks().map(|(check, _)| format!("{check}/*")).collect();
     }
 }
 

@@ -11,11 +11,10 @@ use squall_report::SuggestedCommands;
 use squall_scenario::{Case, SweepExpectation, signature_matches};
 use squall_trace::text::{format_event_line, format_log_line};
 
-use crate::built_in::NO_DEADLINE;
 use crate::recording::{self, MAX_BUFFERED_EVENTS, REPORT_FILE, TRACE_FILE};
 use crate::scenario::ScenarioSource;
 use crate::trace::CoveragePoint;
-use crate::{Scenario, Simulation, SimulationReport, Sut, Violation, logging, seed};
+use crate::{Scenario, Simulation, SimulationReport, Sut, Verdict, Violation, logging, seed};
 
 /// Explains the abbreviations in failure messages.
 pub(crate) const NOTATION: &str = "n4 is node 4; op c1.2 is the 2nd operation of client 1";
@@ -57,7 +56,7 @@ impl Simulation {
     ///
     /// # Panics
     ///
-    /// Panics if a seed is inconclusive or fails in a way that the scenario's `[expect]` table does
+    /// Panics if a seed is inconclusive or has any violation that the scenario's `[expect]` table does
     /// not allow. Each expected failure and each coverage point in `[require]` must occur in at least
     /// one seed, except when `SQUALL_SEED` selects a single seed of a scenario. Also panics if the
     /// system supports none of the scenario's faults, if `seeds` is empty, or if the scenario or an
@@ -86,10 +85,14 @@ impl Simulation {
         let mut untested = Untested::default();
         for seed in (0..count).map_while(|n| first.checked_add(n)) {
             let report = simulation.run_scenario(&scenario, seed);
-            let is_allowed =
-                |found: &Violation| scenario.expect.allows_signature(&found.signature());
-            if !report.passed() && !report.violations().iter().any(is_allowed) {
-                return Err(self.failure_message(&report, &selection.command(seed)));
+            let is_new = |found: &&Violation| !scenario.expect.allows_signature(&found.signature());
+            let new = report.violations().iter().find(is_new);
+            if new.is_some() || matches!(report.verdict(), Verdict::Unknown(_)) {
+                let note = new
+                    .filter(|new| **new != report.violations()[0])
+                    .map(|new| format!("{} is not expected: {}\n\n", new.signature(), new.message));
+                let message = self.failure_message(&report, &selection.command(seed));
+                return Err(note.unwrap_or_default() + &message);
             }
             unmet.retain(|requirement| !requirement.is_met_by(&report));
             untested.add(&report);
@@ -171,10 +174,8 @@ enum Requirement<'a> {
 impl<'a> Requirement<'a> {
     fn all(scenario: &'a Scenario, case: Option<&'a Case>) -> Vec<Self> {
         let failures = match &scenario.expect {
-            SweepExpectation::Fail { signatures, within } if *within != NO_DEADLINE => {
-                &signatures[..]
-            }
-            _ => &[],
+            SweepExpectation::Fail { signatures, .. } => &signatures[..],
+            SweepExpectation::Pass => &[],
         };
         let failures = failures.iter().map(|pattern| Requirement::Failure(pattern));
         let points = scenario.required_coverage.iter().copied().map(Requirement::Coverage);
@@ -243,13 +244,15 @@ impl Untested {
                 skipped.join("\n  ")
             ));
         }
-        if matches!(expect, SweepExpectation::Fail { within: NO_DEADLINE, .. }) {
-            let message = "this scenario demonstrates a failure, so any violation is allowed";
+        if matches!(expect, SweepExpectation::Fail { signatures, .. } if signatures.is_empty()) {
+            let message = "this scenario allows violations, but requires none";
             self.skipped.insert(message.to_owned());
         }
         if *recovery != recovery.for_single_run() {
-            let message = "only `squall sweep` checks the percentiles in `expect.recovery`";
-            self.skipped.insert(message.to_owned());
+            return Err(format!(
+                "only `squall sweep` can check the percentiles in `expect.recovery` of scenario \
+                 `{scenario}`; in a test, override `expect.recovery` with only a `max` bound"
+            ));
         }
         let idle = self.fault_kinds.iter().filter(|(_, had_effect)| !**had_effect);
         let idle = idle.map(|(kind, _)| format!("no `{kind}` fault had an effect"));

@@ -34,6 +34,10 @@ pub fn render_annotations(
     }
     for scenario in &summary.scenarios {
         let rerun = scenario.rerun.as_deref().unwrap_or_default();
+        for sentence in &scenario.unchecked {
+            let title = "recovery bound not checked".to_owned();
+            found.push((title, scenario.name.clone(), sentence.clone()));
+        }
         for sentence in &scenario.slow {
             let title = "recovery too slow".to_owned();
             found.push((title, scenario.name.clone(), format!("{sentence}\n{rerun}")));

@@ -180,6 +180,12 @@ fn problems(text: &mut String, summary: &SweepSummary) {
     for (_, message) in summary.missed_expected_failures() {
         text.push_str(&format!("\n**Expected failure not found**: {}.\n", escape_cell(message)));
     }
+    for scenario in &summary.scenarios {
+        for message in &scenario.unchecked {
+            let message = escape_cell(&format!("{}: {message}", scenario.name));
+            text.push_str(&format!("\n**Recovery bound not checked**: {message}.\n"));
+        }
+    }
     if let Some(stopped) = &summary.stopped {
         text.push_str(&format!("\nStopped early: {}.\n", escape_cell(stopped)));
     }

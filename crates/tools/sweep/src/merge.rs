@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation};
+use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation, signature_matches};
 use squall_trace::{CoveragePoint, Histogram};
 
 use crate::format::format_thousands;
@@ -43,11 +43,14 @@ pub fn merge_records(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> Sw
     let mut canary = None;
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
     let mut completed = vec![Vec::new(); plan.scenarios.len()];
-    for record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
+    for mut record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
         match plan.chunk_spec(record.footer.chunk).expect("the chunk is in the plan") {
             ChunkSpec::Canary => canary = Some(summarize_canary(&record)),
             ChunkSpec::Seeds { scenario, from, to } => {
                 completed[scenario].push(from..to);
+                let findings = record.findings.into_iter();
+                record.findings =
+                    findings.map(|found| expectations.lead_with_unexpected(found)).collect();
                 sums[scenario].append(record);
             }
         }
@@ -105,8 +108,7 @@ impl SweepSummary {
         let is_blind = self.canary.as_ref().is_some_and(|canary| !canary.caught);
         if !self.nondeterminism.is_empty() {
             SweepVerdict::Nondeterminism
-        } else if self.fail > 0 || self.scenarios.iter().any(ScenarioSummary::has_scenario_failure)
-        {
+        } else if self.fail > 0 || self.scenarios.iter().any(|scenario| !scenario.slow.is_empty()) {
             SweepVerdict::Failure
         } else if !self.chunks.missing.is_empty() {
             SweepVerdict::Incomplete
@@ -117,6 +119,7 @@ impl SweepSummary {
         } else if self.run == 0 {
             SweepVerdict::Nothing
         } else if !self.missed_coverage().is_empty()
+            || self.scenarios.iter().any(ScenarioSummary::has_unmet_expectation)
             || self.scenarios.iter().any(ScenarioSummary::skipped_every_fault)
         {
             SweepVerdict::Vacuous
@@ -138,14 +141,15 @@ fn summarize_scenario(
     let scenario = planned.parse().expect("the plan's scenarios were validated");
     let footer = &sum.footer;
     let findings = || sum.findings.iter();
-    let required =
-        findings().filter(|finding| finding.is_expected(&scenario.expect)).count() as u64;
     let expected = findings().filter(|finding| expectations.is_expected(finding)).count() as u64;
     let recoveries = Histogram::from_buckets(footer.recoveries.clone());
-    let (slow, unchecked) = match footer.run {
+    let (slow, mut unchecked) = match footer.run {
         0 => (Vec::new(), Vec::new()),
         _ => recovery::check_recovery_bounds(scenario.recovery, &recoveries),
     };
+    if scenario.recovery.max.is_some() && footer.checks.get("recovery") == Some(&0) {
+        unchecked.push("max was not checked: no run timed all of its recoveries".to_owned());
+    }
     let rerun = footer.slowest.zip(recovery::exceeded_bound(scenario.recovery, &recoveries));
     let rerun = rerun.map(|(slowest, bound)| {
         let bound = squall_scenario::format_duration(bound);
@@ -162,7 +166,7 @@ fn summarize_scenario(
         pass: footer.pass,
         fail: footer.fail - expected,
         expected,
-        missed: missed_failure(&planned.name, footer.run, required, &scenario.expect),
+        missed: missed_failure(&planned.name, sum, &scenario.expect),
         unknown: footer.unknown,
         digest: add_digests(&footer.digest, ""),
         counters: footer.counters.clone(),
@@ -218,20 +222,18 @@ fn coverage_growth(
     (0..=end.max(1).ilog2()).rev().map(|halvings| step(end >> halvings)).collect()
 }
 
-/// Returns an error message if the scenario's expected failure didn't occur within the allowed
-/// number of seeds.
-fn missed_failure(
-    name: &str,
-    run: u64,
-    expected: u64,
-    expect: &SweepExpectation,
-) -> Option<String> {
-    let SweepExpectation::Fail { signatures, within } = expect else { return None };
-    let (names, runs) = (signatures.join(" or "), format_thousands(run));
-    (expected == 0 && run >= *within).then(|| {
+/// Returns an error message if no run had one of the scenario's expected signatures.
+fn missed_failure(name: &str, sum: &ChunkRecord, expect: &SweepExpectation) -> Option<String> {
+    let SweepExpectation::Fail { signatures, within, .. } = expect else { return None };
+    let found = || sum.findings.iter().flat_map(SeedFinding::signatures);
+    let is_missed = |pattern: &&str| !found().any(|sig| signature_matches(pattern, sig));
+    let missed: Vec<&str> = signatures.iter().map(String::as_str).filter(is_missed).collect();
+    let (names, runs) = (missed.join(" and "), format_thousands(sum.footer.run));
+    let hint = if sum.footer.run < *within { "; run more seeds" } else { "" };
+    (!missed.is_empty()).then(|| {
         format!(
-            "{name} is expected to fail with {names} within {within} seeds, but did not in \
-                 {runs} runs"
+            "{name} is expected to fail with {names} within {within} seeds, but did not in {runs} \
+             runs{hint}"
         )
     })
 }
@@ -355,9 +357,14 @@ fn failure_group(
 ) -> FailureGroup {
     group.sort_by_key(|finding| run_id(finding));
     let mut scenarios: BTreeMap<String, u64> = BTreeMap::new();
+    let mut violations: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut times: BTreeMap<u64, u64> = BTreeMap::new();
     for finding in &group {
         *scenarios.entry(finding.scenario.clone()).or_default() += 1;
+        violations
+            .entry(finding.scenario.clone())
+            .or_default()
+            .extend(finding.signatures().cloned());
         if let Some(t) = finding.t {
             *times.entry(t / NANOS_PER_BUCKET * FAILURE_TIME_BUCKET_MILLIS).or_default() += 1;
         }
@@ -371,6 +378,7 @@ fn failure_group(
         seeds: group.len() as u64,
         expected: is_expected,
         scenarios,
+        violations,
         first: run_id(group[0]),
         earliest: run_id(earliest),
         t: earliest.t,

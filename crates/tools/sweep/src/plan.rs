@@ -158,22 +158,44 @@ pub struct Expectations {
 }
 
 impl Expectations {
-    /// Returns `true` if the failure is expected by its scenario or is listed in the `--baseline`
-    /// file.
+    /// Returns `true` if the run failed, and each of its violations is allowed by its scenario or is
+    /// listed in the `--baseline` file.
     #[must_use]
     pub fn is_expected(&self, finding: &SeedFinding) -> bool {
-        let key = || (finding.scenario.clone(), finding.sig.clone());
-        self.scenarios.get(&finding.scenario).is_some_and(|expect| finding.is_expected(expect))
-            || finding.verdict == FindingVerdict::Fail && self.baseline.contains(&key())
+        finding.verdict == FindingVerdict::Fail && self.first_new_signature(finding).is_none()
+    }
+
+    fn first_new_signature<'a>(&self, finding: &'a SeedFinding) -> Option<&'a String> {
+        let expect = self.scenarios.get(&finding.scenario);
+        finding.signatures().find(|signature| {
+            !expect.is_some_and(|expect| expect.allows_signature(signature))
+                && !self.baseline.contains(&(finding.scenario.clone(), (*signature).clone()))
+        })
+    }
+
+    /// Names a failure after its first unexpected violation, so that a known violation earlier in
+    /// the run doesn't hide it.
+    #[must_use]
+    pub fn lead_with_unexpected(&self, mut finding: SeedFinding) -> SeedFinding {
+        if let Some(new) =
+            self.first_new_signature(&finding).filter(|new| **new != finding.sig).cloned()
+        {
+            finding.message = format!(
+                "this violation follows a known one, {}; to explain it, pass `--why {new}` to `inspect`",
+                finding.sig
+            );
+            finding.explanation.clear();
+            finding.also.retain(|other| *other != new);
+            finding.also.push(std::mem::replace(&mut finding.sig, new));
+        }
+        finding
     }
 
     /// Returns the failures in `record` that are not expected.
-    pub fn unexpected_findings<'a>(
-        &'a self,
-        record: &'a ChunkRecord,
-    ) -> impl Iterator<Item = &'a SeedFinding> {
+    pub fn unexpected_findings(&self, record: &ChunkRecord) -> impl Iterator<Item = SeedFinding> {
         let failed = record.findings.iter().filter(|found| found.verdict == FindingVerdict::Fail);
-        failed.filter(|found| !self.is_expected(found))
+        let unexpected = failed.filter(|found| !self.is_expected(found));
+        unexpected.map(|found| self.lead_with_unexpected(found.clone()))
     }
 }
 

@@ -11,7 +11,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use squall_scenario::SweepExpectation;
 use squall_system::Digest;
 use squall_trace::Histogram;
 
@@ -383,13 +382,9 @@ impl SeedFinding {
         }
     }
 
-    /// Returns `true` if any of the run's violations has a signature that `expect` allows. All
-    /// violations are considered, because one bug often trips several checks in an arbitrary order.
-    #[must_use]
-    pub fn is_expected(&self, expect: &SweepExpectation) -> bool {
-        let mut signatures = std::iter::once(&self.sig).chain(&self.also);
-        self.verdict == FindingVerdict::Fail
-            && signatures.any(|signature| expect.allows_signature(signature))
+    /// Returns the signatures of all of the run's violations.
+    pub fn signatures(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.sig).chain(&self.also).filter(|signature| !signature.is_empty())
     }
 }
 

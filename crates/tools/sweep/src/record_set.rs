@@ -80,8 +80,9 @@ impl<'a> RecordSet<'a> {
             return false;
         }
         for group in &earlier.signatures {
-            let scenarios = group.scenarios.keys();
-            self.baseline.extend(scenarios.map(|scenario| (scenario.clone(), group.sig.clone())));
+            for (scenario, signatures) in &group.violations {
+                self.baseline.extend(signatures.iter().map(|sig| (scenario.clone(), sig.clone())));
+            }
         }
         true
     }

@@ -68,7 +68,7 @@ impl StopCondition {
                 continue;
             }
             let failed = self.expectations.unexpected_findings(&record);
-            self.signatures.extend(failed.map(|found| found.sig.clone()));
+            self.signatures.extend(failed.map(|found| found.sig));
             let found = self.signatures.len() as u64;
             if self.signatures_max > 0 && found >= self.signatures_max {
                 self.cutoff = Some(self.prefix);

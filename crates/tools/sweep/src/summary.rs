@@ -1,6 +1,6 @@
 //! The summary of a sweep: the serializable data from which every report is rendered.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
@@ -36,7 +36,7 @@ pub(crate) const ALL_FAULTS_SKIPPED: &str = "faults/all-skipped";
 /// Every sweep-level failure signature, with its description.
 pub const WORKER_FAILURE_SIGNATURES: &[(&str, &str)] = &[
     (RecoveryBounds::FAILURE_SIGNATURE, "a recovery time exceeded the limit in `expect.recovery`"),
-    (MISSED, "no seed produced the failure named in `[expect]` within the seed limit"),
+    (MISSED, "no seed produced one of the failures in `expect.signatures`"),
     (NOT_REACHED, "a coverage point listed in `[require]` was not reached by any seed"),
     (ALL_FAULTS_SKIPPED, "the system supports none of the scenario's faults, so none was injected"),
     (
@@ -118,15 +118,15 @@ pub struct SweepSummary {
 pub enum SweepVerdict {
     /// The same seed produced two different runs.
     Nondeterminism,
-    /// A run failed unexpectedly, an expected failure didn't occur, or recovery was too slow.
+    /// A run failed unexpectedly, or recovery was too slow.
     Failure,
     /// Some planned seeds have no results, and there were no unexpected failures among the rest.
     Incomplete,
     /// Some runs were inconclusive.
     Unknown,
     /// No run failed unexpectedly, but the result can't be trusted. The sweep missed the known bug
-    /// in its self-test (canary) scenario, missed a required coverage point, or skipped all of a
-    /// scenario's faults.
+    /// in its self-test (canary) scenario, an expected failure or a required coverage point, couldn't
+    /// check a recovery bound, or skipped all of a scenario's faults.
     Vacuous,
     /// There were no seeds to run.
     Nothing,
@@ -166,6 +166,8 @@ pub struct FailureGroup {
     pub seeds: u64,
     /// The number of runs that failed with this signature, by scenario.
     pub scenarios: BTreeMap<String, u64>,
+    /// The signatures of all violations in these runs, by scenario.
+    pub violations: BTreeMap<String, BTreeSet<String>>,
     /// Whether this is a known failure, which the scenarios expect or the `--baseline` file lists.
     /// Known failures don't fail the sweep.
     pub expected: bool,
@@ -250,8 +252,7 @@ pub struct ScenarioSummary {
     /// The number of runs that failed with an expected signature.
     #[serde(default)]
     pub expected: u64,
-    /// An error message, set if the scenario's expected failure didn't occur within the allowed
-    /// number of seeds.
+    /// An error message, set if one of the scenario's expected failures didn't occur.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missed: Option<String>,
     /// The number of inconclusive runs.
@@ -316,11 +317,11 @@ pub struct ScenarioSummary {
 }
 
 impl ScenarioSummary {
-    /// Returns `true` if the scenario's expected failure didn't occur, or if a recovery time limit
-    /// was exceeded. These problems concern the scenario as a whole rather than a single run.
+    /// Returns `true` if one of the scenario's expected failures didn't occur, or if one of its
+    /// recovery bounds couldn't be checked.
     #[must_use]
-    pub fn has_scenario_failure(&self) -> bool {
-        self.missed.is_some() || !self.slow.is_empty()
+    pub fn has_unmet_expectation(&self) -> bool {
+        self.missed.is_some() || !self.unchecked.is_empty()
     }
 
     /// Returns `true` if the scenario has faults, but the system supports none of them.

@@ -115,13 +115,14 @@ fn write_canary(text: &mut String, summary: &SweepSummary) {
 }
 
 fn write_recovery(text: &mut String, summary: &SweepSummary) {
-    let Some(all) = RecoveryStats::from_summary(summary) else { return };
-    let (p50, p99, max) = (format_time(all.p50), format_time(all.p99), format_time(all.max));
-    let count = format_count(all.count, "recovery", "recoveries");
-    text.push_str(&format!("recovery  p50 {p50}  p99 {p99}  max {max}  ({count})\n"));
+    if let Some(all) = RecoveryStats::from_summary(summary) {
+        let (p50, p99, max) = (format_time(all.p50), format_time(all.p99), format_time(all.max));
+        let count = format_count(all.count, "recovery", "recoveries");
+        text.push_str(&format!("recovery  p50 {p50}  p99 {p99}  max {max}  ({count})\n"));
+    }
     for scenario in &summary.scenarios {
         for message in &scenario.unchecked {
-            write_line(text, "", &format!("{}: {message}", scenario.name));
+            write_line(text, "! bounds", &format!("{}: {message}", scenario.name));
         }
         for message in &scenario.slow {
             write_line(text, "!   slow", &format!("{}: {message}", scenario.name));

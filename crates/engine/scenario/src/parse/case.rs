@@ -233,7 +233,7 @@ struct Expectations {
 }
 
 fn expect(reader: &mut Reader, node: &Node) -> Option<Expectations> {
-    let table = reader.table(node, "`expect`", &["verdict", "sig", "checks", "recovery"]);
+    let table = reader.table(node, "`expect`", &["verdict", "sig", "also", "checks", "recovery"]);
     let checks = reader.optional(table, "checks", |r, n| r.nonempty_list(n, Reader::nonempty));
     let recovery_max = reader.optional(table, "recovery", |reader, node| {
         let bounds = reader.table(node, "a case's `recovery`", &["max"]);
@@ -241,16 +241,18 @@ fn expect(reader: &mut Reader, node: &Node) -> Option<Expectations> {
     });
     let verdicts = [("pass", false), ("fail", true)];
     let fails = reader.required(table, "verdict", |r, n| r.keyword(n, "verdict", &verdicts))?;
-    if let (Some(span), true) = (table.key_span("checks"), fails) {
-        reader.error(
-            "S014",
-            "`checks` requires `verdict = \"pass\"`",
-            span,
-            "the verdict is \"fail\"",
-        );
+    let (key, needed, actual) =
+        if fails { ("checks", "pass", "fail") } else { ("also", "fail", "pass") };
+    if let Some(span) = table.key_span(key) {
+        let message = format!("`{key}` requires `verdict = \"{needed}\"`");
+        reader.error("S014", message, span, format!("the verdict is \"{actual}\""));
     }
+    let also = reader.optional(table, "also", |r, n| r.nonempty_list(n, signature));
     let verdict = match fails {
-        true => ExpectedCaseVerdict::Fail { signature: reader.required(table, "sig", signature)? },
+        true => ExpectedCaseVerdict::Fail {
+            signature: reader.required(table, "sig", signature)?,
+            also: also.unwrap_or_default(),
+        },
         false => {
             ExpectedCaseVerdict::Pass { former_signature: reader.optional(table, "sig", signature) }
         }

@@ -41,7 +41,9 @@ fn every_scenario_has_expected_verdict() {
                     assert_eq!(report.verdict, Verdict::Pass, "{} seed {seed}", scenario.name);
                 }
             }
-            SweepExpectation::Fail { signatures, within } => fails(&scenario, signatures, *within),
+            SweepExpectation::Fail { signatures, within, .. } => {
+                fails(&scenario, signatures, *within)
+            }
         }
     }
 }

@@ -170,3 +170,53 @@ fn sweep_reports_faults_that_never_had_an_effect() {
         "{result:?}"
     );
 }
+
+/// Adds a second assertion to [`FAILING`], which is violated later in the run than the first.
+fn failing_twice() -> String {
+    FAILING
+        .replace("}]", ", before = '100ms' }, { eventually = 'k:node.crash', name = 'crashes' }]")
+}
+
+#[test]
+fn known_violation_does_not_hide_a_later_one() {
+    let tmp = with_trace("hidden");
+    let sweep = |flags: &str| run(&tmp, &format!("sweep failing.toml --seeds 0..1 {flags}"));
+    tmp.write("first.json", sweep("--format json").stdout);
+
+    tmp.write("failing.toml", failing_twice());
+    let result = sweep("--baseline first.json");
+    assert!(result.code == 100 && result.stdout.contains("too-few#crashes"), "{result:?}");
+    tmp.write("both.json", sweep("--format json").stdout);
+    assert_eq!(sweep("--baseline both.json").code, 0);
+
+    let expect = "--set expect.verdict=fail --set expect.signatures=assertion/too-few#halts";
+    assert_eq!(sweep(expect).code, 100);
+    assert_eq!(sweep(&format!("{expect} --set expect.also=assertion/*")).code, 0);
+
+    assert_eq!(run(&tmp, "run failing.toml --seed 1").code, 100);
+    let added = run(&tmp, "corpus add latest").stdout;
+    let case = added.split_whitespace().nth(1).unwrap();
+    assert_eq!(run(&tmp, "corpus verify").code, 0);
+    let text = fs::read_to_string(tmp.path(case)).unwrap();
+    tmp.write(case, text.replace("[\"assertion/too-few#crashes\"]", "[\"sut/*\"]"));
+    for command in ["corpus verify", "corpus update"] {
+        let result = run(&tmp, command);
+        assert!(result.code == 100 && result.stdout.contains("too-few#crashes"), "{result:?}");
+    }
+}
+
+#[test]
+fn unmet_expectation_does_not_pass() {
+    let tmp = with_trace("unmet");
+    let expect = "expect = { verdict = 'fail', signatures = ['assertion/*', 'sut/*'], within = 2 }";
+    tmp.write("failing.toml", format!("{FAILING}{expect}"));
+    for seeds in [1, 2] {
+        let result = run(&tmp, &format!("sweep failing.toml --seeds 0..{seeds}"));
+        assert!(result.code == 6 && result.stdout.contains("fail with sut/* within"), "{result:?}");
+    }
+    let case = "squall-case = '1.1'\ntitle = 'x'\nseed = 1\nscenario = 'passing.toml'\n\
+                expect = { verdict = 'fail', sig = 'sut/*' }";
+    tmp.write("fixed.case.toml", case);
+    assert_eq!(run(&tmp, "run fixed.case.toml").code, 6);
+    assert_eq!(run(&tmp, "run fixed.case.toml --seed 2").code, 0);
+}

@@ -70,7 +70,7 @@ fn expected_failures_pass_the_sweep() {
     let tmp = sweep_dir("expected");
     let expect = |signature: &str, within: u64| {
         format!(
-            "{WRONG}[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\nwithin = {within}\n"
+            "{WRONG}[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\nalso = ['durability/*', 'read-freshness/*']\nwithin = {within}\n"
         )
     };
     tmp.write("known.toml", expect("linearizable/*", 20));
@@ -305,7 +305,7 @@ fn recovery_bounds_are_enforced() {
     assert!(junit.contains("<testcase name=\"recovery\" classname=\"bounded\"/>"), "{junit}");
     tmp.write("few.toml", format!("{short}\n[expect]\nrecovery = {{ p99 = \"1ms\" }}\n"));
     let result = run(&tmp, "sweep few.toml --seeds 2 --seed 1");
-    assert_eq!(result.code, 0, "{result:?}");
+    assert_eq!(result.code, 6, "{result:?}");
     assert!(result.stdout.contains("few: p99 was not checked: "), "{result:?}");
 }
 

@@ -16,7 +16,7 @@ pub(crate) enum CaseOutcome {
     AsExpected,
     /// The case should have failed, but it passed or failed with a different signature.
     NotReproduced,
-    /// The case should have passed, but it failed.
+    /// The run has a violation that the case doesn't list.
     Failed,
     /// The case passed, but its run no longer reaches a required coverage point or exercises a
     /// required check.
@@ -112,23 +112,54 @@ pub(crate) fn has_drifted(case: &Case, report: &RunReport) -> bool {
     case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash)
 }
 
-/// Compares a verdict with the expected one. A run can have several violations, and any of them may
-/// match the expected signature.
+/// Compares a verdict with the expected one. A run can have several violations, so one of them must
+/// match the expected signature, and the case must list all of the others.
 pub(crate) fn compare_verdict(expect: &ExpectedCaseVerdict, verdict: &Verdict) -> CaseOutcome {
     match (expect, verdict) {
         (_, Verdict::Unknown(_)) => CaseOutcome::Unknown,
         (ExpectedCaseVerdict::Pass { .. }, Verdict::Pass) => CaseOutcome::AsExpected,
         (ExpectedCaseVerdict::Pass { .. }, Verdict::Fail(_)) => CaseOutcome::Failed,
-        (ExpectedCaseVerdict::Fail { signature }, Verdict::Fail(violations)) => {
-            let found =
-                |violation: &Violation| signature_matches(signature, &violation.signature());
-            if violations.iter().any(found) {
+        (ExpectedCaseVerdict::Fail { signature, .. }, Verdict::Fail(violations)) => {
+            if !violations.iter().any(|found| signature_matches(signature, &found.signature())) {
+                CaseOutcome::NotReproduced
+            } else if unlisted_signatures(expect, verdict).is_empty() {
                 CaseOutcome::AsExpected
             } else {
-                CaseOutcome::NotReproduced
+                CaseOutcome::Failed
             }
         }
         (ExpectedCaseVerdict::Fail { .. }, Verdict::Pass) => CaseOutcome::NotReproduced,
+    }
+}
+
+/// Returns the signatures of the violations that a case doesn't list.
+pub(crate) fn unlisted_signatures(expect: &ExpectedCaseVerdict, verdict: &Verdict) -> Vec<String> {
+    let Verdict::Fail(violations) = verdict else { return Vec::new() };
+    let is_listed = |found: &String| match expect {
+        ExpectedCaseVerdict::Pass { .. } => false,
+        ExpectedCaseVerdict::Fail { signature, also } => {
+            also.iter().chain([signature]).any(|pattern| signature_matches(pattern, found))
+        }
+    };
+    violations.iter().map(Violation::signature).filter(|found| !is_listed(found)).collect()
+}
+
+/// Adds the other violations of a run to a case that is expected to fail.
+pub(crate) fn list_other_violations(case: &mut Case, report: &RunReport) {
+    let unlisted = unlisted_signatures(&case.expect, &report.verdict);
+    if let ExpectedCaseVerdict::Fail { also, .. } = &mut case.expect {
+        also.extend(unlisted);
+    }
+}
+
+/// Describes the violations that make a case fail although it doesn't list them.
+pub(crate) fn describe_unlisted(case: &Case, report: &RunReport) -> String {
+    let unlisted = unlisted_signatures(&case.expect, &report.verdict).join(", ");
+    match case.expect {
+        ExpectedCaseVerdict::Pass { .. } => format!("expected pass, got {unlisted}"),
+        ExpectedCaseVerdict::Fail { .. } => {
+            format!("new violations, not in `expect.also`: {unlisted}")
+        }
     }
 }
 
@@ -153,7 +184,7 @@ pub(crate) fn title(message: &str) -> String {
 pub(crate) fn format_expectation(expect: &ExpectedCaseVerdict) -> String {
     match expect {
         ExpectedCaseVerdict::Pass { .. } => "pass".to_owned(),
-        ExpectedCaseVerdict::Fail { signature } => format!("fail {signature}"),
+        ExpectedCaseVerdict::Fail { signature, .. } => format!("fail {signature}"),
     }
 }
 
@@ -190,7 +221,10 @@ mod tests {
 
     #[test]
     fn verdict_is_compared_with_expectation() {
-        let fail = |signature: &str| ExpectedCaseVerdict::Fail { signature: signature.to_owned() };
+        let fail = |signature: &str| ExpectedCaseVerdict::Fail {
+            signature: signature.to_owned(),
+            also: vec!["linearizable/lost-update".to_owned()],
+        };
         let pass = ExpectedCaseVerdict::Pass { former_signature: None };
         let stale = fail("linearizable/stale-read");
         assert_eq!(
@@ -202,6 +236,7 @@ mod tests {
             CaseOutcome::AsExpected
         );
         assert_eq!(compare_verdict(&stale, &failure(&["lost-update"])), CaseOutcome::NotReproduced);
+        assert_eq!(compare_verdict(&stale, &failure(&["stale-read", "new"])), CaseOutcome::Failed);
         assert_eq!(compare_verdict(&stale, &Verdict::Pass), CaseOutcome::NotReproduced);
         assert_eq!(compare_verdict(&pass, &Verdict::Pass), CaseOutcome::AsExpected);
         assert_eq!(compare_verdict(&pass, &failure(&["stale-read"])), CaseOutcome::Failed);

@@ -18,7 +18,8 @@ pub(crate) const UNKNOWN: u8 = 5;
 /// The result is a pass, but it can't be trusted.
 ///
 /// For a sweep, this means that it missed the known bug that it runs as a self-test (the canary),
-/// or never reached a required coverage point. For a regression case, it means that the run no
+/// never reached a required coverage point, or didn't meet an expectation.
+/// For a regression case, it means that the run no
 /// longer reaches the required coverage points or checks.
 pub(crate) const VACUOUS: u8 = 6;
 /// A recorded failure no longer reproduces with the same signature, or a case's trace has changed.
@@ -60,7 +61,11 @@ pub(crate) const EXIT_CODES: &[ExitCodeInfo] = &[
     code(BAD_INPUT, &[], "invalid arguments or input file"),
     code(NOTHING_TO_RUN, &["NOTHING"], "there was nothing to run"),
     code(UNKNOWN, &["UNKNOWN"], "inconclusive: a limit was reached, or there was nothing to check"),
-    code(VACUOUS, &["VACUOUS"], "untrustworthy pass: missed a known bug or required coverage"),
+    code(
+        VACUOUS,
+        &["VACUOUS"],
+        "untrustworthy pass: missed a known bug, an expectation or coverage",
+    ),
     code(
         NOT_REPRODUCED,
         &["NO-REPRO", "DRIFTED"],

@@ -23,8 +23,8 @@ pub(crate) fn parse_override(text: &str) -> Result<(String, String), String> {
 /// A validated scenario, loaded from a scenario file, a case file or the built-in set.
 pub(crate) struct LoadedScenario {
     pub(crate) scenario: Scenario,
-    /// The case's seed, if the scenario came from a case.
-    pub(crate) seed: Option<u64>,
+    /// The case that the scenario came from, if any.
+    pub(crate) case: Option<Case>,
     pub(crate) is_built_in: bool,
 }
 
@@ -46,7 +46,11 @@ pub(crate) fn load_scenario_or_case(
     let ScenarioFile { file, bytes, is_built_in } = ScenarioFile::find(name)?;
     if squall_scenario::is_case_file(&file, &bytes) {
         let case = parse_case(&file, &bytes, overrides, color)?;
-        return Ok(LoadedScenario { scenario: case.scenario, seed: Some(case.seed), is_built_in });
+        return Ok(LoadedScenario {
+            scenario: case.scenario.clone(),
+            case: Some(case),
+            is_built_in,
+        });
     }
     let mut scenario = parse(&file, &bytes, overrides, color)?;
     if !registry::sut_for(&scenario).meets_built_in_expectations()
@@ -54,7 +58,7 @@ pub(crate) fn load_scenario_or_case(
     {
         built_in::relax_expectations(&mut scenario);
     }
-    Ok(LoadedScenario { scenario, seed: None, is_built_in })
+    Ok(LoadedScenario { scenario, case: None, is_built_in })
 }
 
 /// Parses a built-in scenario and applies `overrides` to it.
@@ -137,10 +141,11 @@ fn check_settings(
 /// Checks that every signature in `[expect]` and every check named in `[exempt]` exists. A
 /// misspelled name would otherwise be ignored silently.
 fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), CommandError> {
-    let expected: &[String] = match &scenario.expect {
-        SweepExpectation::Fail { signatures, .. } => signatures,
+    let expected: &[&[String]] = match &scenario.expect {
+        SweepExpectation::Fail { signatures, also, .. } => &[signatures, also],
         SweepExpectation::Pass => &[],
     };
+    let expected = expected.concat();
     let is_check = |name: &str| squall_simulator::all_checks().any(|(check, _)| check == name);
     let mut wrong = expected.iter().filter(|signature| !signatures::is_signature(signature));
     let wrong = wrong.next().or_else(|| scenario.exempt.keys().find(|name| !is_check(name)));

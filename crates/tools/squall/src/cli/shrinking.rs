@@ -204,7 +204,7 @@ fn load_failure(source: &Path, color: Color) -> Result<FailingRun, CommandError>
     let name = source.display().to_string();
     if find::is_case(source)? {
         let Case { title, expect, scenario, seed, .. } = find::load_case(source, &[], color)?;
-        let ExpectedCaseVerdict::Fail { signature } = expect else {
+        let ExpectedCaseVerdict::Fail { signature, .. } = expect else {
             return Err(CommandError::bad_input(format!(
                 "cannot use {name}: this command needs a failing run, but the case is \
                      expected to pass"
@@ -235,7 +235,7 @@ fn load_failure(source: &Path, color: Color) -> Result<FailingRun, CommandError>
 /// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
 /// has no recorded trace hash.
 fn candidate_case(title: &str, signature: &str, candidate: &ShrinkCandidate) -> Case {
-    let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned() };
+    let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned(), also: Vec::new() };
     let plan = squall_simulator::build_plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
     let recorded = case::origin(&candidate.scenario, 0, 0);
@@ -253,7 +253,8 @@ fn verified_case(
     let case = candidate_case(&failure.title, &failure.signature, &shrunk.best);
     let mut case = find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], color)?;
     let (outcome, report) = case::run(&case)?;
-    if outcome != CaseOutcome::AsExpected {
+    case::list_other_violations(&mut case, &report);
+    if !matches!(outcome, CaseOutcome::AsExpected | CaseOutcome::Failed) {
         let code = outcome.exit_code();
         let message = format!(
             "the shrunk case could not be verified: the result of rerunning it was `{}`",
@@ -302,7 +303,10 @@ fn save_other_failures(
             continue;
         }
         let title = format!("{signature}, found while shrinking {}", failure.signature);
-        write(&to, &candidate_case(&title, signature, candidate), &[])?;
+        let mut case = candidate_case(&title, signature, candidate);
+        let plan = squall_simulator::build_plan(&case.scenario, case.seed);
+        case::list_other_violations(&mut case, &registry::run(&plan, &mut |_| {}));
+        write(&to, &case, &[])?;
         written.push((signature.clone(), to));
     }
     Ok(written)

@@ -34,7 +34,8 @@ fn plan(scenarios: &[&str], seeds: Seeds, chunk: u64) -> SweepPlan {
     };
     let scenarios = scenarios.iter().map(|name| planned(name, SweepExpectation::Pass)).collect();
     let signatures = vec!["linearizable/*".to_owned()];
-    let canary = planned("canary", SweepExpectation::Fail { signatures, within: 9 });
+    let canary =
+        planned("canary", SweepExpectation::Fail { signatures, also: Vec::new(), within: 9 });
     SweepPlan::new(&program, scenarios, &[], seeds, Some(chunk), VerifyPolicy::Sample, canary)
         .expect("the plan is valid")
 }
@@ -330,7 +331,7 @@ fn failures_are_grouped_by_signature() {
 fn summarize_expecting(expected: &str, within: u64) -> SweepSummary {
     let whole = plan(&["b"], Seeds::Range { first: 0, end: 22 }, 5);
     let signatures = vec![expected.to_owned()];
-    let scenario = planned("b", SweepExpectation::Fail { signatures, within });
+    let scenario = planned("b", SweepExpectation::Fail { signatures, also: Vec::new(), within });
     let program = BinaryInfo {
         command: "squall".to_owned(),
         version: BuildInfo { squall: "1.2.3".to_owned(), ..BuildInfo::default() },
@@ -363,7 +364,7 @@ fn expected_failures_are_counted_separately() {
 }
 
 #[test]
-fn missing_expected_failure_fails_the_sweep() {
+fn missing_expected_failure_is_reported() {
     let missed = summarize_expecting("durability/acked-write-lost", 22);
     let message = missed
         .missed_expected_failures()
@@ -381,13 +382,8 @@ fn missing_expected_failure_fails_the_sweep() {
         "{missed:?}"
     );
     assert!(squall_sweep::render_junit(&missed, &["sut"]).contains("expected/missed"));
-    // With fewer runs than `within`, the failure isn't reported as missed.
-    assert!(
-        summarize_expecting("durability/acked-write-lost", 23)
-            .missed_expected_failures()
-            .next()
-            .is_none()
-    );
+    let early = summarize_expecting("durability/acked-write-lost", 23);
+    assert!(early.missed_expected_failures().any(|(_, text)| text.ends_with("run more seeds")));
 }
 
 #[test]

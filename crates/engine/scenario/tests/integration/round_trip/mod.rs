@@ -222,8 +222,13 @@ fn end() -> impl Strategy<Value = (Limits, SweepExpectation)> {
     );
     let expect = prop_oneof![
         Just(SweepExpectation::Pass),
-        (vec("[a-z-]{1,9}/([a-z-]{1,9}|\\*)", 1..3), 1..=INT_MAX)
-            .prop_map(|(signatures, within)| SweepExpectation::Fail { signatures, within }),
+        (vec("[a-z-]{1,9}/([a-z-]{1,9}|\\*)", 1..3), 1..=INT_MAX).prop_map(
+            |(signatures, within)| SweepExpectation::Fail {
+                also: signatures[1..].to_vec(),
+                signatures,
+                within
+            }
+        ),
     ];
     (limits, expect).boxed()
 }

@@ -159,7 +159,7 @@ pub(crate) fn add(
         false => case_from_trace(args, &source)?,
     };
     let (outcome, report) = round_trip(&case, color)?;
-    if let (ExpectedCaseVerdict::Fail { signature }, CaseOutcome::NotReproduced) =
+    if let (ExpectedCaseVerdict::Fail { signature, .. }, CaseOutcome::NotReproduced) =
         (&case.expect, outcome)
     {
         let now = case::verdict_label(&report);
@@ -242,7 +242,8 @@ fn case_from_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandErr
     let run = (seed, plan.faults.as_slice());
     let report = registry::run(&plan, &mut |_| {});
     let recorded = case::origin(&plan.scenario, report.hash, report.events);
-    let case = Case::from_run(title, expect, &plan.scenario, run, recorded);
+    let mut case = Case::from_run(title, expect, &plan.scenario, run, recorded);
+    case::list_other_violations(&mut case, &report);
     Ok(case)
 }
 
@@ -262,6 +263,7 @@ fn case_from_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Cas
     }
     let report =
         registry::run(&squall_simulator::build_plan(&case.scenario, case.seed), &mut |_| {});
+    case::list_other_violations(&mut case, &report);
     case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));
     Ok(case)
 }
@@ -274,7 +276,7 @@ fn expectation(
         (Some(ExpectedVerdict::Pass), was) | (None, was @ None) => {
             Ok(ExpectedCaseVerdict::Pass { former_signature: was })
         }
-        (_, Some(signature)) => Ok(ExpectedCaseVerdict::Fail { signature }),
+        (_, Some(signature)) => Ok(ExpectedCaseVerdict::Fail { signature, also: Vec::new() }),
         (Some(ExpectedVerdict::Fail), None) => Err(CommandError::bad_input(
             "cannot use --expect fail: the run did not fail, so it has no signature",
         )),
@@ -469,6 +471,7 @@ fn describe(case: &Case, outcome: CaseOutcome, report: &RunReport) -> String {
         (CaseOutcome::Nondeterministic, _) => {
             format!("expected {expect}, but the events differ between runs")
         }
+        (CaseOutcome::Failed, _) => case::describe_unlisted(case, report),
         (CaseOutcome::NotReached, _) => {
             let unreached = case::unreached_guards(case, report).join(", ");
             format!("the case passes, but no longer reaches {unreached}")

@@ -74,9 +74,13 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
         &[lookup::path_of(&args.scenario).as_deref()],
     )?;
     let overrides = args.overrides.to_pairs();
-    let LoadedScenario { scenario, seed: own, .. } =
+    let LoadedScenario { scenario, case, .. } =
         find::load_scenario_or_case(&args.scenario, &overrides, color)?;
-    let seed = args.seed.seed.or(own.map(Seed::from_case)).unwrap_or_else(Seed::random);
+    let seed = args
+        .seed
+        .seed
+        .or(case.as_ref().map(|case| Seed::from_case(case.seed)))
+        .unwrap_or_else(Seed::random);
     let plan = squall_simulator::build_plan(&scenario, seed.value);
     let mut run = registry::run;
     let plan = squall_simulator::crash_test::limit_plan_operations(

@@ -227,7 +227,7 @@ fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: boo
         }
         (
             CaseOutcome::AsExpected | CaseOutcome::Drifted,
-            ExpectedCaseVerdict::Fail { signature },
+            ExpectedCaseVerdict::Fail { signature, .. },
         ) => ("FAIL", Style::Failure, format!("{signature}  as expected, {same}")),
         (CaseOutcome::NotReproduced, _) => {
             let text =
@@ -235,7 +235,7 @@ fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: boo
             ("NO-REPRO", Style::Warning, format!("{text}\n          {same}"))
         }
         (CaseOutcome::Failed, _) => {
-            ("FAIL", Style::Failure, format!("{now}  expected pass, {same}"))
+            ("FAIL", Style::Failure, format!("{}; {same}", case::describe_unlisted(case, report)))
         }
         (CaseOutcome::NotReached, _) => {
             let unreached = case::unreached_guards(case, report).join(", ");

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
-use squall_scenario::Plan;
+use squall_scenario::{Case, ExpectedCaseVerdict, Plan};
 use squall_simulator::RunReport;
 use squall_trace::{TraceHeader, Verdict};
 
@@ -21,7 +21,9 @@ use crate::cli::logs::{self, LogArgs};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::record::{self, TraceDifference};
 use crate::cli::seed::Seed;
-use crate::cli::{destination, dry_run, exit, find, format, html, registry, rerun, shrinking};
+use crate::cli::{
+    case, destination, dry_run, exit, find, format, html, registry, rerun, shrinking,
+};
 use crate::explanation::run_and_explain;
 use crate::lookup;
 use result::{RunResult, Verification};
@@ -76,9 +78,13 @@ impl RunArgs {
 pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     args.log.activate()?;
     let overrides = args.overrides();
-    let LoadedScenario { scenario, seed: own, is_built_in } =
+    let LoadedScenario { scenario, case, is_built_in } =
         find::load_scenario_or_case(&args.scenario, &overrides, color)?;
-    let seed = args.seed.seed.or(own.map(Seed::from_case)).unwrap_or_else(Seed::random);
+    let seed = args
+        .seed
+        .seed
+        .or(case.as_ref().map(|case| Seed::from_case(case.seed)))
+        .unwrap_or_else(Seed::random);
     let plan = squall_simulator::build_plan(&scenario, seed.value);
     // Build the header lazily: it is large for a long run, and a passing run doesn't need it.
     let header = LazyCell::new(|| record::trace_header(&plan, &overrides));
@@ -120,11 +126,13 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
             });
         }
     }
+    let saved = case.filter(|case| overrides.is_empty() && case.seed == plan.seed);
     let result = RunResult {
         plan: &plan,
         overrides: &overrides,
         reproduce: registry::reproduce_command(&args.scenario, plan.seed, &overrides),
         report: &report,
+        unmet: unmet_expectation(&plan, saved.as_ref(), &report),
         explanation,
         verified,
         trace,
@@ -143,6 +151,25 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         }
     }
     Ok(result.exit_code())
+}
+
+/// Returns a message if a passing run missed, or couldn't evaluate, an expectation that applies to a
+/// single run. `case` is the case that the run repeats without changes, if any.
+fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Option<String> {
+    let unreached = case.map(|case| case::unreached_guards(case, report)).unwrap_or_default();
+    if report.verdict != Verdict::Pass {
+        None
+    } else if let Some(ExpectedCaseVerdict::Fail { signature, .. }) = case.map(|case| &case.expect)
+    {
+        Some(format!("the case is expected to fail with {signature}"))
+    } else if !unreached.is_empty() {
+        Some(format!("the case no longer reaches {}", unreached.join(", ")))
+    } else {
+        let is_untimed = report.exercised.contains(&("recovery", false));
+        (is_untimed && plan.scenario.recovery.max.is_some()).then(|| {
+            "`expect.recovery.max` was not checked, because a recovery was not timed".to_owned()
+        })
+    }
 }
 
 /// Performs the initial run, and writes its trace if `--trace` was given.

@@ -55,6 +55,8 @@ pub(crate) struct RunResult<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) overrides: &'a [(String, String)],
     pub(crate) report: &'a RunReport,
+    /// The expectation that a passing run missed, if any.
+    pub(crate) unmet: Option<String>,
     /// The cause of the first violation, split into lines. Empty unless the run failed.
     pub(crate) explanation: Vec<String>,
     pub(crate) verified: Verification,
@@ -71,22 +73,28 @@ impl RunResult<'_> {
     pub(crate) fn exit_code(&self) -> u8 {
         match &self.verified {
             Verification::Diverged(_) => exit::NONDETERMINISM,
+            _ if self.unmet.is_some() => exit::VACUOUS,
             _ => exit::for_verdict(&self.report.verdict),
         }
     }
 
-    /// Returns whether the run failed with a signature that the scenario's `[expect]` table allows.
+    /// Returns whether the run failed, and the scenario's `[expect]` table allows every violation.
     pub(crate) fn is_expected(&self) -> bool {
         let Verdict::Fail(found) = &self.report.verdict else { return false };
         found
             .iter()
-            .any(|violation| self.plan.scenario.expect.allows_signature(&violation.signature()))
+            .all(|violation| self.plan.scenario.expect.allows_signature(&violation.signature()))
     }
 
     /// Formats the result as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
         if let Verification::Diverged(difference) = &self.verified {
             return difference.to_text(color) + &self.format_next_steps();
+        }
+        if let Some(unmet) = &self.unmet {
+            let label = output::label("VACUOUS", output::Style::Warning, color);
+            let text = wrap_text(&format!("the run passed, but {unmet}"), TEXT_COLUMN, TEXT_COLUMN);
+            return format!("{label}  {text}\n{}", self.format_next_steps());
         }
         match &self.report.verdict {
             Verdict::Pass => self.format_pass(color),
@@ -356,7 +364,7 @@ impl RunResult<'_> {
     pub(crate) fn to_json(&self) -> Value {
         let (report, scenario) = (self.report, &self.plan.scenario);
         let (violations, reason) = match &report.verdict {
-            Verdict::Pass => (&[][..], None),
+            Verdict::Pass => (&[][..], self.unmet.as_ref()),
             Verdict::Fail(violations) => (&violations[..], None),
             Verdict::Unknown(why) => (&[][..], Some(why)),
         };

@@ -85,7 +85,7 @@ impl SweepProgress {
         }
         self.done += record.footer.run;
         for finding in &record.findings {
-            self.report_finding(finding);
+            self.report_finding(&self.expectations.lead_with_unexpected(finding.clone()));
         }
     }
 
@@ -94,7 +94,7 @@ impl SweepProgress {
     pub(crate) fn count_resumed_failures(&mut self, record: &ChunkRecord) {
         for finding in self.expectations.unexpected_findings(record) {
             self.failing += 1;
-            *self.signatures.entry(finding.sig.clone()).or_default() += 1;
+            *self.signatures.entry(finding.sig).or_default() += 1;
         }
     }
 
