@@ -61,7 +61,7 @@ pub struct TraceHeader {
 }
 
 impl TraceHeader {
-    /// Returns the run ID, a hash of the run's inputs written as 12 hex digits. The ID doesn't
+    /// Returns the input hash, a hash of the run's inputs written as 12 hex digits. It doesn't
     /// depend on the build.
     #[must_use]
     pub fn run_id(&self) -> String {
@@ -129,7 +129,7 @@ impl TraceHeader {
         });
     }
 
-    /// Parses a header and verifies its run ID.
+    /// Parses a header and verifies its input hash.
     pub(crate) fn parse(line: JsonFields<'_>) -> Result<TraceHeader, String> {
         let object = |key: &str| {
             let value = line.require(key)?;
@@ -191,7 +191,7 @@ fn run_id_of(inputs: &str) -> String {
     format_hash(Digest::new().add_bytes(inputs.as_bytes()).finish())
 }
 
-/// Checks that the run ID matches the inputs in the header.
+/// Checks that the input hash matches the inputs in the header.
 ///
 /// This hashes the JSON as it was written, not a parsed scenario, so old traces stay valid when
 /// scenarios gain new options.
@@ -209,6 +209,6 @@ fn verify_run_id(line: JsonFields<'_>) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "the header is corrupt: its run ID is {expected}, but its contents hash to {found}"
+        "the header is corrupt: its input hash is {expected}, but its contents hash to {found}"
     ))
 }

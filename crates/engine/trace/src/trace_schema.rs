@@ -152,7 +152,7 @@ fn header() -> Value {
             "version",
             "The format version, as `major.minor`. Readers accept newer minor versions.",
         ),
-        field("run", "run", "The run ID, which is a hash of the run's inputs."),
+        field("run", "run", "The input hash, which is a hash of the run's inputs."),
         field("name", "text", "The name of the scenario."),
         field("scenario", "object", "The scenario, with any command-line overrides applied."),
         field("seed", "number", "The seed from which all random choices are derived."),

@@ -106,7 +106,7 @@ fn golden_trace_must_replay_exactly() {
     tmp.run(&["run", "steady", "--seed", "1", "--trace", "traces/golden/good.jsonl"]);
     assert_eq!(tmp.run(&["corpus", "verify"]).code, 0);
     // Simulate a build that produces different events. The footer's hash protects the events, so
-    // change the seed instead, and update the run ID to match.
+    // change the seed instead, and update the input hash to match.
     let text =
         fs::read_to_string(tmp.path("traces/golden/good.jsonl")).expect("cannot read the trace");
     let other = text.replacen("\"seed\":1,", "\"seed\":2,", 1);
@@ -114,7 +114,7 @@ fn golden_trace_must_replay_exactly() {
     let refused = tmp.run(&["corpus", "verify"]);
     assert_eq!(refused.code, 2, "{refused:?}");
     let after = |text: &str| &refused.stderr.split_once(text).expect(text).1[..12];
-    tmp.write("traces/golden/good.jsonl", other.replacen(after("ID is "), after("hash to "), 1));
+    tmp.write("traces/golden/good.jsonl", other.replacen(after("hash is "), after("hash to "), 1));
     let differs = tmp.run(&["corpus", "verify"]);
     assert_eq!(differs.code, 8, "{differs:?}");
     assert!(differs.stdout.contains("NONDET"), "{differs:?}");

@@ -220,3 +220,29 @@ fn unmet_expectation_does_not_pass() {
     assert_eq!(run(&tmp, "run fixed.case.toml").code, 6);
     assert_eq!(run(&tmp, "run fixed.case.toml --seed 2").code, 0);
 }
+
+#[test]
+fn latest_follows_shrinking_and_warns_after_a_pass() {
+    let tmp = with_trace("latest-shrunk");
+    let failing = "run failing.toml --seed 7";
+    let is_case = || run(&tmp, "replay latest").stdout.contains("as expected");
+    assert_eq!(run(&tmp, failing).code, 100);
+    for shrink in ["shrink latest", "shrink latest -o small.toml", "shrink latest -o small.toml"] {
+        assert_eq!(run(&tmp, shrink).code, 0);
+        assert!(is_case(), "{shrink}");
+    }
+    let added = run(&tmp, "corpus add latest").stdout;
+    let case = fs::read_to_string(tmp.path(added.split_whitespace().nth(1).unwrap())).unwrap();
+    assert!(case.contains("stop-on-violation = true"), "{case}");
+    assert_eq!(run(&tmp, "export latest --to history").code, 0);
+
+    let id =
+        run(&tmp, &format!("{failing} --format json")).json()["hash"].as_str().unwrap().to_owned();
+    assert!(!is_case());
+    for (digits, code) in [(1, 2), (5, 2), (6, 100), (12, 100)] {
+        assert_eq!(run(&tmp, &format!("replay {}", &id[..digits])).code, code, "{digits}");
+    }
+    assert!(!run(&tmp, "report latest").stderr.contains("earlier run"));
+    assert_eq!(run(&tmp, "run passing.toml --seed 1").code, 0);
+    assert!(run(&tmp, "report latest").stderr.contains("earlier run"));
+}

@@ -306,3 +306,18 @@ fn quoted_code_matches_the_example_applications() {
         }
     }
 }
+
+#[test]
+fn tutorial_skips_no_command_and_no_output() {
+    let page = Page::read(Path::new("crates/book/src/tutorial.md"));
+    for (language, range) in &page.blocks {
+        let block = &page.text[range.clone()];
+        // The nightly suite runs the installation command, which builds the binary under test.
+        let is_checked = language == "console" && !block.contains(WILDCARD);
+        assert!(
+            is_checked || block.starts_with("cargo install "),
+            "{}",
+            page.location(range.start)
+        );
+    }
+}

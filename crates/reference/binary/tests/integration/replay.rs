@@ -22,7 +22,7 @@ fn failure_replays_from_trace_alone() {
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .collect();
     assert_eq!(runs.len(), 1, "{failed:?}");
-    for target in [&runs[0], &runs[0][..3], &format!(".squall/runs/{}", runs[0])] {
+    for target in [&runs[0], &runs[0][..6], &format!(".squall/runs/{}", runs[0])] {
         let result = tmp.run(&["replay", target, "--format", "json"]);
         assert_eq!(result.code, 100, "{result:?}");
         assert_eq!(result.json()["same"], true);
@@ -41,7 +41,7 @@ fn passing_trace_replays_with_or_without_compression() {
     }
 }
 
-/// Copies a trace to `forged.jsonl` with one replacement in its header, and updates the run ID to
+/// Copies a trace to `forged.jsonl` with one replacement in its header, and updates the input hash to
 /// match.
 fn forge(tmp: &TestDir, trace: &str, from: &str, to: &str) {
     let text = fs::read_to_string(tmp.path(trace)).expect("cannot read the trace");
@@ -51,7 +51,7 @@ fn forge(tmp: &TestDir, trace: &str, from: &str, to: &str) {
     let refused = tmp.run(&["replay", "forged.jsonl"]);
     assert_eq!(refused.code, 2, "{refused:?}");
     let after = |text: &str| &refused.stderr.split_once(text).expect(text).1[..12];
-    tmp.write("forged.jsonl", text.replacen(after("ID is "), after("hash to "), 1));
+    tmp.write("forged.jsonl", text.replacen(after("hash is "), after("hash to "), 1));
 }
 
 #[test]

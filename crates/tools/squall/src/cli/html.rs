@@ -10,7 +10,7 @@ use squall_system::diagnostics::LogFilter;
 use squall_trace::{LoadedTrace, TraceHeader};
 
 use crate::cli::output::{Color, CommandError};
-use crate::cli::{destination, find, format, logs, record, registry, saved_runs};
+use crate::cli::{destination, find, format, logs, registry, saved_runs, traces};
 use crate::recording::MAX_BUFFERED_EVENTS;
 pub(crate) use crate::recording::REPORT_FILE as PAGE;
 
@@ -89,7 +89,7 @@ pub(crate) fn from_case(
     bytes: &[u8],
     color: Color,
 ) -> Result<ReportInput, CommandError> {
-    let trace = run_case(&path.display().to_string(), bytes, color)?;
+    let trace = traces::record_case(&path.display().to_string(), bytes, color)?;
     let commands =
         SuggestedCommands { reproduce: command("run", path), inspect: command("inspect", path) };
     Ok(ReportInput::from_trace(recording(&*trace, path)?, commands))
@@ -102,15 +102,4 @@ fn recording(input: impl Read, path: &Path) -> Result<LoadedTrace, CommandError>
 
 fn command(name: &str, path: &Path) -> String {
     format!("{} {name} {}", registry::command_name(), format::quote_path(path))
-}
-
-/// Runs a case and returns its serialized trace.
-fn run_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<u8>, CommandError> {
-    let case = find::parse_case(name, bytes, &[], color)?;
-    let plan = squall_simulator::build_plan(&case.scenario, case.seed);
-    let header = record::trace_header(&plan, &[]);
-    let traced = record::run_traced(&plan, &header, Vec::new());
-    let (_, trace) = traced
-        .map_err(|error| CommandError::environment(format!("cannot record the trace: {error}")))?;
-    Ok(trace)
 }

@@ -111,6 +111,7 @@ pub(crate) fn save_trace(
         return Err(CommandError::new(exit::NONDETERMINISM, message));
     }
     written?;
+    saved_runs::set_latest(saved_runs::Latest::Run);
     saved_runs::remove_old();
     Ok(path)
 }

@@ -104,8 +104,8 @@ pub(crate) fn copy(file: &Path, directory: &Path) -> Result<PathBuf, CommandErro
     Ok(target)
 }
 
-/// Resolves a file, a run directory, a run ID prefix or `latest` to a file path. Fails if nothing
-/// matches or the prefix is ambiguous.
+/// Resolves a file, a run directory, a run ID or `latest` to a file path. `latest` is the most
+/// recently saved run, or the case that it has since been shrunk to.
 pub(crate) fn resolve(target: &str) -> Result<PathBuf, CommandError> {
     let path = Path::new(target);
     if path.is_file() {
@@ -119,29 +119,74 @@ pub(crate) fn resolve(target: &str) -> Result<PathBuf, CommandError> {
             ))
         });
     }
-    let runs = all_saved_runs();
-    if target == "latest" {
-        let latest = runs.into_iter().max_by_key(|(_, path)| modified(path));
-        return latest
-            .map(|(_, path)| path)
-            .ok_or_else(|| CommandError::bad_input(format!("no saved runs found in {DIRECTORY}")));
+    if target == LATEST {
+        let trace = latest_trace()?;
+        let is_current = modified(Path::new(LATEST_FILE)) >= modified(&trace);
+        return Ok(match fs::read_to_string(LATEST_FILE).ok().filter(|_| is_current) {
+            Some(case) if Path::new(&case).is_file() => case.into(),
+            Some(case) if case.is_empty() => {
+                output::eprint_line(&format!(
+                    "warning: the last run saved no failure, so `latest` is an earlier run: {}",
+                    trace.display()
+                ));
+                trace
+            }
+            _ => trace,
+        });
     }
-    let found: Vec<&(String, PathBuf)> =
-        runs.iter().filter(|(id, _)| !target.is_empty() && id.starts_with(target)).collect();
-    match found.as_slice() {
-        [(_, path)] => Ok(path.clone()),
-        [] => Err(CommandError::bad_input(format!(
-            "cannot find `{target}`: it is not a file, a run directory or a run ID in \
-                 {DIRECTORY}"
-        ))),
-        several => {
-            let ids: Vec<&str> = several.iter().map(|(id, _)| id.as_str()).collect();
-            Err(CommandError::bad_input(format!(
-                "run ID `{target}` is ambiguous: it matches {}",
-                ids.join(", ")
-            )))
-        }
-    }
+    // A shorter prefix is easily mistaken for a seed, and a longer one is the displayed run hash.
+    let found = all_saved_runs().into_iter().find(|(id, _)| target.starts_with(id));
+    found
+        .filter(|_| target.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        .map(|(_, path)| path)
+        .ok_or_else(|| {
+            let hint = match target.parse::<u64>() {
+                Ok(seed) => format!("; to rerun a seed, use `run SCENARIO --seed {seed}`"),
+                Err(_) => String::new(),
+            };
+            CommandError::bad_input(format!(
+                "cannot find `{target}`: it is not a file, a run directory or a run ID in \
+             {DIRECTORY}{hint}"
+            ))
+        })
+}
+
+/// Like [`resolve`], except that `latest` is always the original run and not its shrunk case.
+pub(crate) fn resolve_unshrunk(target: &str) -> Result<PathBuf, CommandError> {
+    let path = resolve(target)?;
+    if target == LATEST && path != Path::new(LATEST) { latest_trace() } else { Ok(path) }
+}
+
+fn latest_trace() -> Result<PathBuf, CommandError> {
+    let traces = all_saved_runs().into_iter().map(|(_, path)| path);
+    let latest = traces.max_by_key(|path| modified(path));
+    latest.ok_or_else(|| CommandError::bad_input(format!("no saved runs found in {DIRECTORY}")))
+}
+
+const LATEST: &str = "latest";
+
+/// The file that records what has happened since the most recent run was saved. It holds the path
+/// of a shrunk case, or nothing if a later run saved no failure.
+const LATEST_FILE: &str = ".squall/runs/latest";
+
+/// The result of a command, as far as it affects the meaning of `latest`.
+#[derive(Clone, Copy)]
+pub(crate) enum Latest<'a> {
+    /// A run that was saved in the runs directory.
+    Run,
+    /// A shrunk case at this path.
+    Case(&'a Path),
+    /// A run or sweep that saved no failure.
+    Unsaved,
+}
+
+/// Records the result of the current command. Does nothing unless the runs directory exists.
+pub(crate) fn set_latest(latest: Latest<'_>) {
+    let _ = match latest {
+        Latest::Run => fs::remove_file(LATEST_FILE),
+        Latest::Case(path) => fs::write(LATEST_FILE, path.to_string_lossy().as_bytes()),
+        Latest::Unsaved => fs::write(LATEST_FILE, ""),
+    };
 }
 
 /// The number of most recent runs to retain.

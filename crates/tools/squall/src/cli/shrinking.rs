@@ -154,6 +154,9 @@ pub(crate) fn shrink_and_save(
     let case = verified_case(&failure, &shrunk, color)?;
     let text = write(&path, &case, &shrunk.timing_notes)?;
     let page = is_file.then(|| html::save_for_case(&path, &text, source, color)).flatten();
+    if is_file {
+        saved_runs::set_latest(saved_runs::Latest::Case(&path));
+    }
     let sibling = if is_file { &path } else { source };
     let other_failures = save_other_failures(&failure, &shrunk, sibling, source)?;
     Ok(ShrinkOutput {

@@ -173,3 +173,28 @@ pub(crate) fn read_with_logs(
     }
     Ok((trace.events, trace.logs))
 }
+
+/// Runs a case and returns its serialized trace.
+pub(crate) fn record_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<u8>, CommandError> {
+    let case = find::parse_case(name, bytes, &[], color)?;
+    let plan = squall_simulator::build_plan(&case.scenario, case.seed);
+    let header = record::trace_header(&plan, &[]);
+    let traced = record::run_traced(&plan, &header, Vec::new());
+    let (_, trace) = traced
+        .map_err(|error| CommandError::environment(format!("cannot record the trace: {error}")))?;
+    Ok(trace)
+}
+
+/// Returns the contents of a file, or, if it is a case, the trace of its run.
+pub(crate) fn expand_case(
+    path: &Path,
+    bytes: Vec<u8>,
+    color: Color,
+) -> Result<Vec<u8>, CommandError> {
+    let name = path.display().to_string();
+    if squall_scenario::is_case_file(&name, &bytes) {
+        record_case(&name, &bytes, color)
+    } else {
+        Ok(bytes)
+    }
+}

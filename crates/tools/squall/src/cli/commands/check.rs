@@ -16,12 +16,12 @@ use crate::cli::args::OutputArgs;
 use crate::cli::output::{Color, CommandError, Format, Style};
 
 use crate::cli::history::{CheckResult, HistoryArgs};
-use crate::cli::{format, history, output, record};
+use crate::cli::{format, history, output, record, traces};
 
 /// Arguments of `squall check`.
 #[derive(Debug, Args)]
 pub(crate) struct CheckArgs {
-    /// A history or trace file, a run directory, a run ID prefix, `latest`, or `-` for stdin.
+    /// A history, trace or case file, a run directory, a run ID, `latest`, or `-` for stdin.
     #[arg(value_name = "FILE")]
     pub(crate) target: String,
     #[command(flatten)]
@@ -33,6 +33,7 @@ pub(crate) struct CheckArgs {
 /// Runs `squall check` and returns its exit code.
 pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> {
     let (path, bytes) = history::read_within(&args.target, &args.history)?;
+    let bytes = traces::expand_case(&path, bytes, color)?;
     let found =
         history::parse(&path, &bytes, &args.history.hints(), args.history.effort.input_limit())?;
     let started = Instant::now();

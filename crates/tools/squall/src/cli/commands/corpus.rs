@@ -135,7 +135,7 @@ pub(crate) enum ExpectedVerdict {
 /// Arguments of `squall corpus add`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct CorpusAddArgs {
-    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
+    /// A trace or case file, a run directory, a run ID, or `latest`.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
     /// The expected verdict. Defaults to the recorded one.

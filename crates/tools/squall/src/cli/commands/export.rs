@@ -14,7 +14,7 @@ use crate::cli::{destination, exit, format, history, output, saved_runs, traces}
 /// Arguments of `squall export`.
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
-    /// A trace or history file, a run directory, a run ID prefix, `latest`, or `-` for stdin.
+    /// A history, trace or case file, a run directory, a run ID, `latest`, or `-` for stdin.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
     /// The output format.
@@ -61,6 +61,7 @@ fn export_history(
     color: Color,
 ) -> Result<u8, CommandError> {
     let (path, bytes) = history::read(&args.target)?;
+    let bytes = traces::expand_case(&path, bytes, color)?;
     let hints = FormatHints { format: args.from, ..FormatHints::default() };
     let found = history::parse(&path, &bytes, &hints, u64::MAX)?;
     let count =

@@ -15,7 +15,7 @@ use crate::cli::{exit, logs, registry, saved_runs, traces};
 /// Arguments of `squall inspect`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct InspectArgs {
-    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
+    /// A trace or case file, a run directory, a run ID, or `latest`.
     #[arg(value_name = "TARGET", required_unless_present = "why")]
     pub(crate) target: Option<String>,
     /// An event filter, such as 'k:raft node:n1 t:1s..2s'. Defaults to all events.

@@ -30,7 +30,7 @@ use crate::cli::{case, exit, find, format, output, record, registry, saved_runs,
 /// Arguments of `squall replay`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ReplayArgs {
-    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
+    /// A trace or case file, a run directory, a run ID, or `latest`.
     #[arg(value_name = "TARGET")]
     target: String,
     /// Under gdb or lldb, stop just before a node handles or produces the event with this number.

@@ -16,7 +16,7 @@ use crate::cli::{destination, exit, html, logs, record, saved_runs};
 /// Arguments of `squall report`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ReportArgs {
-    /// A trace, case or history file, a run directory, a run ID prefix, or `latest`.
+    /// A trace, case or history file, a run directory, a run ID, or `latest`.
     #[arg(value_name = "TARGET")]
     target: String,
     /// The output file, or `-` for stdout. Defaults to report.html, which is written next to the trace for a run in

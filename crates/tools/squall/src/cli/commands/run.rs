@@ -22,7 +22,7 @@ use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::record::{self, TraceDifference};
 use crate::cli::seed::Seed;
 use crate::cli::{
-    case, destination, dry_run, exit, find, format, html, registry, rerun, shrinking,
+    case, destination, dry_run, exit, find, format, html, registry, rerun, saved_runs, shrinking,
 };
 use crate::explanation::run_and_explain;
 use crate::lookup;
@@ -101,6 +101,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     }
     let started = Instant::now();
     let (report, mut trace) = logs::printing(|| first_run(args, &plan, &header))?;
+    saved_runs::set_latest(saved_runs::Latest::Unsaved);
     let wall = started.elapsed();
     logs::print_backtrace(&report);
     let (mut verified, mut page, mut explanation) = (Verification::Skipped, None, Vec::new());

@@ -14,7 +14,7 @@ use crate::cli::{destination, exit, output, saved_runs, shrinking};
 /// Arguments of `squall shrink`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ShrinkArgs {
-    /// A trace or case file, a run directory, a run ID prefix, or `latest`.
+    /// A trace or case file, a run directory, a run ID, or `latest`.
     #[arg(value_name = "TARGET")]
     pub(crate) target: String,
     /// The output case file, or `-` for stdout. Defaults to shrunk.case.toml next to the trace.
@@ -32,7 +32,7 @@ pub(crate) struct ShrinkArgs {
 /// Runs `squall shrink` and returns its exit code.
 pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
-    let source = saved_runs::resolve(&args.target)?;
+    let source = saved_runs::resolve_unshrunk(&args.target)?;
     let path = args.out.clone().unwrap_or_else(|| default_output_path(&source));
     destination::prepare_output_path(&[Some(&path)], &[Some(&source)])?;
     let quiet = args.output.quiet;

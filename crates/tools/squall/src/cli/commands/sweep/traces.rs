@@ -11,7 +11,7 @@ use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
 
 use super::store::ResultsDir;
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{format, html, record, shrinking};
+use crate::cli::{format, html, record, saved_runs, shrinking};
 
 /// The subdirectory of the results directory that holds the traces.
 const TRACES: &str = "traces";
@@ -38,6 +38,15 @@ pub(crate) fn save(
     summary: &SweepSummary,
     shrink: Option<Color>,
 ) -> Result<SavedTraces, CommandError> {
+    saved_runs::set_latest(saved_runs::Latest::Unsaved);
+    let first = summary.failures().map(|signature| &signature.first).min();
+    if let Some(RunId { seed, scenario }) = first
+        && let Some(Ok(hash)) = hash(set, scenario, *seed).map(|hex| u64::from_str_radix(&hex, 16))
+    {
+        let plan = plan(set.plan(), scenario, *seed);
+        let header = record::trace_header(&plan, &set.plan().set);
+        let _ = record::save_trace(&plan, &header, hash).inspect_err(CommandError::warn);
+    }
     let mut saved = SavedTraces::default();
     for signature in summary.failures().take(MAX_TRACES) {
         let (name, seed) = (&signature.earliest.scenario, signature.earliest.seed);
@@ -75,15 +84,6 @@ pub(crate) fn save(
                 Err(error) => error.warn(),
             }
         }
-    }
-    let first = summary.failures().map(|signature| &signature.first).min();
-    if let Some(RunId { seed, scenario }) = first
-        && let Some(Ok(hash)) = hash(set, scenario, *seed).map(|hex| u64::from_str_radix(&hex, 16))
-        && saved.hash_mismatches == 0
-    {
-        let plan = plan(set.plan(), scenario, *seed);
-        let header = record::trace_header(&plan, &set.plan().set);
-        let _ = record::save_trace(&plan, &header, hash).inspect_err(CommandError::warn);
     }
     Ok(saved)
 }
