@@ -181,6 +181,9 @@ fn problems(text: &mut String, summary: &SweepSummary) {
         text.push_str(&format!("\n**Expected failure not found**: {}.\n", escape_cell(message)));
     }
     for scenario in &summary.scenarios {
+        if let Some(message) = scenario.undetected_bug_message() {
+            text.push_str(&format!("\n**Bug not detected**: {}.\n", escape_cell(&message)));
+        }
         for message in &scenario.unchecked {
             let message = escape_cell(&format!("{}: {message}", scenario.name));
             text.push_str(&format!("\n**Recovery bound not checked**: {message}.\n"));

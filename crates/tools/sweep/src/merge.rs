@@ -161,6 +161,7 @@ fn summarize_scenario(
     ScenarioSummary {
         name: planned.name.clone(),
         argument: planned.argument.clone(),
+        injected_bug: scenario.injected_bug.clone(),
         fails: scenario.expect != SweepExpectation::Pass,
         run: footer.run,
         pass: footer.pass,

@@ -9,6 +9,7 @@ use serde_json::Value;
 use squall_scenario::RecoveryBounds;
 use squall_trace::CoveragePoint;
 
+use crate::format::format_count;
 use crate::plan::Seeds;
 use crate::record::{CounterDistribution, CoverageTotals, Divergence};
 use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
@@ -241,6 +242,8 @@ pub struct ScenarioSummary {
     pub name: String,
     /// The name or path given on the command line.
     pub argument: String,
+    /// The ID of the bug that the scenario injects, if any.
+    pub injected_bug: Option<String>,
     /// Whether the scenario expects some seeds to fail.
     pub fails: bool,
     /// The number of completed runs.
@@ -322,6 +325,15 @@ impl ScenarioSummary {
     #[must_use]
     pub fn has_unmet_expectation(&self) -> bool {
         self.missed.is_some() || !self.unchecked.is_empty()
+    }
+
+    /// Returns a message if the scenario injects a bug, but none of its runs failed.
+    #[must_use]
+    pub fn undetected_bug_message(&self) -> Option<String> {
+        let is_detected = self.fail + self.expected > 0 || !self.slow.is_empty();
+        let bug = self.injected_bug.as_ref().filter(|_| self.run > 0 && !is_detected)?;
+        let runs = format_count(self.run, "run", "runs");
+        Some(format!("the injected bug `{bug}` was not detected in {runs} of {}", self.name))
     }
 
     /// Returns `true` if the scenario has faults, but the system supports none of them.

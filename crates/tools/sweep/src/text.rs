@@ -76,6 +76,10 @@ pub fn render_summary(summary: &SweepSummary) -> String {
     write_coverage(&mut text, summary);
     write_unexercised(&mut text, summary);
     write_skipped(&mut text, summary);
+    for message in summary.scenarios.iter().filter_map(|scenario| scenario.undetected_bug_message())
+    {
+        write_line(&mut text, "!    bug", &message);
+    }
     write_unknowns(&mut text, summary);
     write_nondeterminism(&mut text, summary);
     write_missing(&mut text, summary);

@@ -62,6 +62,9 @@ fn workflow_pins_an_existing_revision() {
             assert_eq!(pin.len(), 40, "{action}");
         }
         let command = step["run"].as_str().unwrap_or_default();
+        if command.starts_with("cargo install") {
+            assert_eq!(command.rsplit(' ').next(), Some(env!("CARGO_PKG_NAME")), "{command}");
+        }
         let sweep = command.split(" |").next().unwrap_or_default();
         if let Some(arguments) = sweep.strip_prefix("squall sweep ") {
             let (plan, _) = arguments.split_once(" --budget").expect("the sweep has a budget");
@@ -162,6 +165,11 @@ fn application_templates_have_every_file_of_the_tested_example() {
             }
         }
         let manifest = fs::read_to_string(tmp.path("Cargo.toml")).unwrap();
+        let name = tmp.path("").file_name().unwrap().to_str().unwrap().to_owned();
+        assert!(manifest.contains(&format!("name = \"{name}\"")), "{manifest}");
+        let sut = fs::read_to_string(tmp.path("tests/simulation/sut.rs")).unwrap();
+        assert!(sut.contains(&format!("use {}::", name.replace('-', "_"))), "{sut}");
+        assert_eq!(fs::read_to_string(tmp.path(".gitignore")).unwrap(), "/target\n/.squall\n");
         for path in ["crates/tools/squall\"", "crates/sdk/assert\""] {
             assert!(manifest.contains(path), "{manifest}");
         }

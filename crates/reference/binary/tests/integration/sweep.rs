@@ -501,3 +501,12 @@ fn plan_from_another_build_is_rejected() {
     assert_eq!(result.code, 2, "{result:?}");
     assert!(result.stderr.contains("created by build another one"), "{result:?}");
 }
+
+#[test]
+fn undetected_injected_bug_is_reported() {
+    let tmp = sweep_dir("undetected");
+    for (bug, is_missed) in [("torn-tail-fatal", true), ("no-fsync", false)] {
+        let result = run(&tmp, &format!("sweep short.toml --seeds 0..1 --inject-bug {bug}"));
+        assert_eq!(result.stdout.contains("was not detected in 1 run"), is_missed, "{result:?}");
+    }
+}

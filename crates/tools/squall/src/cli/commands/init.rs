@@ -69,9 +69,9 @@ const NAME: &str = "my-raft";
 
 type Files = Vec<(&'static str, String)>;
 
-/// The template for an example application: its manifest, and the path and contents of each other
+/// The template for an example application: its package name, its manifest, and the path and contents of each other
 /// file.
-type Application = (&'static str, &'static [(&'static str, &'static str)]);
+type Application = (&'static str, &'static str, &'static [(&'static str, &'static str)]);
 
 macro_rules! application {
     ($directory:literal: $($path:literal),+) => {
@@ -79,6 +79,7 @@ macro_rules! application {
             "tests/simulation/main.rs", "tests/simulation/sut.rs")
     };
     (@ $directory:literal: $($path:literal),+) => {(
+        concat!($directory, "-kv"),
         include_str!(concat!("init/", $directory, "/manifest.toml")),
         &[$(($path, include_str!(concat!("init/", $directory, "/", $path)))),+],
     )};
@@ -96,8 +97,8 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
     let squall = args.squall.as_deref();
     let mut files = match &args.system {
         Some(name) => system_files(name, &dependency_source(squall, "kit")?),
-        None if args.openraft => application_files(OPENRAFT, squall)?,
-        None if args.raft_rs => application_files(RAFT_RS, squall)?,
+        None if args.openraft => application_files(OPENRAFT, &directory, squall)?,
+        None if args.raft_rs => application_files(RAFT_RS, &directory, squall)?,
         None if args.histories => history_check_files(squall)?,
         None => {
             let text = include_str!("init/workflow.yml");
@@ -132,7 +133,10 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
             format!("    next  {here}cargo test\n          then read tests/simulation/sut.rs\n")
         }
         None if args.histories => format!("    next  {here}squall check {EXAMPLE}\n"),
-        None if squall.is_some() => format!("    next  {here}squall run basic\n"),
+        None if squall.is_some() => format!(
+            "    note  the workflow tests Squall's reference node, not your own code\n    \
+             next  {here}squall run basic\n"
+        ),
         None => format!(
             "    next  {here}squall run basic\n      CI  squall init --squall \
                  GIT_URL\n          adds a GitHub workflow that installs squall from that \
@@ -154,11 +158,13 @@ fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, Co
         saved_runs::write_atomically(&path, |out| out.write_all(content.as_bytes()))?;
         text.push_str(&format!("{label}  {}\n", shown.join(name).display()));
     }
-    if add_to_gitignore(&directory.join(".gitignore"))? {
-        text.push_str(&format!(
-            "{label}  {} (added one line)\n",
-            shown.join(".gitignore").display()
-        ));
+    let has_crate = files.iter().any(|(name, _)| *name == "Cargo.toml");
+    let mut is_changed = false;
+    for entry in has_crate.then_some("/target").into_iter().chain([IGNORED]) {
+        is_changed |= add_to_gitignore(&directory.join(".gitignore"), entry)?;
+    }
+    if is_changed {
+        text.push_str(&format!("{label}  {}\n", shown.join(".gitignore").display()));
     }
     Ok(text)
 }
@@ -210,8 +216,7 @@ fn workflow(text: &str, address: &str) -> Result<String, CommandError> {
 
 /// Returns the files for `--system`: the default ones, plus a crate named `name`.
 fn system_files(name: &str, [squall, kit]: &[String; 2]) -> Files {
-    let module = |name: &str| name.replace('-', "_");
-    let named = |text: &str| text.replace(NAME, name).replace(&module(NAME), &module(name));
+    let named = |text: &str| rename_crate(text, NAME, name);
     let manifest = named(include_str!("init/system/manifest.toml"))
         .replace("SDK_SOURCE", kit)
         .replace("SOURCE", squall);
@@ -229,7 +234,8 @@ fn system_files(name: &str, [squall, kit]: &[String; 2]) -> Files {
 
 /// Returns the files for `--openraft` or `--raft-rs`: the default ones, plus the application.
 fn application_files(
-    (manifest, sources): Application,
+    (example, manifest, sources): Application,
+    directory: &Path,
     squall: Option<&str>,
 ) -> Result<Files, CommandError> {
     let checkout = env!("CARGO_MANIFEST_DIR");
@@ -243,7 +249,23 @@ fn application_files(
     // Squall's own test suite runs these tests too, and can afford fewer seeds.
     let more_seeds = |text: &str| text.replace("SEEDS: u64 = 1;", "SEEDS: u64 = 10;");
     files.extend(sources.iter().map(|(path, text)| (*path, more_seeds(text))));
-    Ok(files)
+    // Like `cargo init`, name the package after its directory, unless a dependency has that name.
+    let is_free = |name: &String| !manifest.contains(&format!("\n{name} = "));
+    let name = package_name(directory).filter(is_free).unwrap_or_else(|| example.to_owned());
+    Ok(files.into_iter().map(|(path, text)| (path, rename_crate(&text, example, &name))).collect())
+}
+
+/// Returns the name of `directory` as a crate name, or `None` if it can't be turned into one.
+fn package_name(directory: &Path) -> Option<String> {
+    let path = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
+    let name = path.file_name()?.to_str()?.to_lowercase().replace([' ', '.'], "-");
+    parse_crate_name(&name).ok()
+}
+
+/// Replaces a crate's name, both as a package name and in Rust paths.
+fn rename_crate(text: &str, old: &str, new: &str) -> String {
+    let module = |name: &str| name.replace('-', "_");
+    text.replace(old, new).replace(&module(old), &module(new))
 }
 
 /// Returns the dependency sources, such as `git = "..."`, for `squall` and for the SDK crate in
@@ -292,9 +314,9 @@ fn parse_crate_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Adds Squall's output directory to the `.gitignore` file at `path`. Returns `false` if it was
+/// Adds `entry` to the `.gitignore` file at `path`. Returns `false` if it was
 /// already listed.
-fn add_to_gitignore(path: &Path) -> Result<bool, CommandError> {
+fn add_to_gitignore(path: &Path, entry: &str) -> Result<bool, CommandError> {
     let old = match fs::read_to_string(path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
@@ -305,11 +327,11 @@ fn add_to_gitignore(path: &Path) -> Result<bool, CommandError> {
             )));
         }
     };
-    if old.lines().any(|line| line.trim_matches('/') == IGNORED.trim_matches('/')) {
+    if old.lines().any(|line| line.trim_matches('/') == entry.trim_matches('/')) {
         return Ok(false);
     }
     let gap = if old.is_empty() || old.ends_with('\n') { "" } else { "\n" };
-    let new = format!("{old}{gap}{IGNORED}\n");
+    let new = format!("{old}{gap}{entry}\n");
     saved_runs::write_atomically(path, |out| out.write_all(new.as_bytes()))?;
     Ok(true)
 }

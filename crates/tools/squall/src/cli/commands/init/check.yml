@@ -1,3 +1,4 @@
+# This workflow checks the histories in histories/. It simulates nothing.
 name: squall
 on:
   pull_request:
@@ -27,7 +28,7 @@ jobs:
           key: squall-${{ runner.os }}-${{ runner.arch }}-${{ env.SQUALL_REV }}
       - name: Install squall
         if: ${{ steps.installed.outputs.cache-hit != 'true' }}
-        run: cargo install --locked --git "$SQUALL_GIT" --rev "$SQUALL_REV" squall
+        run: cargo install --locked --git "$SQUALL_GIT" --rev "$SQUALL_REV" squall-cli
       # Add a step here that runs your tests and writes their client histories to histories/.
       - name: Check the histories
         run: |

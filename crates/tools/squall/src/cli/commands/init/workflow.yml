@@ -1,3 +1,6 @@
+# This workflow tests Squall's reference Raft node, not the code in this repository. To test your own
+# system, add `--sut 'exec:PATH'` to the sweeps, or generate a project with `squall init --openraft`,
+# `--raft-rs` or `--system NAME`.
 name: squall
 on:
   pull_request:
@@ -37,16 +40,16 @@ jobs:
           key: squall-${{ runner.os }}-${{ runner.arch }}-${{ env.SQUALL_REV }}
       - name: Install squall
         if: ${{ steps.installed.outputs.cache-hit != 'true' }}
-        run: cargo install --locked --git "$SQUALL_GIT" --rev "$SQUALL_REV" squall
+        run: cargo install --locked --git "$SQUALL_GIT" --rev "$SQUALL_REV" squall-cli
       - name: Run the regression corpus
         if: ${{ hashFiles('traces/**') != '' }}
         run: squall corpus verify
       - name: Sweep seeds derived from the commit
         if: ${{ github.event_name == 'pull_request' }}
-        run: squall sweep scenarios/*.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
+        run: squall sweep swarm scenarios/*.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
       - name: Sweep a new range of seeds
         if: ${{ github.event_name != 'pull_request' }}
-        run: squall sweep scenarios/*.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
+        run: squall sweep swarm scenarios/*.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: ${{ failure() }}
         with:

@@ -1,3 +1,4 @@
+# This workflow tests the system that this crate passes to `squall::main`.
 name: squall
 on:
   pull_request:
@@ -35,10 +36,10 @@ jobs:
       - run: cargo test
       - name: Use different seeds for every commit
         if: ${{ github.event_name == 'pull_request' }}
-        run: cargo run --release -- sweep scenarios/*.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
+        run: cargo run --release -- sweep swarm scenarios/*.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
       - name: Use different seeds every night
         if: ${{ github.event_name != 'pull_request' }}
-        run: cargo run --release -- sweep scenarios/*.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
+        run: cargo run --release -- sweep swarm scenarios/*.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: ${{ failure() }}
         with:
