@@ -75,6 +75,7 @@ impl Assertion {
     /// Returns an error if `filter` is not a valid event filter.
     pub fn count(filter: &str) -> Result<Self, QueryError> {
         let filter = Query::parse(filter)?;
+        filter.check_satisfiable()?;
         Ok(Assertion { name: None, filter, at_least: 0, at_most: None, after: 0, before: None })
     }
 

@@ -42,7 +42,7 @@ use crate::text::{format_event_line, format_log_line};
 
 pub use audit::{FilterAudit, RunSize};
 
-/// A syntax error in an event filter.
+/// An error in an event filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryError {
     /// The byte offset in the filter at which the invalid condition starts.
@@ -70,6 +70,8 @@ pub struct Query {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Term {
+    /// The byte offset of the condition in the filter.
+    offset: usize,
     expected: bool,
     test: Predicate,
 }
@@ -126,7 +128,7 @@ impl Query {
             };
             let test =
                 parse_predicate(word).map_err(|message| QueryError { offset: start, message })?;
-            terms.push(Term { expected: wanted, test });
+            terms.push(Term { offset: start, expected: wanted, test });
         }
         Ok(Query { text: text.to_owned(), terms })
     }

@@ -168,10 +168,10 @@ impl TriggerCondition {
     }
 }
 
-/// Parses an event filter. An empty filter is rejected, because it would match every event.
+/// Parses an event filter. Rejects a filter that is empty or can never match.
 pub(crate) fn event_filter(reader: &mut Reader, node: &Node) -> Option<Query> {
     let text = reader.nonempty(node)?;
-    match Query::parse(&text) {
+    match Query::parse(&text).and_then(|query| query.check_satisfiable().map(|()| query)) {
         Ok(query) => Some(query),
         Err(diagnostic) => {
             let label = "expected an event filter, such as \"k:msg.recv type:Snapshot to:n3\"";

@@ -48,21 +48,15 @@ fn window_that_the_run_does_not_cover_is_inconclusive() {
 fn filter_that_cannot_match_is_inconclusive() {
     let run = |filter: &str| Run::new(&format!("assert = [{{ never = '{filter}' }}]"), &[]);
     for (filter, reason) in [
-        ("k:raft.role \"is leadr\"", "events of this kind never contain \"leadr\""),
-        ("k:raft.commit leader", "events of this kind never contain \"leader\""),
-        ("k:node.crash powr", "events of this kind never contain \"powr\""),
-        ("k:node.start rebooted", "events of this kind never contain \"rebooted\""),
         ("leadr", "check the spelling, and add a `k:` condition"),
         ("k:raft.role node:n4", "n4 does not exist"),
         ("client:c3", "c3 does not exist"),
         ("fault:f1", "fault f1 does not exist"),
-        ("k:raft.role from:n1", "only applies to `k:msg` events"),
         ("name:MsgApend", "did you mean `MsgAppend`?"),
         ("name:MsgHeartbeatResp", "did you mean `MsgHeartbeatResponse`?"),
         ("name:request_vote", "did you mean `MsgRequestVote`?"),
         ("k:op.ok term:>5", "none of the selected events has a term"),
         ("k:raft.role t:>1m", "before its `t:` range"),
-        ("k:raft.role k:raft.vote", "exclude every kind of event"),
     ] {
         let run = run(filter);
         assert!(run.inconclusive_reason().ends_with(reason), "{:?}", run.report.verdict);

@@ -2,16 +2,18 @@
 //!
 //! The absence of a match only means something if a match was possible. `k:raft.role "is leadr"`
 //! never matches because of a typo, and `type:Vote` never matches if the system doesn't classify
-//! its messages. A [`FilterAudit`] looks for such conditions. It is conservative: a condition that
-//! merely happens not to be met in a run is accepted.
+//! its messages. [`Query::check_satisfiable`] rejects the filters that can't match in any run, and a
+//! [`FilterAudit`] finds those that can't match in a particular one. Both are conservative: a
+//! condition that merely happens not to be met is accepted.
 
 use std::collections::BTreeSet;
+use std::mem::discriminant;
 
 use squall_system::{
     EffectKind, EntryKind, MessageKind, Nanos, NodeSet, RaftEvent, RaftEventKinds, ReadPath, Role,
 };
 
-use super::{Number, Predicate, Query};
+use super::{KIND_NAMES, Number, Predicate, Query, QueryError};
 use crate::event::{CrashKind, Event, EventKind, Phase};
 use crate::text::{describe_event, format_time};
 
@@ -24,6 +26,79 @@ pub struct RunSize {
     pub clients: u64,
     /// The number of planned faults.
     pub faults: u64,
+}
+
+impl Query {
+    /// Checks that some event of some run could match this filter.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error that points to the first condition that can't hold together with the
+    /// earlier ones.
+    pub fn check_satisfiable(&self) -> Result<(), QueryError> {
+        let mut kinds = KIND_NAMES.clone();
+        let error = |offset, why: &str| {
+            Err(QueryError { offset, message: format!("the filter can never match: {why}") })
+        };
+        for (index, term) in self.terms.iter().enumerate() {
+            kinds.retain(|kind| term.allows_kind(kind));
+            if kinds.is_empty() {
+                return error(term.offset, "no kind of event satisfies all of its conditions");
+            }
+            if self.terms[..=index].iter().any(|earlier| term.contradicts(earlier)) {
+                return error(
+                    term.offset,
+                    "its conditions must all hold for one event, but they can't",
+                );
+            }
+        }
+        for term in self.terms.iter().filter(|term| term.expected) {
+            let Predicate::Text(text) = &term.test else { continue };
+            if text.contains('.') && KIND_NAMES.contains(&text.as_str()) {
+                return error(term.offset, &format!("to select a kind of event, write `k:{text}`"));
+            }
+            let known = vocabulary(&kinds);
+            if let Some(word) =
+                known.and_then(|known| words(text).find(|word| !known.contains(word)))
+            {
+                return error(
+                    term.offset,
+                    &format!("events of this kind never contain \"{word}\""),
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+impl super::Term {
+    /// Returns `false` if no event of the given kind can satisfy this condition.
+    fn allows_kind(&self, kind: &str) -> bool {
+        use Predicate::{Entry, From, Kind, Message, Name, To, Type};
+        match &self.test {
+            Kind(family) => super::is_in_family(kind, family) == self.expected,
+            _ if !self.expected => true,
+            From(_) | To(_) | Message(_) | Type(_) | Name(_) => kind.starts_with("msg."),
+            Predicate::Role(_) => kind == "raft.role",
+            Entry(_) => kind == "raft.append",
+            _ => true,
+        }
+    }
+
+    /// Returns `true` if no event can satisfy both conditions.
+    fn contradicts(&self, other: &Self) -> bool {
+        use Predicate::{Kind, Node, Op, Text};
+        match (&self.test, &other.test) {
+            (a, b) if self.expected != other.expected => a == b,
+            _ if !self.expected => false,
+            (Predicate::Number(x, a), Predicate::Number(y, b)) => {
+                x == y && a.from.max(b.from) > a.to.min(b.to)
+            }
+            // One event can match several of these.
+            (Kind(_) | Node(_) | Op(_) | Text(_), _) => false,
+            (a, b) => discriminant(a) == discriminant(b) && a != b,
+        }
+    }
 }
 
 /// Observes a run to find out whether a filter could have matched one of its events.
@@ -83,14 +158,10 @@ impl FilterAudit {
     /// Returns the reason why the filter could not have matched, if there is one.
     #[must_use]
     pub fn why_unmatchable(&self, size: RunSize) -> Option<String> {
-        if self.kinds.is_empty() {
-            return Some("its `k:` conditions exclude every kind of event".to_owned());
-        }
         self.doubts.iter().find_map(|test| self.objection(test, size))
     }
 
     fn objection(&self, test: &Predicate, size: RunSize) -> Option<String> {
-        let has_messages = self.kinds.iter().any(|kind| kind.starts_with("msg."));
         let lacks = |field: &str| {
             self.has_candidate.then(|| format!("none of the selected events has {field}"))
         };
@@ -103,15 +174,6 @@ impl FilterAudit {
                 Some(format!("c{} does not exist", id.client))
             }
             Predicate::Fault(id) if id > size.faults => Some(format!("fault f{id} does not exist")),
-            Predicate::From(_)
-            | Predicate::To(_)
-            | Predicate::Message(_)
-            | Predicate::Type(_)
-            | Predicate::Name(_)
-                if !has_messages =>
-            {
-                Some("one of its conditions only applies to `k:msg` events".to_owned())
-            }
             Predicate::Type(kind) if kind != MessageKind::Other && !self.classifies_messages => {
                 Some("the system reported no message types; try `name:`".to_owned())
             }
@@ -125,25 +187,11 @@ impl FilterAudit {
             Predicate::Number(Number::Time, range) if range.from > self.end => {
                 Some(format!("the run ended at {}, before its `t:` range", format_time(self.end)))
             }
-            Predicate::Text(ref text) => self.text_objection(text),
+            Predicate::Text(ref text) if !self.has_kind => Some(format!(
+                "no event contains \"{text}\"; check the spelling, and add a `k:` condition"
+            )),
             _ => None,
         }
-    }
-
-    /// Returns an error message if `text`, which no event contained, is probably a mistake in the
-    /// filter.
-    ///
-    /// This can be decided only for kinds of event with a fixed vocabulary. Other kinds can contain
-    /// names, values and messages that the system or the scenario chooses.
-    fn text_objection(&self, text: &str) -> Option<String> {
-        if !self.has_kind {
-            return Some(format!(
-                "no event contains \"{text}\"; check the spelling, and add a `k:` condition"
-            ));
-        }
-        let vocabulary = vocabulary(&self.kinds)?;
-        let word = words(text).find(|word| !vocabulary.contains(word))?;
-        Some(format!("events of this kind never contain \"{word}\""))
     }
 }
 
@@ -261,13 +309,35 @@ mod tests {
         assert!(RaftEventKind::ALL.iter().all(|kind| kinds.contains(kind)));
     }
 
+    #[test]
+    fn filter_that_can_never_match_is_rejected_at_the_offending_condition() {
+        for (valid, offending, reason) in [
+            ("k:msg.send type:Vote", "type:PreVote", "must all hold"),
+            ("node:n1 node:n2", "-node:n1", "must all hold"),
+            ("t:>2s term:3", "t:<1s", "must all hold"),
+            ("k:raft", "index:5..3", "must all hold"),
+            ("k:raft k:raft.role", "k:raft.vote", "no kind of event"),
+            ("k:raft.role -type:Vote", "from:n1", "no kind of event"),
+            ("role:leader", "entry:conf", "no kind of event"),
+            ("node:n1", "k:log", "no kind of event"),
+            ("leader", "raft.role", "write `k:raft.role`"),
+            ("k:raft.role", "\"is leadr\"", "never contain \"leadr\""),
+            ("k:raft.commit", "leader", "never contain \"leader\""),
+            ("k:node.crash", "powr", "never contain \"powr\""),
+        ] {
+            let check = |text: &str| Query::parse(text).unwrap().check_satisfiable();
+            assert_eq!(check(valid), Ok(()));
+            let error = check(&format!("{valid} {offending}")).expect_err(offending);
+            assert!(error.offset == valid.len() + 1 && error.message.contains(reason), "{error}");
+        }
+    }
+
     proptest! {
         #[test]
         fn text_of_an_actual_event_is_never_rejected(event in event()) {
             if vocabulary(&[event.kind.name()]).is_some() {
                 let text = format!("k:{} \"{}\"", event.kind.name(), format_event_line(&event));
-                let audit = FilterAudit::new(&Query::parse(&text).unwrap());
-                prop_assert_eq!(audit.why_unmatchable(RunSize::default()), None);
+                prop_assert_eq!(Query::parse(&text).unwrap().check_satisfiable(), Ok(()));
             }
         }
     }

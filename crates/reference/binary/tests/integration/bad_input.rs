@@ -137,3 +137,16 @@ fn corrupt_trace_is_rejected_with_line_number() {
     let result = tmp.run(&["inspect", "bad.jsonl"]);
     assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "4.x"], &files);
 }
+
+#[test]
+fn filter_that_can_never_match_is_rejected() {
+    let tmp = TestDir::empty("never-matches");
+    for entry in [
+        "assert = [{ never = 'k:msg.send type:Vote type:PreVote' }]",
+        "fault = [{ crash = { when = 'raft.role leader', for = '1s', target = 'subject' } }]",
+    ] {
+        tmp.write("s.toml", format!("about = 'x'\n{entry}"));
+        let result = tmp.run(&["run", "s.toml"]);
+        assert_rejected(&tmp, &result, &["s.toml:2:", "can never match"], &["s.toml"]);
+    }
+}

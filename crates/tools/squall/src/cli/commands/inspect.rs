@@ -72,6 +72,10 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
     // Validate the arguments first, because reading a large trace is slow.
     let query =
         Query::parse(args.query.as_deref().unwrap_or("")).map_err(CommandError::bad_input)?;
+    // Log records are not events.
+    if !query.as_str().split_whitespace().any(|condition| condition == "k:log") {
+        query.check_satisfiable().map_err(CommandError::bad_input)?;
+    }
     let at = args.at.as_deref().map(parse_time).transpose()?;
     let (run, why) = match (args.target.as_deref(), args.why.as_deref()) {
         (Some(run), why) => (run, why),
