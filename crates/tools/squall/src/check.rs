@@ -9,7 +9,7 @@ use std::path::Path;
 
 use squall_report::SuggestedCommands;
 use squall_scenario::{Case, SweepExpectation, signature_matches};
-use squall_trace::text::{format_event_line, format_log_line};
+use squall_trace::text::format_log_line;
 
 use crate::recording::{self, MAX_BUFFERED_EVENTS, REPORT_FILE, TRACE_FILE};
 use crate::scenario::ScenarioSource;
@@ -109,14 +109,21 @@ impl Simulation {
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
         let mut message = format!("{report}\n\n");
         print_diagnostics(report);
+        let directory = self.artifact_dir.join(recording::run_id(report.hash()));
         if !report.replay(|_| {}) {
             message += &describe_nondeterminism(report);
+            let path = directory.join(format!("{TRACE_FILE}.zst"));
+            if let Ok(Some(trace)) = report.similar_trace()
+                && fs::create_dir_all(&directory).and_then(|()| fs::write(&path, trace)).is_ok()
+            {
+                let path = std::path::absolute(&path).unwrap_or(path);
+                message += &format!("  trace      {}\n", shell_quote(&path.to_string_lossy()));
+            }
         } else if let Some(explanation) = report.explain() {
             for line in explanation.lines() {
                 let _ = writeln!(message, "{}", format!("  {line}").trim_end());
             }
             let _ = write!(message, "\n  notation   {NOTATION}");
-            let directory = self.artifact_dir.join(recording::run_id(report.hash()));
             match self.save(report, &directory, reproduce) {
                 Ok(paths) => message += &format!("\n{paths}"),
                 Err(error) => {
@@ -289,8 +296,15 @@ fn describe_nondeterminism(report: &SimulationReport) -> String {
                     events.\n  Check for real clocks, unseeded randomness, hash map iteration and \
                     global state.\n"
         .to_owned();
-    if let Some((first, second)) = first.iter().zip(&second).find(|(a, b)| a != b) {
-        let (first, second) = (format_event_line(first), format_event_line(second));
+    if let Some((first, second)) =
+        first.iter().zip(&second).find(|(a, b)| !recording::is_same_event(a, b))
+    {
+        let [first, second] = [first, second].map(|event| {
+            let mut line = String::new();
+            squall_trace::write_line(event, &mut line);
+            line
+        });
+        let [first, second] = crate::explanation::differing_parts([&first, &second]);
         text += &format!("\n  one run    {first}\n  another    {second}\n");
     }
     text

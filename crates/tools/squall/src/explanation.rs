@@ -56,3 +56,33 @@ fn evidence_lines(events: &[Event], violation: &Violation) -> Vec<String> {
     let events = events.iter().filter(|event| cited.contains(&event.seq));
     events.map(text::format_event_line).collect()
 }
+
+/// Shortens two lines of text so that each shows its start and the place where they first differ.
+pub(crate) fn differing_parts(lines: [&str; 2]) -> [String; 2] {
+    const START: usize = 80;
+    const CONTEXT: usize = 60;
+    let common = lines[0].chars().zip(lines[1].chars()).take_while(|(a, b)| a == b).count();
+    let resume = common.saturating_sub(CONTEXT).max(START);
+    lines.map(|line| {
+        let start = line.chars().take(START).chain(if resume > START { ".." } else { "" }.chars());
+        let mut rest = line.chars().skip(resume);
+        let text: String = start.chain(rest.by_ref().take(2 * CONTEXT)).collect();
+        if rest.next().is_some() { text + ".." } else { text }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn difference_is_shown_wherever_it_is() {
+        assert_eq!(differing_parts(["a1", "a2"]), ["a1", "a2"]);
+        for length in [0, 79, 139, 140, 141, 5_000] {
+            let line = |word| format!("start{}{word}{}", "é".repeat(length), "z".repeat(999));
+            let [first, second] = differing_parts([&line("one"), &line("two")]);
+            assert!(first.starts_with("start") && first.contains("one") && second.contains("two"));
+            assert!(first.chars().count() < 210, "{first}");
+        }
+    }
+}

@@ -90,3 +90,33 @@ pub(crate) fn write_trace<W: Write>(
     let out = writer.finish(&footer)?;
     Ok((report, out))
 }
+
+/// Returns whether two events are equal apart from the text that the run hash ignores.
+pub(crate) fn is_same_event(a: &Event, b: &Event) -> bool {
+    let [a, b] = [a, b].map(|event| {
+        let mut hash = squall_trace::RunHash::new();
+        hash.update(event);
+        hash
+    });
+    a == b
+}
+
+/// Reruns a nondeterministic failure until a run has a violation with the given signature, and
+/// returns that run's compressed trace. Returns `None` if several attempts don't have one.
+pub(crate) fn record_unrepeatable(
+    header: &TraceHeader,
+    signature: &str,
+    run: impl Fn(&mut dyn FnMut(&Event)) -> RunReport,
+) -> io::Result<Option<Vec<u8>>> {
+    const MAX_ATTEMPTS: usize = 10;
+    for _ in 0..MAX_ATTEMPTS {
+        let (report, encoder) =
+            write_trace(header, None, squall_trace::zstd_encoder(Vec::new())?, &run)?;
+        if let Verdict::Fail(violations) = &report.verdict
+            && violations.iter().any(|found| found.signature() == signature)
+        {
+            return encoder.finish().map(Some);
+        }
+    }
+    Ok(None)
+}

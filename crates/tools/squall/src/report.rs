@@ -235,6 +235,16 @@ impl SimulationReport {
         }
     }
 
+    /// Returns the compressed trace of another run of this seed that has the same first violation,
+    /// if one can be found. This is the best available trace of a nondeterministic system.
+    pub(crate) fn similar_trace(&self) -> io::Result<Option<Vec<u8>>> {
+        let Some(signature) = self.report.verdict.signature() else { return Ok(None) };
+        let header = recording::trace_header(&self.sut, &self.plan, &self.overrides);
+        recording::record_unrepeatable(&header, &signature, |observer| {
+            self.sut.run(&self.plan, observer)
+        })
+    }
+
     /// Runs the seed again and writes a self-contained HTML report.
     ///
     /// # Errors

@@ -298,7 +298,7 @@ fn nondeterminism(
         diverged,
         reproduce: format_reproduce_command(set.plan(), scenario, seed),
     };
-    let diverged_runs = findings.iter().filter(|f| f.verdict == FindingVerdict::Nondeterministic);
+    let diverged_runs = findings.iter().filter(|f| f.is_nondeterministic());
     let diverged_runs = diverged_runs.map(|f| {
         let message = "a fresh process produced different events".to_owned();
         found(f.chunk, f.seed, &f.scenario, message, f.diverged.clone())

@@ -71,8 +71,8 @@ pub struct ChunkFooter {
     pub unknown: u64,
     /// The number of seeds that were rerun in a fresh process.
     pub repeated: u64,
-    /// The number of seeds that produced different events when rerun. These count as neither passed
-    /// nor failed.
+    /// The number of seeds that produced different events when rerun. These don't count as
+    /// passed.
     pub differed: u64,
     /// An order-independent hash of every run's scenario, seed and trace hash, as 16 hex digits.
     pub digest: String,
@@ -189,7 +189,7 @@ impl ChunkRecord {
             pass: count(None),
             fail: count(Some(FindingVerdict::Fail)),
             unknown: count(Some(FindingVerdict::Unknown)),
-            differed: count(Some(FindingVerdict::Nondeterministic)),
+            differed: u64::from(run.finding.as_ref().is_some_and(SeedFinding::is_nondeterministic)),
             repeated: u64::from(run.repeated),
             digest: format_digest(digest.add_u64(run.hash.unwrap_or_default()).finish()),
             knobs: run.knobs.into_iter().map(|knob| (knob, 1)).collect(),
@@ -315,8 +315,8 @@ pub enum FindingVerdict {
     /// The run was inconclusive.
     #[default]
     Unknown,
-    /// Rerunning the seed in a fresh process produced different events. This takes precedence over
-    /// whether either run passed or failed.
+    /// Rerunning the seed in a fresh process produced different events. Neither run had a
+    /// violation.
     Nondeterministic,
 }
 
@@ -380,6 +380,12 @@ impl SeedFinding {
             message: message.to_owned(),
             ..SeedFinding::default()
         }
+    }
+
+    /// Returns `true` if a rerun of the seed produced different events, whether or not it failed.
+    #[must_use]
+    pub fn is_nondeterministic(&self) -> bool {
+        self.verdict == FindingVerdict::Nondeterministic || self.verified == Some(false)
     }
 
     /// Returns the signatures of all of the run's violations.

@@ -172,16 +172,15 @@ impl<'a> RecordSet<'a> {
     pub fn insert(&mut self, record: ChunkRecord) {
         let chunk = record.footer.chunk;
         let new = record.to_json_lines();
-        let old = self.get(chunk).map(|known| known.to_json_lines());
-        if old.as_ref() == Some(&new) {
-            return;
-        }
+        let known = self.get(chunk);
+        let old = known.as_ref().map(ChunkRecord::to_json_lines);
+        let conflicts = known.is_some_and(|known| without_text(known) != without_text(record));
         // Keep the lexicographically smaller record, so that the result doesn't depend on arrival
         // order.
         if old.as_ref().is_none_or(|old| new < *old) {
             self.records.insert(chunk, compress(&new));
         }
-        if let Some(old) = old {
+        if let Some(old) = old.filter(|_| conflicts) {
             self.conflicting_chunks.entry(chunk).or_default().extend([old, new]);
         }
     }
@@ -214,6 +213,16 @@ impl<'a> RecordSet<'a> {
     pub fn rejected_records(&self) -> &[RejectedRecord] {
         &self.rejected_records
     }
+}
+
+/// Removes the messages from a record. They can quote the system's error text, which may contain
+/// memory addresses and other values that differ between identical runs.
+fn without_text(mut record: ChunkRecord) -> ChunkRecord {
+    for finding in &mut record.findings {
+        finding.message.clear();
+        finding.explanation.clear();
+    }
+    record
 }
 
 fn compress(text: &str) -> Box<[u8]> {

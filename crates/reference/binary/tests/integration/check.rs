@@ -312,3 +312,21 @@ fn export_preserves_verdict_and_round_trips() {
         }
     }
 }
+
+#[test]
+fn trace_has_the_verdict_of_its_run_whichever_check_decided_it() {
+    let tmp = TestDir::empty("check-verdicts");
+    for (entry, code) in [
+        ("assert = [{ never = 'k:raft.role role:leader' }]", 100),
+        ("inject-bug = 'blocked-ready-loop'", 100),
+        ("expect.recovery.max = '1ms'", 100),
+        ("assert = [{ never = 'k:node.halt', after = '60s' }]", 5),
+        ("cluster.clients = 0\nexempt.linearizable = 'no clients'", 0),
+    ] {
+        tmp.write("s.toml", format!("about = 'x'\nlimits.duration = '500ms'\n{entry}"));
+        let run = tmp.run(&["run", "s.toml", "--seed", "1", "--trace", "t.jsonl", "--no-verify"]);
+        let check = tmp.run(&["check", "t.jsonl"]);
+        assert_eq!((run.code, check.code), (code, code), "{entry}: {check:?}");
+        assert_eq!(check.stdout.contains("PASS"), code == 0, "{entry}: {check:?}");
+    }
+}

@@ -41,7 +41,10 @@ fn state_that_leaks_between_runs_is_nondeterminism() {
     for flags in ["", " --no-verify"] {
         let result = run(&tmp, "global", &format!("run steady --seed 1{flags}"));
         assert!(result.code == 8 && result.stdout.contains("diverged at event"), "{result:?}");
-        assert_eq!(tmp.entries(), [""; 0], "no trace is saved");
+        assert!(
+            result.stdout.contains("FAIL  sut/panic") && result.stdout.contains("  trace  "),
+            "{result:?}"
+        );
     }
 }
 

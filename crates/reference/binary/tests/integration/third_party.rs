@@ -160,6 +160,16 @@ fn unrepeatable_failure_is_nondeterminism() {
     // number.
     assert!(result.stdout.contains("diverged at event "), "{result:?}");
     assert!(result.stdout.contains("\"k\":\"msg.send\""), "{result:?}");
+    assert!(result.stdout.contains("FAIL  linearizable/"), "{result:?}");
+    let why = run(&tmp, "", &["inspect", "latest", "--why"]);
+    assert!(why.stdout.starts_with("linearizable/"), "{why:?}");
+
+    let result = run(&tmp, "forget,leak", &["sweep", "s.toml", "--seeds", "1..2", "--out", "out"]);
+    assert_eq!(result.code, 8, "{result:?}");
+    for expected in ["1 failed", "1 DIFFERED", "linearizable/", "diverged at event"] {
+        assert!(result.stdout.contains(expected), "{expected}: {result:?}");
+    }
+    assert_eq!(run(&tmp, "", &["check", "out/traces/s-1.jsonl.zst"]).code, 100);
 }
 
 #[test]

@@ -131,7 +131,7 @@ pub(crate) fn check_history_until(
     effort: CheckLimits,
 ) -> DetailedVerdict {
     let history = &found.history;
-    if !history.operations.iter().any(|o| matches!(o.outcome, Outcome::Ok { .. })) {
+    if !has_success(history) {
         return DetailedVerdict::Unknown(
             "no operation succeeded, so there is nothing to check".to_owned(),
         );
@@ -141,6 +141,16 @@ pub(crate) fn check_history_until(
         progress::CHECKED.set(done, all);
         started.elapsed() < effort.check_limit && !stop.load(Ordering::Relaxed)
     })
+}
+
+/// Returns `true` if any operation of the history succeeded.
+pub(crate) fn has_success(history: &History) -> bool {
+    history.operations.iter().any(|operation| matches!(operation.outcome, Outcome::Ok { .. }))
+}
+
+/// Returns `true` if the reason for an inconclusive verdict is a limit of the linearizability search.
+pub(crate) fn is_search_limit(reason: &str) -> bool {
+    reason.contains("the search")
 }
 
 /// Time and memory limits for the linearizability search.
@@ -304,6 +314,11 @@ impl CheckResult<'_> {
     pub(crate) fn to_text(&self, color: bool) -> String {
         let wall = format::format_wall_time(self.wall);
         let mut out = match &self.explained {
+            DetailedVerdict::Yes | DetailedVerdict::Unknown(_)
+                if !self.other_violations.is_empty() =>
+            {
+                String::new()
+            }
             DetailedVerdict::Yes => {
                 let label = output::label("PASS", Style::Success, color);
                 format!(
@@ -313,7 +328,7 @@ impl CheckResult<'_> {
             }
             DetailedVerdict::Unknown(reason) => {
                 let label = output::label("UNKNOWN", Style::Warning, color);
-                let hint = match reason.contains("the search") {
+                let hint = match is_search_limit(reason) {
                     true => detail("hint", "raise --check-limit or --check-memory"),
                     false => String::new(),
                 };

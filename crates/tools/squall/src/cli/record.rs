@@ -9,10 +9,10 @@ use squall_scenario::{Plan, Scenario};
 use squall_simulator::RunReport;
 use squall_system::Nanos;
 use squall_system::diagnostics::LogFilter;
-use squall_trace::{BuildInfo, Event, RunHash, TraceHeader};
+use squall_trace::{BuildInfo, Event, TraceHeader};
 
 use crate::cli::output::{self, CommandError, Style};
-use crate::cli::{exit, format, registry, saved_runs};
+use crate::cli::{exit, registry, saved_runs};
 use crate::recording;
 
 /// The log filter that was passed to `--log`.
@@ -96,11 +96,21 @@ pub(crate) fn save_trace(
     header: &TraceHeader,
     hash: u64,
 ) -> Result<PathBuf, CommandError> {
+    save_run(header, hash, |observer| registry::run(plan, observer))
+}
+
+/// Like [`save_trace`], but takes the events from `run`.
+pub(crate) fn save_run(
+    header: &TraceHeader,
+    hash: u64,
+    run: impl FnOnce(&mut dyn FnMut(&Event)) -> RunReport,
+) -> Result<PathBuf, CommandError> {
     let directory = saved_runs::directory(hash);
     let path = directory.join(format!("{}.zst", saved_runs::TRACE));
     let mut is_same = true;
     let written = saved_runs::write_atomically(&path, |out| {
-        let (report, encoder) = run_traced(plan, header, squall_trace::zstd_encoder(out)?)?;
+        let (report, encoder) =
+            recording::write_trace(header, log_filter(), squall_trace::zstd_encoder(out)?, run)?;
         is_same = report.hash == hash;
         if is_same { encoder.finish().map(drop) } else { Err(io::ErrorKind::InvalidData.into()) }
     });
@@ -132,6 +142,13 @@ pub(crate) struct TraceDifference {
 }
 
 impl TraceDifference {
+    /// Returns the parts of the recorded and the current event that show the difference.
+    pub(crate) fn excerpts(&self) -> [String; 2] {
+        let lines =
+            [&self.recorded, &self.now].map(|line| line.as_deref().unwrap_or("(end of trace)"));
+        crate::explanation::differing_parts(lines)
+    }
+
     /// Formats the first differing event of the two runs as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
         let label = output::label("NONDET", Style::Failure, color);
@@ -141,28 +158,21 @@ impl TraceDifference {
                      reproduce the difference\n"
             );
         }
-        let line = |line: &Option<String>| {
-            line.as_deref().map_or("(end of trace)".to_owned(), |line| format::truncate(line, 300))
-        };
+        let [recorded, now] = self.excerpts();
         format!(
             "{label}  diverged at event {} (sim {})\n          recorded  {}\n          now       \
              {}\n",
             self.seq,
             squall_trace::text::format_time(self.at),
-            line(&self.recorded),
-            line(&self.now),
+            recorded,
+            now,
         )
     }
 }
 
 /// Returns whether a trace line describes `event`, ignoring annotations such as message contents.
 fn is_same_event(line: &str, event: &Event) -> bool {
-    let hash = |event: &Event| {
-        let mut hash = RunHash::new();
-        hash.update(event);
-        hash
-    };
-    matches!(squall_trace::parse_line(line), Ok(Some(other)) if hash(&other) == hash(event))
+    matches!(squall_trace::parse_line(line), Ok(Some(other)) if recording::is_same_event(&other, event))
 }
 
 /// Runs a plan and compares each event with the next line of `recorded`. Returns the run's report

@@ -5,13 +5,13 @@
 //! `squall __hash`. It reads a trace header from stdin, which fully determines the run, and prints
 //! the trace hash or the events. It exits when its stdin is closed, so it can't outlive the parent.
 
-use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Stdio};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use squall_scenario::Plan;
+use squall_simulator::RunReport;
 use squall_system::Nanos;
 use squall_trace::{TraceHeader, Verdict, Violation};
 
@@ -47,6 +47,8 @@ pub(crate) struct Rerun {
     pub(crate) at: Nanos,
     /// The cause of the failure, split into lines.
     pub(crate) explanation: Vec<String>,
+    /// The signature and message of each violation.
+    pub(crate) violations: Vec<(String, String)>,
 }
 
 impl Rerun {
@@ -58,8 +60,14 @@ impl Rerun {
             Verdict::Fail(violations) => failure_time(&violations[0], report.end_time),
             Verdict::Pass | Verdict::Unknown(_) => report.end_time,
         };
-        Rerun { hash: report.hash, at, explanation }
+        Rerun { hash: report.hash, at, explanation, violations: violations(&report) }
     }
+}
+
+/// Returns the signature and message of each of a run's violations.
+pub(crate) fn violations(report: &RunReport) -> Vec<(String, String)> {
+    let Verdict::Fail(violations) = &report.verdict else { return Vec::new() };
+    violations.iter().map(|found| (found.signature(), found.message.clone())).collect()
 }
 
 /// Returns the simulated time at which a violation occurred, or `end` if no time was recorded.

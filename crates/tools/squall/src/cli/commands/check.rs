@@ -5,18 +5,15 @@ use std::path::Path;
 use std::time::Instant;
 
 use clap::Args;
-use squall_checker::{Checker, InitialMembers};
-use squall_history::formats::ImportedHistory;
-use squall_history::linearizability::SearchLimits;
-use squall_history::{HistoryBuilder, formats};
-use squall_system::NodeSet;
-use squall_trace::Verdict;
+use squall_history::History;
+use squall_history::formats::{self, FormatHints, ImportedHistory};
+use squall_history::linearizability::DetailedVerdict;
+use squall_trace::{TraceFooter, Violation};
 
 use crate::cli::args::OutputArgs;
-use crate::cli::output::{Color, CommandError, Format, Style};
-
 use crate::cli::history::{CheckResult, HistoryArgs};
-use crate::cli::{format, history, output, record, traces};
+use crate::cli::output::{Color, CommandError, Format, Style};
+use crate::cli::{format, history, output, traces};
 
 /// Arguments of `squall check`.
 #[derive(Debug, Args)]
@@ -41,11 +38,17 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
         output::eprint_line(&banner(&path, &found, color.on_stderr()));
     }
     history::print_warnings(&found);
-    let explained = history::check_history(&found, args.history.effort.after_reading(&bytes));
-    let others = match found.format {
-        formats::HistoryFormat::Trace => invariant_violations(&path, &bytes)?,
-        _ => Vec::new(),
+    let mut explained = history::check_history(&found, args.history.effort.after_reading(&bytes));
+    let (others, footer) = match found.format {
+        formats::HistoryFormat::Trace => recorded_result(&bytes)?,
+        _ => (Vec::new(), None),
     };
+    // With options such as `--model`, the question is no longer the one that the run answered.
+    if let Some(footer) = footer
+        .filter(|_| FormatHints { format: None, ..args.history.hints() } == FormatHints::default())
+    {
+        explained = with_run_verdict(explained, &footer, &found.history);
+    }
     let result = CheckResult {
         path: &path,
         input: &found,
@@ -61,34 +64,36 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
     Ok(result.exit_code())
 }
 
-/// Runs the invariant checks over a trace and returns their violations, excluding linearizability.
-fn invariant_violations(
-    path: &Path,
-    bytes: &[u8],
-) -> Result<Vec<squall_trace::Violation>, CommandError> {
-    let reader = squall_trace::open_trace(bytes).map_err(CommandError::bad_input)?;
-    let cluster = record::plan(path, reader.header())?.scenario.cluster;
-    let voters = NodeSet::first_n(cluster.nodes);
-    let members = NodeSet::first_n(cluster.nodes + cluster.learners);
-    let initial_members = InitialMembers { voters, learners: members.difference(voters) };
-    let mut checker = Checker::new(initial_members);
-    let mut builder = HistoryBuilder::new();
-    // The `spec` check depends on the system's contract, which a trace doesn't contain. Report its
-    // recorded violations instead of checking again.
+/// Returns the recorded violations of a trace, except those of linearizability, and its footer.
+/// Only the simulator can repeat the other checks, because they depend on the system's contract.
+fn recorded_result(bytes: &[u8]) -> Result<(Vec<Violation>, Option<TraceFooter>), CommandError> {
+    let mut reader = squall_trace::open_trace(bytes).map_err(CommandError::bad_input)?;
     let mut violations = Vec::new();
-    for line in reader {
-        if let Some(event) = line.map_err(CommandError::bad_input)?.event {
-            violations.extend(event.kind.violation().filter(|v| v.check == "spec").cloned());
-            checker.observe(&event);
-            squall_trace::client_history::add_to_history(&mut builder, &event);
-        }
+    for line in &mut reader {
+        let event = line.map_err(CommandError::bad_input)?.event;
+        violations.extend(event.and_then(|event| event.kind.violation().cloned()));
     }
-    if let Verdict::Fail(found) = checker.finish(&builder.finish(), SearchLimits::new(1)) {
-        violations
-            .extend(found.into_iter().filter(|v| v.check != "linearizable" && v.check != "spec"));
+    violations.retain(|violation| violation.check != "linearizable");
+    Ok((violations, reader.footer().cloned()))
+}
+
+/// Combines the result of checking a trace's history with the verdict of its run.
+fn with_run_verdict(
+    explained: DetailedVerdict,
+    run: &TraceFooter,
+    history: &History,
+) -> DetailedVerdict {
+    // This command has its own search limits, so it may decide a history that the run could not.
+    let is_undecided = run.verdict == "unknown" && !history::is_search_limit(&run.reason);
+    match explained {
+        // The run knew which operations a forced membership change was allowed to lose.
+        DetailedVerdict::No(_) if run.verdict == "pass" => DetailedVerdict::Yes,
+        DetailedVerdict::No(_) => explained,
+        _ if is_undecided => DetailedVerdict::Unknown(run.reason.clone()),
+        // A scenario can allow a run in which no operation succeeds.
+        _ if run.verdict == "pass" && !history::has_success(history) => DetailedVerdict::Yes,
+        _ => explained,
     }
-    violations.sort_by_key(|violation| violation.core.last().copied());
-    Ok(violations)
 }
 
 /// Returns the line printed before the check starts, with the detected format, model and size.

@@ -2,7 +2,7 @@
 //!
 //! A passing seed is run once and writes no files. A failing seed is rerun three times: to explain
 //! the failure, to verify it in a fresh process, and to record its trace. If any rerun differs from
-//! the first run, the command reports nondeterminism and saves no trace.
+//! the first run, the command also reports nondeterminism, and saves the events of the first run.
 
 mod result;
 
@@ -13,7 +13,7 @@ use std::time::Instant;
 use clap::Args as ClapArgs;
 use squall_scenario::{Case, ExpectedCaseVerdict, Plan};
 use squall_simulator::RunReport;
-use squall_trace::{TraceHeader, Verdict};
+use squall_trace::{Event, TraceHeader, Verdict};
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs};
 use crate::cli::find::LoadedScenario;
@@ -26,6 +26,7 @@ use crate::cli::{
 };
 use crate::explanation::run_and_explain;
 use crate::lookup;
+use crate::recording::MAX_BUFFERED_EVENTS;
 use result::{RunResult, Verification};
 
 /// Arguments of `squall run`.
@@ -100,28 +101,16 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         output::eprint_line(&banner(&plan, seed, is_built_in, color));
     }
     let started = Instant::now();
-    let (report, mut trace) = logs::printing(|| first_run(args, &plan, &header))?;
+    let mut events = Vec::new();
+    let (report, mut trace) = logs::printing(|| first_run(args, &plan, &header, &mut events))?;
     saved_runs::set_latest(saved_runs::Latest::Unsaved);
     let wall = started.elapsed();
     logs::print_backtrace(&report);
     let (mut verified, mut page, mut explanation) = (Verification::Skipped, None, Vec::new());
     if matches!(report.verdict, Verdict::Fail(_)) {
-        let (rerun, lines) = run_and_explain(|observer| registry::run(&plan, observer));
-        explanation = lines;
-        // State that survives from one run to the next only shows in a second run in this process.
-        if rerun.hash != report.hash {
-            verified = divergence(&plan, &header)?;
-        } else if !args.no_verify {
-            verified = verify(&plan, &header, &report)?;
-        }
-        if args.trace.is_none() && !matches!(verified, Verification::Diverged(_)) {
-            match record::save_trace(&plan, &header, report.hash) {
-                Ok(path) => trace = Some(path),
-                Err(error) if error.code == exit::NONDETERMINISM => {
-                    verified = divergence(&plan, &header)?;
-                }
-                Err(error) => error.warn(),
-            }
+        (verified, explanation) =
+            examine_failure(args, (&plan, &header), (&report, &events), &mut trace)?;
+        if args.trace.is_none() {
             page = trace.as_deref().and_then(|trace| {
                 html::save_for_trace(trace, &trace.with_file_name(html::PAGE), report.events)
             });
@@ -144,7 +133,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         Format::Human => result.to_text(color.on_stdout()),
         Format::Json => format!("{}\n", result.to_json()),
     })?;
-    if let (true, Verdict::Fail(_), Some(trace)) = (args.shrink, &report.verdict, &result.trace) {
+    if let (true, exit::FAIL, Some(trace)) = (args.shrink, result.exit_code(), &result.trace) {
         let small = shrinking::shrink_saved_trace(trace, args.output.quiet, color)?;
         match format {
             Format::Human => output::print_result(&small)?,
@@ -173,13 +162,64 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
     }
 }
 
-/// Performs the initial run, and writes its trace if `--trace` was given.
+/// Reruns a failure to explain it, to check that it is deterministic, and to save its trace. Sets
+/// `trace` to the path of the saved trace.
+fn examine_failure(
+    args: &RunArgs,
+    (plan, header): (&Plan, &TraceHeader),
+    (report, events): (&RunReport, &[Event]),
+    trace: &mut Option<PathBuf>,
+) -> Result<(Verification, Vec<String>), CommandError> {
+    let (rerun, mut explanation) = run_and_explain(|observer| registry::run(plan, observer));
+    let mut verified = Verification::Skipped;
+    // State that survives from one run to the next only shows in a second run in this process.
+    if rerun.hash != report.hash {
+        verified = divergence(plan, header)?;
+    } else if !args.no_verify {
+        verified = verify(plan, header, report)?;
+    }
+    if args.trace.is_none() && !matches!(verified, Verification::Diverged(_)) {
+        match record::save_trace(plan, header, report.hash) {
+            Ok(path) => *trace = Some(path),
+            Err(error) if error.code == exit::NONDETERMINISM => {
+                verified = divergence(plan, header)?;
+            }
+            Err(error) => error.warn(),
+        }
+    }
+    if matches!(verified, Verification::Diverged(_)) {
+        explanation.clear();
+        // Only the first run is known to have the violation.
+        if events.len() as u64 == report.events {
+            let repeat = |observer: &mut dyn FnMut(&Event)| {
+                events.iter().for_each(observer);
+                report.clone()
+            };
+            explanation = run_and_explain(repeat).1;
+            *trace =
+                record::save_run(header, report.hash, repeat).inspect_err(CommandError::warn).ok();
+        }
+    }
+    Ok((verified, explanation))
+}
+
+/// Performs the initial run, and writes its trace if `--trace` was given. Without that flag, it
+/// collects the events in `events`, unless there are too many.
 fn first_run(
     args: &RunArgs,
     plan: &Plan,
     header: &LazyCell<TraceHeader, impl FnOnce() -> TraceHeader>,
+    events: &mut Vec<Event>,
 ) -> Result<(RunReport, Option<PathBuf>), CommandError> {
-    let Some(path) = args.trace_path() else { return Ok((registry::run(plan, &mut |_| {}), None)) };
+    let Some(path) = args.trace_path() else {
+        let limit = if args.trace.is_none() { MAX_BUFFERED_EVENTS } else { 0 };
+        let report = registry::run(plan, &mut |event| {
+            if event.seq < limit {
+                events.push(event.clone());
+            }
+        });
+        return Ok((report, None));
+    };
     let report = record::run_traced_to_file(path, plan, header)?;
     Ok((report, (!destination::is_stdio(path)).then(|| path.to_owned())))
 }

@@ -88,9 +88,6 @@ impl RunResult<'_> {
 
     /// Formats the result as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
-        if let Verification::Diverged(difference) = &self.verified {
-            return difference.to_text(color) + &self.format_next_steps();
-        }
         if let Some(unmet) = &self.unmet {
             let label = output::label("VACUOUS", output::Style::Warning, color);
             let text = wrap_text(&format!("the run passed, but {unmet}"), TEXT_COLUMN, TEXT_COLUMN);
@@ -320,7 +317,12 @@ impl RunResult<'_> {
                 let hash = squall_trace::format_hash(self.report.hash);
                 format!("reproduced in a fresh process, same hash {hash}")
             }
-            Verification::Skipped | Verification::Diverged(_) => "no (--no-verify)".to_owned(),
+            Verification::Skipped => "no (--no-verify)".to_owned(),
+            Verification::Diverged(_) => "no, the system is nondeterministic".to_owned(),
+        };
+        let difference = match &self.verified {
+            Verification::Diverged(difference) => difference.to_text(color).trim_end().to_owned(),
+            _ => String::new(),
         };
         let paragraphs = [
             head,
@@ -328,6 +330,7 @@ impl RunResult<'_> {
             explanation.join("\n"),
             other_violations(violations)
                 .map_or(String::new(), |more| format!("  {}", wrap_text(&more, 2, 2))),
+            difference,
             detail("verified", &verified)
                 + &self.format_missed_faults()
                 + &self.format_skipped_briefly()

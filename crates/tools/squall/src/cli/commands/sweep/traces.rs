@@ -8,10 +8,11 @@ use std::path::PathBuf;
 
 use squall_sweep::summary::RunId;
 use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
+use squall_trace::Event;
 
 use super::store::ResultsDir;
 use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{format, html, record, saved_runs, shrinking};
+use crate::cli::{format, html, record, registry, saved_runs, shrinking};
 
 /// The subdirectory of the results directory that holds the traces.
 const TRACES: &str = "traces";
@@ -42,6 +43,7 @@ pub(crate) fn save(
     let first = summary.failures().map(|signature| &signature.first).min();
     if let Some(RunId { seed, scenario }) = first
         && let Some(Ok(hash)) = hash(set, scenario, *seed).map(|hex| u64::from_str_radix(&hex, 16))
+        && summary.nondeterminism.is_empty()
     {
         let plan = plan(set.plan(), scenario, *seed);
         let header = record::trace_header(&plan, &set.plan().set);
@@ -58,12 +60,18 @@ pub(crate) fn save(
             let report = record::run_traced_to_file(&path, &plan, &header)?;
             if hash != format!("{:016x}", report.hash) {
                 let _ = std::fs::remove_file(&path);
-                output::eprint_line(&format!(
-                    "  NONDET  {name} seed {seed} produced a different hash when it was \
-                         rerun to record its trace"
-                ));
-                saved.hash_mismatches += 1;
-                continue;
+                let mut known = summary.nondeterminism.iter();
+                if known.all(|known| known.run != signature.earliest) {
+                    output::eprint_line(&format!(
+                        "  NONDET  {name} seed {seed} produced a different hash when it was rerun \
+                         to record its trace"
+                    ));
+                    saved.hash_mismatches += 1;
+                }
+                let run = |observer: &mut dyn FnMut(&Event)| registry::run(&plan, observer);
+                let trace = crate::recording::record_unrepeatable(&header, &signature.sig, run);
+                let Some(trace) = trace.map_err(CommandError::environment)? else { continue };
+                saved_runs::write_atomically(&path, |out| out.write_all(&trace))?;
             }
             html::save_for_trace(
                 &path,

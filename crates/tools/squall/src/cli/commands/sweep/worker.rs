@@ -24,10 +24,6 @@ use crate::cli::output::CommandError;
 use crate::cli::record::TraceDifference;
 use crate::cli::{exit, format, record, registry, rerun, signals};
 
-/// The maximum number of characters to keep from the first trace line that differs between two
-/// runs.
-const MAX_LINE: usize = 300;
-
 /// Serves requests until stdin is closed.
 pub(crate) fn worker() -> Result<u8, CommandError> {
     signals::ignore().map_err(CommandError::environment)?;
@@ -154,28 +150,35 @@ impl Worker<'_> {
         let hash = self.fault.hash(seed, report.hash);
         let header = LazyCell::new(|| record::trace_header(&plan, &self.plan.set));
         run.finding = finding(chunk, scenario, seed, &report);
-        let mut again = None;
-        match &mut run.finding {
-            None if self.plan.verify.should_verify(index) => {
-                again = Some(rerun::hash_in_child(&header)?)
-            }
-            Some(found) if found.verdict == FindingVerdict::Fail => {
-                let rerun = rerun::rerun(&header)?;
-                again = Some(rerun.hash);
-                (found.t, found.explanation) = (Some(rerun.at), rerun.explanation);
-                found.verified = Some(true);
-            }
-            _ => {}
-        }
-        run.repeated = again.is_some();
-        if again.is_some_and(|again| again != hash) {
+        run.repeated = match &run.finding {
+            None => self.plan.verify.should_verify(index),
+            Some(found) => found.verdict == FindingVerdict::Fail,
+        };
+        if run.repeated {
+            let again = rerun::rerun(&header)?;
+            let is_same = again.hash == hash;
+            // A violation counts even if only one of the two runs has it.
+            let second = failure(chunk, scenario, seed, &again.violations);
             let message = "a fresh process produced different events";
-            let verdict = FindingVerdict::Nondeterministic;
-            run.finding = Some(SeedFinding {
-                verified: Some(false),
-                diverged: rerun::first_difference_from_child(&plan, &header)?.map(divergence),
-                ..SeedFinding::new(chunk, &scenario.name, seed, verdict, message)
-            });
+            let neither = || {
+                SeedFinding::new(
+                    chunk,
+                    &scenario.name,
+                    seed,
+                    FindingVerdict::Nondeterministic,
+                    message,
+                )
+            };
+            run.finding = run.finding.take().or(second).or_else(|| (!is_same).then(neither));
+            if let Some(found) = &mut run.finding {
+                found.verified = Some(is_same);
+                if is_same {
+                    (found.t, found.explanation) = (Some(again.at), again.explanation);
+                } else {
+                    found.diverged =
+                        rerun::first_difference_from_child(&plan, &header)?.map(divergence);
+                }
+            }
         }
         if let Some(found) = &mut run.finding {
             found.hash = format!("{hash:016x}");
@@ -198,22 +201,28 @@ impl Worker<'_> {
 /// Summarizes a failed or inconclusive run for the sweep's results. Returns `None` if the run
 /// passed.
 fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &RunReport) -> Option<SeedFinding> {
-    let new = |verdict, message: &str| SeedFinding {
-        t: Some(report.end_time),
-        hash: format!("{:016x}", report.hash),
-        ..SeedFinding::new(chunk, &scenario.name, seed, verdict, message)
-    };
-    match &report.verdict {
-        squall_trace::Verdict::Pass => None,
-        squall_trace::Verdict::Unknown(reason) => Some(new(FindingVerdict::Unknown, reason)),
-        squall_trace::Verdict::Fail(violations) => {
-            let sig = violations[0].signature();
-            let others = violations.iter().map(Violation::signature).filter(|other| *other != sig);
-            let also = others.collect::<BTreeSet<_>>().into_iter().collect();
-            let message = format::one_line(&violations[0].message);
-            Some(SeedFinding { also, sig, ..new(FindingVerdict::Fail, &message) })
+    let found = match &report.verdict {
+        squall_trace::Verdict::Unknown(reason) => {
+            SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Unknown, reason)
         }
-    }
+        _ => failure(chunk, scenario, seed, &rerun::violations(report))?,
+    };
+    Some(SeedFinding { t: Some(report.end_time), hash: format!("{:016x}", report.hash), ..found })
+}
+
+/// Summarizes a run with the given signatures and messages. Returns `None` if there are none.
+fn failure(
+    chunk: u64,
+    scenario: &Scenario,
+    seed: u64,
+    violations: &[(String, String)],
+) -> Option<SeedFinding> {
+    let (sig, message) = violations.first()?;
+    let others = violations.iter().map(|(other, _)| other).filter(|other| *other != sig);
+    let also = others.cloned().collect::<BTreeSet<_>>().into_iter().collect();
+    let message = format::one_line(message);
+    let found = SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &message);
+    Some(SeedFinding { sig: sig.clone(), also, ..found })
 }
 
 /// Copies a report's hash, coverage and counters into a run record.
@@ -248,12 +257,12 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
 }
 
 fn divergence(difference: TraceDifference) -> Divergence {
-    let cut = |line: Option<String>| line.map(|line| format::truncate(&line, MAX_LINE));
+    let [second, first] = difference.excerpts();
     Divergence {
         seq: difference.seq,
         t: difference.at,
-        first: cut(difference.now),
-        second: cut(difference.recorded),
+        first: difference.now.map(|_| first),
+        second: difference.recorded.map(|_| second),
     }
 }
 
