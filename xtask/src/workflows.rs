@@ -41,7 +41,8 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
         cmd!(sh, "{clone}/unpacked/bin/squall run steady --seed 1").run()?;
         ensure!(sh.path_exists("unpacked/share/man/man1/squall-run.1"), "a man page is missing");
     }
-    for (name, arguments, job) in PROJECTS.into_iter().filter(|project| project.0.contains(filter)) {
+    for (name, arguments, job) in PROJECTS.into_iter().filter(|project| project.0.contains(filter))
+    {
         // The project must be outside this workspace, and must install its own `squall`.
         let temporary = sh.create_temp_dir()?;
         let (project, tools) = (temporary.path().join("project"), temporary.path().join("tools"));

@@ -254,7 +254,9 @@ impl Cluster {
         let (effects, booted) = self.boot(world, id);
         let system = match booted {
             Ok(Ok(system)) => system,
-            Ok(Err(halt)) if halt.reason == HaltReason::ProtocolError => {
+            Ok(Err(halt))
+                if matches!(halt.reason, HaltReason::ProtocolError | HaltReason::Unsupported) =>
+            {
                 self[id].halt(world, halt.clone());
                 return refused(halt.detail);
             }

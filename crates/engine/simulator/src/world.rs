@@ -102,6 +102,8 @@ pub(crate) struct World<'a> {
     /// Whether a node has violated its interface with the simulator, which ends the run after the
     /// current step.
     pub(crate) has_protocol_error: bool,
+    /// Why a node can't be simulated, if one has said so. This ends the run.
+    pub(crate) setup_error: Option<String>,
     /// The earliest time at which the history is next pruned.
     prune_at: Nanos,
     /// The debugging output that the caller has requested.
@@ -173,6 +175,7 @@ impl<'a> World<'a> {
             cut_off: None,
             is_durability_unverified: false,
             has_protocol_error: false,
+            setup_error: None,
             // A forced membership needs the whole history.
             prune_at: if effective_plan.forces_membership() { Nanos::MAX } else { PRUNE_AFTER },
             session: DiagnosticsContext::current(),
@@ -596,6 +599,7 @@ impl<'a> World<'a> {
     pub(crate) fn is_within_limits(&mut self) -> bool {
         let limits = &self.plan.scenario.limits;
         if self.has_protocol_error
+            || self.setup_error.is_some()
             || limits.stop_on_violation
                 && (self.slow_recovery.is_some() || self.recorder.has_violation(limits.check_max))
         {
@@ -815,7 +819,8 @@ impl<'a> World<'a> {
         let verdict = if found.is_empty() {
             let is_vacuous = exercised.is_nothing_exercised() && !may_test_nothing;
             let vacuous = || is_vacuous.then(|| NOTHING_TESTED_MESSAGE.to_owned());
-            let reason = self.cut_off.or_else(|| misses.inconclusive_reason());
+            let reason =
+                self.setup_error.clone().or(self.cut_off).or_else(|| misses.inconclusive_reason());
             reason
                 .or(unchecked)
                 .or(undecided)
@@ -825,6 +830,7 @@ impl<'a> World<'a> {
             Verdict::Fail(found)
         };
         let report = RunReport {
+            setup_error: self.setup_error.filter(|_| matches!(verdict, Verdict::Unknown(_))),
             verdict,
             hash,
             events,
@@ -954,6 +960,9 @@ impl Steps {
 pub struct RunReport {
     /// Whether the run passed, failed or was inconclusive.
     pub verdict: Verdict,
+    /// Why the system can't be simulated, for example because it opened a real socket. If this is
+    /// set, the verdict is inconclusive.
+    pub setup_error: Option<String>,
     /// The hash of all events. Identical runs have identical hashes.
     pub hash: u64,
     /// The number of events recorded.

@@ -254,7 +254,8 @@ fn exit_code(shared: &SharedState, end: DriverResult) -> Result<ExitCode, String
         | HaltReason::Corrupt
         | HaltReason::Inconsistent
         | HaltReason::Library
-        | HaltReason::ProtocolError => {
+        | HaltReason::ProtocolError
+        | HaltReason::Unsupported => {
             slog::crit!(shared.log, "the node halted ({}): {detail}", reason.name());
             ExitCode::from(HALTED)
         }

@@ -42,5 +42,8 @@ crate::named! {
         Library = "library",
         /// The host stopped the node because its output was invalid or exceeded a limit.
         ProtocolError = "protocol-error",
+        /// The node needs something that can't be simulated, such as a real socket. This is an error
+        /// in the test's setup rather than a bug in the system, and it ends the run.
+        Unsupported = "unsupported",
     }
 }

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use squall_system::options::SECOND;
 use squall_system::panics::Panic;
 use squall_system::{
-    BootContext, ConfigOverrides, Contract, Effect, Effects, EntryFingerprint, Halt, Input,
-    MessageKind, MessageSummary, Nanos, NodeStatus, System, Timer,
+    BootContext, ConfigOverrides, Contract, Effect, Effects, EntryFingerprint, Halt, HaltReason,
+    Input, MessageKind, MessageSummary, Nanos, NodeStatus, System, Timer,
 };
 
 use crate::net::Segment;
@@ -73,6 +73,11 @@ impl<A> TokioNode<A> {
     }
 }
 
+/// Returns the halt of a node that can't be simulated.
+pub(crate) fn unsupported(detail: String) -> Halt {
+    Halt { reason: HaltReason::Unsupported, detail }
+}
+
 /// Fails the run with a panic that has no source location.
 fn fail(message: String) -> ! {
     Panic { place: String::new(), message, backtrace: None }.resume()
@@ -97,14 +102,18 @@ impl<A: Application> System for TokioNode<A> {
         effects: &Effects<Packet>,
     ) -> Result<Self, Halt> {
         let now = boot.now;
-        let process = Process::start::<A>(config, boot, effects);
+        let process = Process::start::<A>(config, boot, effects).map_err(unsupported)?;
         let mut node = TokioNode { process, timer: None, application: PhantomData };
         match node.run(now, effects) {
             None => Ok(node),
-            Some(Halt { detail, .. }) if node.process.may_have_open_engine() => fail(format!(
-                "the node failed to start: {detail}; its storage engine may still be open, because \
+            Some(Halt { detail, reason })
+                if reason != HaltReason::Unsupported && node.process.may_have_open_engine() =>
+            {
+                fail(format!(
+                    "the node failed to start: {detail}; its storage engine may still be open, because \
                  Squall timed out waiting for the node's threads to exit after an earlier crash"
-            )),
+                ))
+            }
             Some(halt) => Err(halt),
         }
     }

@@ -18,12 +18,11 @@ impl Process {
         _: &A::Config,
         _: BootContext,
         _: &Effects<Packet>,
-    ) -> Rc<Self> {
-        panic!(
-            "tokio simulations are unavailable on this platform: they require Linux with a \
+    ) -> Result<Rc<Self>, String> {
+        Err("tokio simulations are unavailable on this platform: they require Linux with a \
              dynamically linked glibc, on x86-64 or AArch64; run the tests in a container, for \
              example with `docker run --rm -v \"$PWD\":/src -w /src rust cargo test`"
-        )
+            .to_owned())
     }
 
     pub(crate) fn advance(&self, _: Nanos) -> Nanos {

@@ -84,7 +84,8 @@ impl Simulation {
         };
         let mut untested = Untested::default();
         for seed in (0..count).map_while(|n| first.checked_add(n)) {
-            let report = simulation.run_scenario(&scenario, seed);
+            let report = simulation.run_scenario(&scenario, seed).checked();
+            let report = report.map_err(|error| format!("invalid test setup: {error}"))?;
             let is_new = |found: &&Violation| !scenario.expect.allows_signature(&found.signature());
             let new = report.violations().iter().find(is_new);
             if new.is_some() || matches!(report.verdict(), Verdict::Unknown(_)) {

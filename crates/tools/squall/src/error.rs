@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::{fmt, io};
 
 use squall_scenario::Diagnostics;
+use squall_simulator::RunReport;
 
-/// An error that prevents a simulation from starting.
+/// An error that prevents a simulation from running.
 ///
 /// A bug found in the system under test is not an error. It is reported as a
 /// [`Verdict::Fail`](crate::Verdict::Fail).
@@ -81,6 +82,13 @@ pub enum Error {
         /// The names of the available models.
         known: Vec<&'static str>,
     },
+    /// The system needs something that can't be simulated, such as a real socket or another platform.
+    #[error("{reason}")]
+    #[non_exhaustive]
+    Unsupported {
+        /// The node that was affected, and what it needs.
+        reason: String,
+    },
     /// The system's contract disables a rule that the specification doesn't have.
     #[error(
         "unknown rule `{name}` in the contract's `disabled_rules`; expected `spec/*` or a rule \
@@ -108,4 +116,9 @@ impl Error {
 
 fn suggest(similar: Option<&str>) -> String {
     similar.map_or(String::new(), |name| format!("; did you mean `{name}`?"))
+}
+
+/// Fails if a run ended because the system can't be simulated.
+pub(crate) fn check_setup(report: &RunReport) -> Result<(), Error> {
+    report.setup_error.clone().map_or(Ok(()), |reason| Err(Error::Unsupported { reason }))
 }

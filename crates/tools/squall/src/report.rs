@@ -33,6 +33,11 @@ impl SimulationReport {
         SimulationReport { sut, plan, overrides, report, events: OnceLock::new() }
     }
 
+    /// Returns this report, or an error if the system can't be simulated.
+    pub(crate) fn checked(self) -> Result<Self, crate::Error> {
+        crate::error::check_setup(&self.report).map(|()| self)
+    }
+
     /// Returns the seed of the run.
     #[must_use]
     pub fn seed(&self) -> u64 {

@@ -100,12 +100,13 @@ impl Simulation {
     /// # Errors
     ///
     /// Returns an error if the scenario cannot be [loaded](ScenarioSource::load) or an override is
-    /// invalid.
+    /// invalid, and [`Error::Unsupported`] if the system does something that can't be simulated.
     pub fn run(&self, seed: u64) -> Result<SimulationReport, Error> {
-        Ok(self.run_scenario(&self.load()?.0, seed))
+        self.run_scenario(&self.load()?.0, seed).checked()
     }
 
-    /// Returns an iterator that runs one seed each time it is advanced.
+    /// Returns an iterator that runs one seed each time it is advanced. If the system does something that
+    /// can't be simulated, the run is inconclusive.
     ///
     /// # Errors
     ///

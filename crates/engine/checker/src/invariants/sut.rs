@@ -116,6 +116,7 @@ impl HaltCheck {
             HaltReason::Corrupt | HaltReason::Inconsistent => {
                 (!self.damaged.contains(node)).then_some("")
             }
+            HaltReason::Unsupported => None,
             HaltReason::Library => Some(""),
             HaltReason::ProtocolError => {
                 let message = format!("n{node} violated the protocol: {detail}");

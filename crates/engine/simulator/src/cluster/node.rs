@@ -1217,8 +1217,8 @@ impl SimNode {
     /// restart.
     pub(super) fn halt(&mut self, world: &mut World<'_>, mut halt: Halt) {
         let is_planned = matches!(halt.reason, HaltReason::Stopped | HaltReason::Removed);
-        let is_violation = halt.reason == HaltReason::ProtocolError;
-        if !is_planned && !is_violation && self.may_stop_on_disk_error(world) {
+        let is_fatal = matches!(halt.reason, HaltReason::ProtocolError | HaltReason::Unsupported);
+        if !is_planned && !is_fatal && self.may_stop_on_disk_error(world) {
             halt.reason = HaltReason::DiskFailed;
         }
         let stopping = self.stopping;
@@ -1226,7 +1226,10 @@ impl SimNode {
         self.lifecycle = NodeLifecycle::Halted;
         let (cause, incarnation) = (self.cause, self.incarnation);
         let detail = format_truncated(&halt.detail, MAX_DETAIL_BYTES).into_boxed_str();
-        world.has_protocol_error |= is_violation;
+        world.has_protocol_error |= halt.reason == HaltReason::ProtocolError;
+        if halt.reason == HaltReason::Unsupported {
+            world.setup_error.get_or_insert(format!("n{} cannot be simulated: {detail}", self.id));
+        }
         let cause =
             world.record(cause, EventKind::Halt { node: self.id, reason: halt.reason, detail });
         match (halt.reason, stopping) {

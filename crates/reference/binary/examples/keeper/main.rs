@@ -10,8 +10,8 @@
 //! * `my-raft`: the unmodified template from `squall init --system`.
 //! * `counters`: the reference node with a custom state machine.
 //! * `raft-rs`: the reference node.
-//! * `unruly`: a node that panics. With `KEEPER` set to `hang`, `abort`, `overflow`, `exit`, `print`
-//!   or `global`, it misbehaves in that way first.
+//! * `unruly`: a node that panics. With `KEEPER` set to `hang`, `abort`, `overflow`, `exit`, `print`,
+//!   `socket` or `global`, it misbehaves in that way first.
 //!
 //! To see how bugs are reported, list some in the `KEEPER` environment variable, separated by
 //! commas: `leak` (unseeded randomness), `args` (messages depend on the command line), `forget`

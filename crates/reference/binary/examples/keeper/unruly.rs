@@ -2,7 +2,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use squall_system::{BootContext, Contract, Effects, Halt, Input, Nanos, System, Timer};
+use squall_system::{
+    BootContext, Contract, Effects, Halt, HaltReason, Input, Nanos, System, Timer,
+};
 
 /// The number of nodes that this process has started.
 static STARTS: AtomicU64 = AtomicU64::new(0);
@@ -26,7 +28,7 @@ impl System for Unruly {
         Ok(Unruly(bug.clone()))
     }
 
-    fn handle(&mut self, _: Nanos, _: Input<()>, _: &Effects<()>) {
+    fn handle(&mut self, _: Nanos, _: Input<()>, effects: &Effects<()>) {
         match self.0.as_str() {
             "hang" => loop {
                 std::thread::park();
@@ -35,6 +37,10 @@ impl System for Unruly {
             "exit" => std::process::exit(0),
             "overflow" => drop(recurse(0)),
             "print" => print!("a line\nand a half"),
+            "socket" => {
+                let detail = "it opened a real socket".to_owned();
+                return effects.halt(Halt { reason: HaltReason::Unsupported, detail });
+            }
             _ => {}
         }
         panic!("the node gives up");

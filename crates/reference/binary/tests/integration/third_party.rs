@@ -278,3 +278,17 @@ fn custom_state_machine_survives_chunked_snapshots() {
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.json()["counters"]["snapshots-installed"].as_u64() > Some(0), "{result:?}");
 }
+
+#[test]
+fn system_that_cannot_be_simulated_is_a_setup_error() {
+    let tmp = TestDir::empty("setup-error");
+    tmp.write("s.toml", SCENARIO);
+    for command in ["run", "sweep", "crash-test"] {
+        let result = run(&tmp, "socket", &[command, "s.toml", "--seed", "1", "--sut", "unruly"]);
+        assert_eq!((result.code, result.stdout.as_str()), (2, ""), "{command}: {result:?}");
+        assert!(
+            result.stderr.contains("cannot be simulated: it opened a real socket"),
+            "{result:?}"
+        );
+    }
+}

@@ -107,15 +107,17 @@ pub(crate) struct Process {
 
 /// Methods that the simulator calls to drive the process.
 impl Process {
-    /// Creates the process and its main thread, which starts in the first turn.
+    /// Creates the process and its main thread, which starts in the first turn. Fails if this
+    /// machine or executable can't simulate it.
     pub(crate) fn start<A: Application>(
         config: &A::Config,
         mut boot: BootContext,
         effects: &Effects<Packet>,
-    ) -> Rc<Process> {
+    ) -> Result<Rc<Process>, String> {
         sys::raise_descriptor_limit();
         let (storage, (shutdown, killed)) = (A::storage(config), oneshot::channel());
-        let real_dir = (storage == Storage::RealDirectory).then(|| RealDir::open(&boot));
+        let real_dir =
+            (storage == Storage::RealDirectory).then(|| RealDir::open(&boot)).transpose()?;
         let data_dir = match &real_dir {
             Some(dir) => dir.path().to_owned(),
             None => PathBuf::from(format!("/squall-n{}", boot.id)),
@@ -150,15 +152,15 @@ impl Process {
         };
         let thread = std::thread::Builder::new().name("main".into()).stack_size(MAIN_STACK_BYTES);
         let spawned = sys::simulate(&Thread::new(&process, u64::MAX), || thread.spawn(main));
-        if let Err(error) = spawned {
-            panic!("cannot create a thread for the node: {error}");
+        spawned.map_err(|error| format!("cannot create a thread for the node: {error}"))?;
+        if process.threads_started.get() != 1 || !sys::are_overrides_exported() {
+            return Err(
+                "squall-tokio's libc overrides are not in effect; it must be linked into the \
+                        executable, and not into a shared library"
+                    .to_owned(),
+            );
         }
-        assert!(
-            process.threads_started.get() == 1 && sys::are_overrides_exported(),
-            "squall-tokio's libc overrides are not in effect; it must be linked into the executable, \
-             and not into a shared library"
-        );
-        process
+        Ok(process)
     }
 
     fn runtime_builder(&self, seed: u64) -> Builder {
@@ -472,10 +474,10 @@ impl Process {
         Ok(fd as usize)
     }
 
-    /// Fails the run because the application did something that can't be simulated. Returns the
+    /// Ends the run because the application did something that can't be simulated. Returns the
     /// error code that the offending call should return.
     fn unsupported(&self, what: &str) -> Errno {
-        self.node.exit(Exit::Failure(format!("unsupported in a simulation: {what}")));
+        self.node.exit(Exit::Halt(crate::host::unsupported(what.to_owned())));
         Errno(libc::EPERM)
     }
 

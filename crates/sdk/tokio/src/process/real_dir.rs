@@ -49,17 +49,17 @@ impl RealDir {
     /// # Panics
     ///
     /// Panics if the temporary directory is not usable.
-    pub(super) fn open(boot: &BootContext) -> RealDir {
+    pub(super) fn open(boot: &BootContext) -> Result<RealDir, String> {
         let saved = SAVED.with_borrow_mut(|saved| saved.remove(&boot.id));
         let path = match saved.filter(|_| boot.incarnation > 0) {
             Some(image) => restore(image),
             None => create(),
         };
-        let path = path.unwrap_or_else(|error| {
+        let path = path.map_err(|error| {
             let parent = std::env::temp_dir();
-            panic!("cannot create the node's data directory in {}: {error}", parent.display())
-        });
-        RealDir { node: boot.id, path }
+            format!("cannot create the node's data directory in {}: {error}", parent.display())
+        })?;
+        Ok(RealDir { node: boot.id, path })
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -312,6 +312,7 @@ fn unsupported_calls_are_reported_by_name() {
         });
         script.assert_fails_with(name);
     };
+    fails("unsupported: ", |_| drop(std::net::UdpSocket::bind("127.0.0.1:0")));
     fails("(`socket`); use `squall::tokio::net`", |_| {
         drop(std::net::TcpListener::bind("127.0.0.1:0"));
     });

@@ -138,7 +138,9 @@ impl Script {
     pub(crate) fn assert_fails_with(&self, text: &str) {
         let run = self.run();
         assert!(run.exits.first().is_some_and(|exit| exit.contains(text)), "{:?}", run.exits);
-        assert_eq!(run.report.verdict.name(), "fail");
+        let is_unsupported = run.exits[0].starts_with("unsupported: ");
+        assert_eq!(run.report.setup_error.is_some(), is_unsupported);
+        assert_eq!(run.report.verdict.name(), if is_unsupported { "unknown" } else { "fail" });
     }
 }
 

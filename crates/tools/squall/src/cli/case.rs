@@ -61,6 +61,7 @@ impl CaseOutcome {
 pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, RunReport), CommandError> {
     let plan = squall_simulator::build_plan(&case.scenario, case.seed);
     let report = registry::run(&plan, &mut |_| {});
+    crate::error::check_setup(&report)?;
     let outcome = match rerun::hash_in_child(&record::trace_header(&plan, &[]))? == report.hash {
         true => compare_verdict(&case.expect, &report.verdict),
         false => CaseOutcome::Nondeterministic,

@@ -92,6 +92,7 @@ pub(crate) fn read(path: &Path) -> Result<RecordedRun, CommandError> {
 pub(crate) fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
     let mut lines = recorded.lines.iter().cloned();
     let (report, difference) = record::run_compared(&recorded.plan, &mut lines);
+    crate::error::check_setup(&report)?;
     let code = match difference {
         None => exit::for_verdict(&report.verdict),
         Some(_)

@@ -30,7 +30,8 @@ pub enum PoolEvent {
         /// The number of the affected chunk.
         chunk: u64,
     },
-    /// A worker couldn't be started or reported a fatal error.
+    /// A worker couldn't be started or reported a fatal error. If the sweep's setup is invalid, the
+    /// kind is [`io::ErrorKind::InvalidInput`].
     Error(io::Error),
 }
 

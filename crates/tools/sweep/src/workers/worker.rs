@@ -102,9 +102,10 @@ impl WorkerHandle {
             let text = line.trim_end_matches('\n');
             if let Some(seed) = text.strip_prefix("seed ").and_then(|seed| seed.parse().ok()) {
                 on_seed_started(seed);
-            } else if let Some(message) = text.strip_prefix("stop ") {
-                let message = message.strip_prefix("error: ").unwrap_or(message);
+            } else if let Some(message) = text.strip_prefix("stop error: ") {
                 return Err(io::Error::other(message));
+            } else if let Some(message) = text.strip_prefix("invalid error: ") {
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
             } else if let RecordLine::Complete(record) = assembler.push_line(text) {
                 return Ok(WorkerReply::Record(record));
             }

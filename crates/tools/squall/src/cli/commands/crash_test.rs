@@ -82,6 +82,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
         .or(case.as_ref().map(|case| Seed::from_case(case.seed)))
         .unwrap_or_else(Seed::random);
     let plan = squall_simulator::build_plan(&scenario, seed.value);
+    crate::error::check_setup(&registry::run(&plan, &mut |_| {}))?;
     let mut run = registry::run;
     let plan = squall_simulator::crash_test::limit_plan_operations(
         &plan,

@@ -104,6 +104,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     let mut events = Vec::new();
     let (report, mut trace) = logs::printing(|| first_run(args, &plan, &header, &mut events))?;
     saved_runs::set_latest(saved_runs::Latest::Unsaved);
+    crate::error::check_setup(&report)?;
     let wall = started.elapsed();
     logs::print_backtrace(&report);
     let (mut verified, mut page, mut explanation) = (Verification::Skipped, None, Vec::new());

@@ -28,7 +28,7 @@ pub(crate) use worker::worker;
 
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::signals::Signals;
-use crate::cli::{format, registry, saved_runs, supervisor};
+use crate::cli::{exit, format, registry, saved_runs, supervisor};
 use args::ShardArg;
 use progress::SweepProgress;
 use squall_sweep::workers::{CrashRecord, PoolEvent, WorkerPool};
@@ -306,7 +306,9 @@ fn run(
                 ));
             }
             Ok(PoolEvent::Error(error)) => {
-                broken = broken.or(Some(CommandError::environment(error)));
+                let is_invalid = error.kind() == std::io::ErrorKind::InvalidInput;
+                let code = if is_invalid { exit::BAD_INPUT } else { exit::ENVIRONMENT };
+                broken = broken.or(Some(CommandError::new(code, error)));
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => break,

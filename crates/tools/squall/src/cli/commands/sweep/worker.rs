@@ -54,15 +54,21 @@ pub(crate) fn worker() -> Result<u8, CommandError> {
         };
         // Exiting would look like a crash of the system under test.
         if let Some(error) = &mismatch {
-            send(&format!("stop {}\n", format::one_line(&error.message)));
+            send_error(error);
             continue;
         }
         match worker.run_chunk(chunk, from, to) {
             Ok(record) => send(&record.to_json_lines()),
-            Err(error) => send(&format!("stop {}\n", format::one_line(&error.message))),
+            Err(error) => send_error(&error),
         }
     }
     Ok(exit::PASS)
+}
+
+/// Tells the parent process to stop the sweep, and whether its input is to blame.
+fn send_error(error: &CommandError) {
+    let word = if error.code == exit::BAD_INPUT { "invalid" } else { "stop" };
+    send(&format!("{word} {}\n", format::one_line(&error.message)));
 }
 
 /// Writes `text` to the parent process, or exits if the parent has terminated.
@@ -147,6 +153,7 @@ impl Worker<'_> {
             run.finding = Some(panicked);
             return Ok(run);
         };
+        crate::error::check_setup(&report)?;
         let hash = self.fault.hash(seed, report.hash);
         let header = LazyCell::new(|| record::trace_header(&plan, &self.plan.set));
         run.finding = finding(chunk, scenario, seed, &report);
