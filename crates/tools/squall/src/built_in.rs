@@ -20,6 +20,16 @@ pub(crate) fn is_built_in_source(bytes: &[u8]) -> bool {
     ALL.iter().any(|(_, text)| text.as_bytes() == bytes)
 }
 
+/// Returns whether a built-in scenario has a key with this name. Copies of these scenarios set options
+/// of the reference node, which other systems skip.
+pub(crate) fn mentions_key(key: &str) -> bool {
+    let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-';
+    let assignments = ALL.iter().flat_map(|(_, text)| text.split('='));
+    assignments
+        .filter_map(|before| before.trim_end_matches([' ', '"']).rsplit(is_separator).next())
+        .any(|name| name == key)
+}
+
 /// Removes the requirements that only apply to the reference node: coverage points and recovery
 /// time bounds.
 ///

@@ -150,6 +150,7 @@ impl ScenarioSource {
             overrides,
             (&scenario, &effective),
             &contract,
+            &built_in::mentions_key,
         )
         .map_err(Error::invalid_scenario)?;
         scenario.add_declared_options(&contract.settings);

@@ -94,13 +94,15 @@ pub(crate) fn write_option(value: Plain) -> Option<Json> {
 /// the contract.
 ///
 /// An unsupported setting in the file is not an error, because one scenario can run on many systems.
-/// The run reports it instead.
+/// The run reports it instead. `is_option_elsewhere` tells the options of other systems from
+/// misspelled keys.
 ///
 /// # Errors
 ///
 /// Returns every occurrence of the following in `[node]`, `[[draw]]` and `restart` faults:
 ///
-/// * an unknown key that resembles a known one, or was given with `--set`;
+/// * an unknown key that resembles a known one, was given with `--set`, or is in a handwritten
+///   scenario and belongs to no other system;
 /// * a system-specific option with the wrong type or a value that is out of range;
 /// * a restart that changes an option that must be equal on all nodes;
 /// * an unsupported setting that was given with `--set`.
@@ -113,13 +115,16 @@ pub fn check_settings(
     overrides: &[(String, String)],
     (scenario, effective): (&Scenario, &Scenario),
     contract: &Contract,
+    is_option_elsewhere: &dyn Fn(&str) -> bool,
 ) -> Result<(), Diagnostics> {
     let text = decode_text(file_name, bytes)?;
     let mut root = parse_tree(file_name, text, 0)?;
     // The parser has already reported flags that cannot be applied.
     overrides::apply_all(&mut Reader::new(), &mut root, overrides);
     let unsupported = contract.settings.unsupported_settings(&scenario.node_settings());
-    let mut check = SettingsCheck { reader: Reader::new(), contract, unsupported };
+    let is_foreign = |key: &str| is_generated(file_name, &root) || is_option_elsewhere(key);
+    let mut check =
+        SettingsCheck { reader: Reader::new(), contract, unsupported, is_foreign: &is_foreign };
     for field in root.get("node").map_or(&[][..], Node::fields) {
         check.setting(&field.name, field.span, &field.node, SettingsTable::Node);
     }
@@ -141,6 +146,11 @@ pub fn check_settings(
     finish(check.reader, Some(()), file_name, text, overrides)
 }
 
+/// Returns `true` for a case or a JSON document, which Squall usually writes itself.
+fn is_generated(file_name: &str, root: &Node) -> bool {
+    !file_name.ends_with(".toml") || root.get("squall-case").is_some()
+}
+
 /// A table that contains node settings.
 #[derive(Clone, Copy)]
 enum SettingsTable {
@@ -155,6 +165,8 @@ struct SettingsCheck<'a> {
     contract: &'a Contract,
     /// The scenario keys whose values the system under test does not honor.
     unsupported: Vec<String>,
+    /// Returns whether an unknown key may be an option of another system.
+    is_foreign: &'a dyn Fn(&str) -> bool,
 }
 
 impl SettingsCheck<'_> {
@@ -179,7 +191,7 @@ impl SettingsCheck<'_> {
         known.extend(support.options.iter().map(|option| option.key));
         let help = match suggestion("key", key, &known) {
             Some(help) => help,
-            None if is_from_flag(value) => {
+            None if is_from_flag(value) || !(self.is_foreign)(key) => {
                 known.retain(|key| support.support_for(key) == Support::Honored);
                 let subject = match table {
                     SettingsTable::Node => "the system under test supports",
@@ -194,7 +206,6 @@ impl SettingsCheck<'_> {
                     false => format!("{subject} {}", quoted(&known)),
                 }
             }
-            // Presumably an option of another system.
             None => return,
         };
         // If a flag overrides a key of the file, the flag is the mistake.
@@ -255,8 +266,7 @@ impl SettingsCheck<'_> {
     /// Generated files are exempt: a case keeps the settings of the run that it was saved from, and
     /// a JSON document lists every key.
     fn ignored_workload_keys(&mut self, file_name: &str, root: &Node, scenario: &Scenario) {
-        let is_generated = !file_name.ends_with(".toml") || root.get("squall-case").is_some();
-        if is_generated || root.get("op").is_some_and(is_from_flag) {
+        if is_generated(file_name, root) || root.get("op").is_some_and(is_from_flag) {
             return;
         }
         for field in root.get("workload").map_or(&[][..], Node::fields) {

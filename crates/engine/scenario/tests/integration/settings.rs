@@ -34,7 +34,14 @@ fn check(text: &str, flags: &[(&str, &str)]) -> Vec<Diagnostic> {
     let flags: Vec<_> = flags.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
     parse_scenario("t.toml", &text, &flags)
         .and_then(|scenario| {
-            check_settings("t.toml", text.as_bytes(), &flags, (&scenario, &scenario), &CONTRACT)
+            check_settings(
+                "t.toml",
+                text.as_bytes(),
+                &flags,
+                (&scenario, &scenario),
+                &CONTRACT,
+                &|key| key != "nonsense",
+            )
         })
         .map_or_else(|diagnostics| diagnostics.list, |()| Vec::new())
 }

@@ -49,7 +49,8 @@ fn unknown_restart_setting_lists_only_the_settings_that_a_restart_can_change() {
     let scenario = parse_scenario("test.toml", text, &flags).expect("a scenario");
     let contract = Contract { settings: Config::SUPPORT, ..Contract::MINIMAL };
     let scenarios = (&scenario, &scenario);
-    let error = check_settings("test.toml", text.as_bytes(), &flags, scenarios, &contract);
+    let error =
+        check_settings("test.toml", text.as_bytes(), &flags, scenarios, &contract, &|_| true);
     let help = error.unwrap_err().list[0].help.clone().expect("a list of settings");
     for (key, is_listed) in
         [("pre-vote", true), ("segment-bytes", true), ("tick", false), ("async-persist", false)]

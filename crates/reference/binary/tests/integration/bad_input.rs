@@ -150,3 +150,18 @@ fn filter_that_can_never_match_is_rejected() {
         assert_rejected(&tmp, &result, &["s.toml:2:", "can never match"], &["s.toml"]);
     }
 }
+
+#[test]
+fn node_setting_that_no_system_has_is_rejected() {
+    let tmp = TestDir::empty("unknown-setting");
+    tmp.write("s.toml", "about = 'x'\nnode.time-until-election = '300ms'");
+    let result = tmp.run(&["run", "s.toml"]);
+    assert_rejected(
+        &tmp,
+        &result,
+        &["s.toml:2:", "unknown key `time-until-election`"],
+        &["s.toml"],
+    );
+    tmp.write("s.toml", "about = 'x'\nnode.check-spec = false");
+    assert_eq!(tmp.run(&["run", "s.toml", "--sut", "squall-demo", "--dry-run"]).code, 0);
+}

@@ -160,8 +160,7 @@ fn every_signature_and_verdict_can_be_explained() {
             "vote-persistence/eaten",
             "expected one of vote-persistence/changed, vote-persistence/forgotten",
         ),
-        ("vote-not-durable", "did you mean `spec/vote-not-durable`?"),
-        ("hold", "a key such as `fault.hold` or `swarm.hold`?"),
+        ("nodes", "a key such as `cluster.nodes`"),
         ("exit/77", "exit/CODE"),
     ] {
         let result = tmp.run(&["explain", typo]);
@@ -195,5 +194,22 @@ fn unknown_signature_cannot_be_expected() {
             format!("about = 'x'\n[expect]\nverdict = 'fail'\nsignatures = ['{signature}']\n");
         tmp.write("s.toml", text);
         assert_eq!(tmp.run(&["run", "s.toml", "--dry-run"]).code, 0, "{signature}");
+    }
+}
+
+#[test]
+fn every_listed_name_can_be_explained_without_a_prefix() {
+    let tmp = TestDir::empty("explain-listed");
+    for topic in ["coverage", "bugs", "faults", "models", "checks", "events"] {
+        let list = tmp.run(&["list", topic]).stdout;
+        let names = list.lines().filter(|line| !line.starts_with("   "));
+        // Names of one topic are resolved in the same way, so a sample is enough.
+        for name in names.filter_map(|line| line.split_whitespace().next()).step_by(5) {
+            let result = tmp.run(&["explain", name]);
+            assert!(result.code == 0 && result.stdout.contains(name), "{name}: {result:?}");
+        }
+    }
+    for name in ["two-leaders-at-once", "stale-read", "disk/bit-rot", "pre-vote", "chaos"] {
+        assert!(tmp.run(&["explain", name]).stdout.contains(name), "{name}");
     }
 }

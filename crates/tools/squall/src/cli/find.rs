@@ -134,8 +134,16 @@ fn check_settings(
 ) -> Result<(), CommandError> {
     let contract = registry::contract(scenario);
     let effective = squall_simulator::EffectivePlan::restrict_settings(scenario, contract);
-    squall_scenario::check_settings(file, bytes, overrides, (scenario, &effective), &contract)
-        .map_err(|errors| CommandError::diagnostics(&errors, color))
+    let is_known = |key: &str| built_in::mentions_key(key) || registry::has_option(key);
+    squall_scenario::check_settings(
+        file,
+        bytes,
+        overrides,
+        (scenario, &effective),
+        &contract,
+        &is_known,
+    )
+    .map_err(|errors| CommandError::diagnostics(&errors, color))
 }
 
 /// Checks that every signature in `[expect]` and every check named in `[exempt]` exists. A

@@ -27,6 +27,11 @@ pub(crate) fn declared_options() -> &'static [OptionSpec] {
     contract(&Scenario::default()).settings.options
 }
 
+/// Returns whether any registered system declares a node option with this key.
+pub(crate) fn has_option(key: &str) -> bool {
+    all().iter().any(|sut| sut.contract(&Scenario::default()).settings.option(key).is_some())
+}
+
 /// The registered systems. `main` sets them once, before any command runs.
 static SYSTEMS: OnceLock<Vec<Sut>> = OnceLock::new();
 

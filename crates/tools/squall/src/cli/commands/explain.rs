@@ -8,8 +8,8 @@ use squall_system::RaftVariation;
 use squall_trace::CoveragePoint;
 
 use crate::InjectedBug;
-use crate::cli::output::CommandError;
-use crate::cli::{exit, format, keys, output, registry, signatures};
+use crate::cli::output::{Color, CommandError};
+use crate::cli::{built_in, exit, find, format, keys, output, registry, signatures};
 
 /// Runs `squall explain`.
 pub(crate) fn explain(word: &str) -> Result<u8, CommandError> {
@@ -33,7 +33,51 @@ fn explanation(word: &str) -> Result<String, CommandError> {
     }
     let text = error_code(word).or_else(|| exit_code(word)).or_else(|| check(word));
     let text = text.or_else(|| signature(word)).or_else(|| variation(word)).or_else(|| event(word));
-    text.or_else(|| keys::scenario_key(word)).ok_or_else(|| unknown_term(word))
+    let text = text.or_else(|| keys::scenario_key(word)).or_else(|| bare_name(word));
+    text.ok_or_else(|| unknown_term(word))
+}
+
+/// Explains a name that other commands print without its prefix: a coverage point, an injected bug,
+/// a kind of fault or violation, a node setting, a model or a built-in scenario.
+fn bare_name(word: &str) -> Option<String> {
+    let bug = || registry::injected_bugs().find(|(bug, _)| bug.id == word);
+    // A sweep names the variants of a fault as in `partition/halves`.
+    let fault = word.split('/').next()?;
+    let fault = || {
+        let kinds = squall_scenario::DiskFaultKind::ALL.iter();
+        let mut disk = kinds.filter(|kind| kind.name() == word.trim_start_matches("disk/"));
+        let disk =
+            disk.next().map(|kind| format!("disk/{}: {}\n", kind.name(), kind.description()));
+        disk.or_else(|| keys::scenario_key(&format!("fault.{fault}")))
+    };
+    let violations = || {
+        let all = signatures::all().into_iter().map(|(known, _)| known);
+        let text: String = all
+            .filter(|known| known.split_once('/').is_some_and(|(_, kind)| kind == word))
+            .filter_map(|known| signature(&known))
+            .collect();
+        (!text.is_empty()).then_some(text)
+    };
+    let model = || {
+        let model = registry::models().into_iter().find(|model| model.name() == word)?;
+        Some(format!("{word}: {}\n", model.description()))
+    };
+    let scenario = || {
+        built_in::source_text(word)?;
+        let about = find::built_in(word, &[], Color::Never).ok()?.description;
+        Some(format!("{word}: a built-in scenario. {}\n", format::one_line(&about)))
+    };
+    let meanings = [
+        coverage_point(word).ok(),
+        bug().map(|(bug, sut_flag)| injected_bug(bug, &sut_flag)),
+        violations(),
+        fault(),
+        keys::scenario_key(&format!("node.{word}")),
+        model(),
+        scenario(),
+    ];
+    let meanings: Vec<String> = meanings.into_iter().flatten().collect();
+    (!meanings.is_empty()).then(|| meanings.join("\n"))
 }
 
 fn error_code(word: &str) -> Option<String> {
