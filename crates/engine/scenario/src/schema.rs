@@ -276,8 +276,11 @@ fn definitions() -> Value {
         "groups": {
             "type": "array",
             "minItems": 1,
-            "items": one_or_more(json!({ "type": "string", "pattern": "^[nc][1-9][0-9]*$" })),
-            "description": "Groups of nodes and clients. Selects the links between different groups, and \
+            "items": one_or_more(json!({
+                "type": "string",
+                "pattern": "^(leader|follower|any|rest|non-voter|subject|peer|[nc][1-9][0-9]*)$",
+            })),
+            "description": "Groups of nodes, roles and clients; `rest` is all other nodes. Selects the links between different groups, and \
                  every link between a node that is in no group and another node.",
         },
         "pairs": {

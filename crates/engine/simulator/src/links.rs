@@ -54,6 +54,7 @@ pub fn resolve_links(
     };
     let (pairs, detail) = match shape {
         LinkSelector::Groups(groups) => {
+            let groups = resolve_roles(groups, all, |role| victim(role, stream));
             let sides: Vec<NodeSet> =
                 groups.iter().map(|group| group.nodes).filter(|nodes| !nodes.is_empty()).collect();
             let mut links = partition::split_into_groups(&sides, all);
@@ -110,6 +111,34 @@ pub fn resolve_links(
     };
     let detail = with_links(detail, &pairs);
     (pairs, detail)
+}
+
+/// Adds a node to the groups for each of their roles, skipping a role that has no node left.
+fn resolve_roles(
+    groups: &[LinkGroup],
+    all: NodeSet,
+    mut pick: impl FnMut(FaultTarget) -> NodeId,
+) -> Vec<LinkGroup> {
+    let mut resolved = groups.to_vec();
+    let mut free = groups.iter().fold(all, |free, group| free.difference(group.nodes));
+    let roles = groups
+        .iter()
+        .enumerate()
+        .flat_map(|(index, group)| group.roles.iter().map(move |role| (*role, index)));
+    let mut roles: Vec<(FaultTarget, usize)> = roles.collect();
+    // A random role must not take the leader first, and the rest is only known at the end.
+    roles.sort_by_key(|(role, _)| (*role == FaultTarget::All, role.is_random()));
+    for (role, index) in roles {
+        // With this many draws, the chance of missing the last free node is below one in 10^13.
+        let draws = (0..30 * all.len()).map(|_| pick(role));
+        let nodes = match role {
+            FaultTarget::All => free,
+            _ => draws.filter(|node| free.contains(*node)).take(1).collect(),
+        };
+        free = free.difference(nodes);
+        resolved[index].nodes = resolved[index].nodes.union(nodes);
+    }
+    resolved
 }
 
 /// Returns the links from every address in `from` to every address in `to`. Clients have no links

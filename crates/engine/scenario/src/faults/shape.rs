@@ -53,9 +53,15 @@ pub enum LinkSelector {
 pub struct LinkGroup {
     /// The nodes in the group.
     pub nodes: NodeSet,
+    /// Further nodes, selected by role when the fault starts. Each role selects a node that no group
+    /// has yet. [`FaultTarget::All`], which is written `rest`, selects all remaining nodes.
+    pub roles: Vec<FaultTarget>,
     /// The clients that can reach only the nodes in this group.
     pub clients: Vec<ClientId>,
 }
+
+/// The name in `groups` for the nodes that no other entry selects.
+const REST: &str = "rest";
 
 /// A node, set of nodes or client at one end of the links that a fault selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,9 +138,12 @@ impl LinkSelector {
         }
     }
 
-    /// Returns the endpoints that are listed in `pairs`, `from` or `to`.
+    /// Returns the endpoints that are listed in `pairs`, `from` or `to`, and the roles in `groups`.
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
         match self {
+            LinkSelector::Groups(groups) => {
+                groups.iter().flat_map(|group| &group.roles).copied().map(Endpoint::Nodes).collect()
+            }
             LinkSelector::Pairs(pairs) => pairs.iter().flat_map(|&(a, b)| [a, b]).collect(),
             LinkSelector::FromTo(from, to) => [&from[..], to].concat(),
             _ => Vec::new(),
@@ -235,6 +244,9 @@ impl LinkSelector {
             LinkSelector::Isolate(target)
             | LinkSelector::Mute(target)
             | LinkSelector::Deaf(target) => return vec![target],
+            LinkSelector::Groups(groups) => {
+                return groups.iter_mut().flat_map(|group| &mut group.roles).collect();
+            }
             LinkSelector::Pairs(pairs) => pairs.iter_mut().flat_map(|(a, b)| [a, b]).collect(),
             LinkSelector::FromTo(from, to) => from.iter_mut().chain(to).collect(),
             _ => Vec::new(),
@@ -393,7 +405,14 @@ pub(super) fn write_endpoints(shape: &LinkSelector, table: &mut Json) -> bool {
         LinkSelector::Groups(groups) => {
             let names = |group: &LinkGroup| {
                 let nodes = group.nodes.iter().map(|id| format!("n{id}"));
-                nodes.chain(group.clients.iter().map(|id| format!("c{id}"))).collect::<Vec<_>>()
+                let roles = group.roles.iter().map(|role| match role {
+                    FaultTarget::All => REST.to_owned(),
+                    role => role.to_string(),
+                });
+                nodes
+                    .chain(roles)
+                    .chain(group.clients.iter().map(|id| format!("c{id}")))
+                    .collect::<Vec<_>>()
             };
             table["groups"] = groups.iter().map(names).collect();
         }
@@ -427,10 +446,33 @@ fn groups(reader: &mut Reader, node: &Node) -> Option<LinkSelector> {
                 let id = reader.client(node)?;
                 group.clients.push(id);
                 format!("client `c{id}`")
+            } else if matches!(&node.value, Value::String(text) if text == REST) {
+                group.roles.push(FaultTarget::All);
+                format!("`{REST}`")
             } else {
-                let id = reader.node_id(node)?;
-                group.nodes.insert(id);
-                format!("node `n{id}`")
+                match FaultTarget::read_one(reader, node)? {
+                    FaultTarget::Node(id) => {
+                        group.nodes.insert(id);
+                        format!("node `n{id}`")
+                    }
+                    FaultTarget::All => {
+                        let label =
+                            format!("use \"{REST}\" for the nodes that no other entry selects");
+                        return reader.reject(
+                            "S023",
+                            "a group can't contain `all`",
+                            node.span,
+                            label,
+                        );
+                    }
+                    role => {
+                        group.roles.push(role);
+                        if role.is_random() {
+                            return Some(());
+                        }
+                        format!("`{role}`")
+                    }
+                }
             };
             let message = format!("{name} appears more than once in `groups`");
             if !seen.insert(name) {
@@ -519,6 +561,12 @@ impl FaultTarget {
     #[must_use]
     pub fn needs_trigger(self) -> bool {
         matches!(self, FaultTarget::Subject | FaultTarget::Peer)
+    }
+
+    /// Returns `true` if the target is chosen at random from several nodes.
+    #[must_use]
+    pub fn is_random(self) -> bool {
+        matches!(self, FaultTarget::Follower | FaultTarget::Any | FaultTarget::NonVoter)
     }
 
     /// Parses a target from `text`, reporting errors at `span`.

@@ -2,7 +2,7 @@
 //! flight.
 
 use squall_system::options::MILLISECOND;
-use squall_trace::Verdict;
+use squall_trace::{EventKind, Verdict};
 
 use crate::scripted::Run;
 
@@ -71,4 +71,16 @@ fn clog_holds_messages_in_flight_and_keeps_their_order() {
     let counters = &held.report.counters;
     assert_eq!((counters.cut, counters.reordered), (0, 0));
     assert!(delivered_during_clog(&run(", in-flight = false")) > 0);
+}
+
+#[test]
+fn groups_select_distinct_nodes_by_role() {
+    let text = "fault = [{ partition = { at = '1s', for = '500ms', \
+                groups = [['follower', 'rest'], ['follower', 'leader']] } }]";
+    let run = Run::new(text, &[("cluster.nodes", "5")]);
+    let leader = run.first("k:raft.role role:leader").kind.subject().node.expect("a node leads");
+    let EventKind::FaultStart { detail, .. } = &run.first("k:fault.start").kind else { panic!() };
+    let [majority, minority] = detail.groups[..] else { panic!("{detail:?}") };
+    assert_eq!((majority.len(), minority.len(), minority.contains(leader)), (3, 2, true));
+    assert_eq!(run.report.verdict, Verdict::Pass);
 }

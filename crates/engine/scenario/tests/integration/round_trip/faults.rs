@@ -40,8 +40,8 @@ fn groups() -> impl Strategy<Value = LinkSelector> {
         let set = |ids: &[u64]| ids.iter().copied().collect::<NodeSet>();
         let clients = (1..=left.len() as u64 % 3).collect();
         LinkSelector::Groups(vec![
-            LinkGroup { nodes: set(left), clients },
-            LinkGroup { nodes: set(right), clients: Vec::new() },
+            LinkGroup { nodes: set(left), roles: Vec::new(), clients },
+            LinkGroup { nodes: set(right), roles: Vec::new(), clients: Vec::new() },
         ])
     })
 }
