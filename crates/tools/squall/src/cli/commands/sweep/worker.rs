@@ -18,7 +18,6 @@ use squall_sweep::record::RunRecord;
 use squall_sweep::{
     ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
 };
-use squall_trace::Violation;
 
 use crate::cli::output::CommandError;
 use crate::cli::record::TraceDifference;
