@@ -279,6 +279,13 @@ pub(crate) type NativeName = Unhashed<Maybe<NameText>>;
 /// Encodes an optional string that is excluded from the run hash.
 pub(crate) type Annotation = Unhashed<Maybe<Text>>;
 
+/// Encodes an error message, and leaves it out of the run hash. The system's error text may contain
+/// memory addresses, process IDs and other values that differ between otherwise identical runs.
+pub(crate) type ErrorText = Unhashed<Text>;
+
+/// Encodes an optional error message. The run hash only records whether there is one.
+pub(crate) type MaybeErrorText = Maybe<ErrorText>;
+
 /// Encodes a set of Raft event kinds, omitting it if it is empty.
 pub(crate) type DeclaredKinds = Unhashed<NonDefault<KindList>>;
 
@@ -1038,7 +1045,8 @@ impl Codec<Box<Violation>> for ViolationFields {
     fn write(value: &Box<Violation>, key: &str, line: &mut impl FieldSink) {
         line.text(key, &value.check);
         line.text("sig", &value.signature());
-        line.text("msg", &value.message);
+        // The message may quote the system's error text.
+        ErrorText::write(&value.message, "msg", line);
         line.number("at", value.at);
         line.list("ops", value.ops.iter(), |list, id| list.name("", id, [id.client, id.number]));
         line.list("nodes", value.nodes.iter(), |list, id| list.node("", *id));

@@ -15,10 +15,10 @@ use squall_system::{
 };
 
 use crate::codec::{
-    AdminFields, Annotation, ClientOp, DeclaredKinds, Fault, Flag, Flatten, KindTable, LogEntries,
-    MaybeName, MaybePeer, MaybeText, MessageType, Name, NativeName, Nested, Node, Number, OpFields,
-    OpRef, Peer, Received, ReportedHex, ReportedTerm, Sent, SentTo, SummaryFields, Text,
-    ViolationFields, fields,
+    AdminFields, Annotation, ClientOp, DeclaredKinds, ErrorText, Fault, Flag, Flatten, KindTable,
+    LogEntries, MaybeErrorText, MaybeName, MaybePeer, MessageType, Name, NativeName, Nested, Node,
+    Number, OpFields, OpRef, Peer, Received, ReportedHex, ReportedTerm, Sent, SentTo,
+    SummaryFields, Text, ViolationFields, fields,
 };
 use crate::fault::FaultDetail;
 use crate::kinds::events;
@@ -152,7 +152,7 @@ events! {
             /// The category of the error that made the node halt.
             reason: HaltReason = Name,
             /// The node's error message.
-            detail: Box<str> = Text,
+            detail: Box<str> = ErrorText,
         },
         /// The system under test panics, which fails the run.
         Panic "node.panic" {
@@ -168,7 +168,7 @@ events! {
             /// The name of the assertion.
             name: CowStr = Text,
             /// The failure message.
-            message: Box<str> = Text("msg"),
+            message: Box<str> = ErrorText("msg"),
         },
         /// A `sometimes!` condition in application code is evaluated for the first time, or
         /// evaluates to true.
@@ -375,7 +375,7 @@ fields! {
         /// The source file and line, without the build machine's directory prefix.
         place: String = Text,
         /// The panic message.
-        message: String = Text("msg"),
+        message: String = ErrorText("msg"),
     }
 }
 
@@ -394,7 +394,7 @@ fields! {
     #[derive(Clone, Debug, Default, PartialEq, Eq)]
     DiskContents {
         /// The error message, if recovery failed.
-        refused: Option<String> = MaybeText,
+        refused: Option<String> = MaybeErrorText,
         /// The persisted term, if the system reports it.
         term: Option<u64> = ReportedTerm,
         /// The persisted commit index.

@@ -125,3 +125,34 @@ impl FieldSink for WordHasher {
         self.flush();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use squall_system::HaltReason;
+
+    use super::*;
+    use crate::{DiskContents, EventKind, PanicInfo, Violation};
+
+    #[test]
+    fn error_text_is_not_hashed_but_its_location_is() {
+        let hashes = |place: &str, text: &str| {
+            let panic = Box::new(PanicInfo { place: place.into(), message: text.into() });
+            let found = Box::new(Violation { message: text.into(), ..Violation::default() });
+            let disk = Box::new(DiskContents { refused: Some(text.into()), ..Default::default() });
+            let kinds = [
+                EventKind::Panic { node: 1, panic },
+                EventKind::Halt { node: 1, reason: HaltReason::Library, detail: text.into() },
+                EventKind::AssertionFailed { node: 1, name: "a".into(), message: text.into() },
+                EventKind::DiskContents { node: 1, found: disk },
+                EventKind::Violation { found },
+            ];
+            kinds.map(|kind| {
+                let mut hash = RunHash::new();
+                hash.update(&Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind });
+                hash
+            })
+        };
+        assert_eq!(hashes("a.rs:1", "at 0x7f01, pid 4"), hashes("a.rs:1", "at 0x7f92, pid 51"));
+        assert_ne!(hashes("a.rs:1", "text"), hashes("a.rs:2", "text"));
+    }
+}

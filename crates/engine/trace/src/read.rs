@@ -486,7 +486,8 @@ mod tests {
     fn without_annotations(trace: &[u8]) -> Vec<Option<Map<String, Value>>> {
         let parse = |line| {
             let mut fields: Map<String, Value> = serde_json::from_slice(line).ok()?;
-            fields.retain(|key, _| !matches!(key.as_str(), "contents" | "name" | "reports"));
+            let unhashed = ["contents", "name", "reports", "msg", "detail", "refused"];
+            fields.retain(|key, _| !unhashed.contains(&key.as_str()));
             Some(fields)
         };
         trace.split(|byte| *byte == b'\n').map(parse).collect()
