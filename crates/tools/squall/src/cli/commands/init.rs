@@ -220,7 +220,11 @@ fn system_files(name: &str, [squall, kit]: &[String; 2]) -> Files {
     let manifest = named(include_str!("init/system/manifest.toml"))
         .replace("SDK_SOURCE", kit)
         .replace("SOURCE", squall);
-    let mut files = repository_files(Some(include_str!("init/system/workflow.yml").to_owned()));
+    let note =
+        "# Remove `--set cluster.nodes=1` from the sweeps once your library can elect a leader.\n";
+    let workflow = include_str!("init/system/workflow.yml");
+    let workflow = workflow.replace("*.toml --seed", "*.toml --set cluster.nodes=1 --seed");
+    let mut files = repository_files(Some(format!("{note}{workflow}")));
     let one = "# Change this to 3 once your library can elect a leader.\nnodes = 1\n";
     files[0].1 = files[0].1.replace("nodes = 3\n", one);
     files.extend([

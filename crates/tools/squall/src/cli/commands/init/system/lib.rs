@@ -1,9 +1,9 @@
 //! A template for testing a Raft library with Squall.
 //!
 //! As generated, this is a single node that commits every entry by itself. Follow the numbered
-//! steps to plug in your library, then set `nodes = 3` in `scenarios/basic.toml`. [`Replica`]
-//! provides the rest: the write-ahead log, the key-value store, pending requests, and the events
-//! that the checkers need.
+//! steps to plug in your library, then set `nodes = 3` in `scenarios/basic.toml` and remove
+//! `--set cluster.nodes=1` from the workflow. [`Replica`] provides the rest: the write-ahead log,
+//! the key-value store, pending requests, and the events that the checkers need.
 
 use squall::system::{
     BootContext, Contract, Effects, EntryFingerprint, EntryKind, Halt, Input, LinkContract,
