@@ -106,6 +106,8 @@ pub struct DiskImage(Vec<(FilePath, Vec<u8>)>);
 #[derive(Clone, Debug)]
 pub struct Disk {
     options: DiskOptions,
+    /// See [`Disk::with_whole_sectors`].
+    writes_whole_sectors: bool,
     names: Namespace,
     inodes: Vec<Option<Inode>>,
     free: Vec<InodeId>,
@@ -159,6 +161,7 @@ impl Disk {
         reads.seek(READ_ERROR_STREAM_START);
         Disk {
             options,
+            writes_whole_sectors: false,
             used: 0,
             faults: Vec::new(),
             base_rates: options.rates(),
@@ -177,6 +180,15 @@ impl Disk {
             reads,
             calls: Calls::default(),
         }
+    }
+
+    /// Sets whether files are written in whole sectors, as through Linux's page cache.
+    ///
+    /// If so, a partial write ends at a sector boundary, and a write also rewrites the rest of the
+    /// sectors that it touches. A sector then always holds one of its past states.
+    #[must_use]
+    pub fn with_whole_sectors(self, writes_whole_sectors: bool) -> Self {
+        Disk { writes_whole_sectors, ..self }
     }
 
     /// Samples the duration of a file operation, in nanoseconds. Call this exactly once per
@@ -436,8 +448,14 @@ impl Disk {
         // Only the bytes that extend the file need free space.
         let room = (end + self.limit.saturating_sub(self.used)).saturating_sub(offset);
         let fits = data.len().min(usize::try_from(room).unwrap_or(usize::MAX));
-        let wanted = outcome.prefix(data.len());
-        let written = wanted.min(fits);
+        let align = |len: usize| match self.writes_whole_sectors && len < data.len() {
+            true => {
+                len.saturating_sub((offset as usize + len) % self.options.sector_bytes as usize)
+            }
+            false => len,
+        };
+        let wanted = align(outcome.prefix(data.len()));
+        let written = align(wanted.min(fits));
         // A node that crashes during the write never sees an error.
         let is_full = written < wanted && !matches!(outcome, OpOutcome::Interrupted(_));
         let id = match known {
@@ -454,6 +472,8 @@ impl Disk {
         let used = self.used;
         if let OpOutcome::Misdirected(bits) = outcome {
             self.misdirect(path, id, offset, &data[..written], randomness, bits);
+        } else if self.writes_whole_sectors && written > 0 {
+            self.put_sectors(id, offset as usize, &data[..written], randomness);
         } else {
             self.put(id, offset, &data[..written], randomness);
         }
@@ -469,6 +489,16 @@ impl Disk {
             _ if is_full => Err(self.fail_with(DiskFault::Full, path, bytes)),
             _ => Ok(bytes),
         }
+    }
+
+    /// Writes `data` together with the current contents of the sectors that it touches.
+    fn put_sectors(&mut self, id: InodeId, offset: usize, data: &[u8], randomness: OpRandomness) {
+        let (sector, content) = (self.options.sector_bytes as usize, self.inode(id).content());
+        let start = offset - offset % sector;
+        let end = (offset + data.len()).next_multiple_of(sector).min(content.len());
+        let mut sectors = content.get(start..end).unwrap_or_default().to_vec();
+        inode::put(&mut sectors, offset - start, data);
+        self.put(id, start as u64, &sectors, randomness);
     }
 
     /// Writes `data` to a file's cache, and updates the disk's byte counts.
@@ -1016,6 +1046,28 @@ mod tests {
         assert!(disk.has_silent_data_loss());
         disk.simulate_power_loss();
         assert_eq!((disk.capture_image(), disk.used_bytes()), (copy, 3));
+    }
+
+    #[test]
+    fn with_whole_sectors_a_sector_always_holds_one_of_its_past_states() {
+        let is_consistent = |whole_sectors, seed| {
+            let disk = Disk::new(DiskOptions::default(), 1, &KeyedRng::new(seed));
+            let mut disk = disk.with_whole_sectors(whole_sectors);
+            let append = |data| TestEffect::Append { path: "wal".into(), data };
+            write(&mut disk, "wal", &[1; 100]);
+            disk.perform(&TestEffect::SyncDir { dir: "".into() }).expect("no fault is active");
+            disk.perform(&append(vec![2; 100])).expect("no fault is active");
+            disk.perform_interrupted(&append(vec![3; 1000]));
+            disk.simulate_power_loss();
+            let mut content = disk.read("wal").expect("no fault is active").expect("it is synced");
+            content.resize(1024, 0);
+            let (first, second) = content.split_at(512);
+            let is_uniform = |bytes: &[u8]| bytes.iter().all(|byte| *byte == bytes[0]);
+            let is_in_order = first[200] == 0 || first[100] == 2;
+            is_in_order && is_uniform(&first[200..]) && is_uniform(second)
+        };
+        assert!((0..100).all(|seed| is_consistent(true, seed)));
+        assert!(!(0..100).all(|seed| is_consistent(false, seed)));
     }
 
     #[test]

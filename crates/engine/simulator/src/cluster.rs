@@ -32,7 +32,9 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Creates the scenario's nodes with empty disks. None of them is started.
     pub(crate) fn new(world: &World<'_>, program: Rc<dyn Program>) -> Self {
-        let disk = |id| Disk::new(world.scenario().disk, id, &world.rng);
+        let whole_sectors = world.effective_plan.contract.writes_whole_sectors;
+        let disk =
+            |id| Disk::new(world.scenario().disk, id, &world.rng).with_whole_sectors(whole_sectors);
         let node = |id| SimNode::new(id, &*program, disk(id), world.bounds());
         Cluster { nodes: (1..=world.nodes()).map(node).collect(), program }
     }

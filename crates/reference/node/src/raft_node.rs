@@ -130,6 +130,7 @@ impl System for RaftNode {
             stops_on_disk_error: false,
             min_voters: 1,
             uses_simulated_disk: true,
+            writes_whole_sectors: false,
             files: FilePrefixes::DEFAULT,
             overrides: &[ConfigOverrides::MEMBERS_KEY],
             settings: Config::SUPPORT,

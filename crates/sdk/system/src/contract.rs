@@ -30,6 +30,12 @@ pub struct Contract {
     /// Whether nodes keep their files on the simulated disk. If false, they use storage outside the
     /// simulation, and disk faults are skipped.
     pub uses_simulated_disk: bool,
+    /// Whether the system relies on files being written in whole sectors, as Linux writes them.
+    ///
+    /// If true, an interrupted or failed write ends at a sector boundary, and a sector that survives
+    /// a power failure includes all earlier writes to it. If false, a write can end at any byte, and
+    /// the writes to one sector survive independently.
+    pub writes_whole_sectors: bool,
     /// Whether a node may respond to a disk error by panicking or exiting, as most applications do.
     ///
     /// If true, any panic or halt that follows an I/O error or a disk-full error is treated as
@@ -201,6 +207,7 @@ impl Contract {
         link: LinkContract::STREAMS,
         restart: RestartContract::Volatile,
         uses_simulated_disk: true,
+        writes_whole_sectors: false,
         stops_on_disk_error: false,
         capabilities: Capabilities::NONE,
         raft_events: RaftEventKinds::NONE,
