@@ -22,6 +22,8 @@ mod replay;
 mod reports;
 mod run;
 mod schedulers;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod server;
 mod settings;
 mod shrink;
 mod subprocess;

@@ -52,8 +52,8 @@ pub(crate) struct OverrideArgs {
     /// Inject a bug into every node (see `squall list bugs`). Short for --set inject-bug=ID.
     #[arg(long, value_name = "ID")]
     inject_bug: Option<String>,
-    /// The system under test: a name from `squall list systems`, or 'exec:PATH ARGUMENTS' to run a
-    /// subprocess adapter. Short for --set sut=NAME.
+    /// The system under test: a name from `squall list systems`, 'exec:PATH ARGUMENTS' to run a
+    /// subprocess adapter, or server:FILE to run the server binary that FILE describes. Short for --set sut=NAME.
     #[arg(long, value_name = "NAME")]
     sut: Option<String>,
 }

@@ -52,13 +52,37 @@ pub(crate) fn load_scenario_or_case(
             is_built_in,
         });
     }
-    let mut scenario = parse(&file, &bytes, overrides, color)?;
-    if !registry::sut_for(&scenario).meets_built_in_expectations()
-        && built_in::is_built_in_source(&bytes)
-    {
+    let is_built_in_source = built_in::is_built_in_source(&bytes);
+    let adapted = is_built_in_source
+        .then(|| adapt_to_server(&file, &bytes, overrides, color))
+        .transpose()?
+        .flatten();
+    let mut scenario =
+        parse(&file, adapted.as_ref().map_or(&bytes, |text| text.as_bytes()), overrides, color)?;
+    if !registry::sut_for(&scenario).meets_built_in_expectations() && is_built_in_source {
         built_in::relax_expectations(&mut scenario);
     }
     Ok(LoadedScenario { scenario, case: None, is_built_in })
+}
+
+/// Returns the text of a built-in scenario for the server that `overrides` select, if they select
+/// one. The other overrides apply to the result, so they keep their values.
+fn adapt_to_server(
+    file: &str,
+    bytes: &[u8],
+    overrides: &[(String, String)],
+    color: Color,
+) -> Result<Option<String>, CommandError> {
+    let sut: Vec<_> = overrides.iter().filter(|(key, _)| key == "sut").cloned().collect();
+    if sut.is_empty() {
+        return Ok(None);
+    }
+    let scenario = squall_scenario::parse_scenario_bytes(file, bytes, &sut)
+        .map_err(|errors| CommandError::diagnostics(&errors, color))?;
+    let loaded = registry::server::selected_by(&scenario, color)?;
+    Ok(loaded.map(|loaded| {
+        loaded.server.adapt_scenario(&scenario.name, &String::from_utf8_lossy(bytes))
+    }))
 }
 
 /// Parses a built-in scenario and applies `overrides` to it.
@@ -85,9 +109,11 @@ pub(crate) fn parse(
 ) -> Result<Scenario, CommandError> {
     let mut scenario = squall_scenario::parse_scenario_bytes(file, bytes, overrides)
         .map_err(|errors| CommandError::diagnostics(&errors, color))?;
+    let server = registry::server::selected_by(&scenario, color)?;
     registry::check(&scenario)?;
     check_settings(file, bytes, overrides, &scenario, color)?;
     validate_check_names(file, bytes, &scenario)?;
+    server.map_or(Ok(()), |server| server.try_out())?;
     scenario.add_declared_options(&registry::contract(&scenario).settings);
     Ok(scenario)
 }

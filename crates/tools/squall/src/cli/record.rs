@@ -31,6 +31,10 @@ pub(crate) fn set_log_filter(filter: Option<&LogFilter>) {
     }
 }
 
+fn stored_logs() -> Option<&'static LogFilter> {
+    log_filter().or_else(registry::server::default_log_filter)
+}
+
 /// Builds the trace header for a plan.
 pub(crate) fn trace_header(plan: &Plan, overrides: &[(String, String)]) -> TraceHeader {
     recording::trace_header(registry::sut_for(&plan.scenario), plan, overrides)
@@ -64,7 +68,7 @@ pub(crate) fn run_traced<W: Write>(
     header: &TraceHeader,
     out: W,
 ) -> io::Result<(RunReport, W)> {
-    recording::write_trace(header, log_filter(), out, |write| registry::run(plan, write))
+    recording::write_trace(header, stored_logs(), out, |write| registry::run(plan, write))
 }
 
 /// Runs a plan and writes its trace atomically to `path`, compressed if the name ends in `.zst`.
@@ -110,7 +114,7 @@ pub(crate) fn save_run(
     let mut is_same = true;
     let written = saved_runs::write_atomically(&path, |out| {
         let (report, encoder) =
-            recording::write_trace(header, log_filter(), squall_trace::zstd_encoder(out)?, run)?;
+            recording::write_trace(header, stored_logs(), squall_trace::zstd_encoder(out)?, run)?;
         is_same = report.hash == hash;
         if is_same { encoder.finish().map(drop) } else { Err(io::ErrorKind::InvalidData.into()) }
     });

@@ -13,6 +13,7 @@ use crate::cli::output::CommandError;
 use crate::cli::{format, progress, supervisor};
 use crate::{InjectedBug, Sut, demo};
 
+pub(crate) mod server;
 pub(crate) mod subprocess;
 
 /// The command name to print if the name of the executable is unknown.
@@ -79,6 +80,9 @@ pub(crate) fn injected_bugs() -> impl Iterator<Item = (&'static InjectedBug, Str
 /// Returns the system that a scenario selects, or an error with a suggestion if there is none.
 fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
     let Some(name) = &scenario.sut else { return Ok(&all()[0]) };
+    if let Some(loaded) = server::load(scenario).map_err(|error| error.to_string())? {
+        return Ok(&loaded.sut);
+    }
     if let Some(command) = name.strip_prefix(subprocess::PREFIX) {
         if command.trim().is_empty() {
             return Err("missing path after `exec:`; expected exec:PATH [ARGUMENTS]".to_owned());

@@ -48,6 +48,8 @@ pub(crate) enum SchemaFormat {
     Summary,
     /// One line of the subprocess protocol.
     Protocol,
+    /// A server description.
+    Server,
 }
 
 /// Runs `squall list`.
@@ -195,6 +197,7 @@ pub(crate) fn schema(what: SchemaFormat) -> Result<u8, CommandError> {
         SchemaFormat::Trace => squall_trace::trace_schema(),
         SchemaFormat::Summary => squall_sweep::summary_schema(),
         SchemaFormat::Protocol => squall_subprocess::protocol_schema(),
+        SchemaFormat::Server => squall_server::description_schema(),
     };
     let text = serde_json::to_string_pretty(&schema).expect("a JSON value is serializable");
     output::print_result(&format!("{text}\n"))?;

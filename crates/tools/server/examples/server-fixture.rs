@@ -1,0 +1,303 @@
+//! A small key-value server for the runner's tests. Its first argument selects how it stores data,
+//! or something else for it to do on the side.
+
+#![allow(unsafe_code, clippy::disallowed_types, clippy::disallowed_methods)]
+
+#[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
+fn main() {}
+
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+fn main() {
+    linux::main();
+}
+
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod linux {
+    use std::fs::{self, File};
+    use std::hash::{BuildHasher, RandomState};
+    use std::io::{self, BufRead, BufReader, Read, Write};
+    use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
+    use std::os::fd::AsRawFd;
+    use std::os::unix::fs::FileExt;
+    use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+    use std::sync::{Arc, Mutex};
+    use std::time::{Duration, Instant, SystemTime};
+    use std::{process, thread};
+
+    static IS_TERMINATED: AtomicBool = AtomicBool::new(false);
+
+    pub(super) fn main() {
+        let args: Vec<String> = std::env::args().collect();
+        let (mode, other) = (args[1].as_str(), args.get(2).map_or("", String::as_str));
+        match mode {
+            "observe" => observe(),
+            "clocks" => drop(thread::spawn(watch_clocks)),
+            "files" => rearrange_files().unwrap(),
+            "network" => exchange(other.to_owned()),
+            // The nodes don't replicate, so a client must not see more than one of them.
+            "first-only" if other != "1" => thread::sleep(Duration::from_secs(3600)),
+            "client" => return perform_operations(),
+            "chatter" => {
+                println!("hello");
+                thread::sleep(Duration::from_secs(3600));
+            }
+            "escape" => escape(other),
+            "spin" => {
+                while !IS_TERMINATED.load(SeqCst) {
+                    std::hint::spin_loop();
+                }
+            }
+            "child" => drop(process::Command::new("/bin/true").status()),
+            // SAFETY: The call has no preconditions.
+            "alarm" => drop(unsafe { libc::alarm(1) }),
+            "abort" => drop(thread::spawn(|| {
+                println!("fatal: out of luck");
+                process::abort()
+            })),
+            _ => {}
+        }
+        serve(mode);
+    }
+
+    fn serve(mode: &str) {
+        extern "C" fn on_terminate(_: i32) {
+            IS_TERMINATED.store(true, SeqCst);
+        }
+        // SAFETY: The handler only stores to an atomic.
+        unsafe { libc::signal(libc::SIGTERM, on_terminate as *const () as usize) };
+        let (listener, mode) = (TcpListener::bind("0.0.0.0:80").unwrap(), mode.to_owned());
+        let store = Arc::new(Mutex::new(Store::open(&mode).unwrap()));
+        println!("leading in term 7");
+        thread::spawn(move || {
+            for stream in listener.incoming() {
+                let store = Arc::clone(&store);
+                thread::spawn(move || respond(&stream?, &store));
+            }
+        });
+        while !IS_TERMINATED.load(SeqCst) {
+            // SAFETY: The call has no preconditions.
+            unsafe { libc::pause() };
+        }
+        println!("stopping gracefully");
+    }
+
+    /// Serves `GET /KEY` and `PUT /KEY/VALUE`.
+    fn respond(mut stream: &TcpStream, store: &Mutex<Store>) -> io::Result<()> {
+        for line in BufReader::new(stream).lines() {
+            let (line, mut store) = (line?, store.lock().unwrap());
+            let (status, body) = match line.split([' ', '/']).collect::<Vec<_>>()[..] {
+                ["GET", _, key, ..] => store.get(key).map_or((404, ""), |value| (200, value)),
+                ["PUT", _, key, value, ..] => {
+                    if let Err(error) = store.put(key, value) {
+                        println!("fatal: {error}");
+                        process::exit(1);
+                    }
+                    (204, "")
+                }
+                _ => continue,
+            };
+            let len = body.len();
+            stream.write_all(
+                format!("HTTP/1.1 {status} \r\nContent-Length: {len}\r\n\r\n{body}").as_bytes(),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Acts as a client program for the server on the same node.
+    fn perform_operations() {
+        for line in io::stdin().lines() {
+            let op: serde_json::Value = serde_json::from_str(&line.unwrap()).unwrap();
+            let (id, key) = (&op["id"], op["key"].as_str().unwrap());
+            let Ok(mut stream) = TcpStream::connect("127.0.0.1:80") else {
+                println!(r#"{{"id": {id}, "type": "fail", "error": "not listening"}}"#);
+                continue;
+            };
+            match op["value"].as_str() {
+                Some(value) => writeln!(stream, "PUT /{key}/{value}").unwrap(),
+                None => writeln!(stream, "GET /{key}").unwrap(),
+            }
+            stream.shutdown(Shutdown::Write).unwrap();
+            let response = io::read_to_string(stream).unwrap();
+            let value = response
+                .split_once("\r\n\r\n")
+                .map(|(_, body)| body)
+                .filter(|body| !body.is_empty());
+            println!("{}", serde_json::json!({ "id": id, "type": "ok", "value": value }));
+        }
+    }
+
+    /// Lines of the form `KEY=VALUE`, in a file that is replaced or in one mapped sector.
+    struct Store {
+        text: String,
+        mapping: Option<&'static mut [u8; 512]>,
+        syncs: bool,
+    }
+
+    impl Store {
+        fn open(mode: &str) -> io::Result<Store> {
+            let file = File::options()
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .open("store")?;
+            let text = fs::read_to_string("store")?.trim_end_matches('\0').to_owned();
+            let mapping = mode.starts_with("mmap").then(|| {
+                file.set_len(512).unwrap();
+                let access = libc::PROT_READ | libc::PROT_WRITE;
+                // SAFETY: The file is long enough, and the mapping is never removed.
+                unsafe {
+                    &mut *libc::mmap(
+                        std::ptr::null_mut(),
+                        512,
+                        access,
+                        libc::MAP_SHARED,
+                        file.as_raw_fd(),
+                        0,
+                    )
+                    .cast()
+                }
+            });
+            let mut store = Store { text, mapping, syncs: !mode.ends_with("unsynced") };
+            // The previous process may have been killed before it synced what this one has read.
+            if store.syncs && !store.text.is_empty() && store.save().is_err() {
+                process::exit(1);
+            }
+            Ok(store)
+        }
+
+        fn get(&self, key: &str) -> Option<&str> {
+            self.text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
+        }
+
+        fn put(&mut self, key: &str, value: &str) -> io::Result<()> {
+            let others = self
+                .text
+                .split_inclusive('\n')
+                .filter(|line| !line.starts_with(&format!("{key}=")));
+            self.text = format!("{}{key}={value}\n", others.collect::<String>());
+            self.save()
+        }
+
+        fn save(&mut self) -> io::Result<()> {
+            if let Some(mapping) = &mut self.mapping {
+                mapping.copy_from_slice(format!("{:\0<512}", self.text).as_bytes());
+                // SAFETY: The range is the mapping.
+                let failed = self.syncs
+                    && unsafe { libc::msync(mapping.as_mut_ptr().cast(), 512, libc::MS_SYNC) } != 0;
+                return if failed { Err(io::Error::last_os_error()) } else { Ok(()) };
+            }
+            let sync = |path| if self.syncs { File::open(path)?.sync_all() } else { Ok(()) };
+            fs::write("store.new", &self.text)?;
+            sync("store.new")?;
+            fs::rename("store.new", "store")?;
+            sync(".")
+        }
+    }
+
+    /// Prints everything that would differ between two runs on a real machine.
+    fn observe() {
+        let order = Mutex::new(String::new());
+        thread::scope(|scope| {
+            for name in 'a'..='f' {
+                let order = &order;
+                scope.spawn(move || order.lock().unwrap().push(name));
+            }
+        });
+        let mut bytes = [0; 8];
+        File::open("/dev/urandom").unwrap().read_exact(&mut bytes).unwrap();
+        let start = Instant::now();
+        while start.elapsed() < Duration::from_millis(2) {}
+        // SAFETY: The instruction has no preconditions.
+        let counter = unsafe { std::arch::x86_64::_rdtsc() };
+        println!("order {}", order.lock().unwrap());
+        println!("random {bytes:?} {}", RandomState::new().hash_one(0));
+        println!(
+            "{:?} {counter} {:p} {:p} {}",
+            SystemTime::now(),
+            &order,
+            Box::new(0),
+            process::id()
+        );
+        println!("config {}", fs::read_to_string("/squall/config/name").unwrap_or_default());
+    }
+
+    fn watch_clocks() {
+        let (monotonic, wall) = (Instant::now(), SystemTime::now());
+        thread::sleep(Duration::from_millis(200));
+        println!(
+            "monotonic {} wall {}",
+            monotonic.elapsed().as_millis(),
+            wall.elapsed().unwrap().as_millis()
+        );
+    }
+
+    /// Uses the operations that the simulated disk lacks, and reports their results after a
+    /// restart.
+    fn rearrange_files() -> io::Result<()> {
+        if let Ok(entries) = fs::read_dir("new/inner") {
+            let names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
+            let (len, mut start) = (fs::metadata("link")?.len(), [0; 6]);
+            File::open("link")?.read_exact_at(&mut start, 0)?;
+            println!(
+                "{names:?} {len} {} {}",
+                start.escape_ascii(),
+                fs::exists("/squall/tmp/scratch")?
+            );
+            return Ok(());
+        }
+        fs::create_dir_all("old/inner")?;
+        for name in ["old/inner/b", "old/inner/a", "old/inner/gone", "/squall/tmp/scratch"] {
+            fs::write(name, "discarded")?;
+        }
+        let file = File::create("log")?;
+        file.lock()?;
+        assert!(File::open("log")?.try_lock().is_err());
+        file.write_all_at(b"abcdef", 0)?;
+        file.set_len(4)?;
+        file.set_len(1 << 32)?;
+        fs::rename("log", "old/inner/c")?;
+        fs::rename("old", "new")?;
+        fs::hard_link("new/inner/c", "link")?;
+        fs::remove_file("new/inner/gone")?;
+        assert_eq!(fs::remove_dir("new").unwrap_err().kind(), io::ErrorKind::DirectoryNotEmpty);
+        file.sync_all()
+    }
+
+    /// Sends a long stream and some datagrams to `peer`, and checks the ones that arrive.
+    fn exchange(peer: String) {
+        let data: Arc<Vec<u8>> = Arc::new((0..40_000_u64).flat_map(u64::to_le_bytes).collect());
+        let (listener, expected) = (TcpListener::bind("0.0.0.0:81").unwrap(), Arc::clone(&data));
+        thread::spawn(move || {
+            let (mut stream, from) = listener.accept().unwrap();
+            let mut received = Vec::new();
+            stream.read_to_end(&mut received).unwrap();
+            println!("stream from {} is intact: {}", from.ip(), received == *expected);
+        });
+        let socket = UdpSocket::bind("0.0.0.0:81").unwrap();
+        thread::spawn(move || {
+            thread::sleep(Duration::from_millis(50));
+            println!("port 82: {:?}", TcpStream::connect((&*peer, 82)).unwrap_err().kind());
+            let mut stream = TcpStream::connect((&*peer, 81)).unwrap();
+            data.chunks(9999).for_each(|chunk| stream.write_all(chunk).unwrap());
+            stream.shutdown(Shutdown::Write).unwrap();
+            (0..10).for_each(|_| drop(socket.send_to(b"ping", (&*peer, 81))));
+            let (len, from) = socket.recv_from(&mut [0; 16]).unwrap();
+            println!("datagram of {len} bytes from {from}");
+        });
+    }
+
+    /// Tries to reach the host. `target` is a listening address and a path, separated by a space.
+    fn escape(target: &str) {
+        let (address, path) = target.split_once(' ').unwrap();
+        let attempts = [
+            TcpStream::connect(address).map(drop),
+            TcpStream::connect("192.0.2.1:80").map(drop),
+            fs::write(path, "overwritten"),
+            fs::remove_file(path),
+            fs::read("/proc/uptime").map(drop),
+        ];
+        println!("{:?}", attempts.map(|result| result.map_err(|error| error.kind())));
+    }
+}

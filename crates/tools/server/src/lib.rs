@@ -1,0 +1,65 @@
+//! Runs an unmodified server binary in the simulator, on x86-64 Linux.
+//!
+//! A [`Server`] is loaded from a short TOML description, which gives the command line and the HTTP
+//! requests or the client program that perform operations. [`ServerNode`] is the
+//! [`System`](squall_system::System) that runs it. Each node is a real process under ptrace and
+//! seccomp, and Squall acts as its kernel: it runs one thread at a time, and implements clocks,
+//! randomness, sockets and files on top of the simulator. The same seed therefore gives the same
+//! run.
+//!
+//! This is not a security sandbox. Run only programs that you trust.
+
+// This crate needs real processes and files. What the server observes is still deterministic.
+#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
+#![cfg_attr(not(all(target_os = "linux", target_arch = "x86_64")), allow(dead_code))]
+
+mod description;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod linux;
+mod operations;
+mod scenarios;
+mod template;
+#[cfg(all(test, target_os = "linux", target_arch = "x86_64"))]
+mod tests;
+mod trial;
+#[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
+mod unavailable;
+
+use std::path::PathBuf;
+
+pub use description::{Server, ServerConfig, description_schema};
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+pub use linux::ServerNode;
+#[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
+pub use unavailable::ServerNode;
+
+/// The log target of the server's standard output and standard error.
+pub const LOG_TARGET: &str = "server";
+
+/// The log target of the HTTP client or client program that performs operations.
+pub const CLIENT_LOG_TARGET: &str = "client";
+
+/// An error indicating that a server cannot be tested.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The description cannot be read.
+    #[error("cannot read {}: {error}", path.display())]
+    Read {
+        /// The path of the description.
+        path: PathBuf,
+        /// The error from the operating system.
+        error: std::io::Error,
+    },
+    /// The description has mistakes.
+    #[error("{}", .0.render(false))]
+    Invalid(Box<squall_scenario::Diagnostics>),
+    /// The server doesn't work even without faults.
+    #[error("{name} does not work in a trial run without faults: {problem}")]
+    Trial {
+        /// The server's name.
+        name: String,
+        /// The problem, and what to check.
+        problem: String,
+    },
+}

@@ -1,0 +1,173 @@
+//! The client program, which performs operations on a server that has no HTTP interface.
+//!
+//! Each node runs one as a second traced process, which shares the node's network. It reads one
+//! line of JSON per operation from its standard input, and writes one per result to its standard
+//! output.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use serde_json::json;
+use squall_system::diagnostics::{self, Level, format_truncated};
+use squall_system::{Nanos, Op, Output, Refusal, Reply, RequestId};
+
+use super::descriptor::{Description, Object, Protocol, Socket, SocketState};
+use super::fs::FileSystem;
+use super::kernel::{Kernel, SharedRandom};
+use super::log::Log;
+use super::net::{End, Network};
+use super::process::{Exit, Process};
+use crate::CLIENT_LOG_TARGET;
+use crate::description::Launch;
+use crate::operations::{escape, success, unescape, unknown};
+
+/// The length at which an unfinished line is an error.
+const MAX_LINE_BYTES: usize = 64 << 20;
+
+/// A line that the program writes.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ResultLine {
+    id: u64,
+    #[serde(rename = "type")]
+    outcome: Outcome,
+    /// The result of a get or a compare-and-swap. `None` if the field is missing.
+    #[serde(default, deserialize_with = "present")]
+    value: Option<serde_json::Value>,
+    error: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Outcome {
+    Ok,
+    Fail,
+    Info,
+}
+
+fn present<'de, D: serde::Deserializer<'de>>(
+    field: D,
+) -> Result<Option<serde_json::Value>, D::Error> {
+    Deserialize::deserialize(field).map(Some)
+}
+
+pub(super) struct ClientProgram {
+    /// The program's process. It has an empty network, except while it borrows the node's.
+    pub(super) kernel: Kernel,
+    /// Squall's end of the program's standard input and output.
+    pipe: End,
+    unfinished: Vec<u8>,
+    last_id: u64,
+    pending: BTreeMap<u64, (RequestId, Op)>,
+}
+
+impl ClientProgram {
+    pub(super) fn start(
+        launch: &Launch,
+        now: Nanos,
+        net: &mut Network,
+        mut random: SharedRandom,
+    ) -> Result<Self, Exit> {
+        let process = Process::start(launch, now, &mut random)?;
+        let mut fs = FileSystem::temporary(process.0.clock.read(libc::CLOCK_REALTIME))?;
+        fs.add_config_files(&launch.files)?;
+        let log = Log::new(CLIENT_LOG_TARGET, Vec::new());
+        let mut kernel = Kernel::new(process, fs, Network::new(0, 0, 0), log, random);
+        let [pipe, end] = net.pair();
+        let socket = Socket {
+            protocol: Protocol::Unix,
+            state: SocketState::Connected(end),
+            read_timeout: None,
+        };
+        let standard = Description::shared(Object::Socket(socket), libc::O_RDWR);
+        kernel.descriptors.extend([(0, standard.clone()), (1, standard)]);
+        Ok(ClientProgram {
+            kernel,
+            pipe,
+            unfinished: Vec::new(),
+            last_id: 0,
+            pending: BTreeMap::new(),
+        })
+    }
+
+    /// Passes an operation to the program. Returns the reply if the program isn't reading them.
+    pub(super) fn send(&mut self, net: &mut Network, (id, op): (RequestId, Op)) -> Option<Reply> {
+        self.last_id += 1;
+        let mut line =
+            json!({ "id": self.last_id, "f": op.kind().name(), "key": escape(op.key()) });
+        if let Some(value) = op.value() {
+            line["value"] = escape(value).into();
+        }
+        if let Some(expect) = op.expected_value() {
+            line["expect"] = expect.map(|expect| escape(expect)).into();
+        }
+        if net.write(self.pipe, format!("{line}\n").as_bytes()).is_err() {
+            return Some(Reply::Failed(Refusal::Overloaded));
+        }
+        self.pending.insert(self.last_id, (id, op));
+        None
+    }
+
+    /// Runs the program on the node's network.
+    pub(super) fn run(&mut self, net: &mut Network) {
+        std::mem::swap(net, &mut self.kernel.net);
+        self.kernel.run();
+        std::mem::swap(net, &mut self.kernel.net);
+    }
+
+    /// Returns the replies that the program has written, or the reason why it has failed.
+    pub(super) fn receive(&mut self, net: &mut Network) -> Result<Vec<(RequestId, Reply)>, Exit> {
+        if let Some(exit) = self.kernel.exit.clone() {
+            return Err(Exit::Unsupported(format!(
+                "the client program failed: {}",
+                self.kernel.explain(exit)
+            )));
+        }
+        self.unfinished.extend(net.connection_mut(self.pipe).readable.drain(..));
+        let complete =
+            self.unfinished.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        let len =
+            if self.unfinished.len() > MAX_LINE_BYTES { self.unfinished.len() } else { complete };
+        let text = String::from_utf8_lossy(self.unfinished.drain(..len).as_slice()).into_owned();
+        let reply = |line| {
+            self.reply(line).map_err(|problem| {
+                Exit::Unsupported(format!(
+                    "the client program wrote `{}`: {problem}",
+                    format_truncated(line, 200)
+                ))
+            })
+        };
+        text.lines().map(reply).collect()
+    }
+
+    fn reply(&mut self, line: &str) -> Result<(RequestId, Reply), String> {
+        use serde_json::Value::{Bool, Null, String};
+        let result: ResultLine = serde_json::from_str(line).map_err(|error| error.to_string())?;
+        let (id, op) =
+            self.pending.remove(&result.id).ok_or("no operation with this `id` is pending")?;
+        if let Some(error) = result.error {
+            diagnostics::log(
+                Level::Warn,
+                CLIENT_LOG_TARGET,
+                format_args!("{} failed: {error}", op.kind().name()),
+            );
+        }
+        let reply = match (result.outcome, &op, result.value) {
+            (Outcome::Fail, ..) => Reply::Failed(Refusal::Dropped),
+            (Outcome::Info, ..) => unknown(&op, "client error"),
+            (_, Op::Get { .. }, Some(String(text))) => {
+                success(Output::Value(Some(unescape(text.as_bytes()).into())))
+            }
+            (_, Op::Get { .. }, Some(Null)) => success(Output::Value(None)),
+            (_, Op::Get { .. }, _) => {
+                return Err("the `value` of a get must be a string or null".into());
+            }
+            (_, Op::Cas { .. }, Some(Bool(swapped))) => success(Output::Swapped(swapped)),
+            (_, Op::Cas { .. }, _) => {
+                return Err("the `value` of a cas must be true or false".into());
+            }
+            (Outcome::Ok, ..) => success(Output::Done),
+        };
+        Ok((id, reply))
+    }
+}

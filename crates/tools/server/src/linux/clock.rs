@@ -1,0 +1,121 @@
+//! The clocks of a traced process.
+//!
+//! Programs read the time far more often than they make system calls, so a ptrace stop for each
+//! read would dominate the cost of a run. Instead, the time is kept in a page that the process
+//! shares with Squall, and the vDSO's `clock_gettime` is redirected to code that reads this page.
+//!
+//! Each read advances the clock slightly, so that a loop that waits for the clock terminates. The
+//! clock can therefore be ahead of the node's simulated time, by an amount that the scheduler
+//! limits.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::atomic::Ordering::Relaxed;
+
+use squall_system::Nanos;
+use squall_system::options::SECOND;
+
+use super::sys::{self, PAGE_BYTES, SharedPage};
+
+/// The address of the shared pages in the process: the clock, the code, and a buffer for paths.
+pub(super) const SHARED_ADDRESS: u64 = 0x6f00_0000;
+pub(super) const CODE_ADDRESS: u64 = SHARED_ADDRESS + PAGE_BYTES as u64;
+pub(super) const BUFFER_ADDRESS: u64 = CODE_ADDRESS + PAGE_BYTES as u64;
+pub(super) const SHARED_BYTES: u64 = 4 * PAGE_BYTES as u64;
+
+/// The wall-clock time at which a run starts: midnight UTC on 1 January 2027. The time of day in a
+/// server's log is thus the virtual time.
+const EPOCH: Nanos = 1_798_761_600 * SECOND;
+
+/// The value of the monotonic clock when a run starts. Some programs subtract from it.
+const UPTIME: Nanos = 1000 * SECOND;
+
+/// The number of reads after which a read makes a system call, so that other threads can run.
+const READS_PER_CALL: u64 = 1000;
+
+// The indexes of the words in the first page.
+const MONOTONIC: usize = 0;
+const WALL_OFFSET: usize = 1;
+const READS_LEFT: usize = 2;
+
+/// The machine code of `clock_gettime(edi: clock, rsi: *timespec)`.
+const CODE: &[&[u8]] = &[
+    &[0xb9, 0x00, 0x00, 0x00, 0x6f], //        mov ecx, SHARED_ADDRESS
+    &[0x48, 0xff, 0x49, 0x10],       //        dec qword [rcx + READS_LEFT]
+    &[0x78, 0x28],                   //        js slow
+    &[0x48, 0x83, 0x01, 0x32],       //        add qword [rcx + MONOTONIC], 50
+    &[0x48, 0x8b, 0x01],             //        mov rax, [rcx + MONOTONIC]
+    &[0x85, 0xff, 0x74, 0x05],       //        test edi, edi; jz wall
+    &[0x83, 0xff, 0x05, 0x75, 0x04], //        cmp edi, CLOCK_REALTIME_COARSE; jne split
+    &[0x48, 0x03, 0x41, 0x08],       // wall:  add rax, [rcx + WALL_OFFSET]
+    &[0x31, 0xd2],                   // split: xor edx, edx
+    &[0xb9, 0x00, 0xca, 0x9a, 0x3b], //        mov ecx, 1000000000
+    &[0x48, 0xf7, 0xf1],             //        div rcx
+    &[0x48, 0x89, 0x06],             //        mov [rsi], rax
+    &[0x48, 0x89, 0x56, 0x08],       //        mov [rsi + 8], rdx
+    &[0x31, 0xc0, 0xc3],             //        xor eax, eax; ret
+    &[0xb8, 0xe4, 0x00, 0x00, 0x00], // slow:  mov eax, SYS_clock_gettime
+    &[0x0f, 0x05, 0xc3],             //        syscall; ret
+];
+
+/// The monotonic clock and the wall clock of one process. Only the wall clock jumps.
+pub(super) struct Clock {
+    file: File,
+    page: SharedPage,
+    /// The node's simulated time, on the monotonic clock's scale.
+    simulated: Nanos,
+    /// The sum of all jumps since the process started.
+    jumped: i64,
+}
+
+impl Clock {
+    pub(super) fn new(now: Nanos) -> io::Result<Self> {
+        let file = sys::memory_file()?;
+        file.set_len(SHARED_BYTES)?;
+        file.write_all_at(&CODE.concat(), CODE_ADDRESS - SHARED_ADDRESS)?;
+        let mut clock = Clock { page: SharedPage::map(&file)?, file, simulated: 0, jumped: 0 };
+        clock.synchronize(now);
+        Ok(clock)
+    }
+
+    /// Returns the file that the process must map at [`SHARED_ADDRESS`].
+    pub(super) fn file(&self) -> &File {
+        &self.file
+    }
+
+    /// Catches up with the node's local time, `now`.
+    pub(super) fn synchronize(&mut self, now: Nanos) {
+        self.simulated = (UPTIME + now).saturating_add_signed(-self.jumped);
+        self.page.word(MONOTONIC).fetch_max(self.simulated, Relaxed);
+        let offset = (EPOCH - UPTIME).saturating_add_signed(self.jumped);
+        self.page.word(WALL_OFFSET).store(offset, Relaxed);
+    }
+
+    /// Records a jump of the node's local time.
+    pub(super) fn jump(&mut self, by: i64) {
+        self.jumped += by;
+    }
+
+    /// Charges the process for `work` nanoseconds of CPU time.
+    pub(super) fn advance(&self, work: Nanos) {
+        self.page.word(MONOTONIC).fetch_add(work, Relaxed);
+        self.page.word(READS_LEFT).store(READS_PER_CALL, Relaxed);
+    }
+
+    /// Returns the monotonic time.
+    pub(super) fn now(&self) -> Nanos {
+        self.page.word(MONOTONIC).load(Relaxed)
+    }
+
+    /// Returns the time on the clock with the given `CLOCK_*` ID.
+    pub(super) fn read(&self, id: i32) -> Nanos {
+        let is_wall = matches!(id, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE);
+        self.now().wrapping_add(if is_wall { self.page.word(WALL_OFFSET).load(Relaxed) } else { 0 })
+    }
+
+    /// Returns how much simulated time must pass until the monotonic time is `deadline`.
+    pub(super) fn until(&self, deadline: Nanos) -> Nanos {
+        deadline.saturating_sub(self.simulated)
+    }
+}

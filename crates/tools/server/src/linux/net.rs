@@ -1,0 +1,615 @@
+//! A node's TCP and UDP stack, on top of the simulated network.
+//!
+//! The network may lose, duplicate and reorder packets, so a connection numbers its bytes and
+//! retransmits them until they are acknowledged. The end of the stream counts as one more byte.
+//! Packets that a node sends to itself arrive at once, so pipes are connections too.
+//!
+//! Every packet names the sender's incarnation. A node that hears from a newer incarnation of a
+//! peer resets its connections to the older one, and a node that restarts announces itself for that
+//! purpose.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
+
+use squall_system::options::MILLISECOND;
+use squall_system::{MessageKind, MessageSummary, Nanos, NodeId};
+
+use crate::description::{address_of, node_at};
+
+const MAX_SEGMENT_BYTES: usize = 32 << 10;
+/// The amount of unacknowledged data at which a connection stops being writable.
+const SEND_BUFFER_BYTES: usize = 256 << 10;
+/// The amount of unread data at which a socket discards further packets.
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
+const MAX_QUEUED_DATAGRAMS: usize = 1024;
+const HEADER_BYTES: usize = 40;
+
+/// How long an acknowledgment waits for data that could carry it.
+const ACK_DELAY: Nanos = 40 * MILLISECOND;
+/// The retransmission timeout starts at Linux's minimum, and doubles up to the maximum.
+const MIN_RETRANSMIT: Nanos = 200 * MILLISECOND;
+const MAX_RETRANSMIT: Nanos = 800 * MILLISECOND;
+
+const FIRST_EPHEMERAL_PORT: u16 = 49152;
+
+/// A packet between two nodes that run a server.
+#[derive(Clone)]
+pub struct Packet {
+    incarnation: u64,
+    body: Body,
+}
+
+#[derive(Clone)]
+enum Body {
+    Restarted,
+    Datagram {
+        from: SocketAddrV4,
+        to: SocketAddrV4,
+        bytes: Arc<[u8]>,
+    },
+    /// A TCP segment. `recipient` is the incarnation that it is meant for, if the sender knows it.
+    Segment {
+        id: u64,
+        is_from_client: bool,
+        recipient: Option<u64>,
+        segment: Segment,
+    },
+}
+
+#[derive(Clone)]
+enum Segment {
+    Syn {
+        from: SocketAddrV4,
+        to: SocketAddrV4,
+    },
+    Data {
+        offset: u64,
+        bytes: Arc<[u8]>,
+        is_last: bool,
+        ack: u64,
+    },
+    /// Acknowledges the `Syn` and this many bytes.
+    Ack(u64),
+    Reset,
+}
+
+impl Packet {
+    pub(super) fn summary(&self) -> MessageSummary {
+        let (name, len) = match &self.body {
+            Body::Restarted => ("Restarted", 0),
+            Body::Datagram { bytes, .. } => ("Udp", bytes.len()),
+            Body::Segment { segment, .. } => match segment {
+                Segment::Syn { .. } => ("TcpSyn", 0),
+                Segment::Data { bytes, .. } if bytes.is_empty() => ("TcpFin", 0),
+                Segment::Data { bytes, .. } => ("TcpData", bytes.len()),
+                Segment::Ack(_) => ("TcpAck", 0),
+                Segment::Reset => ("TcpReset", 0),
+            },
+        };
+        MessageSummary::new(MessageKind::Other)
+            .with_name(name)
+            .with_bytes((HEADER_BYTES + len) as u32)
+    }
+}
+
+impl fmt::Display for Packet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.body {
+            Body::Restarted => Ok(()),
+            Body::Datagram { to, bytes, .. } => {
+                write!(f, "to port {}: \"{}\"", to.port(), bytes.escape_ascii())
+            }
+            Body::Segment { id, segment, .. } => {
+                write!(f, "connection {id:x}")?;
+                match segment {
+                    Segment::Syn { to, .. } => write!(f, " to port {}", to.port()),
+                    Segment::Data { offset, bytes, .. } => {
+                        write!(f, ", offset {offset}: \"{}\"", bytes.escape_ascii())
+                    }
+                    Segment::Ack(count) => write!(f, ", {count} bytes received"),
+                    Segment::Reset => Ok(()),
+                }
+            }
+        }
+    }
+}
+
+/// Identifies one end of a connection within its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct End {
+    peer: NodeId,
+    /// The connection's ID, which the client chooses and never reuses.
+    id: u64,
+    is_client: bool,
+}
+
+/// The `poll` events that are true of a descriptor.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Readiness {
+    pub(super) events: u32,
+    /// A counter that increases whenever an edge-triggered `epoll` must report the descriptor
+    /// again.
+    pub(super) edges: u64,
+}
+
+impl Readiness {
+    pub(super) fn new(is_readable: bool, is_writable: bool, edges: u64) -> Self {
+        let events =
+            i32::from(is_readable) * libc::EPOLLIN | i32::from(is_writable) * libc::EPOLLOUT;
+        Readiness { events: events as u32, edges }
+    }
+}
+
+/// The state of one end of a connection.
+pub(super) struct Connection {
+    pub(super) local: SocketAddrV4,
+    pub(super) remote: SocketAddrV4,
+    /// The `errno` with which the connection has failed.
+    pub(super) error: Option<i32>,
+    /// The peer's incarnation, or `None` until the connection is established.
+    peer_incarnation: Option<u64>,
+    /// Whether the application has closed this end. It lingers until its data is acknowledged.
+    is_closed: bool,
+    edges: u64,
+
+    acknowledged: u64,
+    unacknowledged: VecDeque<u8>,
+    /// The offset of the end of the outgoing stream, once it has been shut down.
+    sent_end: Option<u64>,
+    retransmit_at: Option<Nanos>,
+    backoff: Nanos,
+
+    received: u64,
+    /// The segments that arrived early, by offset, each with its `is_last` flag.
+    early: BTreeMap<u64, (Arc<[u8]>, bool)>,
+    pub(super) readable: VecDeque<u8>,
+    /// Whether no more bytes will be added to `readable`.
+    pub(super) is_at_end: bool,
+    ack_at: Option<Nanos>,
+}
+
+impl Connection {
+    fn new(local: SocketAddrV4, remote: SocketAddrV4, peer_incarnation: Option<u64>) -> Self {
+        Connection {
+            local,
+            remote,
+            error: None,
+            peer_incarnation,
+            is_closed: false,
+            edges: 0,
+            acknowledged: 0,
+            unacknowledged: VecDeque::new(),
+            sent_end: None,
+            retransmit_at: None,
+            backoff: MIN_RETRANSMIT,
+            received: 0,
+            early: BTreeMap::new(),
+            readable: VecDeque::new(),
+            is_at_end: false,
+            ack_at: None,
+        }
+    }
+
+    pub(super) fn is_established(&self) -> bool {
+        self.peer_incarnation.is_some()
+    }
+
+    fn is_writable(&self) -> bool {
+        self.is_established() && self.unacknowledged.len() < SEND_BUFFER_BYTES
+    }
+
+    fn has_unacknowledged(&self) -> bool {
+        !self.unacknowledged.is_empty() || self.sent_end == Some(self.acknowledged)
+    }
+
+    pub(super) fn readiness(&self) -> Readiness {
+        let has_failed = self.error.is_some();
+        let is_over = has_failed || self.is_at_end;
+        let is_readable = is_over || !self.readable.is_empty();
+        let mut readiness =
+            Readiness::new(is_readable, has_failed || self.is_writable(), self.edges);
+        let is_hung_up = has_failed || self.is_at_end && self.sent_end.is_some();
+        readiness.events |= (i32::from(is_over) * libc::EPOLLRDHUP
+            | i32::from(is_hung_up) * libc::EPOLLHUP
+            | i32::from(has_failed) * libc::EPOLLERR) as u32;
+        readiness
+    }
+
+    fn fail(&mut self) {
+        let error = if self.is_established() { libc::ECONNRESET } else { libc::ECONNREFUSED };
+        self.error.get_or_insert(error);
+        (self.retransmit_at, self.ack_at) = (None, None);
+        self.edges += 1;
+    }
+
+    fn on_ack(&mut self, count: u64, now: Nanos) {
+        if count > self.acknowledged {
+            let was_writable = self.is_writable();
+            let len = self.unacknowledged.len().min((count - self.acknowledged) as usize);
+            self.unacknowledged.drain(..len);
+            (self.acknowledged, self.backoff) = (count, MIN_RETRANSMIT);
+            self.retransmit_at = self.has_unacknowledged().then_some(now + MIN_RETRANSMIT);
+            self.edges += u64::from(!was_writable);
+        }
+    }
+
+    fn on_data(&mut self, offset: u64, bytes: Arc<[u8]>, is_last: bool) {
+        if self.readable.len() < RECEIVE_BUFFER_BYTES {
+            self.early.insert(offset, (bytes, is_last));
+        }
+        while let Some(first) =
+            self.early.first_entry().filter(|first| *first.key() <= self.received)
+        {
+            let (offset, (bytes, is_last)) = first.remove_entry();
+            let Some(new) = bytes.get((self.received - offset) as usize..) else { continue };
+            self.readable.extend(new);
+            self.received += new.len() as u64 + u64::from(is_last);
+            self.is_at_end |= is_last;
+            self.edges += 1;
+        }
+    }
+
+    /// Returns the segments for the unacknowledged bytes from position `start` on.
+    fn segments(&mut self, start: usize) -> Vec<Segment> {
+        self.ack_at = None;
+        let (offset, ack) = (self.acknowledged + start as u64, self.received);
+        let chunks = self.unacknowledged.make_contiguous()[start..].chunks(MAX_SEGMENT_BYTES);
+        let data = (offset..).step_by(MAX_SEGMENT_BYTES).zip(chunks);
+        let data = data.map(|(offset, bytes)| (offset, bytes, false));
+        let end = self.sent_end.map(|offset| (offset, &[][..], true));
+        let segment = |(offset, bytes, is_last): (u64, &[u8], bool)| Segment::Data {
+            offset,
+            bytes: bytes.into(),
+            is_last,
+            ack,
+        };
+        data.chain(end).map(segment).collect()
+    }
+}
+
+/// The connections or datagrams that have arrived at a bound address.
+pub(super) struct Queue<T> {
+    pub(super) items: VecDeque<T>,
+    pub(super) edges: u64,
+}
+
+/// The queues of the bound addresses of one protocol.
+pub(super) struct Ports<T>(BTreeMap<SocketAddrV4, Queue<T>>);
+
+impl<T> Ports<T> {
+    /// Creates the queue for an address. Returns `false` if the address is in use.
+    pub(super) fn bind(&mut self, address: SocketAddrV4) -> bool {
+        let overlaps = |other: &SocketAddrV4| {
+            let is_wildcard = other.ip().is_unspecified() || address.ip().is_unspecified();
+            other.port() == address.port() && (is_wildcard || other.ip() == address.ip())
+        };
+        let is_free = !self.0.keys().any(overlaps);
+        if is_free {
+            self.0.insert(address, Queue { items: VecDeque::new(), edges: 0 });
+        }
+        is_free
+    }
+
+    /// Removes the queue for an address, and returns its items.
+    pub(super) fn unbind(&mut self, address: SocketAddrV4) -> VecDeque<T> {
+        self.0.remove(&address).map(|queue| queue.items).unwrap_or_default()
+    }
+
+    pub(super) fn get(&self, address: SocketAddrV4) -> &Queue<T> {
+        &self.0[&address]
+    }
+
+    /// Returns the queue that receives the traffic for an address.
+    pub(super) fn route(&mut self, to: SocketAddrV4) -> Option<&mut Queue<T>> {
+        let wildcard = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, to.port());
+        self.0.get_mut(&if self.0.contains_key(&to) { to } else { wildcard })
+    }
+}
+
+/// All sockets of a node.
+pub(super) struct Network {
+    node: NodeId,
+    /// The number of nodes in the simulation.
+    nodes: NodeId,
+    incarnation: u64,
+    now: Nanos,
+    connections: BTreeMap<End, Connection>,
+    /// Every connection that has been accepted, so that a duplicate `Syn` cannot reopen it.
+    accepted: BTreeSet<End>,
+    pub(super) listeners: Ports<End>,
+    pub(super) datagrams: Ports<(SocketAddrV4, Arc<[u8]>)>,
+    connections_opened: u64,
+    ports_assigned: u16,
+    /// The number of packets that have arrived, from any node. Any of them may make a socket ready.
+    pub(super) packets_received: u64,
+    /// The packets for other nodes.
+    pub(super) outgoing: Vec<(NodeId, Packet)>,
+}
+
+impl Network {
+    pub(super) fn new(node: NodeId, nodes: NodeId, incarnation: u64) -> Self {
+        let peers = (1..=nodes).filter(|peer| *peer != node && incarnation > 0);
+        Network {
+            node,
+            nodes,
+            incarnation,
+            now: 0,
+            connections: BTreeMap::new(),
+            accepted: BTreeSet::new(),
+            listeners: Ports(BTreeMap::new()),
+            datagrams: Ports(BTreeMap::new()),
+            connections_opened: 0,
+            ports_assigned: 0,
+            packets_received: 0,
+            outgoing: peers
+                .map(|peer| (peer, Packet { incarnation, body: Body::Restarted }))
+                .collect(),
+        }
+    }
+
+    pub(super) fn address(&self) -> Ipv4Addr {
+        address_of(self.node)
+    }
+
+    /// Returns the node that has an address, or `None` if the address is unreachable.
+    pub(super) fn owner(&self, address: Ipv4Addr) -> Option<NodeId> {
+        let is_own = address == Ipv4Addr::LOCALHOST || address.is_unspecified();
+        if is_own { Some(self.node) } else { node_at(address).filter(|node| *node <= self.nodes) }
+    }
+
+    pub(super) fn ephemeral_port(&mut self) -> u16 {
+        self.ports_assigned = self.ports_assigned.wrapping_add(1);
+        FIRST_EPHEMERAL_PORT | self.ports_assigned
+    }
+
+    pub(super) fn connection(&self, end: End) -> &Connection {
+        &self.connections[&end]
+    }
+
+    pub(super) fn connection_mut(&mut self, end: End) -> &mut Connection {
+        self.connections.get_mut(&end).expect("the connection is open")
+    }
+
+    fn new_end(&mut self, peer: NodeId) -> End {
+        self.connections_opened += 1;
+        End { peer, id: self.incarnation << 32 | self.connections_opened, is_client: true }
+    }
+
+    /// Starts to open a connection. Returns `None` if the address is unreachable.
+    pub(super) fn connect(&mut self, mut to: SocketAddrV4) -> Option<End> {
+        let end = self.new_end(self.owner(*to.ip())?);
+        if to.ip().is_unspecified() {
+            to.set_ip(Ipv4Addr::LOCALHOST);
+        }
+        let ip = if end.peer == self.node { *to.ip() } else { self.address() };
+        let from = SocketAddrV4::new(ip, self.ephemeral_port());
+        let retransmit_at = Some(self.now + MIN_RETRANSMIT);
+        self.connections
+            .insert(end, Connection { retransmit_at, ..Connection::new(from, to, None) });
+        self.send(end, Segment::Syn { from, to });
+        Some(end)
+    }
+
+    /// Creates both ends of a connection within this node.
+    pub(super) fn pair(&mut self) -> [End; 2] {
+        let (client, unnamed) =
+            (self.new_end(self.node), SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0));
+        [client, End { is_client: false, ..client }].map(|end| {
+            self.connections.insert(end, Connection::new(unnamed, unnamed, Some(self.incarnation)));
+            end
+        })
+    }
+
+    /// Sends all of `bytes`, or returns an `errno`.
+    pub(super) fn write(&mut self, end: End, bytes: &[u8]) -> Result<(), i32> {
+        let connection = self.connection_mut(end);
+        if connection.error.is_some() || connection.sent_end.is_some() {
+            return Err(libc::EPIPE);
+        } else if !connection.is_writable() {
+            return Err(libc::EAGAIN);
+        }
+        let start = connection.unacknowledged.len();
+        connection.unacknowledged.extend(bytes);
+        self.transmit(end, start);
+        Ok(())
+    }
+
+    /// Ends the outgoing stream.
+    pub(super) fn shut_down(&mut self, end: End) {
+        let connection = self.connection_mut(end);
+        if connection.is_established()
+            && connection.error.is_none()
+            && connection.sent_end.is_none()
+        {
+            let len = connection.unacknowledged.len();
+            connection.sent_end = Some(connection.acknowledged + len as u64);
+            self.transmit(end, len);
+        }
+    }
+
+    /// Closes one end of a connection. As on Linux, the connection is reset if it has unread data.
+    pub(super) fn close(&mut self, end: End) {
+        let connection = self.connection_mut(end);
+        connection.is_closed = true;
+        match connection.is_established() && connection.readable.is_empty() {
+            true => self.shut_down(end),
+            false => self.abort(end),
+        }
+    }
+
+    fn abort(&mut self, end: End) {
+        let connection = self.connection_mut(end);
+        let must_notify = connection.is_established() && connection.error.is_none();
+        connection.fail();
+        if must_notify {
+            self.send(end, Segment::Reset);
+        }
+    }
+
+    /// Resets the connections to a peer that is down.
+    pub(super) fn peer_is_down(&mut self, peer: NodeId) {
+        // On a real network, the peer's host would send resets.
+        self.packets_received += 1;
+        let ends: Vec<End> =
+            self.connections.keys().copied().filter(|end| end.peer == peer).collect();
+        ends.into_iter().for_each(|end| self.abort(end));
+    }
+
+    /// Sends a datagram. Returns `false` if the address is unreachable.
+    pub(super) fn send_datagram(&mut self, port: u16, to: SocketAddrV4, bytes: &[u8]) -> bool {
+        let Some(node) = self.owner(*to.ip()) else { return false };
+        let from =
+            SocketAddrV4::new(if node == self.node { *to.ip() } else { self.address() }, port);
+        self.emit(node, Body::Datagram { from, to, bytes: bytes.into() });
+        true
+    }
+
+    fn transmit(&mut self, end: End, start: usize) {
+        let (now, connection) = (self.now, self.connection_mut(end));
+        let segments = connection.segments(start);
+        if !segments.is_empty() {
+            connection.retransmit_at.get_or_insert(now + connection.backoff);
+        }
+        segments.into_iter().for_each(|segment| self.send(end, segment));
+    }
+
+    fn send(&mut self, end: End, segment: Segment) {
+        let recipient =
+            self.connections.get(&end).and_then(|connection| connection.peer_incarnation);
+        self.emit(
+            end.peer,
+            Body::Segment { id: end.id, is_from_client: end.is_client, recipient, segment },
+        );
+    }
+
+    fn acknowledge(&mut self, end: End) {
+        let connection = self.connection_mut(end);
+        connection.ack_at = None;
+        let ack = Segment::Ack(connection.received);
+        self.send(end, ack);
+    }
+
+    fn emit(&mut self, to: NodeId, body: Body) {
+        let packet = Packet { incarnation: self.incarnation, body };
+        if to == self.node { self.receive(to, packet) } else { self.outgoing.push((to, packet)) }
+    }
+
+    pub(super) fn receive(&mut self, peer: NodeId, Packet { incarnation, body }: Packet) {
+        self.packets_received += 1;
+        for (_, connection) in self.connections.iter_mut().filter(|(end, _)| end.peer == peer) {
+            if connection.error.is_none()
+                && connection.peer_incarnation.is_some_and(|old| old < incarnation)
+            {
+                connection.fail();
+            }
+        }
+        match body {
+            Body::Restarted => {}
+            Body::Datagram { from, to, bytes } => {
+                let queue = self.datagrams.route(to);
+                if let Some(queue) = queue.filter(|queue| queue.items.len() < MAX_QUEUED_DATAGRAMS)
+                {
+                    queue.items.push_back((from, bytes));
+                    queue.edges += 1;
+                }
+            }
+            Body::Segment { id, is_from_client, recipient, segment } => {
+                let end = End { peer, id, is_client: !is_from_client };
+                if let Segment::Syn { from, to } = segment {
+                    self.accept(end, Connection::new(to, from, Some(incarnation)));
+                } else if recipient.is_none_or(|recipient| recipient == self.incarnation) {
+                    self.on_segment(end, incarnation, segment);
+                } else if let Segment::Data { .. } = segment {
+                    self.send(end, Segment::Reset);
+                }
+            }
+        }
+    }
+
+    fn accept(&mut self, end: End, connection: Connection) {
+        if !self.accepted.contains(&end)
+            && let Some(listener) = self.listeners.route(connection.local)
+        {
+            listener.items.push_back(end);
+            listener.edges += 1;
+            self.accepted.insert(end);
+            self.connections.insert(end, connection);
+        }
+        match self.connections.get(&end).is_some_and(|connection| connection.error.is_none()) {
+            true => self.acknowledge(end),
+            false => self.send(end, Segment::Reset),
+        }
+    }
+
+    fn on_segment(&mut self, end: End, incarnation: u64, segment: Segment) {
+        let (now, is_local) = (self.now, end.peer == self.node);
+        let connection =
+            self.connections.get_mut(&end).filter(|connection| connection.error.is_none());
+        let Some(connection) = connection else {
+            if matches!(segment, Segment::Data { .. } | Segment::Ack(0)) {
+                self.send(end, Segment::Reset);
+            }
+            return;
+        };
+        if connection.peer_incarnation.is_some_and(|current| current != incarnation) {
+            return;
+        } else if let Segment::Reset = segment {
+            return connection.fail();
+        } else if connection.peer_incarnation.replace(incarnation).is_none() {
+            (connection.retransmit_at, connection.backoff) = (None, MIN_RETRANSMIT);
+            connection.edges += 1;
+        }
+        match segment {
+            Segment::Syn { .. } | Segment::Reset => {}
+            Segment::Ack(count) => connection.on_ack(count, now),
+            Segment::Data { offset, bytes, is_last, ack } => {
+                let is_ordinary =
+                    offset == connection.received && (1..MAX_SEGMENT_BYTES).contains(&bytes.len());
+                connection.on_ack(ack, now);
+                connection.on_data(offset, bytes, is_last);
+                if connection.is_closed && !connection.readable.is_empty() {
+                    self.abort(end);
+                } else if is_ordinary && !is_local {
+                    connection.ack_at.get_or_insert(now + ACK_DELAY);
+                } else {
+                    self.acknowledge(end);
+                }
+            }
+        }
+    }
+
+    /// Sets the monotonic time, fires the timers that are due, and discards finished connections.
+    pub(super) fn advance(&mut self, now: Nanos) {
+        self.now = now;
+        // A closed end waits for the peer's end of stream, so that the peer sees no reset.
+        self.connections.retain(|_, connection| {
+            let is_finished = connection.is_at_end && !connection.has_unacknowledged();
+            !connection.is_closed || connection.error.is_none() && !is_finished
+        });
+        let is_due = |at: Option<Nanos>| at.is_some_and(|at| at <= now);
+        let due =
+            self.connections.iter().filter(|(_, c)| is_due(c.retransmit_at) || is_due(c.ack_at));
+        for end in due.map(|(end, _)| *end).collect::<Vec<_>>() {
+            let connection = self.connection_mut(end);
+            if is_due(connection.retransmit_at) {
+                connection.backoff = (2 * connection.backoff).min(MAX_RETRANSMIT);
+                connection.retransmit_at = Some(now + connection.backoff);
+                let syn = Segment::Syn { from: connection.local, to: connection.remote };
+                if connection.is_established() {
+                    self.transmit(end, 0)
+                } else {
+                    self.send(end, syn)
+                }
+            } else if is_due(connection.ack_at) {
+                self.acknowledge(end);
+            }
+        }
+    }
+
+    /// Returns the time at which [`advance`](Self::advance) must next be called.
+    pub(super) fn deadline(&self) -> Option<Nanos> {
+        self.connections.values().flat_map(|end| [end.retransmit_at, end.ack_at]).flatten().min()
+    }
+}

@@ -1,0 +1,112 @@
+//! Adapts the built-in scenarios to a server's timeouts and to the cost of its operations.
+
+use squall_scenario::parse::quantity::parse_duration;
+use squall_scenario::{Scenario, format_duration};
+use squall_system::options::MILLISECOND;
+use squall_system::{Nanos, PortableSettings};
+use toml::{Table, Value};
+
+use crate::Server;
+
+/// The sections whose durations are relative to the election timeout. The latencies of the network
+/// and the disk are properties of the hardware, so they stay as they are.
+const SCALED: [&str; 6] = ["assert", "fault", "limits", "op", "swarm", "workload"];
+
+/// The replacement for `swarm`, most of whose faults wait for Raft events that a server doesn't
+/// report.
+const SWARM: &str = include_str!("swarm.toml");
+
+/// The pause between a client's operations, unless the scenario specifies one.
+const THINK: Nanos = 100 * MILLISECOND;
+
+impl Server {
+    /// Adapts the `text` of the built-in scenario `name` to this server.
+    ///
+    /// The faults, workload and limits are stretched to the server's election timeout, and clients
+    /// are slower by default. `swarm` is replaced by a variant for servers.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `text` is not valid TOML.
+    #[must_use]
+    pub fn adapt_scenario(&self, name: &str, text: &str) -> String {
+        let text = if name == "swarm" { SWARM } else { text };
+        let mut scenario = text.parse().expect("a built-in scenario is valid TOML");
+        add_defaults(&mut scenario);
+        stretch_sections(&mut scenario, self.description().election_timeout);
+        scenario.to_string()
+    }
+}
+
+/// Spells out the default durations, so that they are stretched too.
+fn add_defaults(scenario: &mut Table) {
+    let Scenario { workload, limits, .. } = Scenario::default();
+    let duration = |nanos| Value::from(format_duration(nanos));
+    let table = |key: &str, value| Value::Table(Table::from_iter([(key.to_owned(), value)]));
+    let defaults = [
+        ("limits", "duration", duration(limits.duration)),
+        ("workload", "attempt-timeout", duration(workload.attempt_timeout)),
+        ("workload", "op-timeout", duration(workload.op_timeout)),
+        ("workload", "pace", table("closed", table("think", duration(THINK)))),
+    ];
+    for (section, key, value) in defaults {
+        let mut draws = scenario.get("draw").and_then(Value::as_array).into_iter().flatten();
+        if !draws.any(|draw| draw.get(format!("{section}.{key}")).is_some())
+            && let Value::Table(section) = scenario.entry(section).or_insert(Table::new().into())
+        {
+            section.entry(key).or_insert(value);
+        }
+    }
+}
+
+/// Stretches the values of a scenario, or of a `[[draw]]` entry, whose keys are paths.
+fn stretch_sections(table: &mut Table, timeout: Nanos) {
+    for (key, value) in table.iter_mut() {
+        match value {
+            Value::Array(draws) if key == "draw" => {
+                draws
+                    .iter_mut()
+                    .filter_map(Value::as_table_mut)
+                    .for_each(|draw| stretch_sections(draw, timeout));
+            }
+            _ if SCALED.contains(&key.split('.').next().unwrap_or(key)) => stretch(value, timeout),
+            _ => {}
+        }
+    }
+}
+
+fn stretch(value: &mut Value, timeout: Nanos) {
+    match value {
+        Value::String(text) => {
+            let default = PortableSettings::default().election_timeout();
+            if let Some(duration) = parse_duration(text).filter(|_| timeout > default) {
+                *text = format_duration(
+                    (u128::from(duration) * u128::from(timeout) / u128::from(default)) as Nanos,
+                );
+            }
+        }
+        Value::Array(values) => values.iter_mut().for_each(|value| stretch(value, timeout)),
+        Value::Table(table) => table.iter_mut().for_each(|(_, value)| stretch(value, timeout)),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn faults_and_limits_are_stretched_but_latencies_are_not() {
+        let scenario = |[fault, limit]: [&str; 2]| {
+            let text = format!(
+                "swarm = [{{ pause = {{ for = ['{fault}', '{limit}'], target = 'any' }} }}]\n\
+                 disk = {{ sync = '1ms' }}\n\
+                 draw = [{{ 'limits.duration' = ['{limit}'], 'net.delay' = ['1ms'] }}]"
+            );
+            text.parse::<Table>().unwrap()
+        };
+        let mut stretched = scenario(["150ms", "3s"]);
+        stretch_sections(&mut stretched, 500 * MILLISECOND);
+        assert_eq!(stretched, scenario(["500ms", "10s"]));
+    }
+}

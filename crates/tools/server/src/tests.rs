@@ -1,0 +1,329 @@
+//! Runs the `server-fixture` example in the simulator.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::mpsc;
+
+use squall_simulator::{RunReport, build_plan, run_system};
+use squall_system::diagnostics::DiagnosticsContext;
+use squall_system::{DiskError, HaltReason};
+use squall_trace::{EventKind, Verdict};
+
+use crate::{Server, ServerNode};
+
+const INTERFACE: &str = r#"
+election-timeout = "100ms"
+port = 80
+log = { leader = "leading in term {term}" }
+files = { name = "n{id} at {ip} of {cluster}" }
+get = { request = "GET /{key}", ok = "200 {value}", absent = "404" }
+put = { request = "PUT /{key}/{value}", ok = "204" }
+"#;
+
+/// A temporary directory, which is removed when it is dropped.
+struct Directory(PathBuf);
+
+impl Directory {
+    fn new() -> Self {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let name = format!(
+            "squall-server-{}-{}",
+            std::process::id(),
+            COUNT.fetch_add(1, Ordering::Relaxed)
+        );
+        let directory = Directory(std::env::temp_dir().join(name));
+        fs::create_dir_all(&directory.0).unwrap();
+        directory
+    }
+
+    fn write(&self, name: &str, text: &str) -> PathBuf {
+        fs::write(self.0.join(name), text).unwrap();
+        self.0.join(name)
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn fixture_path() -> String {
+    let path = std::env::current_exe().unwrap().with_file_name("../examples/server-fixture");
+    path.canonicalize().expect("`cargo test` builds the example").display().to_string()
+}
+
+fn load(text: &str) -> Result<Server, crate::Error> {
+    Server::load(&Directory::new().write("fixture.toml", text))
+}
+
+fn description(args: &[&str]) -> String {
+    format!("command = {:?}{INTERFACE}", [&[&*fixture_path()], args].concat())
+}
+
+fn fixture(args: &[&str]) -> Server {
+    load(&description(args)).unwrap()
+}
+
+struct Run {
+    report: RunReport,
+    events: Vec<EventKind>,
+    /// The lines that n1 has logged.
+    log: Vec<String>,
+}
+
+impl Run {
+    #[track_caller]
+    fn assert_logged(&self, line: &str) {
+        assert!(self.log.iter().any(|logged| logged == line), "{line:?} is not in {:#?}", self.log);
+    }
+}
+
+/// Runs one node with one client for 300 ms, unless `settings` override that.
+fn run(server: &Server, seed: u64, faults: &str, settings: &[(&str, &str)]) -> Run {
+    let text = format!(
+        "about = 'A test.'\ncluster = {{ nodes = 1, clients = 1 }}\nlimits.duration = '300ms'\n\
+         workload = {{ keys = 3, value-bytes = 1 }}\n{faults}"
+    );
+    let settings: Vec<_> =
+        settings.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+    let scenario = squall_scenario::parse_scenario("test.toml", &text, &settings)
+        .unwrap_or_else(|error| panic!("{}", error.render(false)));
+    let ((sender, log), mut events) = (mpsc::channel(), Vec::new());
+    let context =
+        DiagnosticsContext::default().with_log_sink("server".parse().unwrap(), move |record| {
+            if record.turn.node == 1 {
+                sender.send(record.message.clone()).unwrap();
+            }
+        });
+    let (plan, config) = (build_plan(&scenario, seed), server.config(&scenario));
+    let report = context.scope(|| {
+        run_system::<ServerNode>(&plan, &config, &mut |event| events.push(event.kind.clone()))
+    });
+    Run { report, events, log: log.try_iter().collect() }
+}
+
+fn trial_error(description: &str) -> String {
+    load(description).unwrap().try_out().unwrap_err().to_string()
+}
+
+#[test]
+fn seed_determines_threads_randomness_time_and_addresses() {
+    let server = fixture(&["observe"]);
+    let observe = |seed| run(&server, seed, "", &[("limits.duration", "10ms")]);
+    let runs: Vec<Run> = (1..=4).map(observe).collect();
+    for (seed, first) in (1..).zip(&runs) {
+        let second = observe(seed);
+        assert_eq!((&first.log, first.report.hash), (&second.log, second.report.hash));
+        first.assert_logged("config n1 at 127.0.0.11 of 127.0.0.11");
+    }
+    let distinct =
+        |line: usize| runs.iter().map(|run| &run.log[line]).collect::<BTreeSet<_>>().len();
+    assert!(runs[0].log[0].starts_with("order") && distinct(0) > 1);
+    assert!(runs[0].log[1].starts_with("random") && distinct(1) == runs.len());
+}
+
+#[test]
+fn only_unsynced_writes_are_lost_and_only_in_a_power_failure() {
+    let crashes = |how: &str| {
+        format!(
+            "[[swarm]]\ncrash = {{ every = '40ms', for = '1ms', how = '{how}', at-effect = 0.5 }}"
+        )
+    };
+    for mode in ["rename", "mmap"] {
+        let unsynced = fixture(&[&format!("{mode}-unsynced")]);
+        for seed in 1..=2 {
+            assert_eq!(
+                run(&fixture(&[mode]), seed, &crashes("power"), &[]).report.verdict,
+                Verdict::Pass
+            );
+            // Every run ends with a power failure, which must not lose anything here.
+            let killed = run(&unsynced, seed, &crashes("kill"), &[("disk.survive", "1")]);
+            assert_eq!(killed.report.verdict, Verdict::Pass, "{mode}");
+        }
+        let signature = run(&unsynced, 1, "", &[("disk.survive", "0")]).report.verdict.signature();
+        assert_eq!(signature.as_deref(), Some("durability/acked-write-lost"), "{mode}");
+    }
+}
+
+#[test]
+fn any_sync_commits_earlier_renames_links_and_holes() {
+    let run = run(&fixture(&["files"]), 1, "", &[("disk.survive", "0")]);
+    run.assert_logged(r#"["a", "b", "c"] 4294967296 abcd\x00\x00 false"#);
+}
+
+#[test]
+fn disk_errors_reach_the_server_and_it_is_restarted() {
+    for (fault, error, line) in [
+        ("what = 'io-error', chance = 1", DiskError::Io, "fatal: Input/output error (os error 5)"),
+        (
+            "what = 'full', room = 0",
+            DiskError::Full,
+            "fatal: No space left on device (os error 28)",
+        ),
+    ] {
+        let fault = format!(
+            "[[fault]]\ndisk = {{ at = '100ms', for = '100ms', target = 'leader', {fault} }}"
+        );
+        let run = run(&fixture(&["rename"]), 1, &fault, &[]);
+        run.assert_logged(line);
+        assert!(run.events.iter().any(
+            |event| matches!(event, EventKind::Disk { error: Some(own), .. } if *own == error)
+        ));
+        assert_eq!(run.report.verdict, Verdict::Pass);
+    }
+}
+
+#[test]
+fn graceful_stop_runs_the_signal_handler() {
+    let fault =
+        "[[fault]]\ncrash = { at = '100ms', for = '10ms', target = 'leader', how = 'stop' }";
+    let run = run(&fixture(&["rename"]), 1, fault, &[]);
+    run.assert_logged("stopping gracefully");
+    assert!(
+        run.events
+            .iter()
+            .any(|event| matches!(event, EventKind::Halt { reason: HaltReason::Stopped, .. }))
+    );
+    assert_eq!(run.report.verdict, Verdict::Pass);
+}
+
+#[test]
+fn jump_moves_only_the_wall_clock_and_pause_moves_both() {
+    let server = fixture(&["clocks"]);
+    let jump = "[[fault]]\njump = { at = '100ms', target = 'n1', by = '5s' }";
+    run(&server, 1, jump, &[]).assert_logged("monotonic 200 wall 5200");
+    let paused =
+        run(&server, 1, "[[fault]]\npause = { at = '100ms', for = '180ms', target = 'n1' }", &[]);
+    assert!(paused.log.iter().any(|line| line.starts_with("monotonic 27")), "{:?}", paused.log);
+}
+
+#[test]
+fn streams_survive_an_unreliable_network() {
+    let server = load(&description(&["network", "127.0.0.11"])).unwrap();
+    let settings = [("cluster.clients", "0"), ("limits.duration", "10s")];
+    run(&server, 1, "", &settings).assert_logged("stream from 127.0.0.11 is intact: true");
+
+    // Each node talks to the other one.
+    let directory = Directory::new();
+    let script = format!("exec {} network 127.0.0.$((13 - $1))\n", fixture_path());
+    directory.write("wrapper", &script);
+    let text = format!("command = ['/bin/sh', '{{here}}/wrapper', '{{id}}']{INTERFACE}");
+    let server = Server::load(&directory.write("wrapped.toml", &text)).unwrap();
+    let network = "[net]\nloss = 0.2\nduplicate = 0.2\nreorder = 0.3";
+    let run = run(&server, 1, network, &[settings[0], settings[1], ("cluster.nodes", "2")]);
+    run.assert_logged("port 82: ConnectionRefused");
+    run.assert_logged("stream from 127.0.0.12 is intact: true");
+    run.assert_logged("datagram of 4 bytes from 127.0.0.12:81");
+}
+
+#[test]
+fn client_program_performs_the_operations() {
+    let description = |server: &str, client: &str| {
+        let path = fixture_path();
+        format!(
+            "command = ['{path}', '{server}']\nelection-timeout = '100ms'\n\
+             client.command = ['{path}', '{client}']"
+        )
+    };
+    let verdict = |server| {
+        let server = load(&description(server, "client")).unwrap();
+        run(&server, 1, "", &[("disk.survive", "0")]).report.verdict
+    };
+    assert_eq!(verdict("rename"), Verdict::Pass);
+    assert_eq!(
+        verdict("rename-unsynced").signature().as_deref(),
+        Some("durability/acked-write-lost")
+    );
+    for (client, expected) in
+        [("chatter", "the client program wrote `hello`"), ("alarm", "the client program failed")]
+    {
+        let error = trial_error(&description("rename", client));
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn server_cannot_reach_the_host() {
+    let (directory, listener) = (Directory::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let path = directory.write("precious", "intact");
+    let target = format!("{} {}", listener.local_addr().unwrap(), path.display());
+    run(&fixture(&["escape", &target]), 1, "", &[]).assert_logged(
+        "[Err(ConnectionRefused), Err(NetworkUnreachable), Err(ReadOnlyFilesystem), \
+         Err(ReadOnlyFilesystem), Err(NotFound)]",
+    );
+    assert_eq!(fs::read_to_string(path).unwrap(), "intact");
+}
+
+#[test]
+fn trial_names_what_the_runner_cannot_do() {
+    for (mode, expected) in [
+        ("child", "tried to start a child process"),
+        ("alarm", "used the system call `alarm`"),
+        ("abort", "killed by signal 6 after it logged: fatal: out of luck"),
+        ("spin", "probably in a spin loop"),
+    ] {
+        let error = trial_error(&description(&[mode]));
+        assert!(error.contains(expected), "{error}");
+    }
+    let refusing = load(&format!("refuse-children = true\n{}", description(&["child"]))).unwrap();
+    assert_eq!(run(&refusing, 1, "", &[]).report.verdict, Verdict::Pass);
+}
+
+#[test]
+fn trial_names_mistakes_in_the_description() {
+    let correct = description(&["first-only", "{id}"]);
+    load(&correct).unwrap().try_out().unwrap();
+    for (from, to, expected) in [
+        ("port = 80", "port = 8", "nothing is listening on 127.0.0.1"),
+        ("ok = \"204\"", "ok = \"200\"", "no pattern of [put] matches the response `204`"),
+        ("200 {value}", "200{value}", "does not capture exactly the value"),
+        ("leading in", "led in", "no node logged a line that matches `leader`"),
+    ] {
+        let error = trial_error(&correct.replace(from, to));
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn invalid_description_is_reported_with_its_location() {
+    for (from, to, expected, line) in [
+        ("port =", "prot =", "unknown key `prot`", 3),
+        ("port = 80", "", "missing key `port`", 1),
+        ("port = 80", "client.command = ['sh']", "replaces the HTTP interface", 3),
+        ("= 80", "= 0", "invalid value", 3),
+        ("100ms", "fast", "invalid election timeout `fast`", 2),
+        ("{ip}", "{address}", "unknown placeholder `{address}`", 5),
+        ("/{value}", "", "[put] does not send `{value}`", 7),
+        (", absent = \"404\"", "", "missing key `absent` in [get]", 6),
+        ("200 {value}", "200", "`ok` does not capture the value", 6),
+        ("GET /", "/", "invalid request line", 6),
+        ("server-fixture", "missing", "cannot find the program", 1),
+    ] {
+        let error = load(&description(&[]).replace(from, to)).unwrap_err().to_string();
+        assert!(
+            error.contains(expected) && error.contains(&format!("fixture.toml:{line}:")),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn every_built_in_scenario_stays_valid_when_it_is_adapted() {
+    let server = load(&description(&[]).replace("100ms", "1s")).unwrap();
+    let entries = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../scenarios")).unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
+    for path in paths.filter(|path| path.extension().is_some_and(|extension| extension == "toml")) {
+        let (name, text) =
+            (path.file_stem().unwrap().to_str().unwrap(), fs::read_to_string(&path).unwrap());
+        let parse = |text| {
+            squall_scenario::parse_scenario(name, text, &[])
+                .unwrap_or_else(|error| panic!("{}", error.render(false)))
+        };
+        let adapted = server.adapt_scenario(name, &text);
+        assert!(parse(&adapted).limits.duration > parse(&text).limits.duration, "{name}");
+    }
+}

@@ -1,0 +1,77 @@
+//! Support for `--sut server:FILE`, which tests an unmodified server binary.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use squall_scenario::Scenario;
+use squall_server::{CLIENT_LOG_TARGET, Error, LOG_TARGET, Server, ServerNode};
+use squall_system::diagnostics::LogFilter;
+
+use crate::Sut;
+use crate::cli::output::{Color, CommandError};
+
+/// The prefix that marks a system name as the path of a server description.
+const PREFIX: &str = "server:";
+
+/// A server whose description has been read.
+pub(crate) struct LoadedServer {
+    pub(crate) server: Server,
+    pub(super) sut: Sut,
+    trial: OnceLock<Result<(), String>>,
+}
+
+impl LoadedServer {
+    /// Checks that the server works without faults. Only the first call runs it.
+    pub(crate) fn try_out(&self) -> Result<(), CommandError> {
+        let trial = || self.server.try_out().map_err(|error| error.to_string());
+        self.trial.get_or_init(trial).as_ref().copied().map_err(CommandError::bad_input)
+    }
+}
+
+/// Returns the cache of servers, keyed by the path of their description.
+fn loaded() -> MutexGuard<'static, BTreeMap<String, &'static LoadedServer>> {
+    static LOADED: Mutex<BTreeMap<String, &LoadedServer>> = Mutex::new(BTreeMap::new());
+    LOADED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the server that a scenario selects, or `None` if it selects another kind of system.
+pub(super) fn load(scenario: &Scenario) -> Result<Option<&'static LoadedServer>, Error> {
+    let Some(path) = scenario.sut.as_ref().and_then(|name| name.strip_prefix(PREFIX)) else {
+        return Ok(None);
+    };
+    let mut loaded = loaded();
+    if !loaded.contains_key(path) {
+        let server = Server::load(Path::new(path))?;
+        let own = server.clone();
+        let sut = Sut::new::<ServerNode>(server.name(), server.version(), move |scenario| {
+            own.config(scenario)
+        });
+        // The leak is bounded by the number of distinct descriptions in one invocation.
+        loaded.insert(
+            path.to_owned(),
+            Box::leak(Box::new(LoadedServer { server, sut, trial: OnceLock::new() })),
+        );
+    }
+    Ok(loaded.get(path).copied())
+}
+
+/// Like [`load`], but returns an error that is ready to be printed.
+pub(crate) fn selected_by(
+    scenario: &Scenario,
+    color: Color,
+) -> Result<Option<&'static LoadedServer>, CommandError> {
+    load(scenario).map_err(|error| match error {
+        Error::Invalid(diagnostics) => CommandError::diagnostics(&diagnostics, color),
+        other => CommandError::bad_input(other),
+    })
+}
+
+/// Returns the filter for the log records that traces store by default, if this command tests a
+/// server. A server reports no Raft events, so its log is the only record of its decisions.
+pub(crate) fn default_log_filter() -> Option<&'static LogFilter> {
+    static FILTER: LazyLock<LogFilter> = LazyLock::new(|| {
+        format!("{LOG_TARGET}=info,{CLIENT_LOG_TARGET}=info").parse().expect("the filter is valid")
+    });
+    (!loaded().is_empty()).then(|| &*FILTER)
+}
