@@ -133,6 +133,9 @@ const (
 	// ToleratesPartialPartitions means that a connected quorum makes progress even if partially
 	// connected nodes try to disrupt it. This requires pre-vote and check-quorum.
 	ToleratesPartialPartitions Capability = "tolerates-partial-partitions"
+	// ToleratesDegradedNodes means that a healthy quorum makes progress even if another node, which
+	// may be the leader, keeps running with a hung or failing disk, a faulty clock or slow links.
+	ToleratesDegradedNodes Capability = "tolerates-degraded-nodes"
 )
 
 // A Variation is a behavior that is safe in some Raft implementations, but indicates a bug in an

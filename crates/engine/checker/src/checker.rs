@@ -59,6 +59,7 @@ use crate::invariants::{
 use crate::membership::{Membership, MembershipTracker};
 use crate::pending_configs::PendingConfigs;
 use crate::per_node::PerNode;
+use crate::prerequisite::Prerequisite;
 use crate::replica::LogEntry;
 use crate::replica::Replica;
 use crate::requests::Requests;
@@ -91,6 +92,7 @@ pub struct Checker {
     /// Whether a run can pass even if no client operation succeeded.
     allows_no_success: bool,
     has_late_events: bool,
+    has_compared_replicas: bool,
     pending_configs: PendingConfigs,
     config_safety: ConfigSafety,
     admin_responses: AdminAnswers,
@@ -244,7 +246,8 @@ impl Checker {
             EventKind::Phase { name: Phase::FinalReads } => {
                 self.durability.settled(seq);
                 let members = self.membership.configuration().members();
-                convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
+                self.has_compared_replicas =
+                    convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
             }
             EventKind::DiskContents { node, found } => self.durability.observe(seq, *node, found),
             _ => {}
@@ -297,7 +300,16 @@ impl Checker {
     /// Returns the name of every check and whether it was exercised. A check counts as exercised if
     /// its prerequisites are in `seen` and it was able to detect at least one kind of violation.
     #[must_use]
-    pub fn exercise_status_by_check(&self, seen: ExercisedChecks) -> Vec<(&'static str, bool)> {
+    pub fn exercise_status_by_check(&self, mut seen: ExercisedChecks) -> Vec<(&'static str, bool)> {
+        for (comparison, has_happened) in [
+            (Prerequisite::StatesCompared, self.states.has_compared_entries),
+            (Prerequisite::SnapshotCompared, self.states.has_compared_snapshot),
+            (Prerequisite::ReplicasCompared, self.has_compared_replicas),
+        ] {
+            if has_happened {
+                seen.mark(comparison);
+            }
+        }
         seen.iter().map(|(check, was_fed)| (check, was_fed && self.is_enabled(check))).collect()
     }
 

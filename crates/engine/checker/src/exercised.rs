@@ -9,7 +9,8 @@
 
 use squall_history::{History, Outcome};
 use squall_system::{
-    EntryKind, MessageKind, NodeSet, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Role,
+    EntryKind, MessageKind, NodeSet, Output, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath,
+    Role,
 };
 use squall_trace::{Event, EventKind, Phase};
 
@@ -121,6 +122,8 @@ pub struct ExercisedChecks {
     seen: u32,
     /// A bit set of the nodes that have started at least once.
     started: u64,
+    /// The sequence number of the power failure in the final durability check.
+    final_power_failure: Option<u64>,
 }
 
 impl ExercisedChecks {
@@ -143,10 +146,11 @@ impl ExercisedChecks {
             }
             EventKind::AdminDone { .. } => self.mark(AdminDone),
             EventKind::Phase { name: Phase::FinalReads } => self.mark(End),
-            // The power failure of the final durability check is the only crash without a fault.
-            EventKind::DiskContents { .. } | EventKind::Crash { fault: 0, .. } => {
-                self.mark(Prerequisite::FinalPowerFailure);
+            EventKind::DiskContents { found, .. } if found.refused.is_none() => {
+                self.mark(Prerequisite::ReadBack);
             }
+            // The power failure of the final durability check is the only crash without a fault.
+            EventKind::Crash { fault: 0, .. } => self.final_power_failure = Some(event.seq),
             _ => {}
         }
     }
@@ -154,12 +158,17 @@ impl ExercisedChecks {
     /// Records the prerequisites that the client history satisfies. Call this at the end of the
     /// run.
     pub fn finish(&mut self, history: &History) {
-        let mut done = history
-            .operations
-            .iter()
-            .filter(|operation| matches!(operation.outcome, Outcome::Ok { .. }));
-        if done.any(|operation| !operation.op.is_read()) {
-            self.mark(Write);
+        for operation in &history.operations {
+            let Outcome::Ok { output, .. } = &operation.outcome else { continue };
+            if !operation.op.is_read() {
+                self.mark(Write);
+            }
+            if *output != Output::Done {
+                self.mark(Prerequisite::Observation);
+                if self.final_power_failure.is_some_and(|seq| seq < operation.invoked_seq) {
+                    self.mark(Prerequisite::ReadBack);
+                }
+            }
         }
     }
 
@@ -168,7 +177,7 @@ impl ExercisedChecks {
         self.seen |= satisfied_by(raft_event);
     }
 
-    fn mark(&mut self, what: Prerequisite) {
+    pub(crate) fn mark(&mut self, what: Prerequisite) {
         self.seen |= what as u32;
     }
 
@@ -179,7 +188,8 @@ impl ExercisedChecks {
     }
 
     /// Returns `true` if nothing happened in the run that could have violated a guarantee. In such
-    /// a run, nodes did no more than start, report a leader and serve reads from an empty store.
+    /// a run, nodes did no more than start, report a leader, and either serve reads from an empty
+    /// store or accept writes that nobody could read.
     #[must_use]
     pub fn is_nothing_exercised(&self) -> bool {
         let idle = [
@@ -195,16 +205,20 @@ impl ExercisedChecks {
             Durable,
             Prerequisite::AnyRaftEvent,
             Members,
-            Prerequisite::FinalPowerFailure,
+            Prerequisite::ReadBack,
+            Prerequisite::Observation,
+            Write,
         ];
-        self.seen & !idle.iter().fold(0, |sum, seen| sum | *seen as u32) == 0
+        let compared = Write as u32 | Prerequisite::Observation as u32;
+        self.seen & compared != compared
+            && self.seen & !idle.iter().fold(0, |sum, seen| sum | *seen as u32) == 0
     }
 }
 
 #[cfg(test)]
 mod tests {
     use squall_history::{OpId, Operation};
-    use squall_system::{Op, Output};
+    use squall_system::Op;
 
     use super::*;
 
@@ -295,6 +309,7 @@ mod tests {
         };
         let is_fed = |outcome| {
             let mut seen = ExercisedChecks::default();
+            seen.mark(Prerequisite::Observation);
             seen.finish(&History { initial: None, operations: vec![write(outcome)] });
             seen.was_exercised("linearizable")
         };
@@ -305,6 +320,7 @@ mod tests {
         assert!(is_fed(Outcome::Ok { output: Output::Done, path: ReadPath::Log, index: 1 }));
         let mut seen = ExercisedChecks::default();
         seen.mark(Write);
+        seen.mark(Prerequisite::Observation);
         seen.observe(&event(EventKind::Attempt { id, to: 1, attempt: 1 }));
         assert!(!seen.was_exercised("exactly-once"), "no request was retried");
         seen.observe(&event(EventKind::Attempt { id, to: 1, attempt: 2 }));

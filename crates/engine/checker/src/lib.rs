@@ -7,8 +7,7 @@
 //! * [`Checker`] rebuilds each node's log, term and role from the events, and evaluates the
 //!   invariants as each event arrives. When the run ends, it checks durability and linearizability
 //!   and returns a [`Verdict`](squall_trace::Verdict). [`checks`] lists all checks.
-//! * [`liveness`] detects a cluster that stalls although a healthy quorum is available.
-//! * [`availability`] measures the outages that clients observe, and the time to recover.
+//! * [`liveness`] measures the outages that clients observe, and the time to recover.
 //! * [`ExercisedChecks`] records which checks had anything to examine, so that a check that passed
 //!   only for lack of data is reported as such.
 //! * [`CoverageTracker`] counts the [coverage points](squall_trace::CoveragePoint) that the run
@@ -40,7 +39,6 @@
 
 use squall_trace::violation::Check;
 
-pub mod availability;
 pub mod checker;
 mod committed;
 mod configuration;

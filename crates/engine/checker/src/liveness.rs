@@ -1,66 +1,61 @@
-//! The liveness check, and the monitor that enforces it during the fault phase.
+//! The liveness and recovery checks, and the meter that measures outages for them.
 //!
-//! Checking liveness only after healing would miss a cluster that stalls as long as one node is
-//! unreachable. The monitor therefore enforces a conditional guarantee throughout the run (Raft
-//! §5.6): if a quorum has been up, fully connected and free of other faults for a whole *bound*
-//! while clients kept sending requests, a client must have received a response that needed the
-//! quorum. The bound is `limits.available-within`, or twelve of the election timeouts in
-//! effect if that is longer.
+//! An *outage* is an interval in which a quorum of the committed configuration is running and
+//! connected, clients are waiting for reads (or for writes), and none succeeds. A membership change
+//! or leadership transfer that stays unfinished is timed in the same way. A long outage is only a
+//! suspicion, because slow links or impatient clients can cause one in a correct system. The
+//! simulator tests it with a probe, and reports a [`Liveness`] violation only if that fails.
 //!
-//! For example, take three nodes and a bound of 3 s. If n3 is isolated at 1 s and n2 restarts at 2
-//! s, then {n1, n2} must have served a request by 5 s.
+//! A *recovery* is an interval without any response that needs a quorum. It counts if it follows
+//! the return of a quorum or includes an election, or if it lasts at least one election timeout.
+//! The last rule catches the failovers of a system that doesn't report its leaders.
 //!
-//! The monitor prefers missing a stall to raising a false alarm:
+//! For example, take three nodes. If the leader crashes at 1.0 s and clients are served again at
+//! 1.3 s, that is an outage and a recovery of 0.3 s. If a second node is down from 1.1 s to 4.0 s
+//! and clients are served at 4.2 s, there are two outages, of 0.1 s and 0.2 s.
 //!
-//! * The bound restarts when a member of the quorum starts, when a link between two members heals,
-//!   and when a fault with less visible consequences, such as a pause or a slow disk, starts or
-//!   ends.
-//! * The quorum must be a majority of every configuration that was in force during the bound.
-//! * A node can't acknowledge entries until it has received a whole snapshot, and the time for that
-//!   depends on the size of the state. A quorum that needs such a node gets a longer bound.
-//! * Without pre-vote and check-quorum, a partially connected node can disrupt the leader forever
-//!   (Ongaro's thesis, §6.2 and §9.6). For such systems, and while a node runs with either feature
-//!   disabled, partitions and restarts outside the quorum restart the bound too.
+//! Time in which no client is waiting normally doesn't count, because nothing shows whether the
+//! cluster would have responded. It does count while operations keep failing, so that a cluster
+//! can't shorten its outage by failing quickly.
 //!
-//! The time for which progress was not required is reported with a [`ProgressWaiver`].
-//!
-//! Unlike a safety violation, a stall is the absence of events. The simulator therefore has to poll
-//! the [`LivenessMonitor`], and tell it about link states. It also enforces the deadlines of the
-//! phases after healing, and reports a missed one as a [`LivenessFailure`].
+//! Clients that are all stuck on writes can't send reads, and vice versa. An interval in which no
+//! operation at all succeeds is therefore an outage of both classes.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::fmt;
 
-use squall_history::{CowStr, OpId, Outcome};
-use squall_system::{
-    ClientId, DiskFault, MessageKind, Nanos, NodeId, NodeSet, NodeStatus, ReadPath, Refusal, Role,
-};
+use squall_history::{OpId, Outcome};
+use squall_system::{DiskFault, Nanos, NodeId, NodeSet, RaftEvent, ReadPath, Refusal, Role};
 use squall_trace::text::format_time;
-use squall_trace::{Event, EventKind, check};
+use squall_trace::{Event, EventKind, Histogram, Phase, Violation, check};
 
-use crate::availability::ProgressWaiver;
 use crate::membership::Membership;
 
 check! {
-    /// the cluster makes progress whenever a healthy quorum is available
+    /// a healthy quorum makes progress under ideal conditions
     pub enum Liveness: "liveness" {
-        /// no client received a response although a quorum was available
+        /// neither reads nor writes succeeded
         NoProgress = "no-progress",
-        /// reads stalled, or a key could not be read at the end of the run
+        /// a read never succeeded
         NoRead = "no-read",
-        /// writes stalled although a quorum was available
+        /// a write never succeeded
         NoWrite = "no-write",
-        /// a membership change did not complete in time
+        /// a membership change never completed
         NoMemberChange = "no-member-change",
-        /// a leadership transfer did not complete in time
+        /// a leadership transfer never completed
         NoTransfer = "no-transfer",
-        /// the cluster had no stable leader after healing
+        /// the cluster had no leader
         NoLeader = "no-leader",
-        /// operations or log entries remained uncommitted after healing
+        /// the leader's log remained uncommitted after healing
         NoCommit = "no-commit",
         /// a node stayed down or did not catch up after healing
         NotConverged = "not-converged",
         /// a node accepted a request and never responded
         NoAnswer = "no-answer",
+        /// the cluster was stuck until a partially connected node was isolated
+        PartialPartition = "partial-partition",
+        /// the cluster was stuck until a node with a faulty disk, clock or link was isolated
+        DegradedNode = "degraded-node",
         /// a node's internal queue or table exceeded its declared limit
         Backlog = "backlog",
         /// the nodes kept working without virtual time advancing
@@ -68,539 +63,408 @@ check! {
     }
 }
 
-/// A placeholder for the start time of a condition that doesn't currently hold, such as the uptime
-/// of a node that is down.
-const NEVER: Nanos = Nanos::MAX;
+check! {
+    /// the cluster recovers within the bounds in `[expect] recovery`
+    pub enum Recovery: "recovery" {
+        /// a recovery took longer than `[expect] recovery` allows
+        Slow = "slow",
+    }
+}
 
-/// The longest gap between two client requests that still counts as continuous client activity.
-pub(crate) const MAX_REQUEST_GAP: Nanos = 500_000_000;
+/// An interval during which clients waited for a successful response even though a quorum was
+/// running and connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Outage {
+    /// The virtual time at which the outage began, in nanoseconds.
+    pub start: Nanos,
+    /// The length of the outage in nanoseconds, without the time in which clients were idle.
+    pub duration: Nanos,
+    /// The sequence number of the event at which the outage began.
+    pub first_event: u64,
+}
 
-/// The minimum number of client requests per node within the liveness bound. With fewer requests, a
-/// lack of responses doesn't count as a stall.
-const MIN_ATTEMPTS_PER_NODE: usize = 4;
+/// A finding of the liveness check that doesn't fail the run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LivenessNote {
+    /// An outage was long enough for a probe, in which the cluster recovered.
+    SlowRecovery {
+        /// The outage, up to the start of the probe.
+        outage: Outage,
+        /// The scenario keys whose values the probe replaced with ideal ones.
+        relaxed: Vec<String>,
+    },
+    /// A probe isolated these nodes, because the system doesn't promise to tolerate their faults.
+    Exempt(NodeSet),
+    /// Too many nodes were lost permanently, so the cluster was not required to recover.
+    QuorumLost,
+}
 
-/// The factor by which the liveness bound grows for a quorum that needs a node that is receiving a
-/// snapshot. The bound stays finite, because a trace doesn't show whether a transfer is advancing.
-const SNAPSHOT_BOUND_FACTOR: u64 = 4;
+impl fmt::Display for LivenessNote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            LivenessNote::SlowRecovery { outage, relaxed } => {
+                let (start, duration) = (format_time(outage.start), format_time(outage.duration));
+                write!(f, "slow recovery: an outage that began at {start} lasted at least ")?;
+                write!(f, "{duration}, but ends if a quorum gets ideal conditions")?;
+                match relaxed.is_empty() {
+                    true => Ok(()),
+                    false => write!(f, " instead of {}", relaxed.join(", ")),
+                }
+            }
+            LivenessNote::Exempt(nodes) => write!(
+                f,
+                "the probe isolated {nodes}, because the system does not promise to tolerate \
+                 degraded or partially connected nodes"
+            ),
+            LivenessNote::QuorumLost => {
+                f.write_str("progress was not required, because too many nodes were lost for good")
+            }
+        }
+    }
+}
 
-/// How long a log index may stay unchanged, or clients may go without a response, before a
-/// [`ProgressTracker`] records a stall.
-const STALL_THRESHOLD: Nanos = 100_000_000;
+/// The availability that clients observed in one run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Availability {
+    /// The longest interval without a successful read, or `None` if no client waited for a read
+    /// while a quorum was running and connected.
+    pub longest_read_outage: Option<Outage>,
+    /// The longest interval without a successful write, or `None` if no client waited for a write
+    /// while a quorum was running and connected.
+    pub longest_write_outage: Option<Outage>,
+    /// A histogram of how long the cluster took to serve clients again after regaining a quorum or
+    /// electing a leader.
+    pub recoveries: Histogram,
+    /// The findings that don't fail the run.
+    pub notes: Vec<LivenessNote>,
+}
 
-/// Tracks when one node's commit index and applied index last advanced.
+/// Tracks how long one class of response has been awaited.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct NodeProgress {
-    /// Tracks when the commit index last advanced.
-    pub commit: ProgressTracker,
-    /// Tracks when the applied index last advanced.
-    pub applied: ProgressTracker,
+struct Wait {
+    /// The number of operations of this class in flight.
+    pending: u64,
+    current: Option<Outage>,
+    /// The time since the last operation of this class failed, in which none was in flight.
+    pause: Nanos,
+    /// The number of pauses between the failures of the current outage.
+    pauses: u32,
+    /// The total length of the pauses that are not part of the outage yet.
+    unconfirmed: Nanos,
 }
 
-/// Tracks which nodes form a healthy quorum, and whether clients receive responses.
-#[derive(Debug)]
-pub struct LivenessMonitor {
-    /// The longest time that a healthy quorum may go without responding to a client, or `None` if
-    /// progress is never required.
-    bound: Option<Nanos>,
-    /// The time at which each node last started, or [`NEVER`] if it is down.
-    up_since: [Nanos; 64],
-    /// For each directed link, the time at which it last became able to deliver messages, or
-    /// [`NEVER`] if it is cut.
-    open_since: Vec<[Nanos; 64]>,
-    /// The time at which each node last received a snapshot message, or 0 if it has received none.
-    snapshot_received_at: [Nanos; 64],
-    /// The time until which faults suspend the liveness requirement. This may be in the future.
-    fault_free_since: Nanos,
-    /// Whether the system guarantees progress for a quorum despite disruptive nodes outside it.
-    tolerates_disruption: bool,
-    /// The time until which faults allow nodes outside the quorum to disrupt it. This may be in the
-    /// future.
-    undisrupted_since: Nanos,
-    /// The last time at which a node was running without pre-vote or check-quorum because of a
-    /// `restart` fault.
-    unprotected_at: Option<Nanos>,
+/// The number of pauses between consecutive failures from which they count as an outage. Fewer
+/// failures may have separate causes.
+const MIN_PAUSES: u32 = 3;
+
+impl Wait {
+    fn fail(&mut self) {
+        let Some(outage) = &mut self.current else { return };
+        self.pauses += u32::from(self.pause > 0);
+        self.unconfirmed += std::mem::take(&mut self.pause);
+        if self.pauses >= MIN_PAUSES {
+            outage.duration += std::mem::take(&mut self.unconfirmed);
+        }
+    }
+}
+
+/// The indexes into [`AvailabilityMeter::waits`].
+const READ: usize = 0;
+const WRITE: usize = 1;
+/// The wait for any successful operation.
+const ANY: usize = 2;
+const RECOVERY: usize = 3;
+/// The wait for the cluster to leave a joint configuration.
+const JOINT: usize = 4;
+
+/// Measures the outages and recoveries of a run.
+///
+/// Call [`observe`](Self::observe) for every event, [`set_peers`](Self::set_peers) whenever a fault
+/// may have started or ended, and [`finish`](Self::finish) at the end.
+#[derive(Debug, Default)]
+pub struct AvailabilityMeter {
     membership: Membership,
-    /// Earlier memberships, each with the time at which it was replaced.
-    past_memberships: VecDeque<(Nanos, Membership)>,
-    /// Tracks when a client last received a response that required a quorum. Local and lease reads
-    /// don't count.
-    answered: ProgressTracker,
-    /// The start of the current period of continuous client activity.
-    active_since: Nanos,
-    last_attempt_at: Nanos,
-    requests: RequestMonitor,
-    /// The progress of each node, indexed by node ID.
-    nodes: [NodeProgress; 64],
+    up: NodeSet,
+    peers: Vec<NodeSet>,
+    /// Whether a quorum is running and connected. Waiting time only counts while this is true.
+    has_quorum: bool,
+    /// Whether a probe is in progress. Its client is not timed, because it searches every node.
+    is_probing: bool,
+    /// The virtual time at which the outage durations were last updated.
+    now: Nanos,
+    last_event: u64,
+    waits: [Wait; 5],
+    /// The longest outage so far of each class.
+    longest: [Option<Outage>; 5],
+    /// Whether each client's latest operation is a `READ` or a `WRITE`, indexed by client ID.
+    classes: Vec<usize>,
+    /// The unfinished membership changes and leadership transfers, oldest first.
+    admin_requests: Vec<(OpId, Outage)>,
+    /// Whether the cluster has regained a quorum or elected a leader since the last client
+    /// response.
+    is_recovering: bool,
+    election_timeout: Nanos,
+    recovery_max: Option<Nanos>,
+    /// The violation for the first recovery that exceeded `recovery_max`. It is held here until the
+    /// simulator collects it.
+    slow_recovery: Option<Violation>,
+    measured: Availability,
 }
 
-impl LivenessMonitor {
-    /// Creates a liveness monitor for a cluster of `nodes` nodes with the given initial
-    /// `membership`.
-    ///
-    /// If `bound` is `None`, the monitor never requires progress. Set `tolerates_disruption` if the
-    /// system guarantees that a quorum makes progress even when nodes outside it are only partially
-    /// connected.
+impl AvailabilityMeter {
+    /// Creates a meter. A recovery that takes longer than `recovery_max` is a violation.
     #[must_use]
     pub fn new(
         membership: Membership,
-        nodes: u64,
         clients: u64,
-        bound: Option<Nanos>,
-        tolerates_disruption: bool,
+        election_timeout: Nanos,
+        recovery_max: Option<Nanos>,
     ) -> Self {
-        LivenessMonitor {
-            bound,
-            up_since: [NEVER; 64],
-            open_since: vec![[0; 64]; 64],
-            snapshot_received_at: [0; 64],
-            fault_free_since: 0,
-            tolerates_disruption,
-            undisrupted_since: 0,
-            unprotected_at: None,
-            membership,
-            past_memberships: VecDeque::new(),
-            answered: ProgressTracker::default(),
-            active_since: NEVER,
-            last_attempt_at: 0,
-            requests: RequestMonitor::new(nodes, clients),
-            nodes: [NodeProgress::default(); 64],
-        }
+        let classes = vec![READ; clients as usize + 1];
+        AvailabilityMeter { membership, classes, election_timeout, recovery_max, ..Self::default() }
     }
 
-    /// Returns the committed membership.
-    #[inline]
-    #[must_use]
-    pub fn membership(&self) -> Membership {
-        self.membership
-    }
-
-    /// Records a change of the committed membership.
-    pub fn set_membership(&mut self, now: Nanos, membership: Membership) {
-        let bound = self.bound.unwrap_or(0).saturating_mul(SNAPSHOT_BOUND_FACTOR);
-        self.past_memberships.retain(|(at, _)| at.saturating_add(bound) > now);
-        self.past_memberships.push_back((now, self.membership));
-        self.membership = membership;
-    }
-
-    /// Sets how long a healthy quorum may go without responding to a client. Call this when the
-    /// election timeouts change.
-    pub fn set_progress_timeout(&mut self, bound: Option<Nanos>) {
-        self.bound = bound;
-    }
-
-    /// Records that a node is running with pre-vote or check-quorum disabled by a restart. Must be
-    /// called periodically for as long as that is the case.
-    pub fn record_disruption_prone_node(&mut self, now: Nanos) {
-        self.unprotected_at = Some(now);
-    }
-
-    /// Returns the reason why progress is not required at the moment, if there is one.
-    #[must_use]
-    pub fn active_waiver(&self, now: Nanos) -> Option<ProgressWaiver> {
-        let is_disrupted = self.undisrupted_since > now;
-        if self.bound.is_none() {
-            Some(ProgressWaiver::Disabled)
-        } else if is_disrupted && !self.tolerates_disruption {
-            Some(ProgressWaiver::Contract)
-        } else if is_disrupted && self.unprotected_at == Some(now) {
-            Some(ProgressWaiver::Settings)
-        } else {
-            (self.fault_free_since > now).then_some(ProgressWaiver::Fault)
-        }
-    }
-
-    /// Updates the monitor with the next event of the run.
+    /// Updates the meter with the next event of the run.
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
-        self.requests.observe(event);
         match &event.kind {
-            EventKind::Start { node, .. } => {
-                self.up_since[*node as usize] = event.at;
-                self.undisrupted_since = self.undisrupted_since.max(event.at);
+            EventKind::Raft { raft_event: RaftEvent::Role { role: Role::Leader, .. }, .. } => {
+                self.is_recovering = true;
             }
+            EventKind::Start { node, .. } => self.set_running(event, *node, true),
             EventKind::Crash { node, .. }
             | EventKind::Halt { node, .. }
             | EventKind::Panic { node, .. }
             | EventKind::DiskFault { node, what: DiskFault::Quarantined, .. } => {
-                self.up_since[*node as usize] = NEVER;
+                self.set_running(event, *node, false);
             }
-            EventKind::Receive { message, kind: MessageKind::Snapshot, .. } => {
-                self.snapshot_received_at[message.to as usize] = event.at;
+            EventKind::FaultStart { .. } | EventKind::FaultEnd { .. } => {
+                self.last_event = event.seq;
             }
-            EventKind::Attempt { id, .. } if id.client > 0 => {
-                if event.at > self.last_attempt_at + MAX_REQUEST_GAP || self.active_since == NEVER {
-                    self.active_since = event.at;
-                }
-                self.last_attempt_at = event.at;
-            }
-            EventKind::Return { outcome, .. } => {
-                if let Outcome::Ok { path, .. } = **outcome
-                    && !matches!(path, ReadPath::Local | ReadPath::Lease)
-                {
-                    self.answered.advance(event.at);
-                }
-            }
-            _ => {}
-        }
-    }
-
-    /// Registers a fault that lasts until the time `until`. Progress is normally not required
-    /// during a fault.
-    ///
-    /// Set `visible` if the fault only stops nodes or cuts links, both of which the monitor already
-    /// tracks. A visible fault doesn't suspend the progress requirement if the system tolerates
-    /// disruptive nodes.
-    pub fn register_fault(&mut self, until: Nanos, visible: bool) {
-        let since = if visible { &mut self.undisrupted_since } else { &mut self.fault_free_since };
-        *since = until.max(*since);
-    }
-
-    /// Records whether a node's commit and applied indexes have advanced. `events` is the number of
-    /// events in the run so far. Must be called periodically.
-    pub fn check_node(&mut self, now: Nanos, events: u64, id: NodeId, status: &NodeStatus) {
-        let node = &mut self.nodes[id as usize];
-        for (progress, index) in
-            [(&mut node.commit, status.commit), (&mut node.applied, status.applied)]
-        {
-            if let Some(index) = index {
-                progress.update(index, now);
-                progress.check(now, events);
-            }
-        }
-    }
-
-    /// If client responses have stalled, records the event at which the stall was first noticed.
-    /// `events` is the number of events in the run so far. Must be called periodically.
-    pub fn record_response_stall(&mut self, now: Nanos, events: u64) {
-        self.answered.check(now, events);
-        self.requests.check(now, events);
-    }
-
-    /// Returns a node's progress as of the last update.
-    #[must_use]
-    pub fn node_progress(&self, id: NodeId) -> NodeProgress {
-        self.nodes[id as usize]
-    }
-
-    /// Records which network links can currently deliver messages. Must be called whenever a link
-    /// may have changed.
-    pub fn update_link_states(
-        &mut self,
-        now: Nanos,
-        nodes: NodeId,
-        is_cut: impl Fn(NodeId, NodeId) -> bool,
-    ) {
-        for from in 1..=nodes {
-            for to in (1..=nodes).filter(|&to| to != from) {
-                let since = &mut self.open_since[from as usize][to as usize];
-                if is_cut(from, to) {
-                    *since = NEVER;
-                } else if *since == NEVER {
-                    *since = now;
-                }
-            }
-        }
-    }
-
-    /// Returns a quorum that should have made progress, together with the liveness bound, or `None`
-    /// if there is no such quorum.
-    ///
-    /// A quorum qualifies if it has been healthy for the whole bound while clients kept sending
-    /// requests. The bound is longer if every such quorum needs a node that has recently received a
-    /// snapshot message.
-    pub fn quorum_expected_to_progress(
-        &self,
-        now: Nanos,
-        status: impl Fn(NodeId) -> NodeStatus,
-    ) -> Option<(NodeSet, Nanos)> {
-        let bound = self.bound?;
-        let find = |bound: Nanos, nodes: NodeSet| {
-            let clients_are_active = self.active_since.saturating_add(bound) <= now
-                && now <= self.last_attempt_at + MAX_REQUEST_GAP;
-            if !clients_are_active {
-                return None;
-            }
-            self.quorum(now, bound, nodes, &status).map(|quorum| (quorum, bound))
-        };
-        let voters = self.membership.possible_voters();
-        let without_transfer = voters
-            .iter()
-            .filter(|&node| self.snapshot_received_at[node as usize].saturating_add(bound) <= now);
-        find(bound, without_transfer.collect())
-            .or_else(|| find(bound.saturating_mul(SNAPSHOT_BOUND_FACTOR), voters))
-    }
-
-    /// Returns a failure if no client has received a response within `bound`, or if either reads or
-    /// writes have stalled. Call this only if [`quorum_expected_to_progress`](Self::quorum_expected_to_progress) returned a quorum.
-    #[must_use]
-    pub fn find_stall(&self, now: Nanos, bound: Nanos) -> Option<LivenessFailure> {
-        if self.answered.last_progress_at + bound > now {
-            return self.requests.find_stall(now, bound);
-        }
-        let failure = LivenessFailure::new(Liveness::NoProgress, "no client received a response");
-        Some(failure.with_stall_event(self.answered.stalled_since))
-    }
-
-    /// Appends details to the message of `failure`: the `quorum` that should have made progress,
-    /// and the state of every `running` node.
-    pub fn add_cluster_state(
-        &self,
-        failure: LivenessFailure,
-        quorum: NodeSet,
-        bound: Nanos,
-        running: impl Iterator<Item = (NodeId, NodeStatus)>,
-    ) -> LivenessFailure {
-        let describe = |(id, status)| {
-            format!(
-                "n{id} {}",
-                describe_node(id, &status, self.node_progress(id).commit.last_progress_at)
-            )
-        };
-        let states = running.map(describe).collect::<Vec<_>>().join("; ");
-        let (stall, bound) = (&failure.message, format_time(bound));
-        // Label the states as in-memory: a node that is blocked on disk I/O may have changes that
-        // are not in the trace yet.
-        let message = format!(
-            "{stall}, although {quorum} had been up and connected for {bound}; in-memory state: \
-             {states}"
-        );
-        LivenessFailure { message, ..failure }.with_nodes(quorum.iter())
-    }
-
-    /// Finds a subset of `nodes` that has been up and fully connected for the last `bound`
-    /// nanoseconds. The subset must be a quorum in every configuration that was in effect during
-    /// that time, and in the possibly outdated configuration of each of its members.
-    fn quorum(
-        &self,
-        now: Nanos,
-        bound: Nanos,
-        nodes: NodeSet,
-        status: impl Fn(NodeId) -> NodeStatus,
-    ) -> Option<NodeSet> {
-        let has_lasted = |since: Nanos| since.saturating_add(bound) <= now;
-        let is_protected = self.tolerates_disruption && self.unprotected_at.is_none_or(has_lasted);
-        if !has_lasted(self.fault_free_since)
-            || !is_protected && !has_lasted(self.undisrupted_since)
-        {
-            return None;
-        }
-        let candidates: NodeSet =
-            nodes.iter().filter(|&node| has_lasted(self.up_since[node as usize])).collect();
-        if !self.membership.is_quorum(candidates) {
-            return None;
-        }
-        let open = |from: NodeId, to: NodeId| {
-            has_lasted(self.open_since[from as usize][to as usize])
-                && has_lasted(self.open_since[to as usize][from as usize])
-        };
-        candidates.iter().map(|center| find_connected_set(center, candidates, open)).find(|&set| {
-            self.membership.is_quorum(set)
-                && self
-                    .past_memberships
-                    .iter()
-                    .all(|(at, past)| has_lasted(*at) || past.is_quorum(set))
-                && set.iter().all(|node| {
-                    let NodeStatus { voters, outgoing, .. } = status(node);
-                    voters.has_majority_in(set) && outgoing.has_majority_in(set)
-                })
-        })
-    }
-}
-
-/// Describes a node's role and commit progress. `since` is the time at which its commit index last
-/// changed.
-fn describe_node(id: NodeId, status: &NodeStatus, since: Nanos) -> String {
-    let role = match (status.role, status.leader) {
-        (Some(Role::Leader), _) => "is leader".to_owned(),
-        (Some(Role::Candidate), _) => "is a candidate".to_owned(),
-        (Some(Role::PreCandidate), _) => "is a pre-candidate".to_owned(),
-        (_, Some(leader)) if leader != 0 && leader != id => format!("follows n{leader}"),
-        (Some(_), Some(_)) => "has no leader".to_owned(),
-        (Some(role), None) => format!("is a {}", role.name()),
-        (None, _) => "is running".to_owned(),
-    };
-    let term = status.term.map_or(String::new(), |term| format!(" in term {term}"));
-    let since = format_time(since);
-    let log = match (status.commit, status.last_index) {
-        (Some(commit), Some(last)) => {
-            format!(" (commit index {commit} of {last}, unchanged since {since})")
-        }
-        (Some(commit), None) => format!(" (commit index {commit}, unchanged since {since})"),
-        (None, _) => String::new(),
-    };
-    format!("{role}{term}{log}")
-}
-
-/// Greedily finds a fully connected set among `center` and its neighbors, by repeatedly dropping
-/// the worst-connected node.
-///
-/// Finding the largest clique is NP-hard. Missing one is safe, because it only skips a liveness
-/// check.
-pub(crate) fn find_connected_set(
-    center: NodeId,
-    candidates: NodeSet,
-    open: impl Fn(NodeId, NodeId) -> bool,
-) -> NodeSet {
-    let mut set: NodeSet =
-        candidates.iter().filter(|&node| node == center || open(center, node)).collect();
-    loop {
-        let cut_links =
-            |node: NodeId| set.iter().filter(|&other| other != node && !open(node, other)).count();
-        let worst = set.iter().map(|node| (cut_links(node), node)).max();
-        match worst {
-            Some((count, node)) if count > 0 => set.remove(node),
-            _ => return set,
-        }
-    }
-}
-
-/// Distinguishes reads from writes, whose progress is tracked separately.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Access {
-    Read,
-    Write,
-}
-
-impl Access {
-    const ALL: [Access; 2] = [Access::Read, Access::Write];
-}
-
-/// The recent client requests and responses, for either reads or writes.
-#[derive(Debug, Default)]
-struct Requests {
-    /// The times of the most recent requests. At most `min_attempts` are kept.
-    attempts: VecDeque<Nanos>,
-    /// The start of the current period of continuous client requests. A gap longer than
-    /// [`MAX_REQUEST_GAP`] starts a new period.
-    active_since: Nanos,
-    answered: ProgressTracker,
-    /// The most recent operation that failed or timed out after the last successful response, and
-    /// its error.
-    last_failure: Option<(OpId, CowStr)>,
-}
-
-/// Tracks the progress of reads and writes separately, because a cluster that serves reads may
-/// still be unable to commit.
-///
-/// To avoid false alarms, a response is required only if clients sent requests of that class
-/// continuously, and often enough to try each node several times within the bound. A permanent
-/// rejection, such as "too large", counts as a response. A request doesn't count if it reached the
-/// wrong node and its client didn't retry it, because such a client may keep missing the leader.
-#[derive(Debug)]
-struct RequestMonitor {
-    /// The minimum number of client requests within the liveness bound. With fewer requests, a lack
-    /// of responses doesn't count as a stall.
-    min_attempts: usize,
-    /// Whether each client's latest operation is a read or a write, indexed by client ID minus one.
-    last_access: Vec<Access>,
-    kinds: [Requests; Access::ALL.len()],
-}
-
-impl RequestMonitor {
-    fn new(nodes: u64, clients: u64) -> Self {
-        RequestMonitor {
-            min_attempts: MIN_ATTEMPTS_PER_NODE * nodes as usize,
-            last_access: vec![Access::Read; clients as usize],
-            kinds: <[Requests; Access::ALL.len()]>::default(),
-        }
-    }
-
-    #[inline(always)]
-    fn observe(&mut self, event: &Event) {
-        match &event.kind {
             EventKind::Invoke { id, op } => {
-                let access = if op.is_read() { Access::Read } else { Access::Write };
-                self.last_access[client_index(id.client)] = access;
-            }
-            EventKind::Attempt { id, .. } if id.client > 0 => {
-                let min_attempts = self.min_attempts;
-                let requests = self.requests(id.client);
-                let last = requests.attempts.back();
-                if last.is_none_or(|last| event.at > last.saturating_add(MAX_REQUEST_GAP)) {
-                    requests.active_since = event.at;
-                }
-                requests.attempts.push_back(event.at);
-                if requests.attempts.len() > min_attempts {
-                    requests.attempts.pop_front();
-                }
+                let class = if op.is_read() { READ } else { WRITE };
+                self.classes[id.client as usize] = class;
+                self.invoke(event, class);
             }
             EventKind::Return { id, outcome, .. } => {
-                let requests = self.requests(id.client);
-                match &**outcome {
-                    Outcome::Failed(reason) | Outcome::Unknown(reason)
-                        if !is_permanent_refusal(reason) =>
-                    {
-                        let wrong_node = [Refusal::NotLeader { hint: 0 }, Refusal::Stopping];
-                        if wrong_node.iter().any(|refusal| refusal.name() == *reason) {
-                            requests.attempts.pop_back();
-                        }
-                        requests.last_failure = Some((*id, reason.clone()));
-                    }
-                    _ => {
-                        requests.answered.advance(event.at);
-                        requests.last_failure = None;
-                    }
-                }
+                self.complete(event, self.classes[id.client as usize], outcome);
+            }
+            EventKind::Phase { name } if self.is_probing != (*name == Phase::Probe) => {
+                (self.is_probing, self.last_event) = (!self.is_probing, event.seq);
+                self.update_quorum(event.at);
+                self.is_recovering = false;
+            }
+            EventKind::AdminInvoke { id, .. } => {
+                let wait = Outage { start: event.at, duration: 0, first_event: event.seq };
+                self.admin_requests.push((*id, wait));
+            }
+            EventKind::AdminDone { id } | EventKind::AdminFailed { id, .. } => {
+                self.admin_requests.retain(|(other, _)| other != id);
             }
             _ => {}
         }
     }
 
-    /// Returns a failure if clients kept requesting reads or writes for the last `bound`
-    /// nanoseconds without a response.
-    fn find_stall(&self, now: Nanos, bound: Nanos) -> Option<LivenessFailure> {
-        let has_lasted = |since: Nanos| since.saturating_add(bound) <= now;
-        let is_unmet = |access: Access| {
-            let Requests { attempts, active_since, answered, .. } = &self.kinds[access as usize];
-            let (Some(&first), Some(&last)) = (attempts.front(), attempts.back()) else {
-                return false;
-            };
-            let is_active = attempts.len() == self.min_attempts
-                && !has_lasted(first)
-                && now <= last.saturating_add(MAX_REQUEST_GAP)
-                && has_lasted(*active_since);
-            is_active && has_lasted(answered.last_progress_at)
-        };
-        let access = Access::ALL.into_iter().find(|&access| is_unmet(access))?;
-        let kind = match access {
-            Access::Read => Liveness::NoRead,
-            Access::Write => Liveness::NoWrite,
-        };
-        let stalled_since = self.kinds[access as usize].answered.stalled_since;
-        Some(LivenessFailure::new(kind, self.message(access)).with_stall_event(stalled_since))
-    }
-
-    /// Returns a message that says when a read (or a write, depending on `access`) last completed.
-    fn message(&self, access: Access) -> String {
-        let Requests { answered, last_failure, .. } = &self.kinds[access as usize];
-        let name = if access == Access::Read { "read" } else { "write" };
-        let since = match answered.last_progress_at {
-            0 => "since the start of the run".to_owned(),
-            at => format!("since {}", format_time(at)),
-        };
-        let last = last_failure.as_ref().map_or(String::new(), |(id, reason)| {
-            format!(" (last failure: operation {id}, {reason})")
-        });
-        format!("no {name} has completed {since}{last}")
-    }
-
-    /// If reads or writes have stalled, records the event at which the stall was first noticed.
-    /// `events` is the number of events in the run so far.
-    fn check(&mut self, now: Nanos, events: u64) {
-        for requests in &mut self.kinds {
-            requests.answered.check(now, events);
+    /// Records the committed membership as of `event`.
+    #[inline]
+    pub fn set_membership(&mut self, event: &Event, membership: Membership) {
+        if membership != self.membership {
+            self.advance(event.at);
+            self.end(JOINT, false);
+            self.waits[JOINT].pending = u64::from(!membership.outgoing.is_empty());
+            (self.membership, self.last_event) = (membership, event.seq);
+            self.update_quorum(event.at);
         }
     }
 
-    fn requests(&mut self, client: ClientId) -> &mut Requests {
-        &mut self.kinds[self.last_access[client_index(client)] as usize]
+    /// Records the nodes that each node, starting with n1, can exchange messages with. A node that
+    /// a fault has suspended reaches nobody, not even itself.
+    pub fn set_peers(&mut self, now: Nanos, peers: Vec<NodeSet>) {
+        if peers != self.peers {
+            self.peers = peers;
+            self.update_quorum(now);
+        }
+    }
+
+    /// Returns the longest wait in progress, whether for reads, writes or an administrative request.
+    pub fn current_outage(&mut self, now: Nanos) -> Option<Outage> {
+        self.advance(now);
+        let request = self.admin_requests.first().filter(|_| self.has_quorum);
+        let request = request.map(|(_, wait)| Outage { duration: now - wait.start, ..*wait });
+        let waits = self.waits.iter().filter_map(|wait| wait.current);
+        waits.chain(request).max_by_key(|outage| outage.duration)
+    }
+
+    /// Returns the outage in progress if clients are getting no response that needs a quorum.
+    #[must_use]
+    pub fn current_recovery(&self) -> Option<Outage> {
+        self.waits[RECOVERY].current
+    }
+
+    /// Adds a finding to the measurements, unless it is already there.
+    pub fn note(&mut self, note: LivenessNote) {
+        if !self.measured.notes.contains(&note) {
+            self.measured.notes.push(note);
+        }
+    }
+
+    /// Takes the violation for the first recovery that was too slow. Returns `None` if there is no
+    /// such violation or it has already been taken.
+    pub fn take_slow_recovery(&mut self) -> Option<Violation> {
+        self.slow_recovery.take()
+    }
+
+    /// Ends the outages that are still in progress, and returns the measurements.
+    pub fn finish(&mut self, now: Nanos) -> Availability {
+        self.advance(now);
+        (0..self.waits.len()).for_each(|class| self.end(class, false));
+        let longest = |class: usize| Some(longer(self.longest[class]?, self.longest[ANY]));
+        Availability {
+            longest_read_outage: longest(READ),
+            longest_write_outage: longest(WRITE),
+            ..std::mem::take(&mut self.measured)
+        }
+    }
+
+    /// Adds the time since the previous call to the outages in progress.
+    fn advance(&mut self, now: Nanos) {
+        let elapsed = now - std::mem::replace(&mut self.now, now);
+        for wait in &mut self.waits {
+            match &mut wait.current {
+                Some(outage) if wait.pending > 0 => outage.duration += elapsed,
+                Some(_) => wait.pause += elapsed,
+                None => {}
+            }
+        }
+    }
+
+    /// Starts an outage of one class if a response is awaited and no outage is in progress.
+    fn begin(&mut self, class: usize) {
+        let (wait, first_event) = (&mut self.waits[class], self.last_event);
+        if self.has_quorum && wait.pending > 0 {
+            wait.current.get_or_insert(Outage { start: self.now, duration: 0, first_event });
+        }
+    }
+
+    fn invoke(&mut self, event: &Event, class: usize) {
+        self.advance(event.at);
+        self.last_event = event.seq;
+        for class in [class, ANY, RECOVERY] {
+            self.waits[class].pending += 1;
+            self.begin(class);
+        }
+    }
+
+    fn complete(&mut self, event: &Event, class: usize, outcome: &Outcome) {
+        self.advance(event.at);
+        self.last_event = event.seq;
+        let classes = [class, ANY, RECOVERY];
+        classes.into_iter().for_each(|class| self.waits[class].pending -= 1);
+        // If the cluster responded at all, whether that needed a quorum.
+        let needed_quorum = match outcome {
+            Outcome::Ok { path, .. } => Some(!matches!(path, ReadPath::Local | ReadPath::Lease)),
+            Outcome::Failed(reason) if is_permanent_refusal(reason) => Some(false),
+            Outcome::Failed(_) | Outcome::Unknown(_) => None,
+        };
+        for class in [class, ANY] {
+            match outcome {
+                Outcome::Ok { .. } => self.end(class, true),
+                Outcome::Failed(_) | Outcome::Unknown(_) => self.waits[class].fail(),
+            }
+        }
+        match needed_quorum {
+            None => self.waits[RECOVERY].fail(),
+            // A node can serve local reads on its own, so they must not hide a stalled write.
+            Some(false) if self.waits[WRITE].pending > 0 => {}
+            Some(is_served) => self.end(RECOVERY, is_served),
+        }
+        classes.into_iter().for_each(|class| self.begin(class));
+    }
+
+    /// Ends and records the current outage, if any, for one class of operation, such as reads.
+    fn end(&mut self, class: usize, is_served: bool) {
+        let Wait { pending, current: Some(outage), .. } = self.waits[class] else { return };
+        self.waits[class] = Wait { pending, ..Wait::default() };
+        match class {
+            RECOVERY => self.record_recovery(outage, is_served),
+            _ => self.longest[class] = Some(longer(outage, self.longest[class])),
+        }
+    }
+
+    fn record_recovery(&mut self, outage: Outage, is_served: bool) {
+        let has_recovered = is_served && std::mem::take(&mut self.is_recovering);
+        let exceeded = self.recovery_max.take_if(|max| outage.duration > *max);
+        if has_recovered || exceeded.is_some() || outage.duration >= self.election_timeout {
+            self.measured.recoveries.add(outage.duration);
+        }
+        if let Some(max) = exceeded {
+            let message = format!(
+                "clients waited {} for a response, starting at {}, although a quorum was running; \
+                 `expect.recovery.max` is {}",
+                format_time(outage.duration),
+                format_time(outage.start),
+                format_time(max)
+            );
+            let evidence = [(0, outage.first_event), (0, self.last_event)];
+            let violation = Violation::new(Recovery::Slow, message).with_events(&evidence);
+            self.slow_recovery = Some(Violation { at: self.now, ..violation });
+        }
+    }
+
+    fn set_running(&mut self, event: &Event, node: NodeId, is_running: bool) {
+        match is_running {
+            true => self.up.insert(node),
+            false => self.up.remove(node),
+        }
+        self.last_event = event.seq;
+        self.update_quorum(event.at);
+    }
+
+    /// Starts timing the waits when a quorum becomes available, and stops when the quorum is lost.
+    fn update_quorum(&mut self, now: Nanos) {
+        self.advance(now);
+        let peers = |node: NodeId| self.peers.get(node as usize - 1);
+        let is_open = |from, to| peers(from).is_none_or(|peers| peers.contains(to));
+        let voters = self.up.intersection(self.membership.possible_voters());
+        let connected = largest_connected_set(voters, self.membership, is_open);
+        let has_quorum = self.membership.is_quorum(connected) && !self.is_probing;
+        self.is_recovering |= has_quorum && !self.has_quorum;
+        self.has_quorum = has_quorum;
+        for class in 0..self.waits.len() {
+            if !has_quorum {
+                self.end(class, false);
+            }
+            self.begin(class);
+        }
     }
 }
 
-/// Converts a client ID, which starts at 1, to a zero-based index.
-fn client_index(client: ClientId) -> usize {
-    assert!(client > 0, "client id 0 is reserved for the nemesis");
-    client as usize - 1
+/// Returns the longer of two outages, or `other` if they are equally long.
+fn longer(outage: Outage, other: Option<Outage>) -> Outage {
+    other.filter(|other| other.duration >= outage.duration).unwrap_or(outage)
+}
+
+/// Returns a large subset of `nodes` in which `is_open` holds for every pair, including each node
+/// paired with itself. A quorum of `membership` is preferred to a larger set.
+///
+/// Finding the largest clique is NP-hard, so this grows one greedily from each node, voters first.
+pub fn largest_connected_set(
+    nodes: NodeSet,
+    membership: Membership,
+    is_open: impl Fn(NodeId, NodeId) -> bool,
+) -> NodeSet {
+    let voters = nodes.intersection(membership.possible_voters());
+    let grow = |first: NodeId| {
+        let mut set = NodeSet::EMPTY;
+        for node in [first].into_iter().chain(voters.iter()).chain(nodes.iter()) {
+            if set.iter().chain([node]).all(|other| is_open(node, other)) {
+                set.insert(node);
+            }
+        }
+        set
+    };
+    let rank = |set: &NodeSet| Reverse((membership.is_quorum(*set), set.len()));
+    nodes.iter().map(grow).min_by_key(rank).unwrap_or_default()
 }
 
 /// Returns `true` if `reason` names a permanent rejection, for which retrying is pointless: the
@@ -610,348 +474,174 @@ pub fn is_permanent_refusal(reason: &str) -> bool {
     [Refusal::TooLarge, Refusal::Unsupported].iter().any(|refusal| refusal.name() == reason)
 }
 
-/// Tracks when a log index last advanced or a client last received a response, and when a stall was
-/// first noticed.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct ProgressTracker {
-    /// The last observed value, if the tracker follows a counter such as a commit index.
-    value: u64,
-    /// The time of the last progress, or 0 if there has been none.
-    pub last_progress_at: Nanos,
-    /// The sequence number of the latest event at the time the stall was noticed, or `None` if
-    /// there is no stall. Whatever caused the stall happened at or before that event.
-    pub stalled_since: Option<u64>,
-}
-
-impl ProgressTracker {
-    /// Records progress at the time `now`, which ends any stall.
-    fn advance(&mut self, now: Nanos) {
-        *self = ProgressTracker { last_progress_at: now, stalled_since: None, ..*self };
-    }
-
-    /// Records progress if `value` differs from the last observed value.
-    fn update(&mut self, value: u64, now: Nanos) {
-        if self.value != value {
-            self.value = value;
-            self.advance(now);
-        }
-    }
-
-    /// Sets `stalled_since` if there has been no progress for [`STALL_THRESHOLD`]. `events` is the
-    /// number of events in the run so far.
-    fn check(&mut self, now: Nanos, events: u64) {
-        if self.stalled_since.is_none()
-            && now >= self.last_progress_at.saturating_add(STALL_THRESHOLD)
-        {
-            self.stalled_since = events.checked_sub(1);
-        }
-    }
-}
-
-/// A liveness failure, before it is recorded as a violation.
-#[must_use]
-#[derive(Clone, Debug)]
-pub struct LivenessFailure {
-    /// The kind of liveness violation.
-    pub kind: Liveness,
-    /// A human-readable description of the failure.
-    pub message: String,
-    /// The sequence number of the event at which the stall was first noticed.
-    pub with_stall_event: Option<u64>,
-    /// The affected nodes.
-    pub nodes: Vec<NodeId>,
-    /// The affected operations.
-    pub ops: Vec<OpId>,
-}
-
-impl LivenessFailure {
-    /// Creates a failure with no associated event, nodes or operations.
-    pub fn new(kind: Liveness, message: impl Into<String>) -> Self {
-        let message = message.into();
-        LivenessFailure {
-            kind,
-            message,
-            with_stall_event: None,
-            nodes: Vec::new(),
-            ops: Vec::new(),
-        }
-    }
-
-    /// Sets the event at which the stall was first noticed.
-    pub fn with_stall_event(self, since: Option<u64>) -> Self {
-        LivenessFailure { with_stall_event: since, ..self }
-    }
-
-    /// Sets the affected nodes.
-    pub fn with_nodes(self, nodes: impl IntoIterator<Item = NodeId>) -> Self {
-        LivenessFailure { nodes: nodes.into_iter().collect(), ..self }
-    }
-
-    /// Sets the affected operation.
-    pub fn with_op(self, id: impl Into<Option<OpId>>) -> Self {
-        LivenessFailure { ops: id.into().into_iter().collect(), ..self }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use squall_system::options::MILLISECOND;
+    use squall_system::{Op, Output};
+
     use super::*;
-    use squall_history::OpId;
-    use squall_system::{Op, Output, ReadPath};
 
-    const SECOND: Nanos = 1_000_000_000;
+    /// A meter for three running voters. Client 1 reads, and client 2 writes. Times are in
+    /// milliseconds.
+    struct Run(AvailabilityMeter);
 
-    /// The time at which the tests query the monitor. The bound is 3 s.
-    const END: Nanos = 5 * SECOND;
-
-    fn record(monitor: &mut LivenessMonitor, at: Nanos, kind: EventKind) {
-        monitor.observe(&Event { seq: 0, at, cause: Event::NO_CAUSE, kind });
+    fn event(millis: u64, kind: EventKind) -> Event {
+        Event { seq: millis, at: millis * MILLISECOND, cause: Event::NO_CAUSE, kind }
     }
 
-    fn start(monitor: &mut LivenessMonitor, at: Nanos, node: NodeId) {
-        record(
-            monitor,
-            at,
-            EventKind::Start { node, incarnation: 0, reports: squall_system::RaftEventKinds::ALL },
-        );
-    }
-
-    fn first_n(voters: u64) -> Membership {
-        Membership { voters: NodeSet::first_n(voters), ..Membership::default() }
-    }
-
-    /// Creates a monitor for three connected voters that started at time 0.
-    fn three() -> LivenessMonitor {
-        let mut monitor = LivenessMonitor::new(first_n(3), 3, 1, Some(3 * SECOND), true);
-        (1..=3).for_each(|node| start(&mut monitor, 0, node));
-        monitor
-    }
-
-    /// Returns `true` if progress is required at [`END`]. The `happens` callback is called every
-    /// 100 ms, and a client sends a request each time the callback returns `true`.
-    fn is_due(happens: impl Fn(&mut LivenessMonitor, Nanos) -> bool) -> bool {
-        let mut monitor = three();
-        for at in (0..=END).step_by(100_000_000) {
-            if happens(&mut monitor, at) {
-                let id = OpId { client: 1, number: 1 };
-                record(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 1 });
-            }
+    impl Run {
+        fn new() -> Self {
+            let membership = Membership { voters: NodeSet::first_n(3), ..Membership::default() };
+            let mut run = Run(AvailabilityMeter::new(
+                membership,
+                2,
+                150 * MILLISECOND,
+                Some(500 * MILLISECOND),
+            ));
+            (1..=3).for_each(|node| run.set_running(0, node, true));
+            run
         }
-        let voters = monitor.membership.voters;
-        let status = |_| NodeStatus { voters, ..NodeStatus::default() };
-        monitor.quorum_expected_to_progress(END, status).is_some()
-    }
 
-    /// Returns `true` if progress is required at [`END`] when clients send requests continuously
-    /// and `happens` is called once, 3 s into the run.
-    fn is_due_after(happens: impl Fn(&mut LivenessMonitor, Nanos)) -> bool {
-        is_due(|monitor, at| {
-            if at == 3 * SECOND {
-                happens(monitor, at);
-            }
-            true
-        })
-    }
-
-    #[test]
-    fn disturbance_restarts_the_bound() {
-        assert!(is_due_after(|_, _| {}));
-        assert!(
-            !is_due_after(|monitor, at| monitor.register_fault(at, false)),
-            "an invisible fault restarts the bound"
-        );
-        assert!(
-            is_due_after(|monitor, at| monitor.register_fault(at, true)),
-            "a visible fault does not restart the bound"
-        );
-        let disturbs = |monitor: &mut LivenessMonitor, at| {
-            monitor.tolerates_disruption = false;
-            monitor.register_fault(at, true);
-        };
-        assert!(!is_due_after(disturbs), "without pre-vote, every fault restarts the bound");
-        let unprotected = |monitor: &mut LivenessMonitor, at| {
-            monitor.register_fault(at, true);
-            monitor.record_disruption_prone_node(at);
-        };
-        assert!(!is_due_after(unprotected), "a restart has disabled pre-vote");
-        assert!(
-            is_due_after(|monitor, at| start(monitor, at, 2)),
-            "the other two nodes form a quorum"
-        );
-        assert!(!is_due_after(|monitor, at| (2..=3).for_each(|node| start(monitor, at, node))));
-        let heals = |isolated: NodeId| {
-            is_due(|monitor, at| {
-                let is_cut =
-                    |from, to| at < 3 * SECOND && (from == isolated || to == isolated || from == 3);
-                monitor.update_link_states(at, 3, is_cut);
-                true
-            })
-        };
-        assert!(heals(3), "n1 and n2 were connected throughout");
-        assert!(!heals(2), "no two nodes were connected before 3 s");
-    }
-
-    #[test]
-    fn quorum_that_needs_a_snapshot_transfer_has_a_longer_bound() {
-        let bound_at = |end: Nanos, receivers: &[NodeId]| {
-            let mut monitor = three();
-            for at in (0..=end).step_by(100_000_000) {
-                let id = OpId { client: 1, number: 1 };
-                record(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 1 });
-                for &to in receivers {
-                    let message = squall_trace::MessageId { from: 1, to, number: 1 };
-                    let kind = MessageKind::Snapshot;
-                    record(&mut monitor, at, EventKind::Receive { message, kind, name: None });
-                }
-            }
-            let status = |_| NodeStatus { voters: NodeSet::first_n(3), ..NodeStatus::default() };
-            monitor.quorum_expected_to_progress(end, status).map(|(_, bound)| bound)
-        };
-        assert_eq!(bound_at(END, &[3]), Some(3 * SECOND), "n1 and n2 form a quorum");
-        assert_eq!(bound_at(11 * SECOND, &[2, 3]), None);
-        assert_eq!(bound_at(12 * SECOND, &[2, 3]), Some(12 * SECOND));
-    }
-
-    #[test]
-    fn idle_clients_require_no_progress() {
-        assert!(!is_due(|_, at| at < 4 * SECOND), "the client has stopped sending requests");
-        assert!(
-            !is_due(|_, at| !(3 * SECOND..4 * SECOND).contains(&at)),
-            "the client paused for a second"
-        );
-    }
-
-    #[test]
-    fn quorum_must_cover_recent_configurations() {
-        let leaves = |count| is_due_after(|monitor, at| monitor.set_membership(at, first_n(count)));
-        assert!(leaves(2), "two nodes are a quorum of the old configuration");
-        assert!(!leaves(1), "one node is not a quorum of the old configuration");
-    }
-
-    #[test]
-    fn local_and_lease_reads_are_not_progress() {
-        let answered_by = |path| {
-            let mut monitor = three();
-            let id = OpId { client: 1, number: 1 };
-            record(
-                &mut monitor,
-                0,
-                EventKind::Invoke { id, op: Box::new(Op::Get { key: "k".into() }) },
-            );
-            let outcome = Box::new(Outcome::Ok { output: Output::Value(None), path, index: 1 });
-            record(&mut monitor, 4 * SECOND, EventKind::Return { id, outcome, node: 1 });
-            monitor.find_stall(END, 3 * SECOND).is_none()
-        };
-        assert!(answered_by(ReadPath::ReadIndex) && answered_by(ReadPath::Log));
-        assert!(!answered_by(ReadPath::Local) && !answered_by(ReadPath::Lease));
-    }
-
-    fn feed(monitor: &mut RequestMonitor, at: Nanos, kind: EventKind) {
-        monitor.observe(&Event { seq: 0, at, cause: Event::NO_CAUSE, kind });
-    }
-
-    fn invoke(monitor: &mut RequestMonitor, id: OpId, op: Op) {
-        feed(monitor, 0, EventKind::Invoke { id, op: Box::new(op) });
-    }
-
-    fn end(monitor: &mut RequestMonitor, at: Nanos, id: OpId, outcome: Outcome) {
-        feed(monitor, at, EventKind::Return { id, outcome: Box::new(outcome), node: 1 });
-    }
-
-    /// Simulates one reader and one writer that each send an attempt every `pause` nanoseconds.
-    /// Only the reader gets responses.
-    fn only_reads(seconds: u64, pause: Nanos) -> RequestMonitor {
-        let mut monitor = RequestMonitor::new(3, 2);
-        let (reader, writer) = (OpId { client: 1, number: 1 }, OpId { client: 2, number: 1 });
-        invoke(&mut monitor, reader, Op::Get { key: "k".into() });
-        invoke(&mut monitor, writer, Op::Delete { key: "k".into() });
-        let mut at = 0;
-        while at < seconds * SECOND {
-            for id in [reader, writer] {
-                feed(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 1 });
-            }
-            let output = Output::Value(None);
-            end(&mut monitor, at, reader, Outcome::Ok { output, path: ReadPath::Local, index: 1 });
-            at += pause;
+        fn set_running(&mut self, millis: u64, node: NodeId, is_running: bool) {
+            let event = event(millis, EventKind::Phase { name: Phase::Faults });
+            self.0.set_running(&event, node, is_running);
         }
-        monitor
+
+        fn invoke(&mut self, millis: u64, client: u64) {
+            let key = "k".into();
+            let op = Box::new(if client == 1 { Op::Get { key } } else { Op::Delete { key } });
+            self.0
+                .observe(&event(millis, EventKind::Invoke { id: OpId { client, number: 1 }, op }));
+        }
+
+        fn complete(&mut self, millis: u64, client: u64, path: Option<ReadPath>) {
+            let outcome = Box::new(match path {
+                Some(path) => Outcome::Ok { output: Output::Done, path, index: 1 },
+                None => Outcome::Failed("timeout".into()),
+            });
+            let id = OpId { client, number: 1 };
+            self.0.observe(&event(millis, EventKind::Return { id, outcome, node: 1 }));
+        }
+
+        fn operation(&mut self, (from, to): (u64, u64), client: u64, path: Option<ReadPath>) {
+            self.invoke(from, client);
+            self.complete(to, client, path);
+        }
+
+        /// Returns the longest read and write outages, and whether a recovery was too slow.
+        fn finish(mut self) -> (Option<u64>, Option<u64>, bool) {
+            let measured = self.0.finish(self.0.now);
+            let millis =
+                |outage: Option<Outage>| outage.map(|outage| outage.duration / MILLISECOND);
+            let is_slow = self.0.take_slow_recovery().is_some();
+            (millis(measured.longest_read_outage), millis(measured.longest_write_outage), is_slow)
+        }
+    }
+
+    const OK: Option<ReadPath> = Some(ReadPath::Log);
+
+    #[test]
+    fn idle_time_is_not_an_outage() {
+        let mut run = Run::new();
+        run.operation((0, 100), 2, None);
+        run.operation((9_000, 9_010), 2, OK);
+        assert_eq!(run.finish(), (None, Some(110), false));
     }
 
     #[test]
-    fn successful_reads_do_not_mask_stalled_writes() {
-        let monitor = only_reads(4, SECOND / 10);
-        assert_eq!(
-            monitor.find_stall(4 * SECOND, 3 * SECOND).expect("writes should be stalled").kind,
-            Liveness::NoWrite
-        );
-        assert_eq!(
-            monitor.message(Access::Write),
-            "no write has completed since the start of the run"
-        );
+    fn outage_continues_while_clients_are_blocked_on_the_other_class() {
+        let mut run = Run::new();
+        run.operation((0, 100), 1, None);
+        run.operation((100, 900), 2, None);
+        run.operation((900, 1_000), 1, OK);
+        assert_eq!(run.finish(), (Some(1_000), Some(1_000), true));
     }
 
     #[test]
-    fn writes_that_miss_the_leader_and_are_not_retried_require_no_response() {
-        let is_stalled = |reason: &'static str| {
-            let mut monitor = RequestMonitor::new(3, 1);
-            let id = OpId { client: 1, number: 1 };
-            invoke(&mut monitor, id, Op::Delete { key: "k".into() });
-            for at in (0..4 * SECOND).step_by(100_000_000) {
-                feed(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 1 });
-                end(&mut monitor, at, id, Outcome::Failed(reason.into()));
-            }
-            monitor.find_stall(4 * SECOND, 3 * SECOND).is_some()
+    fn failing_quickly_does_not_shorten_an_outage() {
+        let mut run = Run::new();
+        for start in (0..20).map(|n| n * 100) {
+            run.operation((start, start + 10), 2, None);
+            run.operation((start + 20, start + 30), 1, OK);
+        }
+        assert_eq!(run.finish().1, Some(1_910));
+    }
+
+    #[test]
+    fn pauses_count_once_failures_persist() {
+        let outage = |failures: u64| {
+            let mut run = Run::new();
+            (0..failures).for_each(|n| run.operation((n * 2_000, n * 2_000 + 100), 2, None));
+            run.finish().1
         };
-        assert!(!is_stalled("not-leader") && !is_stalled("stopping"));
-        assert!(is_stalled("dropped"));
+        assert_eq!([outage(3), outage(4)], [Some(300), Some(6_100)]);
     }
 
     #[test]
-    fn infrequent_requests_require_no_response() {
-        // Eight attempts in three seconds is below the threshold of four per node.
-        let monitor = only_reads(9, 2 * SECOND / 5);
-        assert!(monitor.find_stall(9 * SECOND, 3 * SECOND).is_none());
-        // The clients have stopped sending requests.
-        let monitor = only_reads(4, SECOND / 10);
-        assert!(monitor.find_stall(5 * SECOND, 3 * SECOND).is_none());
-        // The clients have been sending requests for less than the bound.
-        assert!(monitor.find_stall(4 * SECOND, 5 * SECOND).is_none());
-        // The requests resumed after a gap, less than one bound ago.
-        let mut monitor = only_reads(1, SECOND / 10);
-        for at in (6 * SECOND..8 * SECOND).step_by(100_000_000) {
+    fn permanent_refusal_is_not_a_success() {
+        let mut run = Run::new();
+        for start in (0..20).map(|n| n * 100) {
+            run.invoke(start, 2);
+            let outcome = Box::new(Outcome::Failed("too-large".into()));
             let id = OpId { client: 2, number: 1 };
-            feed(&mut monitor, at, EventKind::Attempt { id, to: 1, attempt: 2 });
+            run.0.observe(&event(start + 10, EventKind::Return { id, outcome, node: 1 }));
         }
-        assert!(monitor.find_stall(8 * SECOND, 3 * SECOND).is_none());
+        assert_eq!(run.finish(), (None, Some(1_910), false));
     }
 
     #[test]
-    fn permanent_refusal_counts_as_response() {
-        let writer = OpId { client: 2, number: 1 };
-        let mut monitor = only_reads(4, SECOND / 10);
-        end(&mut monitor, 3 * SECOND, writer, Outcome::Unknown("timeout".into()));
-        assert_eq!(
-            monitor.find_stall(4 * SECOND, 3 * SECOND).expect("writes should be stalled").kind,
-            Liveness::NoWrite
-        );
-        let message = monitor.message(Access::Write);
-        assert!(message.ends_with("(last failure: operation c2.1, timeout)"), "{message}");
-        end(&mut monitor, 3 * SECOND, writer, Outcome::Failed(Refusal::TooLarge.name().into()));
-        assert!(monitor.find_stall(4 * SECOND, 3 * SECOND).is_none());
-        assert_eq!(monitor.message(Access::Write), "no write has completed since 3.000s");
+    fn successful_reads_do_not_extend_a_write_outage() {
+        let mut run = Run::new();
+        run.operation((0, 100), 2, None);
+        (1..50).for_each(|n| run.operation((n * 100, n * 100 + 100), 1, OK));
+        run.operation((5_000, 5_010), 2, OK);
+        assert_eq!(run.finish(), (Some(200), Some(200), false));
     }
 
     #[test]
-    fn progress_clears_stall_marker() {
-        let mut progress = ProgressTracker::default();
-        progress.check(STALL_THRESHOLD - 1, 10);
-        assert_eq!(progress.stalled_since, None);
-        progress.check(STALL_THRESHOLD, 11);
-        progress.check(2 * STALL_THRESHOLD, 12);
-        assert_eq!(progress.stalled_since, Some(10), "the first stall marker should be kept");
-        progress.advance(3 * STALL_THRESHOLD);
-        assert_eq!(progress.stalled_since, None);
-        progress.check(4 * STALL_THRESHOLD, 21);
-        assert_eq!(progress.stalled_since, Some(20));
+    fn local_reads_do_not_end_a_recovery() {
+        let mut run = Run::new();
+        run.invoke(0, 2);
+        (0..9).for_each(|n| run.operation((n * 100, n * 100 + 1), 1, Some(ReadPath::Local)));
+        run.complete(900, 2, OK);
+        assert_eq!(run.finish(), (Some(100), Some(900), true));
+    }
+
+    #[test]
+    fn time_without_a_quorum_is_not_an_outage() {
+        let mut run = Run::new();
+        run.invoke(1_000, 2);
+        run.set_running(1_000, 1, false);
+        run.set_running(1_100, 2, false);
+        run.set_running(4_000, 2, true);
+        run.complete(4_200, 2, OK);
+        assert_eq!(run.finish(), (None, Some(200), false));
+    }
+
+    #[test]
+    fn suspended_or_disconnected_nodes_are_no_quorum() {
+        let alone = |node| [node].into_iter().collect();
+        for (peers, outage) in [
+            (vec![NodeSet::first_n(2), NodeSet::first_n(2), alone(3)], Some(400)),
+            (vec![alone(1), alone(2), alone(3)], None),
+            (vec![NodeSet::EMPTY; 3], None),
+        ] {
+            let mut run = Run::new();
+            run.0.set_peers(0, peers);
+            run.operation((0, 400), 2, OK);
+            assert_eq!(run.finish(), (None, outage, false));
+        }
+    }
+
+    #[test]
+    fn joint_configuration_is_timed_without_clients() {
+        let mut run = Run::new();
+        let simple = run.0.membership;
+        let at = |millis| event(millis, EventKind::Phase { name: Phase::Faults });
+        run.0.set_membership(&at(100), Membership { outgoing: NodeSet::first_n(2), ..simple });
+        let outage = run.0.current_outage(900 * MILLISECOND).expect("the cluster is joint");
+        assert_eq!((outage.first_event, outage.duration), (100, 800 * MILLISECOND));
+        run.0.set_membership(&at(950), simple);
+        assert_eq!(run.0.current_outage(1_000 * MILLISECOND), None);
     }
 }

@@ -44,8 +44,16 @@ pub(crate) enum Prerequisite {
     Members = 1 << 18,
     /// A node sends a message that its summary identifies as a Raft append.
     AppendMessage = 1 << 19,
-    /// The nodes lose power in the final durability check.
-    FinalPowerFailure = 1 << 20,
+    /// After the final power failure, a node recovers its log or a client reads a key.
+    ReadBack = 1 << 20,
+    /// A client operation returns a result that depends on the stored data.
+    Observation = 1 << 21,
+    /// Two reports of the applied state at one index are compared.
+    StatesCompared = 1 << 22,
+    /// The digest of a snapshot is compared with another report for its index.
+    SnapshotCompared = 1 << 23,
+    /// The state digests of two replicas are compared after healing.
+    ReplicasCompared = 1 << 24,
 }
 
 impl Prerequisite {
@@ -72,7 +80,11 @@ impl Prerequisite {
             Self::Write => "a successful write",
             Self::AdminDone => "a successful membership change or leadership transfer",
             Self::End => "the final reads at the end of the run",
-            Self::FinalPowerFailure => "the power failure at the end of the run",
+            Prerequisite::ReadBack => "data that is read back after the final power failure",
+            Prerequisite::Observation => "a successful read",
+            Prerequisite::StatesCompared => "two reports of the state at one index",
+            Prerequisite::SnapshotCompared => "a second state digest for the snapshot's index",
+            Prerequisite::ReplicasCompared => "two replicas' state digests for the final index",
         }
     }
 }

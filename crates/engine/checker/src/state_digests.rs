@@ -57,6 +57,10 @@ impl Mismatch {
 #[derive(Debug, Default)]
 pub(crate) struct StateDigests {
     pub(crate) reports: IndexTable<Option<ReportedState>>,
+    /// Whether two reports of an applied entry have been compared.
+    pub(crate) has_compared_entries: bool,
+    /// Whether the digest of a snapshot has been compared with another digest.
+    pub(crate) has_compared_snapshot: bool,
 }
 
 impl StateDigests {
@@ -94,6 +98,15 @@ impl StateDigests {
         let new = ReportedState { term, digest, source, node: event.node, seq: event.seq };
         let old = self.reports.slot(index)?.get_or_insert(new);
         let mismatch = Mismatch { index, old: *old, new };
+        if old.seq != new.seq {
+            let has_digests = old.digest.and(digest).is_some();
+            match (old.source, source) {
+                (Source::Applied, Source::Applied) => {
+                    self.has_compared_entries |= has_digests || old.term.and(term).is_some();
+                }
+                _ => self.has_compared_snapshot |= has_digests,
+            }
+        }
         (old.term, old.digest) = (old.term.or(term), old.digest.or(digest));
         let digests_differ = mismatch.old.digest.zip(digest).is_some_and(|(old, new)| old != new);
         (digests_differ || mismatch.different_terms().is_some()).then_some(mismatch)

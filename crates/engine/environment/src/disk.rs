@@ -725,6 +725,12 @@ impl Disk {
         self.update_effective_faults();
     }
 
+    /// Replaces the baseline options. The active faults stay in place.
+    pub fn set_baseline(&mut self, options: DiskOptions) {
+        (self.options, self.base_rates) = (options, options.rates());
+        self.update_effective_faults();
+    }
+
     /// Deactivates all faults, including the fault rates, stalls and capacity limit from the disk's
     /// options.
     pub fn clear_all_faults(&mut self) {

@@ -25,7 +25,7 @@ mod layers;
 mod link;
 mod options;
 
-use squall_system::Nanos;
+use squall_system::{Nanos, NodeSet};
 
 use crate::rng::{KeyedRng, MILLION, StreamKey, hits};
 pub use layers::MessageScope;
@@ -189,10 +189,10 @@ impl Network {
             || self.layers.loses_everything(from, to)
     }
 
-    /// Returns `true` if a fault makes any link slower or less reliable than the baseline.
+    /// Returns `true` if a fault overrides the conditions of all messages on the link.
     #[must_use]
-    pub fn is_degraded(&self) -> bool {
-        self.layers.is_degraded()
+    pub fn is_degraded(&self, from: u64, to: u64) -> bool {
+        self.layers.is_degraded(from, to)
     }
 
     /// Cuts the directed `(from, to)` links in `pairs` on behalf of `fault`. A link stays cut until
@@ -303,10 +303,34 @@ impl Network {
 
     /// Removes all partitions, clogs and link conditions that faults created.
     pub fn heal_all(&mut self) {
+        self.unblock_all();
+        self.layers.heal();
+    }
+
+    /// Removes all partitions and clogs.
+    pub fn unblock_all(&mut self) {
         self.cuts = LinkSets::default();
         self.clogs = Clogs::default();
         self.blocked = LinkSets::default();
-        self.layers.heal();
+    }
+
+    /// Restores the baseline options on the links among `nodes` and on the links of clients, until
+    /// [`Network::heal_all`] is called. The other links keep the faults that affect all of their
+    /// messages.
+    pub fn spare(&mut self, nodes: NodeSet) {
+        self.layers.spare(nodes);
+    }
+
+    /// Replaces the baseline options, and removes the permanent overrides.
+    pub fn set_baseline(&mut self, options: NetworkOptions) {
+        self.layers.set_base(options);
+    }
+
+    /// Returns the time until which earlier messages hold up a new one on an in-order link.
+    #[must_use]
+    pub fn busy_until(&self, from: u64, to: u64) -> Nanos {
+        let link = self.links.get(from as usize).and_then(|row| row.get(to as usize)?.as_ref());
+        link.map_or(0, |link| link.last_arrival)
     }
 
     #[inline]

@@ -89,6 +89,8 @@ pub enum StreamKey {
     /// The choice of whether the linearizability checker may try the Raft log order as a candidate
     /// linearization before it starts a full search.
     LogOrder,
+    /// The choice of whether the fault phase ends with a liveness probe.
+    Probe,
     /// The decisions of one `buggify!` fault point in application code.
     FaultPoint {
         /// A hash of the fault point's name.
@@ -136,6 +138,7 @@ impl StreamKey {
             StreamKey::Target(number) => [7, number, 0],
             StreamKey::Other(number) => [9, number, 0],
             StreamKey::LogOrder => [40, 0, 0],
+            StreamKey::Probe => [41, 0, 0],
             StreamKey::Corruption { from, to } => [20, from, to],
             StreamKey::Knob(number) => [21, number, 0],
             StreamKey::Swarm(number) => [22, number, 0],

@@ -134,18 +134,19 @@ section! {
         /// The length of the fault phase, during which clients run the workload and faults are
         /// injected.
         pub duration: Nanos = 8 * SECOND, OptionKind::Duration(MILLISECOND);
-        /// The timeout for the cluster to elect a leader, commit its log and converge after all
-        /// faults have ended. The effective limit is at least twelve election timeouts.
-        pub settle: Nanos = 10 * SECOND, OptionKind::Duration(MILLISECOND);
+        /// How long a healthy quorum may go without progress under ideal conditions before the run
+        /// fails. The effective limit is at least twelve election timeouts. 0 selects 200 election
+        /// timeouts, and at least 10 s.
+        pub settle: Nanos = 0, OptionKind::Duration(0);
         /// Which nodes are healed when the fault phase ends: all of them, or only a quorum.
         pub heal: HealScope = HealScope::All, Choice::new("heal");
-        /// How long clients may go without a response during the fault phase. Applies only while a
-        /// quorum is up, connected and free of other faults. The effective limit is at least twelve
-        /// election timeouts. 0 disables the check.
+        /// The length of an outage at which Squall probes whether the cluster is stuck. The
+        /// effective limit is at least twelve election timeouts. 0 disables all probes before
+        /// healing.
         pub available_within: Nanos = 3 * SECOND, OptionKind::Duration(0);
-        /// Whether to enforce `available-within` whenever a quorum is running and connected, even
-        /// if the system's contract or an active fault would excuse the outage.
-        pub require_progress: bool = false, OptionKind::Flag;
+        /// The probability that the fault phase ends with a probe, in which a quorum must serve a
+        /// client before the other nodes are healed.
+        pub probe: Ppm = 900_000, OptionKind::Probability;
         /// The maximum number of events in a run. A run that exceeds it is inconclusive. Default:
         /// 500,000 per second of the fault phase, and at least 5,000,000.
         pub events_max: u64 = Limits::default_events_max(8 * SECOND), OptionKind::Int(1, MAX_INT_OPTION);

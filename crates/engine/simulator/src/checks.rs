@@ -1,7 +1,6 @@
 //! The list of all checks and failure signatures.
 
-use squall_checker::availability::Recovery;
-use squall_checker::liveness::Liveness;
+use squall_checker::liveness::{Liveness, Recovery};
 use squall_trace::violation::{Check, ViolationKind};
 
 use crate::assertions::AssertionFailure;

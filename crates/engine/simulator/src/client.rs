@@ -8,19 +8,20 @@
 //! After an unknown outcome, the client opens a new session, as a restarted process would. The old
 //! request may still be applied, and must not be confused with requests of the new session.
 //!
-//! After the fault phase, the clients stop their workload, read every key, and then complete one
-//! write each.
+//! After the fault phase, the clients stop their workload, and only perform the operations that the
+//! current phase requires. Once the conditions are ideal, they also ignore the workload's timeouts
+//! and the nodes' leader hints: they try every node in turn, with growing patience.
 
 use std::collections::VecDeque;
 
-use squall_checker::liveness::{Liveness, LivenessFailure, is_permanent_refusal};
+use squall_checker::liveness::{Liveness, is_permanent_refusal};
 use squall_environment::KeyedRng;
-use squall_history::{CowStr, OpId, Outcome};
+use squall_history::{OpId, Outcome};
 use squall_scenario::{Pacing, PacingOverride, ScriptedOp, Workload};
 use squall_system::{
     ClientId, Nanos, NodeId, Op, ReadMode, Refusal, Reply, Request, RequestId, Response, SessionSeq,
 };
-use squall_trace::{Event, EventKind, FaultId};
+use squall_trace::{Event, EventKind, FaultId, Violation};
 
 use crate::contract::OPERATION;
 use crate::nemesis::conditions::Action;
@@ -32,12 +33,9 @@ use crate::world::{ScheduledEvent, World, request_id, split_request_id};
 /// The delay before retrying a rejected attempt.
 const BACKOFF: Nanos = 10_000_000;
 
-/// The maximum number of leader redirects that one operation follows once the cluster has recovered
-/// from the fault phase.
-///
-/// After that many, the client tries the nodes round-robin. This breaks redirect cycles among nodes
-/// that don't know they have been removed.
-const MAX_REDIRECTS: u32 = 3;
+/// The pause after an operation that took no time, if the workload has none. Without it, a client
+/// on a network without latency would keep virtual time from advancing.
+const MIN_PAUSE: Nanos = 1_000_000;
 
 pub(crate) struct Client {
     id: ClientId,
@@ -61,20 +59,14 @@ pub(crate) struct Client {
     scheduled: Option<Nanos>,
     /// The scheduled start of the latest operation in an open-loop workload.
     pace_at: Nanos,
-    /// Whether the client has yet to complete its end-of-run write. That write shows that the
-    /// cluster can still commit after the faults have ended.
-    needs_final_write: bool,
-    /// The operation ID and failure reason of the client's most recent unsuccessful end-of-run
-    /// write.
-    write_failed: Option<(OpId, CowStr)>,
-    /// The keys that the client still has to read in the current phase.
+    /// The time at which the latest operation started.
+    invoked_at: Option<Nanos>,
+    /// Whether the current phase still requires a write from the client.
+    needs_write: bool,
+    /// The reads that the current phase still requires from the client.
     pending_reads: VecDeque<Op>,
-    /// The ID of an end-of-run read that still failed when the client stopped retrying.
-    read_failed: Option<OpId>,
-    /// Whether the client has already retried a failed end-of-run read since its last success.
-    has_retried_read: bool,
-    /// The time until which a failed end-of-run read is retried more than once.
-    retry_reads_until: Nanos,
+    /// If the latest required operation failed, its ID and whether it was a read.
+    last_failure: Option<(OpId, bool)>,
 }
 
 /// An operation in flight.
@@ -86,8 +78,8 @@ struct Operation {
     to: Option<NodeId>,
     deadline: Nanos,
     attempt: u32,
-    /// The number of leader redirects received since the cluster recovered from the fault phase.
-    redirects: u32,
+    /// Whether the operation belongs to a phase after the fault phase, and must succeed.
+    is_required: bool,
     /// Whether an earlier attempt may have taken effect.
     ambiguous: bool,
     waiting_for: WaitingFor,
@@ -126,22 +118,15 @@ impl Client {
             wake_at: 0,
             scheduled: None,
             pace_at: 0,
-            needs_final_write: false,
-            write_failed: None,
+            invoked_at: None,
+            needs_write: false,
             pending_reads: VecDeque::new(),
-            read_failed: None,
-            has_retried_read: false,
-            retry_reads_until: 0,
+            last_failure: None,
         }
     }
 
     pub(crate) fn generator(&self) -> &WorkloadGenerator {
         &self.generator
-    }
-
-    /// Returns the id of the operation in flight, if any.
-    pub(crate) fn pending_op(&self) -> Option<OpId> {
-        self.operation.as_ref().map(|operation| operation.id)
     }
 
     fn is_idle(&self) -> bool {
@@ -176,7 +161,7 @@ impl Client {
 
     /// Records a scripted operation as missed if it was due but never started, because the client
     /// was busy with earlier operations until the fault phase ended.
-    pub(crate) fn end_fault_phase(&mut self, world: &mut World<'_>) {
+    pub(crate) fn record_late_steps(&mut self, world: &mut World<'_>) {
         for (index, scripted) in self.script.iter().flatten() {
             if scripted.when.is_none() && scripted.at < world.now() {
                 world.misses_mut().record_operation(*index, MissReason::ClientBusy);
@@ -217,6 +202,7 @@ impl Client {
                             self.pace_at.max(now)
                         }
                     };
+                    let at = if self.invoked_at == Some(at) { at + MIN_PAUSE } else { at };
                     match self.load_override {
                         Some(load) if load.earliest_start() > at => {
                             world.misses_mut().confirm(load.fault);
@@ -226,13 +212,11 @@ impl Client {
                     }
                 }
             },
-            Phase::FinalWrites if self.needs_final_write && self.write_failed.is_some() => {
-                now + BACKOFF
+            _ if !self.needs_write && self.pending_reads.is_empty() => return,
+            phase if phase == Phase::DurabilityCheck || self.last_failure.is_some() => {
+                now + Timeouts::of(world).backoff
             }
-            Phase::FinalWrites if self.needs_final_write => now,
-            Phase::FinalReads if !self.pending_reads.is_empty() => now,
-            Phase::DurabilityCheck if !self.pending_reads.is_empty() => now + BACKOFF,
-            _ => return,
+            _ => now,
         };
         self.sleep_until(world, at);
     }
@@ -286,19 +270,23 @@ impl Client {
                     Some((generated.op, Some(generated.key_index), to))
                 }
             },
-            Phase::FinalWrites if !self.needs_final_write => None,
-            Phase::FinalWrites => {
+            // Reads and writes take turns, so that a stall of one doesn't hide the other.
+            _ if self.needs_write
+                && (self.pending_reads.is_empty()
+                    || self.last_failure.is_none_or(|(_, was_read)| was_read)) =>
+            {
                 let write = self.generator.final_write(workload, self.number + 1);
                 write.map(|op| (op, None, None))
             }
-            _ => self.pending_reads.pop_front().map(|op| (op, None, None)),
+            _ => self.pending_reads.front().cloned().map(|op| (op, None, None)),
         }
     }
 
     fn begin_operation(&mut self, world: &mut World<'_>) {
-        let deadline = world.now() + world.scenario().workload.op_timeout;
+        let deadline = world.now() + Timeouts::of(world).operation;
         let Some((op, key, to)) = self.next_operation(world) else { return };
         self.number += 1;
+        self.invoked_at = Some(world.now());
         let id = OpId { client: self.id, number: self.number };
         let trigger = self.script_index.map(|index| world.cause_of(Action::StartOperation(index)));
         let cause = trigger.unwrap_or(Event::NO_CAUSE);
@@ -310,7 +298,7 @@ impl Client {
             to,
             deadline,
             attempt: 0,
-            redirects: 0,
+            is_required: !world.phases.is_fault_phase(),
             ambiguous: false,
             waiting_for: WaitingFor::Reply,
             session: None,
@@ -342,7 +330,7 @@ impl Client {
             Request::Op { op: operation.op.clone(), read, session: operation.session }
         };
         let (id, attempt, cause) = (operation.id, operation.attempt, operation.cause);
-        let wake = (world.now() + workload.attempt_timeout).min(operation.deadline);
+        let wake = (world.now() + Timeouts::of(world).attempt).min(operation.deadline);
         let cause = world.record(cause, EventKind::Attempt { id, to, attempt });
         let request_id = request_id(id.client, id.number, attempt);
         world.send_request(id.client, to, request_id, request, cause);
@@ -354,11 +342,12 @@ impl Client {
     fn choose_next_node(&mut self, world: &World<'_>, hint: NodeId) {
         let nodes = world.nodes();
         let preferred = &mut self.preferred_node;
-        let is_usable = hint > 0 && hint <= nodes && hint != *preferred;
+        let is_usable =
+            hint > 0 && hint <= nodes && hint != *preferred && world.phases.ideal_timeout.is_none();
         *preferred = if is_usable { hint } else { 1 + *preferred % nodes };
-        // After the fault phase, skip the nodes that were not healed.
+        // After healing, skip the nodes that were left out. In a probe, one of them may be leader.
         for _ in 0..nodes {
-            if !world.phases.includes(*preferred) {
+            if !world.phases.includes(*preferred) && world.phases.phase() != Phase::Probe {
                 *preferred = 1 + *preferred % nodes;
             }
         }
@@ -428,12 +417,7 @@ impl Client {
         let is_read = operation.op.is_read();
         let is_safe = is_read || operation.session.is_some() || !operation.ambiguous;
         match refusal {
-            Refusal::NotLeader { hint } => {
-                let has_settled = !matches!(world.phases.phase(), Phase::Faults | Phase::Settle);
-                operation.redirects += u32::from(has_settled && hint != 0);
-                let is_trusted = operation.redirects <= MAX_REDIRECTS;
-                self.choose_next_node(world, if is_trusted { hint } else { 0 });
-            }
+            Refusal::NotLeader { hint } => self.choose_next_node(world, hint),
             // Retrying in a new session is safe for reads, and for writes that cannot have been
             // applied.
             Refusal::SessionExpired if !operation.ambiguous || is_read => {
@@ -455,7 +439,7 @@ impl Client {
         if !is_safe {
             return self.give_up(world, refusal.name());
         }
-        let at = world.now() + BACKOFF;
+        let at = world.now() + Timeouts::of(world).backoff;
         let is_generated = self.script.is_none() && world.phases.is_fault_phase();
         let operation = self.operation();
         let is_refused_write =
@@ -491,109 +475,91 @@ impl Client {
     }
 
     fn end_operation(&mut self, world: &mut World<'_>, from: NodeId, outcome: Outcome, cause: u64) {
-        let Operation { id, op, .. } = self.operation.take().expect("an operation is in flight");
+        let Operation { id, op, is_required, .. } =
+            self.operation.take().expect("an operation is in flight");
         self.script_index = None;
         if matches!(outcome, Outcome::Unknown(_)) {
             self.session = None;
         }
-        if world.phases.phase() == Phase::DurabilityCheck && matches!(outcome, Outcome::Ok { .. }) {
-            // The number of keys is unbounded, so the deadline only limits a lack of progress.
-            world.extend_deadline(world.deadlines.settle());
+        if is_required {
+            self.end_required(world, (id, op.is_read()), &outcome);
         }
-        if matches!(outcome, Outcome::Ok { .. }) {
-            self.restart_read_retries(world);
-        }
-        self.observe_end(world.phases.phase(), world.now(), (id, op), &outcome);
         world.record(cause, EventKind::Return { id, outcome: Box::new(outcome), node: from });
         self.schedule_next_op(world);
     }
 
-    /// Returns the ID of an end-of-run read that still failed when the client stopped retrying, if
-    /// any.
-    pub(crate) fn failed_read(&self) -> Option<OpId> {
-        self.read_failed
-    }
-
-    /// Returns `true` once the client has read all keys assigned to it.
-    pub(crate) fn has_read_all(&self) -> bool {
-        self.is_idle() && self.pending_reads.is_empty()
-    }
-
-    /// Returns a liveness failure if the client has not completed its end-of-run write.
-    pub(crate) fn final_write_failure(&self) -> Option<LivenessFailure> {
-        if !self.needs_final_write {
-            return None;
-        }
-        let last = self.write_failed.as_ref().map_or(String::new(), |(id, reason)| {
-            format!(" (last attempt: operation {id}, {reason})")
-        });
-        let message = format!("client c{} did not complete its final write{last}", self.id);
-        let last = self.write_failed.as_ref().map(|(id, _)| *id);
-        Some(LivenessFailure::new(Liveness::NoWrite, message).with_op(last))
-    }
-
-    /// Updates the progress of the end-of-run reads and write after an operation ends.
-    fn observe_end(&mut self, phase: Phase, now: Nanos, (id, op): (OpId, Op), outcome: &Outcome) {
-        match (phase, outcome) {
+    /// Updates the required operations after one of them has ended.
+    fn end_required(
+        &mut self,
+        world: &mut World<'_>,
+        (id, is_read): (OpId, bool),
+        outcome: &Outcome,
+    ) {
+        let is_done = match outcome {
+            Outcome::Ok { .. } => true,
             // A key that the system rejects as too large cannot hold data that might be lost.
-            (Phase::FinalReads | Phase::DurabilityCheck, Outcome::Failed(reason))
-                if *reason == Refusal::TooLarge.name() => {}
-            // The network's baseline loss rate can drop every reply to an operation, and a
-            // membership change from the fault phase can still force an election or a snapshot.
-            (Phase::FinalReads, Outcome::Failed(_) | Outcome::Unknown(_))
-                if !self.has_retried_read || now < self.retry_reads_until =>
-            {
-                self.has_retried_read = true;
-                self.pending_reads.push_back(op);
-            }
-            (Phase::FinalReads, Outcome::Failed(_) | Outcome::Unknown(_)) => {
-                self.read_failed = Some(id);
-            }
-            (Phase::FinalWrites, Outcome::Failed(reason) | Outcome::Unknown(reason))
-                if !is_permanent_refusal(reason) =>
-            {
-                self.write_failed = Some((id, reason.clone()));
-            }
-            (Phase::FinalWrites, _) => self.needs_final_write = false,
-            // Restarting nodes can take a while, so keep retrying until the phase times out.
-            (Phase::DurabilityCheck, Outcome::Failed(_) | Outcome::Unknown(_)) => {
-                self.pending_reads.push_back(op);
-            }
-            _ => {}
+            Outcome::Failed(reason) if is_read => *reason == Refusal::TooLarge.name(),
+            Outcome::Failed(reason) => is_permanent_refusal(reason),
+            Outcome::Unknown(_) => false,
+        };
+        self.last_failure = (!is_done).then_some((id, is_read));
+        if !is_done {
+            return;
+        }
+        world.phases.progress_at = world.phases.progress_at.max(world.now());
+        match is_read {
+            true => drop(self.pending_reads.pop_front()),
+            false => self.needs_write = false,
         }
     }
 
-    /// Starts this client's share of the end-of-run `reads`, which are distributed round-robin
-    /// among the clients.
-    pub(crate) fn begin_final_reads(&mut self, world: &mut World<'_>, reads: &[Op]) {
-        let clients = world.scenario().cluster.clients as usize;
-        self.pending_reads =
-            reads.iter().skip(self.id as usize - 1).step_by(clients).cloned().collect();
-        self.restart_read_retries(world);
-        self.begin_phase(world);
+    /// Returns a violation if the client has an operation in flight, or has yet to complete a
+    /// required one.
+    pub(crate) fn unfinished_operation(&self) -> Option<Violation> {
+        let (kind, problem) = match (self.needs_write, !self.pending_reads.is_empty()) {
+            (false, false) if self.is_idle() => return None,
+            (true, false) => (Liveness::NoWrite, "a write"),
+            (false, true) => (Liveness::NoRead, "a read"),
+            _ => (Liveness::NoProgress, "any operation"),
+        };
+        let current = self.operation.as_ref().map(|operation| operation.id);
+        let ops = self.last_failure.map(|(id, _)| id).or(current).into_iter().collect();
+        let message = format!("client c{} could not complete {problem}", self.id);
+        Some(Violation { ops, ..Violation::new(kind, message) })
     }
 
-    /// Allows the next end-of-run read to be retried at least once, and for as long as the cluster
-    /// may take to recover.
-    fn restart_read_retries(&mut self, world: &World<'_>) {
-        self.has_retried_read = false;
-        self.retry_reads_until = world.now().saturating_add(world.deadlines.settle());
-    }
-
-    /// Starts the client's end-of-run write, unless the workload is read-only.
-    pub(crate) fn begin_final_write(&mut self, world: &mut World<'_>) {
-        let write = self.generator.final_write(&world.scenario().workload, self.number + 1);
-        self.needs_final_write = write.is_some();
-        self.begin_phase(world);
-    }
-
-    /// Resumes the client at the start of a phase. If its preferred node was left down or isolated
-    /// after the fault phase, the client switches to another node.
-    fn begin_phase(&mut self, world: &mut World<'_>) {
+    /// Makes the client perform `reads` and, unless the workload is read-only, a write if `writes`
+    /// is set. The client retries each of them until it succeeds.
+    pub(crate) fn require(&mut self, world: &mut World<'_>, writes: bool, reads: Vec<Op>) {
+        let workload = &world.scenario().workload;
+        self.needs_write =
+            writes && self.generator.final_write(workload, self.number + 1).is_some();
+        (self.pending_reads, self.last_failure) = (reads.into(), None);
         if !world.phases.healed.contains(self.preferred_node) {
             self.choose_next_node(world, 0);
         }
-        self.schedule_next_op(world);
+        if self.is_idle() {
+            self.schedule_next_op(world);
+        } else {
+            self.operation().is_required = false;
+        }
+    }
+
+    /// Cancels the required operations.
+    pub(crate) fn dismiss(&mut self, world: &mut World<'_>) {
+        self.require(world, false, Vec::new());
+    }
+
+    /// Gives the operation in flight one more attempt's worth of time, now that the conditions are
+    /// ideal.
+    pub(crate) fn wind_down(&mut self, world: &mut World<'_>) {
+        let (Some(operation), Some(timeout)) = (&mut self.operation, world.phases.ideal_timeout)
+        else {
+            return;
+        };
+        operation.deadline = operation.deadline.min(world.now() + timeout);
+        let at = self.wake_at.min(operation.deadline);
+        self.sleep_until(world, at);
     }
 
     /// Applies a `load` fault's request rate and target node, starting with the client's next
@@ -617,6 +583,34 @@ impl Client {
     /// Restores the client's normal workload.
     pub(crate) fn clear_override(&mut self) {
         self.load_override = None;
+    }
+}
+
+/// The timeouts of a client, in nanoseconds.
+struct Timeouts {
+    attempt: Nanos,
+    operation: Nanos,
+    backoff: Nanos,
+}
+
+impl Timeouts {
+    /// Returns the workload's timeouts or, under ideal conditions, timeouts that start at one
+    /// election timeout and grow with the time since the last progress. They leave enough time to
+    /// try every node repeatedly, and eventually outlast a slow leader.
+    fn of(world: &World<'_>) -> Self {
+        let Some(least) = world.phases.ideal_timeout else {
+            let Workload { attempt_timeout, op_timeout, .. } = world.scenario().workload;
+            return Timeouts { attempt: attempt_timeout, operation: op_timeout, backoff: BACKOFF };
+        };
+        let turns = world.nodes().max(8);
+        let waited = world.now().saturating_sub(world.phases.progress_at);
+        let attempt = least.max(waited / turns);
+        let backoff = BACKOFF.max(waited / turns / turns);
+        Timeouts {
+            attempt,
+            operation: attempt.saturating_add(backoff * turns).saturating_mul(2),
+            backoff,
+        }
     }
 }
 

@@ -161,17 +161,14 @@ impl Cluster {
         incarnation: u64,
     ) {
         let node = &self[id];
-        if node.lifecycle != NodeLifecycle::Removed
-            || node.incarnation != incarnation
-            || !world.phases.includes(id)
-        {
+        if node.lifecycle != NodeLifecycle::Removed || node.incarnation != incarnation {
             return;
         }
         let is_member = self.iter().any(|node| {
             let status = self.status(node.id);
             status.voters.union(status.outgoing).union(status.learners).contains(id)
         });
-        if is_member {
+        if is_member && world.phases.includes(id) {
             let cause = self[id].cause;
             self.start(world, id, cause);
         } else {

@@ -128,9 +128,10 @@ counters! {
     /// The number of retried requests that were answered with the response cached in the client's
     /// session.
     session_responses = "session-responses",
-    /// The number of periodic liveness checks at which a quorum had been healthy long enough that
-    /// the cluster was required to make progress.
-    demands = "liveness-checks",
+    /// 1 if a quorum made progress in a probe while another member was down, cut off or degraded.
+    probed = "probes-under-faults",
+    /// 1 if a long outage ended under ideal conditions.
+    slow_recoveries = "slow-recoveries",
     /// The number of requested membership changes and leadership transfers that were observed to
     /// complete.
     admin_done = "admin-done",

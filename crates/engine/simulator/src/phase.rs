@@ -1,32 +1,37 @@
-//! Tracks a run's current phase, the phase's deadline, and which nodes have been restored after the
-//! fault phase.
+//! Tracks a run's current phase, and which nodes have been restored after the fault phase.
 
 use squall_system::{Nanos, NodeSet};
 pub(crate) use squall_trace::Phase;
 
-/// The current phase of a run, with its deadline and the state of recovery from the fault phase.
+/// The current phase of a run, with the state of recovery from the fault phase.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PhaseState {
     phase: Phase,
-    /// The sequence number of the event that started the current phase.
+    /// The sequence number of the event that started the current phase, or of a later probe.
     pub(crate) start_event: u64,
-    /// The deadline of the current phase.
-    pub(crate) deadline: Nanos,
-    /// The time at which the simulator started to heal all faults, or 0 during the fault phase.
+    /// The time at which the simulator started to heal all faults, or 0 until then.
     pub(crate) healed_at: Nanos,
-    /// The nodes that were reconnected and allowed to restart after the fault phase. This set only
-    /// grows.
+    /// The nodes that were reconnected and allowed to restart after the fault phase.
     pub(crate) healed: NodeSet,
-    /// How long the cluster took to converge after the faults ended, or 0 if it has not converged.
-    pub(crate) recovery: Nanos,
+    /// The time of the latest progress toward the phase's goal.
+    pub(crate) progress_at: Nanos,
+    /// The longest election timeout, once the conditions have become ideal.
+    pub(crate) ideal_timeout: Option<Nanos>,
+    /// How long the cluster took to converge after the faults ended, once it has converged.
+    pub(crate) recovery: Option<Nanos>,
 }
 
 impl PhaseState {
-    /// Creates the state at the start of a fault phase that ends at `deadline`.
-    pub(crate) fn new(deadline: Nanos) -> Self {
-        let (phase, healed) = (Phase::Faults, NodeSet::EMPTY);
-        PhaseState { phase, start_event: 0, deadline, healed_at: 0, healed, recovery: 0 }
-    }
+    /// The state at the start of the fault phase.
+    pub(crate) const START: PhaseState = PhaseState {
+        phase: Phase::Faults,
+        start_event: 0,
+        healed_at: 0,
+        healed: NodeSet::EMPTY,
+        progress_at: 0,
+        ideal_timeout: None,
+        recovery: None,
+    };
 
     pub(crate) fn phase(&self) -> Phase {
         self.phase

@@ -4,8 +4,7 @@
 //! caller's observer. None of these see anything else, so a trace contains all the evidence for its
 //! verdict.
 
-use squall_checker::availability::AvailabilityMeter;
-use squall_checker::liveness::LivenessMonitor;
+use squall_checker::liveness::AvailabilityMeter;
 use squall_checker::{Checker, CoverageTracker, ExercisedChecks, InitialMembers};
 use squall_history::linearizability::has_violation;
 use squall_history::{HistoryBuilder, OpId};
@@ -36,7 +35,6 @@ pub(crate) struct Recorder<'a> {
     pub(crate) exercised: ExercisedChecks,
     pub(crate) history: HistoryBuilder,
     pub(crate) counters: Counters,
-    pub(crate) liveness: LivenessMonitor,
     pub(crate) availability: AvailabilityMeter,
     pub(crate) misses: MissTracker,
     pub(crate) conditions: Conditions,
@@ -55,7 +53,7 @@ pub(crate) struct EventLog<'a> {
     hash: RunHash,
     observer: &'a mut dyn FnMut(&Event),
     /// Identifies the events that the observer had received when this run was abandoned. Set only
-    /// if the run must be repeated without pruning its history.
+    /// if the run must be repeated.
     pub(crate) abandoned: Option<Prefix>,
     /// If this run repeats an abandoned run, the number of events that the observer already
     /// received from the abandoned one.
@@ -92,8 +90,8 @@ impl EventLog<'_> {
         }
     }
 
-    /// Marks this run as one that must be repeated without pruning the history, and disconnects the
-    /// observer. The observer receives the remaining events from the second run.
+    /// Marks this run as one that must be repeated, and disconnects the observer. The observer
+    /// receives the remaining events from the repetition.
     pub(crate) fn abandon(&mut self) {
         self.abandoned.get_or_insert(Prefix { events: self.seq, hash: self.hash.value() });
         // The closure is zero-sized, so nothing is leaked.
@@ -120,7 +118,6 @@ impl<'a> Recorder<'a> {
     pub(crate) fn new(
         members: InitialMembers,
         files: FilePrefixes,
-        monitor: LivenessMonitor,
         availability: AvailabilityMeter,
         observer: &'a mut dyn FnMut(&Event),
     ) -> Self {
@@ -138,7 +135,6 @@ impl<'a> Recorder<'a> {
             exercised: ExercisedChecks::default(),
             history: HistoryBuilder::default(),
             counters: Counters::default(),
-            liveness: monitor,
             availability,
             misses: MissTracker::default(),
             conditions: Conditions::default(),
@@ -202,12 +198,11 @@ impl<'a> Recorder<'a> {
         let event = self.events.next(cause, kind);
         self.events.add(&event);
         self.counters.observe(&event);
-        self.liveness.observe(&event);
         self.misses.observe(&event);
         self.checker.observe(&event);
         self.availability.observe(&event);
         if !matches!(event.kind, EventKind::Send { .. } | EventKind::Receive { .. }) {
-            self.update_membership();
+            self.availability.set_membership(&event, self.checker.membership());
         }
         self.coverage.observe(&event);
         self.exercised.observe(&event);
@@ -222,16 +217,6 @@ impl<'a> Recorder<'a> {
         }
         (self.events.observer)(&event);
         event.seq
-    }
-
-    /// Forwards any change in the committed cluster membership to the monitors that depend on it.
-    #[inline(always)]
-    fn update_membership(&mut self) {
-        let membership = self.checker.membership();
-        if membership != self.liveness.membership() {
-            self.liveness.set_membership(self.events.now, membership);
-            self.availability.set_membership(self.events.now, membership);
-        }
     }
 
     /// Returns `true` if an invariant or an assertion has been violated, or if the latest response

@@ -47,7 +47,7 @@ mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_scenario::{Plan, RecoveryBounds, Scenario};
+use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario};
 use squall_system::{Digest, Nanos};
 use squall_trace::Event;
 
@@ -128,7 +128,12 @@ pub fn shrink(
     // have no effect. An assertion presupposes its scripted faults, so they remain required.
     if !signature.starts_with("assertion/") {
         for fault in plan.faults.iter_mut().chain(&mut plan.scenario.faults) {
-            fault.optional = true;
+            // Only a required request is probed when it times out.
+            let is_request = matches!(
+                fault.fault,
+                Fault::Reconfigure(_) | Fault::Membership(_) | Fault::Transfer(_)
+            );
+            fault.optional |= !(is_request && signature.starts_with("liveness/"));
         }
         plan.scenario.links.iter_mut().for_each(|link| link.optional = true);
         plan.scenario.workload.script.iter_mut().for_each(|op| op.optional = true);

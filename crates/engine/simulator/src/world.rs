@@ -11,10 +11,7 @@ use std::backtrace::Backtrace;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use squall_checker::availability::{
-    Availability, AvailabilityMeter, ClusterHealth, ProgressWaiver,
-};
-use squall_checker::liveness::{Liveness, LivenessFailure, LivenessMonitor};
+use squall_checker::liveness::{Availability, AvailabilityMeter, Liveness};
 use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint, SystemProfile};
 use squall_environment::network::MessageInfo;
 use squall_environment::{EventQueue, KeyedRng, Network, StreamKey};
@@ -24,8 +21,8 @@ use squall_scenario::{DiskOptions, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    ClientId, EffectKind, Input, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent, RaftEventKinds,
-    Reply, Request, RequestId,
+    ClientId, EffectKind, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent,
+    RaftEventKinds, Reply, Request, RequestId,
 };
 use squall_trace::{
     DropReason, Event, EventKind, FaultId, MessageId, PanicInfo, Verdict, Violation,
@@ -34,7 +31,6 @@ use squall_trace::{
 use crate::assertions::{AssertionMonitor, AssertionResults};
 use crate::contract::{EffectivePlan, UnsupportedFeature};
 use crate::counters::Counters;
-use crate::deadlines::Deadlines;
 use crate::erased::Message;
 use crate::links::client_endpoint;
 use crate::nemesis::conditions::{Action, TriggeringEvent};
@@ -43,7 +39,6 @@ use crate::phase::{Phase, PhaseState};
 use crate::probes::Probes;
 use crate::protocol::Bounds;
 use crate::recorder::{Prefix, Recorder};
-use crate::timing::obstacle_to_progress;
 use transport::Transport;
 
 pub(crate) use transport::{Arrival, MessageHold};
@@ -69,8 +64,8 @@ const PRUNE_AFTER: Nanos = 60_000_000_000;
 const PRUNE_INTERVAL: Nanos = 5_000_000_000;
 
 /// The message for a run that is inconclusive because it produced nothing for the checks to verify.
-const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded, and no node reported a vote or \
-    a log entry; check that `workload.mix` includes writes";
+const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded or no read did, \
+    and no node reported a vote or a log entry; check that `workload.mix` includes writes";
 
 /// The shared environment of a simulation.
 pub(crate) struct World<'a> {
@@ -81,7 +76,8 @@ pub(crate) struct World<'a> {
     queue: EventQueue<ScheduledEvent>,
     recorder: Recorder<'a>,
     pub(crate) phases: PhaseState,
-    pub(crate) deadlines: Deadlines,
+    /// The total size of the snapshot messages sent to healed nodes, in bytes.
+    pub(crate) snapshot_bytes: u64,
     pub(crate) transport: Transport,
     /// The requests and replies that a clog is holding back, in order of arrival.
     held_client_messages: Vec<ScheduledEvent>,
@@ -124,22 +120,13 @@ impl<'a> World<'a> {
             InitialMembers { voters: initial_voters(plan), learners: initial_learners(plan) };
         let cluster = &plan.scenario.cluster;
         let election_timeout = effective_plan.election_timeout();
-        let deadlines = Deadlines::new(&plan.scenario.limits, election_timeout);
         let meter = AvailabilityMeter::new(
             members.into(),
             cluster.clients,
             election_timeout,
             plan.scenario.recovery.max,
-        )
-        .with_progress_required(plan.scenario.limits.require_progress);
-        let monitor = LivenessMonitor::new(
-            members.into(),
-            cluster.total_nodes(),
-            cluster.clients,
-            deadlines.progress(),
-            contract.capabilities.tolerates_partial_partitions,
         );
-        let mut recorder = Recorder::new(members, contract.files, monitor, meter, observer);
+        let mut recorder = Recorder::new(members, contract.files, meter, observer);
         let profile = SystemProfile::new(contract, &plan.scenario.node)
             .with_cpu_bandwidth(plan.scenario.cluster.cpu_bandwidth);
         recorder.checker.set_system_profile(profile);
@@ -159,8 +146,8 @@ impl<'a> World<'a> {
             queue: EventQueue::default(),
             recorder,
             held_client_messages: Vec::new(),
-            deadlines,
-            phases: PhaseState::new(plan.scenario.limits.duration),
+            snapshot_bytes: 0,
+            phases: PhaseState::START,
             transport: Transport::new(&plan.scenario, contract.link, &rng),
             has_client_link_faults: plan
                 .faults
@@ -310,11 +297,6 @@ impl<'a> World<'a> {
         self.phases.start_event = event;
     }
 
-    /// Extends the phase's deadline to at least `time` nanoseconds from now.
-    pub(crate) fn extend_deadline(&mut self, time: Nanos) {
-        self.phases.deadline = self.phases.deadline.max(self.now().saturating_add(time));
-    }
-
     /// Schedules every planned fault, or registers its trigger.
     pub(crate) fn schedule_faults(&mut self) {
         for (number, fault) in (1..).zip(&self.plan.faults) {
@@ -348,13 +330,8 @@ impl<'a> World<'a> {
         self.record(cause, EventKind::FaultEnd { fault, name: name.into() })
     }
 
-    /// Ends the fault phase by healing the network and entering the settle phase. Faults and
-    /// operations whose conditions were never met are recorded as having had no effect.
-    pub(crate) fn end_fault_phase(&mut self) {
-        self.enter(Phase::Settle);
-        self.phases.healed_at = self.now();
-        self.network_mut().heal_all();
-        self.transport.holds.clear();
+    /// Records the faults and operations whose conditions were never met as having had no effect.
+    pub(crate) fn record_untriggered_steps(&mut self) {
         let misses = &mut self.recorder.misses;
         for (action, seen) in self.recorder.conditions.end_fault_phase() {
             let reason = MissReason::NotTriggered { seen };
@@ -366,30 +343,21 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Reports the current link states, and the nodes that are `paused` or `impaired`, to the
-    /// liveness monitor and the availability meter.
-    pub(crate) fn update_health(&mut self, mut paused: NodeSet, impaired: NodeSet) {
+    /// Reports the current link states, and the nodes that are `suspended`, to the availability
+    /// meter.
+    pub(crate) fn update_health(&mut self, suspended: NodeSet) {
         let (now, nodes, network) = (self.now(), self.nodes(), self.transport.network());
-        let is_blocked = |from, to| network.is_blocked(now, from, to);
-        self.recorder.liveness.update_link_states(now, nodes, is_blocked);
-        let peers = |node| {
-            (1..=nodes).filter(|&peer| !is_blocked(node, peer) && !is_blocked(peer, node)).collect()
+        let is_open = |a, b| !network.is_blocked(now, a, b) && !network.is_blocked(now, b, a);
+        let mut clients = (1..=self.scenario().cluster.clients).map(client_endpoint);
+        // To the clients, a cluster that they can't reach is not running.
+        let is_reachable = !self.has_client_link_faults
+            || clients.any(|client| (1..=nodes).any(|node| is_open(client, node)));
+        let peers = |node| match is_reachable && !suspended.contains(node) {
+            true => (1..=nodes).filter(|&peer| is_open(node, peer)).collect(),
+            false => NodeSet::EMPTY,
         };
         let peers = (1..=nodes).map(peers).collect();
-        let mut is_network_degraded = network.is_degraded();
-        if self.has_client_link_faults {
-            let clients = (1..=self.scenario().cluster.clients).map(client_endpoint);
-            let links = clients.flat_map(|client| (1..=nodes).map(move |node| (client, node)));
-            let mut cuts =
-                links.map(|(client, node)| is_blocked(client, node) || is_blocked(node, client));
-            is_network_degraded |= cuts.clone().any(|is_cut| is_cut);
-            if cuts.all(|is_cut| is_cut) {
-                // To the clients, a cluster that they can't reach is not running.
-                paused = NodeSet::first_n(nodes);
-            }
-        }
-        let health = ClusterHealth { peers, paused, impaired, is_network_degraded };
-        self.recorder.availability.set_health(now, health);
+        self.recorder.availability.set_peers(now, peers);
     }
 
     pub(crate) fn scenario(&self) -> &'a Scenario {
@@ -405,12 +373,8 @@ impl<'a> World<'a> {
         self.transport.network_mut()
     }
 
-    pub(crate) fn monitor(&self) -> &LivenessMonitor {
-        &self.recorder.liveness
-    }
-
-    pub(crate) fn monitor_mut(&mut self) -> &mut LivenessMonitor {
-        &mut self.recorder.liveness
+    pub(crate) fn network(&self) -> &Network {
+        self.transport.network()
     }
 
     pub(crate) fn availability_mut(&mut self) -> &mut AvailabilityMeter {
@@ -440,6 +404,9 @@ impl<'a> World<'a> {
         report: Option<u64>,
         cause: u64,
     ) -> Option<u64> {
+        if summary.kind == MessageKind::Snapshot && self.phases.healed.contains(to) {
+            self.snapshot_bytes += u64::from(summary.bytes);
+        }
         let info = self.transport.message_info(&summary);
         let sent = self.transport.network_mut().send(self.queue.now(), from, to, info);
         self.confirm_network_faults(from, to, Some(info));
@@ -617,10 +584,7 @@ impl<'a> World<'a> {
                      advancing",
                 now()
             );
-            let newest = self.recorder.events.count() - 1;
-            self.fail_liveness(
-                LivenessFailure::new(Liveness::Livelock, message).with_stall_event(Some(newest)),
-            );
+            self.fail_liveness(Violation::new(Liveness::Livelock, message));
             return false;
         }
         let (what, max) = if self.recorder.events.count() > limits.events_max {
@@ -638,44 +602,31 @@ impl<'a> World<'a> {
     }
 
     /// Ends the run early. Always returns `false`, so that callers can return the result directly.
-    fn cut_off(&mut self, reason: Option<String>) -> bool {
+    pub(crate) fn cut_off(&mut self, reason: Option<String>) -> bool {
         self.cut_off = reason;
         self.recorder.checker.mark_stopped_early();
         self.phases.enter(Phase::Finished);
         false
     }
 
-    /// Records a liveness violation and ends the run.
-    ///
-    /// The violation cites one event as evidence. In order of preference, this is the event at
-    /// which the stall was detected, the invocation of the affected operation, or the start of the
-    /// phase.
-    ///
-    /// If the scenario's baseline conditions can also stall a correct system, the run is
-    /// inconclusive instead, unless the scenario sets `limits.require-progress`.
-    pub(crate) fn fail_liveness(&mut self, failure: LivenessFailure) {
-        let scenario = self.scenario();
-        let is_stall = !matches!(failure.kind, Liveness::Backlog | Liveness::Livelock);
-        let timeout = self.effective_plan.election_timeout();
-        if is_stall
-            && !scenario.limits.require_progress
-            && let Some(obstacle) = obstacle_to_progress(scenario, timeout, &self.rng)
-        {
-            let reason =
-                format!("the cluster stalled, but a correct system could also stall: {obstacle}");
-            self.cut_off(Some(reason));
-            return;
-        }
+    /// Disconnects the observer, because the simulation will be repeated.
+    pub(crate) fn abandon(&mut self) {
+        self.recorder.events.abandon();
+    }
+
+    /// Records a liveness violation and ends the run. Unless the violation says otherwise, it
+    /// happens now and cites the latest event.
+    pub(crate) fn fail_liveness(&mut self, mut violation: Violation) {
         if self.recorder.checker.is_history_pruned() {
-            // The invocation to cite may have been pruned, so the run has to be repeated.
-            self.recorder.events.abandon();
+            // A failing run must have its full history.
+            self.abandon();
         }
-        let LivenessFailure { kind, message, with_stall_event: since, nodes, ops } = failure;
-        let invoked = |id: &OpId| Some(self.recorder.history.find_operation(*id)?.invoked_seq);
-        let since = since.or_else(|| ops.first().and_then(invoked));
-        let core = vec![since.unwrap_or(self.phases.start_event)];
-        let at = self.now();
-        let violation = Violation { at, ops, nodes, core, ..Violation::new(kind, message) };
+        if violation.core.is_empty() {
+            violation.core.push(self.events() - 1);
+        }
+        if violation.at == 0 {
+            violation.at = self.now();
+        }
         self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
         self.liveness.get_or_insert(violation);
         self.phases.enter(Phase::Finished);
@@ -706,11 +657,18 @@ impl<'a> World<'a> {
         SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
     }
 
-    /// Disables history pruning, because this run repeats one that was abandoned after `observed`
-    /// events.
-    pub(crate) fn disable_pruning(&mut self, observed: u64) {
+    /// Declares that this simulation repeats one that was abandoned after `observed` events. With
+    /// `keeps_history`, it doesn't prune its history.
+    pub(crate) fn repeat(&mut self, observed: u64, keeps_history: bool) {
         self.recorder.events.already_observed = observed;
-        self.prune_at = Nanos::MAX;
+        if keeps_history {
+            self.prune_at = Nanos::MAX;
+        }
+    }
+
+    /// Returns the events that the observer received, if the simulation has been abandoned.
+    pub(crate) fn abandoned_at(&self) -> Option<Prefix> {
+        self.recorder.events.abandoned
     }
 
     /// Drops checked operations and compacted log entries from the checker, if pruning is due.
@@ -760,19 +718,15 @@ impl<'a> World<'a> {
         for (check, was_exercised) in &mut checks {
             *was_exercised &= !(self.is_durability_unverified && *check == "durability");
         }
-        let has_lost_quorum = availability.waivers.contains_key(&ProgressWaiver::QuorumLost);
-        let had_to_settle = self.phases.healed_at > 0 && !has_lost_quorum;
-        let was_required = had_to_settle || self.recorder.counters.demands > 0;
-        checks.push(("liveness", was_required && !availability.has_excused_outage));
+        checks.push(("liveness", self.phases.recovery.is_some() || self.liveness.is_some()));
         if self.scenario().recovery.iter().next().is_some() {
-            let was_timed = availability.recoveries.count() > 0;
-            checks.push(("recovery", was_timed && !availability.has_untimed_recovery));
+            checks.push(("recovery", availability.recoveries.count() > 0));
         }
         checks
     }
 
-    /// Runs the final checks and builds the report. If the run must be repeated without pruning the
-    /// history, also returns the length and hash of the events that the observer has already
+    /// Runs the final checks and builds the report. If the run must be repeated,
+    /// also returns the length and hash of the events that the observer has already
     /// received.
     pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
         let at = self.queue.now();
@@ -844,7 +798,7 @@ impl<'a> World<'a> {
             undetectable,
             backtrace: self.backtrace,
             history: (!has_pruned).then_some(history),
-            recovery: self.phases.recovery,
+            recovery: self.phases.recovery.unwrap_or(0),
             availability,
             missed: misses.faults,
             missed_operations: misses.operations,

@@ -11,14 +11,14 @@
 use squall_history::{CowStr, OpId, Outcome};
 use squall_system::{
     AdminRequest, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind, MessageName,
-    MessageSummary, Nanos, NodeId, Op, RaftEvent, RaftEventKinds,
+    MessageSummary, Nanos, NodeId, NodeSet, Op, RaftEvent, RaftEventKinds,
 };
 
 use crate::codec::{
     AdminFields, Annotation, ClientOp, DeclaredKinds, ErrorText, Fault, Flag, Flatten, KindTable,
     LogEntries, MaybeErrorText, MaybeName, MaybePeer, MessageType, Name, NativeName, Nested, Node,
-    Number, OpFields, OpRef, Peer, Received, ReportedHex, ReportedTerm, Sent, SentTo,
-    SummaryFields, Text, ViolationFields, fields,
+    NonEmptyNodes, Number, OpFields, OpRef, Peer, Received, ReportedHex, ReportedTerm, Sent,
+    SentTo, SummaryFields, Text, ViolationFields, fields,
 };
 use crate::fault::FaultDetail;
 use crate::kinds::events;
@@ -353,6 +353,14 @@ events! {
             /// The phase that begins.
             name: Phase = Name,
         },
+        /// A liveness probe starts: the workload stops, and a quorum gets ideal conditions. The
+        /// event is repeated if the probe needs more nodes, or isolates some.
+        Probe "probe.start" {
+            /// The nodes that are free of faults and connected to each other.
+            healthy: NodeSet = NonEmptyNodes,
+            /// How long the cluster may go without progress before the run fails, in nanoseconds.
+            patience: Nanos = Number,
+        },
         /// The final durability check recovers a node's state from its disk.
         DiskContents "disk.final-state" {
             /// The node that owns the disk.
@@ -416,6 +424,8 @@ squall_system::named! {
     pub enum Phase {
         /// The fault phase: clients run the workload while the nemesis injects faults.
         Faults = "faults",
+        /// A quorum must serve a client while the faults of the other nodes stay in place.
+        Probe = "probe",
         /// All remaining faults are healed.
         Heal = "heal",
         /// All processes are restarted because the cluster did not recover by itself.

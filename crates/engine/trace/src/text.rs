@@ -174,6 +174,9 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::AdminDone { id } => format!("admin op {id} succeeds"),
         EventKind::AdminFailed { id, error } => format!("admin op {id} fails: {error}"),
         EventKind::Phase { name } => format!("phase {} begins", name.name()),
+        EventKind::Probe { healthy, patience } => {
+            format!("{healthy} must make progress within {}", format_duration(*patience))
+        }
         EventKind::DiskContents { found, .. } => disk_contents(found),
         EventKind::Violation { found } => format!("{}: {}", found.signature(), found.message),
     }

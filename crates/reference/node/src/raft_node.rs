@@ -150,6 +150,7 @@ impl System for RaftNode {
                 lease_reads: config.leases,
                 always_replies: true,
                 tolerates_partial_partitions: config.pre_vote && config.check_quorum,
+                tolerates_degraded_nodes: true,
             },
         }
     }

@@ -53,7 +53,9 @@ func (app App[F]) System() squall.System {
 		Version:      libraryVersion(),
 		Links:        squall.Datagrams,
 		Restart:      squall.Durable,
-		Capabilities: append([]squall.Capability{squall.Membership, squall.Learners, squall.CanTransfer}, app.Operations...),
+		Capabilities: append([]squall.Capability{
+			squall.Membership, squall.Learners, squall.CanTransfer, squall.ToleratesDegradedNodes,
+		}, app.Operations...),
 		Events:       squall.AllEvents(),
 		// The library derives its heartbeat interval from the election timeout.
 		Honors: []string{"election_timeout", "pre_vote", "snapshot_every", "catch_up_entries", "read_mode"},

@@ -75,6 +75,7 @@ fn common_contract(old: Contract, new: Contract) -> Contract {
         always_replies: a.always_replies && b.always_replies,
         tolerates_partial_partitions: a.tolerates_partial_partitions
             && b.tolerates_partial_partitions,
+        tolerates_degraded_nodes: a.tolerates_degraded_nodes && b.tolerates_degraded_nodes,
     };
     let link = LinkContract {
         loss: old.link.loss && new.link.loss,

@@ -173,9 +173,13 @@ pub struct Capabilities {
     /// stays up and the cluster is healthy.
     pub always_replies: bool,
     /// Whether a fully connected quorum makes progress even when partially connected nodes try to
-    /// disrupt it. This requires pre-vote and check-quorum (*thesis §9.6, §6.2*). If false,
-    /// progress is not required while any link is partitioned.
+    /// disrupt it. This requires pre-vote and check-quorum (*thesis §9.6, §6.2*). If false, a
+    /// liveness probe isolates such nodes.
     pub tolerates_partial_partitions: bool,
+    /// Whether a healthy quorum makes progress even when another node, which may be the leader,
+    /// keeps running with a hung or failing disk, a faulty clock or slow links. If false, a
+    /// liveness probe isolates such nodes.
+    pub tolerates_degraded_nodes: bool,
 }
 
 /// The object types ([`crate::Model`]s, such as queues or locks) whose operations a system can
@@ -254,6 +258,7 @@ impl Capabilities {
         lease_reads: false,
         always_replies: false,
         tolerates_partial_partitions: false,
+        tolerates_degraded_nodes: false,
     };
 
     /// Returns whether the system supports operations of the given kind.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
-use squall_simulator::RunReport;
+use squall_simulator::{LivenessNote, RunReport};
 use squall_system::diagnostics::{LogFilter, LogRecord};
 
 use crate::trace::{Counters, CoveragePoint, Event, History};
@@ -135,14 +135,9 @@ impl SimulationReport {
         Some(Duration::from_nanos(outage.duration))
     }
 
-    /// Returns each reason why the liveness check was suspended during the run, and for how much
-    /// simulated time.
-    ///
-    /// Set `limits.require-progress` in the scenario to require progress whenever a quorum is
-    /// running and connected.
-    pub fn progress_not_required(&self) -> impl Iterator<Item = (&'static str, Duration)> {
-        let waivers = self.report.availability.waivers.iter();
-        waivers.map(|(waiver, duration)| (waiver.reason(), Duration::from_nanos(*duration)))
+    /// Returns the findings of the liveness check that didn't fail the run, such as a slow recovery.
+    pub fn liveness_notes(&self) -> impl Iterator<Item = &LivenessNote> {
+        self.report.availability.notes.iter()
     }
 
     /// Returns counts of operations, elections, faults and other occurrences.
@@ -283,17 +278,7 @@ impl fmt::Display for SimulationReport {
                 if !skipped.is_empty() {
                     write!(f, " (skipped as unsupported: {})", skipped.join(", "))?;
                 }
-                let outage = self.longest_read_outage().max(self.longest_write_outage());
-                match outage.filter(|_| self.report.availability.has_excused_outage) {
-                    Some(outage) => {
-                        write!(
-                            f,
-                            ", with an outage of {outage:.3?} at a time when the cluster \
-                                 was not required to make progress"
-                        )
-                    }
-                    None => Ok(()),
-                }
+                self.liveness_notes().try_for_each(|note| write!(f, "; {note}"))
             }
             Verdict::Unknown(reason) => write!(f, "inconclusive: {reason}"),
             Verdict::Fail(violations) => {

@@ -166,6 +166,7 @@ enum Capability {
     AlwaysReplies,
     #[serde(alias = "undisturbed")]
     ToleratesPartialPartitions,
+    ToleratesDegradedNodes,
 }
 
 #[derive(
@@ -333,6 +334,7 @@ impl JsonDescription {
             lease_reads: has(Capability::LeaseReads),
             always_replies: has(Capability::AlwaysReplies),
             tolerates_partial_partitions: has(Capability::ToleratesPartialPartitions),
+            tolerates_degraded_nodes: has(Capability::ToleratesDegradedNodes),
         }
     }
 

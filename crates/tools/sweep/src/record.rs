@@ -200,11 +200,6 @@ impl ChunkRecord {
             availability: AvailabilityStats {
                 longest_read_outage: run.longest_read_outage.map(this_run),
                 longest_write_outage: run.longest_write_outage.map(this_run),
-                progress_not_required: run
-                    .progress_not_required
-                    .iter()
-                    .map(|reason| ((*reason).to_owned(), 1))
-                    .collect(),
             },
             ..ChunkFooter::default()
         };
@@ -437,8 +432,6 @@ pub struct RunRecord {
     pub longest_read_outage: Option<u64>,
     /// The run's longest interval without a successful write, in simulated nanoseconds.
     pub longest_write_outage: Option<u64>,
-    /// The reasons why the liveness check was suspended during parts of the run.
-    pub progress_not_required: Vec<&'static str>,
     /// The details of the run, if it didn't pass.
     pub finding: Option<SeedFinding>,
 }
@@ -472,7 +465,6 @@ impl RunRecord {
             recoveries: Histogram::default(),
             longest_read_outage: None,
             longest_write_outage: None,
-            progress_not_required: Vec::new(),
             finding: None,
         }
     }

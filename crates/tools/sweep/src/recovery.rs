@@ -16,7 +16,6 @@ use squall_system::Nanos;
 use squall_trace::Histogram;
 use squall_trace::text::format_time;
 
-use crate::record::add_counts;
 use crate::summary::SweepSummary;
 
 /// Recovery time statistics across many runs. Times are in simulated nanoseconds, rounded up by at
@@ -62,8 +61,6 @@ pub struct AvailabilityStats {
     /// The run with the longest write outage: a period without a successful write, even though a
     /// quorum was running and connected.
     pub longest_write_outage: Option<SlowestRun>,
-    /// The number of runs in which the liveness check was suspended, by reason.
-    pub progress_not_required: BTreeMap<String, u64>,
 }
 
 impl AvailabilityStats {
@@ -73,7 +70,6 @@ impl AvailabilityStats {
             SlowestRun::slower(self.longest_read_outage, other.longest_read_outage);
         self.longest_write_outage =
             SlowestRun::slower(self.longest_write_outage, other.longest_write_outage);
-        add_counts(&mut self.progress_not_required, &other.progress_not_required);
     }
 
     /// Returns `true` if nothing was measured.

@@ -222,8 +222,8 @@ pub fn render_bar(part: u64, whole: u64, width: u64) -> String {
     "#".repeat(usize::try_from(width_used.min(width)).expect("the bar width fits in usize"))
 }
 
-/// Returns report lines for a sweep's longest read and write outages, and for each reason why the
-/// liveness check was suspended.
+/// Returns report lines for a sweep's longest read and write outages, and for the results of its
+/// liveness probes.
 pub(crate) fn availability(summary: &SweepSummary) -> Vec<String> {
     let longest = |name: &str, outage: fn(&AvailabilityStats) -> Option<SlowestRun>| {
         let each = summary.scenarios.iter().rev();
@@ -234,15 +234,20 @@ pub(crate) fn availability(summary: &SweepSummary) -> Vec<String> {
             squall_trace::text::format_time(t)
         ))
     };
-    let mut all = AvailabilityStats::default();
-    summary.scenarios.iter().for_each(|scenario| all.add(&scenario.availability));
-    let waivers = all.progress_not_required.iter().map(|(reason, runs)| {
-        let (runs, total) = (format_thousands(*runs), format_thousands(summary.run));
-        format!("progress check paused in {runs} of {total} runs: {reason}")
-    });
+    let runs = |counter: &str, what: &str| {
+        let each = summary.scenarios.iter().filter_map(|one| one.counters.get(counter));
+        let runs = Some(each.map(|counter| counter.sum).sum()).filter(|runs| *runs > 0)?;
+        Some(format!(
+            "{what} in {} of {} runs",
+            format_thousands(runs),
+            format_thousands(summary.run)
+        ))
+    };
+    let probes = runs("probes-under-faults", "progress tested with faults in place");
+    let slow = runs("slow-recoveries", "slow recovery");
     let reads = longest("reads", |stats| stats.longest_read_outage);
     let writes = longest("writes", |stats| stats.longest_write_outage);
-    reads.into_iter().chain(writes).chain(waivers).collect()
+    [reads, writes, probes, slow].into_iter().flatten().collect()
 }
 
 /// Describes, for each scenario with enough runs, how much coverage its most recent seeds added.

@@ -64,8 +64,8 @@ pub fn describe_limitations(plan: &Plan) -> Vec<String> {
             "[[assert]] is ignored: only the client history is checked",
         ),
         (
-            scenario.recovery.iter().next().is_some() || scenario.limits.require_progress,
-            "`expect.recovery` and `limits.require-progress` are ignored: outages are not measured",
+            scenario.recovery.iter().next().is_some(),
+            "`expect.recovery` is ignored: outages are not measured",
         ),
         (!scenario.links.is_empty(), "[[net.link]] is ignored: all links have the same conditions"),
         (

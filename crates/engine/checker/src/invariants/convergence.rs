@@ -8,20 +8,21 @@ use crate::violation_log::ViolationLog;
 
 invariant! {
     /// all replicas reach the same state after faults are healed
-    "convergence" needs Apply, End {
+    "convergence" needs Apply, End, ReplicasCompared {
         /// two replicas had different states at the same index after healing
         Diverged = "diverged" from [APPLY],
     }
 }
 
 /// Checks that running members with the same applied index have the same state digest. `seq` is the
-/// sequence number of the event that triggers the comparison.
+/// sequence number of the event that triggers the comparison. Returns `true` if there was anything
+/// to compare.
 pub(crate) fn compare(
     seq: u64,
     members: NodeSet,
     replicas: &PerNode<Replica>,
     findings: &mut ViolationLog,
-) {
+) -> bool {
     let mut reported: Vec<(u64, u64, u64)> = members
         .iter()
         .map(|node| (node, &replicas[node]))
@@ -43,4 +44,5 @@ pub(crate) fn compare(
             );
         }
     }
+    reported.windows(2).any(|pair| pair[0].0 == pair[1].0)
 }

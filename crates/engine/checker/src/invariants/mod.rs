@@ -100,7 +100,7 @@ pub(crate) mod inputs {
 macro_rules! checks {
     ($($invariant:ident,)+) => {
         &[
-            (linearizability::AnomalyKind::CHECK, &[Prerequisite::Write], &[]),
+            (linearizability::AnomalyKind::CHECK, &[Prerequisite::Write, Prerequisite::Observation], &[]),
             $(($invariant::Kind::CHECK, $invariant::PREREQUISITES, $invariant::INPUTS),)+
         ]
     };

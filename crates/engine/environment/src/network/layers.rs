@@ -2,9 +2,7 @@
 //!
 //! Each fault is stored separately, so that faults can overlap and be removed in any order.
 
-use squall_system::options::Delay;
-
-use squall_system::Nanos;
+use squall_system::{Nanos, NodeSet};
 
 use super::{FIRST_CLIENT_ADDRESS, LinkConditions, MAX_ENDPOINT_ID, MessageInfo, NetworkOptions};
 
@@ -56,11 +54,13 @@ pub(super) struct Layers {
     /// The effective options for all messages, or `None` if some override applies only to certain
     /// links or message types.
     global: Option<NetworkOptions>,
+    /// If set, no override applies between two of these nodes, or to the links of clients.
+    spared: Option<NodeSet>,
 }
 
 impl Layers {
     pub(super) fn new(base: NetworkOptions) -> Self {
-        Layers { base, layers: Vec::new(), global: Some(base) }
+        Layers { base, layers: Vec::new(), global: Some(base), spared: None }
     }
 
     /// Returns the effective options for a message.
@@ -73,8 +73,30 @@ impl Layers {
     ) -> NetworkOptions {
         match self.global {
             Some(options) => options,
+            None if self.is_spared(from, to) => self.base,
             None => self.overlay(|layer| layer.applies_to(from, to, load)),
         }
+    }
+
+    fn is_spared(&self, from: u64, to: u64) -> bool {
+        self.spared.is_some_and(|nodes| {
+            from.max(to) >= FIRST_CLIENT_ADDRESS || nodes.contains(from) && nodes.contains(to)
+        })
+    }
+
+    /// Lifts the overrides from the links among `nodes` and from the links of clients, and removes
+    /// the faults that single out some message types.
+    pub(super) fn spare(&mut self, nodes: NodeSet) {
+        self.spared = Some(nodes);
+        self.layers.retain(|layer| layer.fault.is_none() || layer.kinds == u64::MAX);
+        self.update_cache();
+    }
+
+    /// Replaces the baseline options, and removes the permanent overrides.
+    pub(super) fn set_base(&mut self, base: NetworkOptions) {
+        self.base = base;
+        self.layers.retain(|layer| layer.fault.is_some());
+        self.update_cache();
     }
 
     /// Returns the faults without whose override a message would be treated differently.
@@ -141,23 +163,15 @@ impl Layers {
 
     /// Removes all overrides except the permanent ones.
     pub(super) fn heal(&mut self) {
+        self.spared = None;
         self.layers.retain(|layer| layer.fault.is_none());
         self.update_cache();
     }
 
-    /// Returns whether a fault makes any link slower or less reliable than the baseline.
-    pub(super) fn is_degraded(&self) -> bool {
-        let longest =
-            |(Delay::Fixed(max) | Delay::Uniform { max, .. } | Delay::LongTail { max, .. })| max;
-        let base = self.base;
-        self.layers.iter().filter(|layer| layer.fault.is_some()).any(|layer| {
-            let new = layer.conditions.apply_to(base);
-            longest(new.delay) > longest(base.delay)
-                || new.bandwidth.unwrap_or(u64::MAX) < base.bandwidth.unwrap_or(u64::MAX)
-                || new.loss > base.loss
-                || new.corrupt > base.corrupt
-                || new.reorder > base.reorder
-        })
+    /// Returns whether a fault overrides the conditions of all messages on the link.
+    pub(super) fn is_degraded(&self, from: u64, to: u64) -> bool {
+        let mut faults = self.layers.iter().filter(|layer| layer.fault.is_some());
+        faults.any(|layer| layer.kinds == u64::MAX && layer.applies_to(from, to, 0.into()))
     }
 
     /// Returns true if the link drops all messages of every type.
@@ -168,7 +182,7 @@ impl Layers {
     }
 
     fn update_cache(&mut self) {
-        let is_global = self.layers.iter().all(Layer::is_global);
+        let is_global = self.spared.is_none() && self.layers.iter().all(Layer::is_global);
         self.global = is_global.then(|| self.overlay(|_| true));
     }
 

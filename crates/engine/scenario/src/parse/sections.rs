@@ -218,12 +218,6 @@ fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
     if table.get("steps-max").is_none() {
         limits.steps_max = Limits::default_steps_max(limits.duration);
     }
-    if let (Some(span), true, 0) =
-        (table.key_span("require-progress"), limits.require_progress, limits.available_within)
-    {
-        let message = "`require-progress` requires a positive `available-within`";
-        reader.error("S014", message, span, "`available-within` is 0");
-    }
     limits
 }
 

@@ -31,8 +31,8 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
-use squall_checker::liveness::{Liveness, LivenessFailure};
-use squall_environment::{Disk, RngStream, SharedDisk, StreamKey};
+use squall_checker::liveness::Liveness;
+use squall_environment::{Disk, NetworkOptions, RngStream, SharedDisk, StreamKey};
 use squall_history::OpId;
 use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage};
 use squall_system::diagnostics::format_truncated;
@@ -44,7 +44,7 @@ use squall_system::{
     Request, RequestId, Role, Timer,
 };
 use squall_trace::text::format_duration;
-use squall_trace::{CrashKind, Event, EventKind, FaultId};
+use squall_trace::{CrashKind, Event, EventKind, FaultId, Violation};
 
 use crate::cluster::clock::Clock;
 use crate::cluster::timers::Timers;
@@ -54,8 +54,8 @@ use crate::plan;
 use crate::protocol::{self, Bounds, ProtocolError, ResponseKind};
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
 
-/// The interval at which an expired one-shot timer is rescheduled while a fault keeps the node's
-/// timers from firing.
+/// The interval at which an expired one-shot timer or a disk operation is rescheduled while a fault
+/// holds it up.
 const STALLED_RETRY: Nanos = 1_000_000;
 
 /// The delay before a sender learns that a message was not delivered.
@@ -174,6 +174,10 @@ pub(crate) struct SimNode {
     has_durable_term: bool,
     /// The end time of the current disk stall, and the fault that caused it.
     pub(crate) stall: (Nanos, FaultId),
+    /// Whether a probe has made the disk stall permanent.
+    is_hung: bool,
+    /// The time at which the latest disk operation completes.
+    pub(crate) busy_until: Nanos,
     /// Whether a fault may have destroyed durable data on this node. Such nodes count toward
     /// `budget.data-loss`.
     pub(crate) may_have_lost_data: bool,
@@ -245,6 +249,8 @@ impl SimNode {
             has_prior_state: false,
             has_durable_term: false,
             stall: (0, 0),
+            is_hung: false,
+            busy_until: 0,
             may_have_lost_data: false,
             is_destroyed: false,
             allows_silent_loss: false,
@@ -366,7 +372,7 @@ impl SimNode {
         self.mailbox.clear();
         self.unanswered.clear();
         self.timers.clear();
-        self.busy = false;
+        (self.busy, self.busy_until) = (false, 0);
         self.current = None;
         self.submissions = Submissions::default();
         self.pending_latency = 0;
@@ -388,6 +394,12 @@ impl SimNode {
     pub(crate) fn wake(&mut self, world: &mut World<'_>, event: ScheduledNodeEvent) {
         match event {
             ScheduledNodeEvent::Timer { generation } => self.fire_timer(world, generation),
+            ScheduledNodeEvent::EffectDone if self.is_hung && self.current.is_some() => {
+                self.schedule(world, STALLED_RETRY, event);
+            }
+            ScheduledNodeEvent::Submitted if self.is_hung && self.submissions.current.is_some() => {
+                self.schedule(world, STALLED_RETRY, event);
+            }
             ScheduledNodeEvent::EffectDone => self.effect_done(world),
             ScheduledNodeEvent::Submitted => self.submitted_done(world),
             ScheduledNodeEvent::Notice { input, cause } => self.handle_input(world, *input, cause),
@@ -649,6 +661,7 @@ impl SimNode {
     fn wait(&mut self, world: &mut World<'_>, latency: Nanos) -> ControlFlow<()> {
         self.busy = true;
         let after = latency + std::mem::take(&mut self.pending_latency);
+        self.busy_until = self.busy_until.max(world.now() + after);
         self.schedule(world, after, ScheduledNodeEvent::EffectDone);
         ControlFlow::Break(())
     }
@@ -656,7 +669,9 @@ impl SimNode {
     /// Charges the node for the CPU time needed to encode or decode `bytes` bytes. The time delays
     /// its next send, reply or sync.
     pub(super) fn charge_cpu(&mut self, world: &World<'_>, bytes: u64) {
-        if let Some(bandwidth) = world.scenario().cluster.cpu_bandwidth {
+        if let Some(bandwidth) = world.scenario().cluster.cpu_bandwidth
+            && world.phases.ideal_timeout.is_none()
+        {
             self.pending_latency += bytes.saturating_mul(SECOND) / bandwidth;
         }
     }
@@ -733,7 +748,7 @@ impl SimNode {
         let now = world.now();
         let latency = self.disk.borrow_mut().sample_latency(effect);
         let (until, fault) = self.stall;
-        let stalled = until.saturating_sub(now + pending_latency);
+        let stalled = until.saturating_sub(now + pending_latency).max(self.is_hung.into());
         if stalled > 0 {
             let (cause, path, what) = (self.cause, effect.path().clone(), DiskFault::Stall);
             world
@@ -861,6 +876,7 @@ impl SimNode {
 
     fn wait_for_submission(&mut self, world: &mut World<'_>) {
         let after = std::mem::take(&mut self.submissions.pending_latency);
+        self.busy_until = self.busy_until.max(world.now() + after);
         self.schedule(world, after, ScheduledNodeEvent::Submitted);
     }
 
@@ -897,8 +913,8 @@ impl SimNode {
                 format_duration(BURST_WINDOW),
                 timer.0
             );
-            let failure = LivenessFailure::new(Liveness::Livelock, message).with_nodes([self.id]);
-            return world.fail_liveness(failure.with_stall_event(Some(world.events() - 1)));
+            let failure = Violation::new(Liveness::Livelock, message);
+            return world.fail_liveness(Violation { nodes: vec![self.id], ..failure });
         }
         let mut next = period.map(|period| self.clock.to_virtual(period));
         if let Some(after) = next
@@ -1080,7 +1096,11 @@ impl SimNode {
 
     /// Returns `true` if the mailbox is at capacity.
     pub(super) fn is_full(&self, world: &World<'_>) -> bool {
-        self.mailbox.len() >= world.scenario().net.mailbox as usize
+        let capacity = match world.phases.ideal_timeout {
+            Some(_) => NetworkOptions::default().mailbox.max(world.scenario().net.mailbox),
+            None => world.scenario().net.mailbox,
+        };
+        self.mailbox.len() >= capacity as usize
     }
 
     /// Encodes a message, flips bits in the frame and decodes it again. Returns `None` if the
@@ -1438,15 +1458,52 @@ impl SimNode {
         self.is_up() && is_healthy && is_awake && self.crash.is_none() && self.crash_loop.is_none()
     }
 
-    /// Returns `true` if the node's disk is faulty or its timers are stalled.
-    pub(crate) fn is_impaired(&self, now: Nanos) -> bool {
-        self.stall.0 > now || self.disk().is_faulty() || self.timers_stalled_by != 0
+    /// Returns `true` if the node can run and has all its durable data. A node with a damaged disk
+    /// may refuse its next start.
+    pub(crate) fn is_intact(&self) -> bool {
+        self.lifecycle != NodeLifecycle::Halted && !self.may_have_lost_data
     }
 
-    /// Ends all faults that are active on this node. Damage that they have already caused remains.
+    /// Returns `true` if a fault has stopped the node's process, disk or timers.
+    pub(crate) fn is_suspended(&self, now: Nanos) -> bool {
+        self.paused_by != 0 || self.stall.0 > now || self.timers_stalled_by != 0
+    }
+
+    /// Returns `true` if a disk stall is active, or has lasted until this instant.
+    fn has_stalled_disk(&self, now: Nanos) -> bool {
+        self.is_hung || self.stall.1 != 0 && self.stall.0 >= now
+    }
+
+    /// Describes the active fault of the node's disk or clock, as in "has a faulty disk".
+    pub(crate) fn degradation(&self, now: Nanos) -> Option<String> {
+        if self.has_stalled_disk(now) {
+            let blocking = self.current.as_ref().map(|effect| (effect.name(), effect.path()));
+            let submitted = self.submissions.current.as_ref();
+            let pending = blocking.or(submitted.map(|effect| (effect.name(), effect.path())));
+            return Some(match pending {
+                Some((name, path)) => {
+                    format!("has a hung disk, with an unfinished {name} of `{path}`")
+                }
+                None => "has a hung disk".to_owned(),
+            });
+        }
+        let faults = [
+            ("has a faulty disk", self.disk().is_faulty()),
+            ("has stalled timers", self.timers_stalled_by != 0),
+            ("has a drifting clock", self.clock.fault != 0),
+        ];
+        faults.into_iter().find(|(_, is_active)| *is_active).map(|(text, _)| text.to_owned())
+    }
+
+    /// Cancels the node's pending crashes, and makes its other faults last until they are cleared.
+    pub(crate) fn freeze_faults(&mut self, now: Nanos) {
+        (self.crash, self.crash_loop) = (None, None);
+        self.is_hung = self.has_stalled_disk(now);
+    }
+
+    /// Ends the faults that are frozen on this node. Damage that they have already caused remains.
     pub(crate) fn clear_faults(&mut self, now: Nanos) {
-        self.crash = None;
-        self.crash_loop = None;
+        self.is_hung = false;
         if let Some(stopping) = &mut self.stopping {
             stopping.downtime = 0;
         }

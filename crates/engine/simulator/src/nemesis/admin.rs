@@ -6,25 +6,35 @@
 
 use std::collections::VecDeque;
 
-use squall_checker::liveness::{Liveness, LivenessFailure};
+use squall_checker::liveness::Liveness;
 use squall_history::OpId;
 use squall_scenario::{Membership, Reconfigure, Transfer};
 use squall_system::{AdminRequest, ConfChange, Nanos, NodeId, NodeSet, Refusal, Reply, Request};
-use squall_trace::{Event, EventKind, FaultDetail, FaultId};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, Violation};
 
 use super::{Inject, Injection, Injector, StartResult, members};
-use crate::cluster::NodeLifecycle;
+use crate::cluster::{NodeLifecycle, SimNode};
 
 use crate::nemesis::members::ClusterMembers;
 use crate::nemesis::missed::MissReason;
+use crate::phase::Phase;
+use crate::plan;
 use crate::world::{ScheduledEvent, request_id};
 
 /// The interval between attempts.
 const RETRY: Nanos = 100_000_000;
 
-/// The minimum number of attempts before an unfinished membership change or leadership transfer
-/// counts as a liveness failure.
-const MIN_ATTEMPTS: u32 = 8;
+/// The treatment of unfinished requests during a probe.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum ProbeMode {
+    /// The requests time out with the fault phase.
+    #[default]
+    Expire,
+    /// The requests stay unfinished, but are not retried.
+    Suspend,
+    /// The requests are retried until they succeed, if the healed nodes can complete them.
+    Retry,
+}
 
 /// An administrative request and its retry state.
 struct AdminOp {
@@ -37,6 +47,8 @@ struct AdminOp {
     deadline: Nanos,
     attempt: u32,
     done: bool,
+    /// Whether the run would be inconclusive if the request timed out, and no probe has tested it.
+    needs_probe: bool,
     /// The name of the most recent error with which a node rejected the request.
     last_refusal: Option<&'static str>,
     cause: u64,
@@ -48,6 +60,7 @@ struct AdminOp {
 #[derive(Default)]
 pub(super) struct AdminRequests {
     operations: Vec<AdminOp>,
+    probe_mode: ProbeMode,
     /// The voters of every configuration requested so far. Requests that timed out are included,
     /// because they can still take effect.
     pub(super) requested_voters: Vec<NodeSet>,
@@ -74,6 +87,7 @@ impl Injector<'_, '_> {
             deadline,
             attempt: 0,
             done: false,
+            needs_probe: !plan::fault(self.world.plan, fault).optional,
             last_refusal: None,
             cause,
             hint: 0,
@@ -83,14 +97,23 @@ impl Injector<'_, '_> {
 
     pub(crate) fn wake_admin(&mut self, index: usize) {
         let now = self.world.now();
-        let leader = self.cluster.leader();
-        let op = &mut self.nemesis.admin.operations[index];
+        let leader = self.cluster.leader_of(self.world.phases.healed).or(self.cluster.leader());
+        let op = &self.nemesis.admin.operations[index];
         if op.done {
             return;
         }
-        if now >= op.deadline || !self.world.phases.is_fault_phase() {
+        let is_over = match (self.world.phases.phase(), self.nemesis.admin.probe_mode) {
+            (Phase::Faults, _) => now >= op.deadline,
+            (Phase::Probe, ProbeMode::Suspend) => {
+                return self.world.schedule(now + RETRY, ScheduledEvent::Admin { index });
+            }
+            (Phase::Probe, ProbeMode::Retry) => !self.is_possible(&op.admin),
+            _ => true,
+        };
+        if is_over {
             return self.end_admin(index, Some("timeout"), Event::NO_CAUSE);
         }
+        let op = &mut self.nemesis.admin.operations[index];
         let to = if op.hint > 0 { Some(std::mem::take(&mut op.hint)) } else { leader };
         for node in joiners(&self.nemesis.admin.operations[index].admin).iter() {
             if matches!(self.cluster[node].lifecycle, NodeLifecycle::New | NodeLifecycle::Removed) {
@@ -163,16 +186,32 @@ impl Injector<'_, '_> {
         self.world.record(cause, EventKind::FaultEnd { fault, name: "admin".into() });
     }
 
-    /// Returns a liveness failure if a membership change or leadership transfer has been pending
-    /// for at least `bound`. Only requests that the nodes in `quorum` could complete are
-    /// considered.
-    pub(crate) fn overdue_change(&self, quorum: NodeSet, bound: Nanos) -> Option<LivenessFailure> {
-        let current = self.members();
-        let mut operations = self.nemesis.admin.operations.iter().zip(1..);
-        let (op, number) = operations.find(|(op, _)| {
-            let is_overdue = !op.done && op.started_at + bound <= self.world.now();
-            is_overdue && op.attempt >= MIN_ATTEMPTS && is_possible(&op.admin, quorum, current)
-        })?;
+    /// Returns `true`, once for each request, if a required request will time out by the time `at`.
+    pub(crate) fn take_expiring_request(&mut self, at: Nanos) -> bool {
+        let end = self.world.scenario().limits.duration;
+        let operations = self.nemesis.admin.operations.iter_mut();
+        let mut expiring = operations.filter(|op| !op.done && op.deadline.min(end) <= at);
+        expiring.any(|op| std::mem::take(&mut op.needs_probe))
+    }
+
+    /// Keeps the unfinished requests from being retried or timing out, because a probe is starting.
+    pub(crate) fn suspend_requests(&mut self) {
+        self.nemesis.admin.probe_mode = ProbeMode::Suspend;
+    }
+
+    /// Retries the suspended requests, if any.
+    pub(crate) fn resume_requests(&mut self) {
+        if self.nemesis.admin.probe_mode == ProbeMode::Suspend {
+            self.nemesis.admin.probe_mode = ProbeMode::Retry;
+        }
+    }
+
+    /// Returns a violation for the oldest request that the probe is still retrying.
+    pub(crate) fn unfinished_request(&self) -> Option<Violation> {
+        let AdminRequests { operations, probe_mode, .. } = &self.nemesis.admin;
+        let mut operations = operations.iter().zip(1..);
+        let (op, number) =
+            operations.find(|(op, _)| !op.done && *probe_mode == ProbeMode::Retry)?;
         let kind = match op.admin {
             AdminRequest::Transfer { .. } => Liveness::NoTransfer,
             AdminRequest::Reconfigure { .. } => Liveness::NoMemberChange,
@@ -183,11 +222,25 @@ impl Injector<'_, '_> {
             (describe_admin_request(&op.admin), squall_trace::text::format_time(op.started_at));
         let message =
             format!("the request \"{what}\" has been pending since {since}{last_refusal}");
-        Some(
-            LivenessFailure::new(kind, message)
-                .with_stall_event(Some(op.cause))
-                .with_op(OpId { client: 0, number }),
-        )
+        Some(Violation { ops: vec![OpId { client: 0, number }], ..Violation::new(kind, message) })
+    }
+
+    /// Returns `true` if the healed nodes are sufficient to complete the request.
+    fn is_possible(&self, admin: &AdminRequest) -> bool {
+        let able = self.cluster.ids(SimNode::is_intact).intersection(self.world.phases.healed);
+        let current = self.members();
+        let after = members::voters_after_each(std::slice::from_ref(admin), current);
+        let is_valid = match admin {
+            // Leadership cannot be transferred to the current leader.
+            AdminRequest::Transfer { to } => {
+                *to != current.leader && current.voters.intersection(able).contains(*to)
+            }
+            AdminRequest::Reconfigure { .. } => {
+                after.iter().all(|voters| !voters.is_empty() && voters.has_majority_in(able))
+            }
+        };
+        // Requests are only sent to a known leader.
+        is_valid && joiners(admin).difference(able).is_empty() && self.cluster.reports_roles()
     }
 
     /// Returns the cluster membership according to the leader. If there is no leader, the most
@@ -201,7 +254,7 @@ impl Injector<'_, '_> {
         let mut view = best.map(|(.., view)| view).unwrap_or_default();
         if view.voters.is_empty() && self.cluster.leader().is_some() {
             // The system doesn't include its configuration in its status.
-            let known = self.world.monitor().membership();
+            let known = self.world.checker().membership();
             (view.voters, view.learners) = (known.voters, known.learners);
             view.outgoing = known.outgoing.union(known.uncertain);
         }
@@ -237,21 +290,6 @@ impl Injector<'_, '_> {
     }
 }
 
-/// Returns `true` if the nodes in `quorum` are sufficient to complete the request.
-fn is_possible(admin: &AdminRequest, quorum: NodeSet, current: ClusterMembers) -> bool {
-    match admin {
-        // Leadership cannot be transferred to the current leader.
-        AdminRequest::Transfer { to } => {
-            *to != current.leader && current.voters.contains(*to) && quorum.contains(*to)
-        }
-        AdminRequest::Reconfigure { .. } => {
-            let mut after =
-                members::voters_after_each(std::slice::from_ref(admin), current).into_iter();
-            after.all(|voters| voters.has_majority_in(quorum))
-        }
-    }
-}
-
 /// Returns the nodes that the request adds as voters or learners.
 fn joiners(admin: &AdminRequest) -> NodeSet {
     let AdminRequest::Reconfigure { changes, .. } = admin else { return NodeSet::EMPTY };
@@ -260,8 +298,6 @@ fn joiners(admin: &AdminRequest) -> NodeSet {
 }
 
 impl Inject for Reconfigure {
-    const SUSPENDS_LIVENESS: bool = false;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let (changes, transition) = (self.changes.clone(), self.transition);
         injector.request_changes(
@@ -274,8 +310,6 @@ impl Inject for Reconfigure {
 }
 
 impl Inject for Transfer {
-    const SUSPENDS_LIVENESS: bool = false;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         injector.request_changes(injection, vec![AdminRequest::Transfer { to: self.to }], "");
         Ok(())
@@ -283,8 +317,6 @@ impl Inject for Transfer {
 }
 
 impl Inject for Membership {
-    const SUSPENDS_LIVENESS: bool = false;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let members = injector.members();
         let steps = members::admin_requests_for(&self.change, members);

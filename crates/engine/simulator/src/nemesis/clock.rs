@@ -9,8 +9,6 @@ use super::{Inject, Injection, Injector, StartResult};
 
 /// Makes each targeted node's clock drift at its own random rate.
 impl Inject for Drift {
-    const SUSPENDS_LIVENESS: bool = true;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         if !injector.world.scenario().budget.clock_errors {
             return Err(MissReason::ClockErrors);
@@ -48,8 +46,6 @@ impl Inject for Drift {
 
 /// Each targeted clock jumps by its own random amount.
 impl Inject for Jump {
-    const SUSPENDS_LIVENESS: bool = true;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         if !injector.world.scenario().budget.clock_errors {
             return Err(MissReason::ClockErrors);
@@ -69,8 +65,6 @@ impl Inject for Jump {
 }
 
 impl Inject for TickStall {
-    const SUSPENDS_LIVENESS: bool = true;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let victims = injector.require_targets(self.target, &mut injection.stream)?;
         for id in victims.iter() {

@@ -31,8 +31,6 @@ use crate::nemesis::pick_one;
 use crate::plan;
 
 impl Inject for Disk {
-    const SUSPENDS_LIVENESS: bool = true;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let Disk { target, fault } = self;
         let targets = injector.targets(*target, &mut injection.stream);
@@ -117,7 +115,8 @@ impl Injector<'_, '_> {
             DiskFaultKind::Misdirect => rates.misdirect = chance,
             DiskFaultKind::Full | DiskFaultKind::Slow => {}
             DiskFaultKind::Stall => {
-                let until = (self.world.now() + duration).min(self.world.phases.deadline);
+                let until =
+                    (self.world.now() + duration).min(self.world.scenario().limits.duration);
                 self.cluster[id].stall = (until, number);
                 return;
             }
@@ -200,7 +199,7 @@ impl Injector<'_, '_> {
     /// The data-loss budget alone doesn't ensure this, because the cluster may have shrunk.
     fn is_dispensable(&self, id: NodeId) -> bool {
         let intact = self.intact_nodes_except(id);
-        let Membership { voters, outgoing, .. } = self.world.monitor().membership();
+        let Membership { voters, outgoing, .. } = self.world.checker().membership();
         let configurations = self.nemesis.admin.requested_voters.iter().chain([&voters, &outgoing]);
         configurations.filter(|set| !set.is_empty()).all(|set| set.has_majority_in(intact))
     }

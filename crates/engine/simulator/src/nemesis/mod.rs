@@ -58,11 +58,6 @@ pub(crate) struct Injector<'r, 'a> {
 }
 
 impl Nemesis {
-    /// Returns the active faults that have an `until` condition, and therefore no fixed end time.
-    pub(crate) fn open_ended_faults(&self) -> &[FaultId] {
-        &self.open_ended
-    }
-
     /// Creates an [`Injector`] that borrows the nemesis and the rest of the simulation.
     pub(crate) fn on<'r, 'a>(
         &'r mut self,
@@ -76,10 +71,6 @@ impl Nemesis {
 
 /// The behavior of one kind of fault.
 pub(crate) trait Inject {
-    /// Whether the fault can block progress even though all nodes and links appear healthy to the
-    /// liveness monitor. The cluster isn't required to make progress while such a fault is active.
-    const SUSPENDS_LIVENESS: bool;
-
     /// Starts the fault, or returns the reason why it has no effect.
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult;
 
@@ -106,7 +97,9 @@ impl Injector<'_, '_> {
     /// Starts a planned fault and schedules its end, or records why it had no effect. Returns
     /// `true` if the fault started.
     pub(crate) fn start_fault(&mut self, number: FaultId) -> bool {
-        if self.world.effective_plan.skip_reason(number).is_some() {
+        if self.world.effective_plan.skip_reason(number).is_some()
+            || !self.world.phases.is_fault_phase()
+        {
             return false;
         }
         let planned = plan::fault(self.world.plan, number);
@@ -118,11 +111,7 @@ impl Injector<'_, '_> {
         let mut injection =
             Injection { number, duration, may_end_early: planned.until.is_some(), stream };
         self.world.misses_mut().start(number, fault);
-        let started = match self.world.phases.is_fault_phase() {
-            true => for_fault!(fault, one => one.begin(self, &mut injection)),
-            false => Err(MissReason::FaultPhaseEnded),
-        };
-        if let Err(reason) = started {
+        if let Err(reason) = for_fault!(fault, one => one.begin(self, &mut injection)) {
             self.world.misses_mut().record(number, reason);
             return false;
         }
@@ -178,8 +167,8 @@ impl Injector<'_, '_> {
         self.world.record(cause, EventKind::FaultStart { fault, name: name.into(), detail })
     }
 
-    /// Ends a fault. Does nothing after the fault phase, because healing has already ended all
-    /// faults.
+    /// Ends a fault. Does nothing after the fault phase, because only healing ends faults
+    /// then.
     pub(crate) fn end_fault(&mut self, number: FaultId) {
         if !self.world.phases.is_fault_phase() {
             return;
@@ -206,28 +195,14 @@ impl Injector<'_, '_> {
         }
     }
 
-    /// Returns `true` if the fault can block progress even though all nodes and links appear
-    /// healthy to the liveness monitor.
-    pub(crate) fn suspends_liveness(fault: &Fault) -> bool {
-        fn of<F: Inject>(_: &F) -> bool {
-            F::SUSPENDS_LIVENESS
-        }
-        // If only a copy is held, the original message and its delivery report arrive on time.
-        if matches!(fault, Fault::Hold(hold) if hold.copy) {
-            return false;
-        }
-        // The monitor only tracks the links between nodes.
-        let cuts_off_clients =
-            fault.link_selector().is_some_and(|shape| !shape.clients().is_empty());
-        cuts_off_clients || for_fault!(fault, one => of(one))
-    }
-
-    /// Ends all faults on nodes and clients. The network is healed separately.
-    pub(crate) fn clear_faults(&mut self) {
+    /// Ends the faults that hold messages or change the load, and keeps all others in their current
+    /// state.
+    pub(crate) fn freeze_faults(&mut self) {
         let now = self.world.now();
         self.nemesis.cuts = Cuts::default();
+        self.world.transport.holds.clear();
         self.clients.iter_mut().for_each(|client| client.clear_override());
-        self.cluster.iter_mut().for_each(|node| node.clear_faults(now));
+        self.cluster.iter_mut().for_each(|node| node.freeze_faults(now));
     }
 
     /// Resolves a fault target to a non-empty set of running nodes. If no running node matches,

@@ -46,8 +46,6 @@ impl Cuts {
 }
 
 impl Inject for Partition {
-    const SUSPENDS_LIVENESS: bool = false;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, "partition", None)?;
         injector.world.network_mut().partition(injection.number, pairs);
@@ -60,8 +58,6 @@ impl Inject for Partition {
 }
 
 impl Inject for Links {
-    const SUSPENDS_LIVENESS: bool = true;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let (links, mut detail) = match &self.shape {
             Some(shape) => {
@@ -84,8 +80,6 @@ impl Inject for Links {
 }
 
 impl Inject for Clog {
-    const SUSPENDS_LIVENESS: bool = true;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, "clog", None)?;
         let until = injector.world.now() + injection.duration;
@@ -105,9 +99,6 @@ impl Inject for Clog {
 }
 
 impl Inject for Hold {
-    // The sender may be waiting for the message's delivery report.
-    const SUSPENDS_LIVENESS: bool = true;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let fault = injection.number;
         let trigger = injector.world.triggering_event(Action::StartFault(fault));
@@ -124,8 +115,6 @@ impl Inject for Hold {
 }
 
 impl Inject for Flap {
-    const SUSPENDS_LIVENESS: bool = false;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, "flap", Some(self.period))?;
         let (fault, period) = (injection.number, self.period);

@@ -24,8 +24,6 @@ pub(super) struct Downtime {
 }
 
 impl Inject for Crash {
-    const SUSPENDS_LIVENESS: bool = false;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let (how, fault, downtime) = (self.how, injection.number, injection.duration);
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
@@ -58,8 +56,6 @@ impl Inject for Crash {
 }
 
 impl Inject for Destroy {
-    const SUSPENDS_LIVENESS: bool = false;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let stopped = injector
             .cluster
@@ -77,8 +73,6 @@ impl Inject for Destroy {
 }
 
 impl Inject for Restart {
-    const SUSPENDS_LIVENESS: bool = false;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         // A node that has exited after its removal can still be forced to become a member again.
         let is_forced = self.setup.get(ConfigOverrides::MEMBERS_KEY).is_some();
@@ -112,8 +106,6 @@ impl Inject for Restart {
 /// Pauses the targeted nodes. [`Injector::end_fault`] resumes them after it has recorded the end of
 /// the fault.
 impl Inject for Pause {
-    const SUSPENDS_LIVENESS: bool = true;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let victims = injector.victims(self.target, None, &mut injection.stream)?;
         for id in victims.iter() {
@@ -125,8 +117,6 @@ impl Inject for Pause {
 }
 
 impl Inject for CrashLoop {
-    const SUSPENDS_LIVENESS: bool = false;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let (how, fault, up) = (self.how, injection.number, self.up);
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
@@ -211,11 +201,10 @@ fn with_setup(detail: FaultDetail, setup: &ConfigOverrides) -> FaultDetail {
 }
 
 impl Inject for Load {
-    const SUSPENDS_LIVENESS: bool = true;
-
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let orders = &self.orders;
-        let until = (injector.world.now() + injection.duration).min(injector.world.phases.deadline);
+        let until = (injector.world.now() + injection.duration)
+            .min(injector.world.scenario().limits.duration);
         let load =
             LoadOverride { fault: injection.number, pace: orders.pace, to: orders.to, until };
         for (id, client) in (1..).zip(injector.clients.iter_mut()) {

@@ -1,7 +1,7 @@
 //! The parts of a scenario that the shrinker must not change.
 //!
 //! Squall's safety checks hold in every scenario, so any simpler run that violates one still shows
-//! a bug. A stall only shows one if the environment is no worse than the original.
+//! a bug. A slow recovery only shows one if the environment is no worse than the original.
 //!
 //! An assertion only holds in the scenario that it was written for. "No election after 1.5 s"
 //! also fails in a correct system once the shrinker has removed the leader's quorum, and "a snapshot
@@ -18,7 +18,9 @@ use squall_system::options::Delay;
 
 use super::ShrinkCandidate;
 use crate::assertions::{AssertionFailure, violation};
-use crate::timing::UNUSABLE_LOSS;
+
+/// The loss rate, in parts per million, at or above which a network is considered unusable.
+const UNUSABLE_LOSS: u32 = 250_000;
 
 /// The constraints on the candidates for one failure.
 pub(super) struct ShrinkConstraints {
@@ -103,19 +105,16 @@ pub(super) fn is_stall(signature: &str) -> bool {
 /// Returns `true` if the changes from `original` to `scenario` could make even a correct system fail
 /// with `signature`, or keep it from passing.
 ///
-/// Enough permanent message loss, reordering, or latency relative to the election timeout stalls any
-/// system. A bound on the recovery time also presupposes the original timers.
+/// A bound on the recovery time presupposes the original network, disks and timers.
 pub(super) fn could_stall_correct_system(
     scenario: &Scenario,
     original: &Scenario,
     signature: &str,
 ) -> bool {
-    let longest =
-        |(Delay::Fixed(max) | Delay::Uniform { max, .. } | Delay::LongTail { max, .. })| max;
     let defaults = Scenario::default();
     let is_slower = |delay: fn(&Scenario) -> Delay| {
-        let tolerated = longest(delay(original)).max(longest(delay(&defaults)));
-        longest(delay(scenario)) > tolerated
+        let tolerated = delay(original).longest().max(delay(&defaults).longest());
+        delay(scenario).longest() > tolerated
     };
     let Scenario { net, node, .. } = scenario;
     let shortest_timeout = original.node.election_timeout().min(defaults.node.election_timeout());
@@ -125,14 +124,14 @@ pub(super) fn could_stall_correct_system(
     if damage >= UNUSABLE_LOSS && damage > original.net.loss + original.net.corrupt {
         return true;
     }
-    is_stall(signature)
+    signature == RecoveryBounds::FAILURE_SIGNATURE
         && (net.loss > original.net.loss
             || net.corrupt > original.net.corrupt
             || net.reorder > original.net.reorder
             || node.election_timeout() < shortest_timeout
             || is_slower(|scenario| scenario.net.delay)
             || is_slower(|scenario| scenario.disk.sync)
-            || has_slower_timers && signature == RecoveryBounds::FAILURE_SIGNATURE)
+            || has_slower_timers)
 }
 
 #[cfg(test)]
@@ -148,14 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn harsher_environment_discredits_only_stalls() {
+    fn harsher_environment_discredits_only_slow_recoveries() {
         for (change, liveness, recovery) in [
             ("node.snapshot-every = 1", false, false),
             ("node.heartbeat-ticks = 10", false, true),
-            ("node.tick = '1ms'", true, true),
-            ("net.loss = 0.2", true, true),
-            ("net.reorder = 0.2", true, true),
-            ("disk.sync = { dist = 'fixed', value = '50ms' }", true, true),
+            ("node.tick = '1ms'", false, true),
+            ("net.loss = 0.2", false, true),
+            ("net.reorder = 0.2", false, true),
+            ("disk.sync = { dist = 'fixed', value = '50ms' }", false, true),
         ] {
             let text = format!("about = 'x'\n{change}");
             let scenario = squall_scenario::parse_scenario("s.toml", &text, &[]).expect(change);

@@ -18,7 +18,6 @@ use squall_system::options::{Delay, MILLISECOND};
 
 use super::ShrinkCandidate;
 use super::cluster::without_node;
-use crate::deadlines::Deadlines;
 
 /// The small changes that [`variant`] chooses from. The most useful ones are listed several times.
 const MUTATIONS: &[fn(&mut Scenario, &mut RngStream)] = &[
@@ -79,8 +78,9 @@ pub(super) fn excerpt(
     let scenario = &mut child.scenario;
     select_faults(scenario, rng);
     close_gaps(scenario, rng);
-    if is_stall && end <= parent.scenario.limits.duration {
-        wait_for_stall(scenario, rng);
+    if is_stall {
+        // A probe finds a stall sooner than an outage does.
+        scenario.limits.probe = 1_000_000;
     }
     let Scenario { workload, cluster, .. } = scenario;
     // A short run has few chances to hit a fault point, so it needs all of them enabled.
@@ -214,15 +214,6 @@ fn close_gaps(scenario: &mut Scenario, rng: &mut RngStream) {
         };
         resize_interval(scenario, gap[0], gap[1], limit.min(gap[1] - gap[0]));
     }
-}
-
-/// Extends the fault phase until a stall that begins with the last fault can be reported.
-fn wait_for_stall(scenario: &mut Scenario, rng: &mut RngStream) {
-    let timeout = scenario.node.election_timeout();
-    let last = scenario.faults.iter().map(|fault| fault.at + fault.duration).max();
-    let outage = Deadlines::new(&scenario.limits, timeout).outage();
-    let slack = timeout.saturating_mul(rng.uniform_between(1, 4));
-    scenario.limits.duration = last.unwrap_or(0).saturating_add(outage).saturating_add(slack);
 }
 
 /// Resizes the interval between two consecutive faults or operations, usually making it shorter.
@@ -414,24 +405,6 @@ mod tests {
             .map(|fault| (fault.at / MILLISECOND, fault.duration / MILLISECOND));
         assert_eq!(times.collect::<Vec<_>>(), [(100, 290), (280, 50), (1_200, 1_000)]);
         assert_eq!(scenario.limits.duration, 6_200 * MILLISECOND);
-    }
-
-    #[test]
-    fn excerpt_of_a_stall_lasts_long_enough_to_report_it() {
-        let text = r#"
-            about = "x"
-            limits.duration = "10s"
-            fault = [{ crash = { at = "5s", for = "1s", node = "n1" } }]
-        "#;
-        let scenario = parse_scenario("s.toml", text, &[]).expect("valid scenario");
-        let parent = ShrinkCandidate { scenario, seed: 0 };
-        let mut rng = KeyedRng::new(1).stream(StreamKey::Other(1));
-        for _ in 0..20 {
-            let Scenario { faults, limits, .. } =
-                excerpt(&parent, 9_500 * MILLISECOND, true, &mut rng).scenario;
-            let healed = faults.iter().map(|fault| fault.at + fault.duration).max().unwrap_or(0);
-            assert!(limits.duration > healed + limits.available_within);
-        }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use squall_bugs::{InjectionPoint, NodeEffect};
 use squall_node::RaftNode;
 use squall_scenario::{Plan, parse_scenario};
-use squall_simulator::{ProgressWaiver, RunReport};
+use squall_simulator::{LivenessNote, RunReport};
 use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{MessageKind, Nanos, NodeId, RaftEventKind, Reply, System};
 use squall_trace::{EventKind, Phase, Verdict};
@@ -66,10 +66,6 @@ fn outages(report: &RunReport) -> [Nanos; 2] {
         .map(|outage| outage.expect("clients sent reads and writes").duration)
 }
 
-fn waived(report: &RunReport, waiver: ProgressWaiver) -> Nanos {
-    report.availability.waivers.get(&waiver).copied().unwrap_or(0)
-}
-
 fn is_exercised(report: &RunReport, check: &'static str) -> bool {
     report.exercised.contains(&(check, true))
 }
@@ -99,20 +95,10 @@ fn slow_recovery_fails_its_run_and_can_be_shrunk() {
 }
 
 #[test]
-fn link_faults_do_not_silently_disable_the_recovery_bound() {
-    let with = |conditions: &str, limits: &str| {
-        let links =
-            format!("fault = [{{ links = {{ at = '2500ms', for = '5s', {conditions} }} }},");
-        let text = SLOW_FAILOVER.replace("fault = [", &links).replace("limits = {", limits);
-        run(&format!("expect.recovery.max = '1s'\n{text}"), 1)
-    };
-    for harmless in ["duplicate = 0.01", "delay = '2ms'"] {
-        assert_eq!(signature(&with(harmless, "limits = {")), "recovery/slow", "{harmless}");
-    }
-    let lossy = with("loss = 0.01", "limits = {");
-    assert!(lossy.verdict == Verdict::Pass && !is_exercised(&lossy, "recovery"));
-    let required = with("loss = 0.01", "limits = { require-progress = true,");
-    assert_eq!(signature(&required), "recovery/slow");
+fn link_faults_do_not_disable_the_recovery_bound() {
+    let links = "fault = [{ links = { at = '2500ms', for = '5s', loss = 0.01 } },";
+    let text = format!("expect.recovery.max = '1s'\n{}", SLOW_FAILOVER.replace("fault = [", links));
+    assert_eq!(signature(&run(&text, 1)), "recovery/slow");
 }
 
 #[test]
@@ -148,35 +134,11 @@ fn waiting_without_a_quorum_is_not_an_outage() {
 }
 
 #[test]
-fn excused_outage_is_reported_and_can_be_made_a_failure() {
-    // The leader keeps its connection to no follower, and every later election fails.
-    let partition = "partition = { at = '1s', for = '5s', shape = 'isolate-leader' }";
-    let restart =
-        "restart = { at = '0s', for = '1ms', target = 'all', setup = { pre-vote = false } }";
-    let stall = "disk = { at = '1s', for = '5s', target = 'all', what = 'stall' }";
-    for (text, waiver) in [
-        (format!("node.pre-vote = false\nfault = [{{ {partition} }}]"), ProgressWaiver::Contract),
-        (format!("fault = [{{ {restart} }}, {{ {partition} }}]"), ProgressWaiver::Settings),
-        (format!("fault = [{{ {stall} }}]"), ProgressWaiver::Fault),
-    ] {
-        let text = format!("{text}\n[limits]\nduration = '6s'\nsettle = '2s'\n");
-        let excused = run_with(NO_FAILOVER, &text);
-        assert!(excused.end_time > 6 * SECOND, "{waiver:?}: {:?}", excused.verdict);
-        assert!(outages(&excused)[1] > 4 * SECOND, "{waiver:?}: {:?}", outages(&excused));
-        assert!(waived(&excused, waiver) > 4 * SECOND, "{:?}", excused.availability);
-        assert!(excused.availability.has_excused_outage && !is_exercised(&excused, "liveness"));
-        let required = run_with(NO_FAILOVER, &format!("{text}require-progress = true"));
-        assert!(signature(&required).starts_with("liveness/no-"), "{:?}", required.verdict);
-        assert!(required.end_time < 5 * SECOND && required.availability.waivers.is_empty());
-    }
-}
-
-#[test]
 fn long_downtime_does_not_excuse_a_system_without_pre_vote() {
     let text = "node.pre-vote = false\nlimits.duration = '12s'\n\
                 fault = [{ crash = { at = '1s', for = '11s', target = 'leader' } }]";
     let stuck = run_with(NO_FAILOVER, text);
-    assert!(signature(&stuck).starts_with("liveness/no-") && stuck.end_time < 11 * SECOND);
+    assert_eq!(signature(&stuck), "liveness/no-leader");
     assert_eq!(run(text, 1).verdict, Verdict::Pass);
 }
 
@@ -190,16 +152,6 @@ fn deadlines_follow_a_longer_election_timeout() {
         );
         assert_eq!(run(&text, 1).verdict, Verdict::Pass, "{ticks} ticks");
     }
-}
-
-#[test]
-fn later_restart_does_not_relax_the_current_bound() {
-    let text = "limits.duration = '8s'\nfault = [\n\
-        { crash = { at = '1s', for = '6s', target = 'leader' } },\n\
-        { restart = { at = '7500ms', for = '1ms', target = 'all', setup = { election-ticks = 900 } } }]";
-    let report = run_with(NO_FAILOVER, text);
-    assert!(signature(&report).starts_with("liveness/no-"), "{:?}", report.verdict);
-    assert!(report.end_time < 5 * SECOND, "{}", report.end_time);
 }
 
 /// Runs a plan, and returns its report and the nodes that started after the time `after`.
@@ -225,40 +177,24 @@ fn destroyed_node_is_not_restarted() {
 }
 
 #[test]
-fn healing_does_not_rescue_a_cluster_that_needs_a_destroyed_node() {
-    // Only n1 can win an election.
-    let needs_n1 = InjectionPoint::Effects(|_, effects| {
-        effects.retain(|effect| match effect {
-            NodeEffect::Send { message, .. } => {
-                RaftNode::summary(message).kind != MessageKind::PreVoteResponse || message.to == 1
-            }
-            _ => true,
-        });
-    });
-    let settings = "limits.duration = '2s'\nnode.check-spec = false";
-    let with = |fault| run_with(needs_n1, &format!("{settings}\n[[fault]]\n{fault}"));
-    assert_eq!(with("crash = { at = '1s', for = '9s', node = 'n1' }").verdict, Verdict::Pass);
-    assert_eq!(signature(&with("destroy = { at = '1s', node = 'n1' }")), "liveness/no-leader");
-}
-
-#[test]
-fn losing_the_quorum_waives_progress() {
+fn losing_the_quorum_requires_no_progress() {
     let text = "limits.duration = '2s'\nfault = [\n\
         { destroy = { at = '1s', node = 'n1' } }, { destroy = { at = '1s', node = 'n2' } }]";
     let report = run(text, 1);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert!(waived(&report, ProgressWaiver::QuorumLost) > 0 && !is_exercised(&report, "liveness"));
+    assert_eq!(report.availability.notes, [LivenessNote::QuorumLost]);
+    assert!(!is_exercised(&report, "liveness"));
 }
 
 #[test]
-fn partial_heal_waives_progress_if_the_quorum_needs_a_damaged_node() {
+fn partial_heal_requires_no_progress_if_the_quorum_needs_a_damaged_node() {
     let text = "budget.data-loss = 1\n\
         limits = { duration = '2s', heal = 'quorum' }\nfault = [\n\
         { disk = { at = '500ms', for = '100ms', node = 'n2', what = 'unreadable' } },\n\
         { reconfigure = { at = '1s', for = '500ms', remove = ['n3'] } }]";
     let report = run(text, 1);
     assert_eq!(report.verdict, Verdict::Pass);
-    assert!(waived(&report, ProgressWaiver::QuorumLost) > 0);
+    assert_eq!(report.availability.notes, [LivenessNote::QuorumLost]);
 }
 
 #[test]
@@ -278,14 +214,6 @@ fn disruptive_node_is_also_isolated_if_restarts_disabled_pre_vote() {
         { restart = { at = '1500ms', for = '2s', node = 'n3', setup = { pre-vote = false, check-quorum = false, election-ticks = 2, heartbeat-ticks = 1 } } },\n\
         { reconfigure = { at = '2s', for = '1s', remove = ['n3'] } }]";
     assert_eq!(run(text, 1).verdict, Verdict::Pass);
-}
-
-#[test]
-fn stall_is_inconclusive_if_most_messages_are_held_longer_than_an_election() {
-    let text = "limits = { duration = '1ms', settle = '1s' }\n\
-        net = { reorder = 1.0, reorder-hold = '5s' }";
-    let verdict = run(text, 1).verdict;
-    assert!(matches!(&verdict, Verdict::Unknown(why) if why.contains("too slow")), "{verdict:?}");
 }
 
 #[test]

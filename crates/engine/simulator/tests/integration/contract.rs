@@ -26,6 +26,7 @@ const ALL: Capabilities = Capabilities {
     lease_reads: true,
     always_replies: true,
     tolerates_partial_partitions: true,
+    tolerates_degraded_nodes: true,
 };
 
 const FULL: Contract = Contract {

@@ -3,7 +3,7 @@
 
 use squall_bugs::{InjectionPoint, NodeEffect};
 use squall_scenario::Scenario;
-use squall_system::RaftEvent;
+use squall_system::{Output, RaftEvent, Refusal, Reply, Response};
 use squall_trace::Verdict;
 
 /// Suppresses all Raft events except role changes.
@@ -73,4 +73,44 @@ fn vacuous_run_is_inconclusive() {
     };
     assert!(reason.starts_with("the run tested nothing"), "{reason}");
     assert_eq!(report(text, None).verdict, Verdict::Pass);
+}
+
+#[test]
+fn refused_reads_exercise_nothing() {
+    let unreadable = InjectionPoint::Effects(|_, effects| {
+        effects.retain(|effect| !matches!(effect, NodeEffect::RaftEvent(_)));
+        for effect in effects {
+            if let NodeEffect::Reply { reply, .. } = effect
+                && matches!(reply, Reply::Ok { response: Response::Output(Output::Value(_)), .. })
+            {
+                *reply = Reply::Failed(Refusal::TooLarge);
+            }
+        }
+    });
+    let text =
+        "node.check-spec = false\nworkload.mix = { get = 1, put = 1 }\nlimits.duration = '1s'";
+    let report = report(text, Some(unreadable));
+    assert!(matches!(&report.verdict, Verdict::Unknown(why) if why.contains("tested nothing")));
+    assert!(idle(&report).contains(&"linearizable"), "{:?}", idle(&report));
+}
+
+#[test]
+fn state_checks_need_digests() {
+    let no_digests = InjectionPoint::Effects(|_, effects| {
+        for effect in effects {
+            if let NodeEffect::RaftEvent(
+                RaftEvent::Apply { digest, .. }
+                | RaftEvent::SnapshotTaken { digest, .. }
+                | RaftEvent::SnapshotInstalled { digest, .. },
+            ) = effect
+            {
+                *digest = None;
+            }
+        }
+    });
+    let text = "node.snapshot-every = 20\nlimits.duration = '1s'";
+    for check in ["snapshot-prefix", "convergence"] {
+        assert!(!idle(&report(text, None)).contains(&check), "{check}");
+        assert!(idle(&report(text, Some(no_digests))).contains(&check), "{check}");
+    }
 }

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use squall_bugs::{InjectionPoint, NodeEffect};
 use squall_node::RaftNode;
 use squall_scenario::Scenario;
+use squall_simulator::{LivenessNote, RunReport};
 use squall_system::{MessageKind, NodeSet, ReadPath, Refusal, Reply, Response, System};
-use squall_trace::{Event, EventKind, Verdict, Violation};
+use squall_trace::{Event, EventKind, Phase, Verdict};
 
 /// Drops outgoing messages of the given type.
 fn drop_messages(effects: &mut Vec<NodeEffect>, kind: MessageKind) {
@@ -97,17 +98,16 @@ fn run(
     scenario: &Scenario,
     seed: u64,
     observer: &mut dyn FnMut(&Event),
-) -> Verdict {
+) -> RunReport {
     let plan = squall_simulator::build_plan(scenario, seed);
     match bug {
         None => squall_bugs::run(&plan, observer),
         Some(bug) => squall_bugs::run_with_injection(bug, &plan, observer),
     }
-    .verdict
 }
 
 fn verdict(bug: Option<InjectionPoint>, scenario: &Scenario, seed: u64) -> Verdict {
-    run(bug, scenario, seed, &mut |_| {})
+    run(bug, scenario, seed, &mut |_| {}).verdict
 }
 
 /// Returns the signature and message of the verdict's only violation.
@@ -120,42 +120,180 @@ fn found(verdict: Verdict) -> (String, String) {
     }
 }
 
-#[test]
-fn detects_missing_election_in_fault_phase() {
-    let quiet = scenario("[limits]\nduration = \"8s\"");
-    let (signature, message) = found(verdict(NO_VOTES, &quiet, 1));
-    assert_eq!(signature, "liveness/no-progress");
-    assert!(message.contains("{n1 n2 n3 n4 n5} had been up"), "{message}");
-    assert!(message.contains("is a candidate in term"), "{message}");
-    assert_eq!(verdict(NOTHING, &quiet, 1), Verdict::Pass);
+/// Returns the notes of a run of the correct node, which must pass.
+fn notes(text: &str) -> String {
+    let report = run(NOTHING, &scenario(text), 1, &mut |_| {});
+    assert_eq!(report.verdict, Verdict::Pass, "{text}");
+    report.availability.notes.iter().map(LivenessNote::to_string).collect()
+}
+
+/// Returns the phases of a run, and asserts that its observer sees every event exactly once.
+fn phases(bug: Option<InjectionPoint>, scenario: &Scenario) -> Vec<(Phase, u64)> {
+    let (mut phases, mut hash, mut count) = (Vec::new(), squall_trace::RunHash::new(), 0);
+    let report = run(bug, scenario, 1, &mut |event| {
+        assert_eq!(event.seq, count);
+        count += 1;
+        hash.update(event);
+        if let EventKind::Phase { name } = event.kind {
+            phases.push((name, event.at / 1_000_000_000));
+        }
+    });
+    assert_eq!((report.events, report.hash), (count, hash.value()));
+    phases
 }
 
 #[test]
-fn stall_caused_by_the_baseline_conditions_is_inconclusive() {
-    let slow = "{ dist = 'fixed', value = '200ms' }";
+fn confirmed_stall_ends_with_its_probe() {
+    let quiet = scenario("");
+    let (signature, message) = found(verdict(NO_VOTES, &quiet, 1));
+    assert_eq!(signature, "liveness/no-leader");
+    assert!(message.ends_with("of ideal conditions for {n1 n2 n3 n4 n5}"), "{message}");
+    assert_eq!(phases(NO_VOTES, &quiet), [(Phase::Faults, 0), (Phase::Probe, 3)]);
+    assert_eq!(notes(""), "");
+}
+
+#[test]
+fn dismissed_probe_leaves_no_trace() {
+    let slow = "net.delay = '200ms'";
+    let unprobed = scenario(&format!("{slow}\nlimits.available-within = '9s'"));
+    assert_eq!(phases(NOTHING, &scenario(slow))[..2], [(Phase::Faults, 0), (Phase::Settle, 8)]);
+    let hash = |scenario: &Scenario| {
+        let mut hash = squall_trace::RunHash::new();
+        run(NOTHING, scenario, 1, &mut |event| {
+            if event.at < 8_000_000_000 {
+                hash.update(event);
+            }
+        });
+        hash.value()
+    };
+    assert_eq!(hash(&scenario(slow)), hash(&unprobed));
+}
+
+#[test]
+fn outage_caused_by_the_baseline_conditions_is_a_slow_recovery() {
     let regions = "[[net.link]]\ngroups = [['n1', 'n2'], ['n3', 'n4'], ['n5']]";
-    for (conditions, remedy) in [
+    let patient = "workload = { attempt-timeout = '30s', op-timeout = '30s' }\n\
+                   fault = [{ links = { at = '2s', for = '100ms', loss = 1 } }]";
+    let far = "cluster.nodes = 3\nfault = [{ destroy = { at = '2s', target = 'leader' } }]\n\
+               net.link = [{ groups = [['n1', 'n2'], ['n3']], delay = '150ms' }]";
+    for (conditions, cause) in [
         (
-            "workload = { op-timeout = '15ms', attempt-timeout = '15ms' }",
-            "`workload.attempt-timeout`",
+            "workload = { op-timeout = '5ms', attempt-timeout = '5ms', pace.closed.think = '50ms' }",
+            "the clients' timeouts",
         ),
-        ("workload = { sessions = false, attempt-timeout = '10ms' }", "`workload.attempt-timeout`"),
-        (&format!("net.delay = {slow}"), "`node.election-ticks`"),
-        (&format!("{regions}\ndelay = {slow}"), "`node.election-ticks`"),
-        ("disk.sync = { dist = 'fixed', value = '500ms' }", "`node.election-ticks`"),
-        ("disk.stall = 0.5", "`node.election-ticks`"),
-        ("net.bandwidth = 1000", "`node.election-ticks`"),
-        ("cluster.cpu-bandwidth = 1000", "`node.election-ticks`"),
-        ("net.corrupt = 0.9", "`loss` or `corrupt`"),
-        (&format!("{regions}\nloss = 1"), "`loss` or `corrupt`"),
-        ("net.message-bytes-max = 1000\nworkload.value-bytes = 2000", "`net.message-bytes-max`"),
+        (patient, "the clients' timeouts"),
+        (far, "`net.link.0` ({n1 n2}|{n3})"),
+        (&format!("{regions}\nloss = 1"), "`net.link.0` ({n1 n2}|{n3 n4}|{n5})"),
+        ("net.delay = '200ms'", "`[net]`"),
+        ("net.bandwidth = 1000", "`[net]`"),
+        ("net.corrupt = 0.9", "`[net]`"),
+        ("disk.sync = '500ms'", "`[disk]`"),
+        ("cluster.cpu-bandwidth = 1000", "`cluster.cpu-bandwidth`"),
     ] {
-        let verdict = verdict(NOTHING, &scenario(conditions), 1);
-        let is_explained = matches!(&verdict, Verdict::Unknown(reason) if reason.ends_with(remedy));
-        assert!(is_explained, "{conditions}: {verdict:?}");
+        let notes = notes(conditions);
+        assert!(notes.starts_with("slow recovery") && notes.ends_with(cause), "{cause}: {notes}");
     }
-    let required = scenario(&format!("limits.require-progress = true\nnet.delay = {slow}"));
-    assert_eq!(found(verdict(NOTHING, &required, 1)).0, "liveness/no-progress");
+}
+
+#[test]
+fn values_above_the_message_limit_are_inconclusive() {
+    let text = "net.message-bytes-max = 1000\nworkload.value-bytes = 2000";
+    let verdict = verdict(NOTHING, &scenario(text), 1);
+    assert!(matches!(&verdict, Verdict::Unknown(why) if why.contains("not fit")), "{verdict:?}");
+}
+
+#[test]
+fn clients_without_latency_or_pauses_let_time_advance() {
+    let text = "net.delay = '0s'\ndisk = { sync = '0s', write = '0s' }\nlimits.duration = '500ms'\n\
+                workload.pace = { closed = { think = '0s' } }";
+    assert_eq!(notes(text), "");
+}
+
+/// Lets only n1 win an election.
+const NEEDS_N1: Option<InjectionPoint> = Some(InjectionPoint::Effects(|_, effects| {
+    effects.retain(|effect| match effect {
+        NodeEffect::Send { message, .. } => {
+            RaftNode::summary(message).kind != MessageKind::PreVoteResponse || message.to == 1
+        }
+        _ => true,
+    });
+}));
+
+#[test]
+fn healing_does_not_rescue_a_cluster_that_needs_one_node() {
+    for fault in [
+        "crash = { at = '1500ms', for = '1s', node = 'n1' }",
+        "pause = { at = '1500ms', for = '1s', node = 'n1' }",
+        "partition = { at = '1500ms', for = '1s', shape = 'isolate-n1' }",
+        "clog = { at = '1500ms', for = '1s', shape = 'isolate-n1' }",
+        "disk = { at = '1500ms', for = '1s', node = 'n1', what = 'stall' }",
+    ] {
+        let with = |probe| {
+            scenario(&format!(
+                "limits = {{ duration = '2s', probe = {probe} }}\n[[fault]]\n{fault}"
+            ))
+        };
+        assert_eq!(verdict(NEEDS_N1, &with(0), 1), Verdict::Pass, "{fault}");
+        assert_eq!(found(verdict(NEEDS_N1, &with(1), 1)).0, "liveness/no-leader", "{fault}");
+        let report = run(NOTHING, &with(1), 1, &mut |_| {});
+        assert_eq!((report.verdict, report.counters.probed), (Verdict::Pass, 1), "{fault}");
+    }
+}
+
+/// Returns a scenario in which `fault` hits the leader for the rest of the fault phase.
+fn faulty_leader(settings: &str, fault: &str) -> Scenario {
+    scenario(&format!(
+        "cluster.nodes = 3\nlimits = {{ duration = '2s', probe = 1 }}\n{settings}\n[[fault]]\n{fault}"
+    ))
+}
+
+#[test]
+fn deaf_leader_that_never_steps_down_is_a_partial_partition() {
+    let deaf = "partition = { at = '1s', for = '1s', shape = 'deaf-leader' }";
+    let no_check_quorum = InjectionPoint::Options(|options| options.check_quorum = false);
+    let (signature, message) = found(verdict(Some(no_check_quorum), &faulty_leader("", deaf), 1));
+    assert_eq!(signature, "liveness/partial-partition", "{message}");
+    // With this setting, the contract makes no promise.
+    let report = run(NOTHING, &faulty_leader("node.check-quorum = false", deaf), 1, &mut |_| {});
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert!(matches!(report.availability.notes[..], [LivenessNote::Exempt(_)]));
+}
+
+#[test]
+fn leader_that_cannot_commit_over_slow_links_is_a_degraded_node() {
+    let slow = "links = { at = '1s', for = '1s', shape = 'deaf-leader', delay = '100s' }";
+    let no_check_quorum = InjectionPoint::Options(|options| options.check_quorum = false);
+    let (signature, message) = found(verdict(Some(no_check_quorum), &faulty_leader("", slow), 1));
+    assert_eq!(signature, "liveness/degraded-node");
+    assert!(message.contains(" has slow or lossy links: "), "{message}");
+    assert_eq!(verdict(NOTHING, &faulty_leader("", slow), 1), Verdict::Pass);
+}
+
+#[test]
+fn workload_that_is_stuck_without_faults_fails_although_probes_succeed() {
+    // Only the probe's keys work.
+    let text = "cluster = { nodes = 3, clients = 2 }\nlimits.duration = '32s'\n\
+                workload = { mix = { put = 1 }, sessions = false }";
+    struct OnlyProbes;
+    impl squall_bugs::EffectFilter for OnlyProbes {
+        fn handle(
+            &mut self,
+            node: &mut RaftNode,
+            now: u64,
+            input: squall_bugs::NodeInput,
+            effects: &squall_bugs::Effects,
+        ) {
+            use squall_system::{Input, Request};
+            match &input {
+                Input::Request { request: Request::Op { op, .. }, .. } if op.key()[0] == b'k' => {}
+                _ => node.handle(now, input, effects),
+            }
+        }
+    }
+    let bug = InjectionPoint::Filter(|| Box::new(OnlyProbes));
+    let (signature, message) = found(verdict(Some(bug), &scenario(text), 1));
+    assert_eq!(signature, "liveness/no-progress");
+    assert!(message.contains("no fault was in place for the last 30."), "{message}");
 }
 
 /// Returns a scenario in which n3 needs a snapshot at 3 s, just before the quorum starts to need n3.
@@ -164,7 +302,7 @@ fn quorum_needs_a_snapshot(duration: &str) -> Scenario {
         "cluster.nodes = 3
          budget.unavailable = 3
          limits.duration = '{duration}'
-         limits.settle = '30s'
+         limits.settle = '3s'
          node = {{ snapshot-every = 20, catch-up-entries = 0, snapshot-chunk-bytes = 256 }}
          workload = {{ keys = 60, value-bytes = 3000, mix = {{ get = 10, put = 90 }} }}
          [[fault]]
@@ -176,12 +314,9 @@ fn quorum_needs_a_snapshot(duration: &str) -> Scenario {
 
 #[test]
 fn slow_snapshot_transfer_is_not_a_stall() {
-    let mut scenario = quorum_needs_a_snapshot("10s");
-    assert_eq!(verdict(NOTHING, &scenario, 1), Verdict::Pass);
-    // The outage exceeds the ordinary bound.
-    scenario.limits.require_progress = true;
-    let (signature, message) = found(verdict(NOTHING, &scenario, 1));
-    assert!(signature.starts_with("liveness/"), "{message}");
+    // The transfer takes longer than `limits.settle`.
+    let report = run(NOTHING, &quorum_needs_a_snapshot("10s"), 1, &mut |_| {});
+    assert_eq!((report.verdict, report.counters.slow_recoveries), (Verdict::Pass, 1));
 }
 
 #[test]
@@ -191,9 +326,9 @@ fn detects_snapshot_transfer_that_never_ends() {
     let scenario = quorum_needs_a_snapshot("20s");
     let mut events = Vec::new();
     let verdict = run(Some(no_acks), &scenario, 1, &mut |event| events.push(event.clone()));
-    let (signature, message) = found(verdict);
+    let (signature, message) = found(verdict.verdict);
     assert!(signature.starts_with("liveness/no-"), "{signature}");
-    assert!(message.contains("{n1 n3} had been up and connected for 12.000s"), "{message}");
+    assert!(message.ends_with("ideal conditions for {n1 n3}"), "{message}");
 
     // The explanation can be verified, although no node installs a snapshot in this run.
     let explanation = squall_verifier::verify_violations(&events).unwrap().remove(0);
@@ -205,37 +340,30 @@ fn detects_snapshot_transfer_that_never_ends() {
 fn slow_minority_does_not_excuse_a_stall() {
     let far = "[[net.link]]\ngroups = [['n1', 'n2', 'n3'], ['n4', 'n5']]\n\
                delay = { dist = 'fixed', value = '200ms' }";
-    assert_eq!(found(verdict(NO_VOTES, &scenario(far), 1)).0, "liveness/no-progress");
-}
-
-#[test]
-fn detects_missing_commits_in_fault_phase() {
-    let quiet = scenario("[limits]\nduration = \"8s\"");
-    let (signature, message) = found(verdict(NO_ACKNOWLEDGEMENTS, &quiet, 1));
-    assert_eq!(signature, "liveness/no-progress");
-    assert!(message.contains("(commit index 0 of"), "{message}");
+    assert_eq!(found(verdict(NO_VOTES, &scenario(far), 1)).0, "liveness/no-leader");
 }
 
 #[test]
 fn each_kind_of_operation_must_make_progress() {
-    // Responses to the other class of operation must not mask the stall, with or without
-    // forwarding.
-    for forward in ["true", "false"] {
-        let quiet = scenario(&format!(
-            "[cluster]\nclients = 8\n[node]\nforward = {forward}\n[limits]\nduration = \"8s\""
-        ));
-        assert_eq!(verdict(NOTHING, &quiet, 1), Verdict::Pass);
-        let (signature, message) = found(verdict(NO_WRITES, &quiet, 1));
-        assert_eq!(signature, "liveness/no-write");
-        assert!(
-            message.starts_with("no write has completed since the start of the run"),
-            "{message}"
-        );
-        assert!(message.contains("{n1 n2 n3 n4 n5} had been up"), "{message}");
-        let (signature, message) = found(verdict(NO_READS, &quiet, 1));
-        assert_eq!(signature, "liveness/no-read");
-        assert!(message.contains("(last failure: operation c"), "{message}");
+    // The stall is found in the fault phase or, without probes, after it.
+    for limits in ["", "limits = { duration = '2s', available-within = '0s' }"] {
+        let quiet = scenario(&format!("cluster.clients = 8\n{limits}"));
+        for (bug, signature) in [(NO_WRITES, "liveness/no-write"), (NO_READS, "liveness/no-read")] {
+            let Verdict::Fail(found) = verdict(bug, &quiet, 1) else { panic!("{signature}") };
+            assert_eq!((&*found[0].signature(), found[0].ops.len()), (signature, 1));
+        }
     }
+    let readers = scenario("workload.mix = { get = 1 }\nlimits.duration = '2s'");
+    assert_eq!(verdict(NO_WRITES, &readers, 1), Verdict::Pass);
+    let unchecked = scenario("node.check-quorum = false");
+    assert_eq!(found(verdict(NO_ACKNOWLEDGEMENTS, &unchecked, 1)).0, "liveness/no-progress");
+}
+
+#[test]
+fn required_change_that_times_out_is_probed() {
+    let change = "cluster.spares = 1\nlimits.duration = '2s'\n\
+                  fault = [{ reconfigure = { at = '1s', for = '500ms', learner = ['n6'] } }]";
+    assert_eq!(found(verdict(NO_CHANGES, &scenario(change), 1)).0, "liveness/no-member-change");
 }
 
 #[test]
@@ -264,100 +392,22 @@ fn detects_stalled_admin_requests() {
 }
 
 #[test]
-fn final_reads_are_retried_for_the_settle_time() {
-    let impatient = scenario(
-        "limits = { duration = '500ms', settle = '2s' }\n\
-         workload = { op-timeout = '100ms', attempt-timeout = '100ms' }",
-    );
-    let (mut began, mut ended) = (0, 0);
-    let verdict = run(NO_READS, &impatient, 1, &mut |event| {
-        ended = event.at;
-        if matches!(event.kind, EventKind::Phase { name: squall_trace::Phase::FinalReads }) {
-            began = event.at;
-        }
-    });
-    assert_eq!(found(verdict).0, "liveness/no-read");
-    assert!((2_000..2_200).contains(&((ended - began) / 1_000_000)), "{began} to {ended}");
-}
-
-#[test]
-fn detects_failed_final_write() {
-    // Disable the liveness check during the fault phase.
-    let text = "[limits]\nduration = \"2s\"\navailable-within = \"0s\"";
-    let silent = scenario(text);
-    assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
-    let (signature, message) = found(verdict(NO_WRITES, &silent, 1));
-    assert_eq!(signature, "liveness/no-write");
-    assert!(
-        message
-            .starts_with("client c1 did not complete its final write (last attempt: operation c1."),
-        "{message}"
-    );
-    assert!(message.ends_with("after all faults were healed)"), "{message}");
-    // A read-only workload has no final writes.
-    let readers = scenario(&format!("[workload]\nmix = {{ get = 1 }}\n{text}"));
-    assert_eq!(verdict(NO_WRITES, &readers, 1), Verdict::Pass);
-}
-
-#[test]
-fn detects_failed_final_read() {
-    let silent = scenario("[limits]\nduration = \"2s\"\navailable-within = \"0s\"");
-    let (signature, message) = found(verdict(NO_READS, &silent, 1));
-    assert_eq!(signature, "liveness/no-read");
-    assert!(message.ends_with("failed, although the cluster was healed"), "{message}");
-}
-
-#[test]
 fn detects_unanswered_request() {
     let text = "[node]\nforward = false\n[limits]\nduration = \"2s\"\navailable-within = \"0s\"";
     let silent = scenario(text);
     assert_eq!(verdict(NOTHING, &silent, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_HINTS, &silent, 1));
     assert_eq!(signature, "liveness/no-answer");
-    assert!(
-        message.ends_with("is still running, but never responded to that attempt"),
-        "{message}"
-    );
+    assert!(message.contains("is still running, but has not responded"), "{message}");
 }
 
 #[test]
-fn violation_cites_start_of_stall() {
-    let quiet = scenario("[limits]\nduration = \"4s\"");
-    let mut times = Vec::new();
-    let verdict = run(STARVED_N3, &quiet, 1, &mut |event| times.push(event.at));
-    let Verdict::Fail(found) = verdict else { panic!("{verdict:?}") };
-    let [seq] = found[0].core[..] else { panic!("{:?}", found[0]) };
-    assert!(times[seq as usize] < 1_000_000_000, "{} ns", times[seq as usize]);
-    assert_eq!(found[0].nodes, [3]);
-}
-
-/// Asserts that the run has a liveness violation that cites exactly one event, and returns it.
-fn proven(bug: Option<InjectionPoint>, text: &str) -> Violation {
-    let Verdict::Fail(found) = verdict(bug, &scenario(text), 1) else { panic!("{text}") };
-    let found =
-        found.into_iter().find(|found| found.check == "liveness").expect("a liveness violation");
-    assert_eq!(found.core.len(), 1, "{found:?}");
-    found
-}
-
-#[test]
-fn violation_names_affected_nodes_and_operations() {
-    let soon = "[limits]\nduration = \"2s\"\navailable-within = \"0s\"";
-    assert_eq!(proven(NO_VOTES, soon).nodes, [1, 2, 3, 4, 5]);
-    assert_eq!(proven(NO_WRITES, soon).ops.len(), 1);
-    assert_eq!(proven(NO_READS, soon).ops.len(), 1);
-    let found = proven(NO_HINTS, &format!("[node]\nforward = false\n{soon}"));
-    assert_eq!((found.nodes.len(), found.ops.len()), (1, 1));
-}
-
-#[test]
-fn lagging_node_is_reported_with_stall_time() {
-    let quiet = scenario("[limits]\nduration = \"4s\"");
-    let (signature, message) = found(verdict(STARVED_N3, &quiet, 1));
-    assert_eq!(signature, "liveness/not-converged");
-    // The node stalls long before the fault phase ends.
-    assert!(message.starts_with("n3 has applied 20 of "), "{message}");
-    assert!(message.contains(", with no progress since 0."), "{message}");
+fn lagging_node_is_named() {
+    let Verdict::Fail(found) = verdict(STARVED_N3, &scenario("limits.duration = '4s'"), 1) else {
+        panic!("n3 should never catch up");
+    };
+    assert_eq!((&*found[0].signature(), &found[0].nodes[..]), ("liveness/not-converged", &[3][..]));
+    assert!(found[0].message.starts_with("n3 has applied 20 of "), "{}", found[0].message);
 }
 
 #[test]
@@ -374,15 +424,14 @@ fn no_progress_required_without_quorum() {
     let three = with("[[\"n1\", \"n2\", \"n3\"], [\"n4\"]]");
     assert_eq!(verdict(NOTHING, &three, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_VOTES, &three, 1));
-    assert_eq!(signature, "liveness/no-progress");
-    assert!(message.contains("{n1 n2 n3} had been up"), "{message}");
+    assert_eq!(signature, "liveness/no-leader");
+    assert!(message.ends_with("ideal conditions for {n1 n2 n3}"), "{message}");
 }
 
 #[test]
 fn zero_bound_disables_fault_phase_check() {
     let none = scenario("[limits]\nduration = \"8s\"\navailable-within = \"0s\"");
-    let (signature, _) = found(verdict(NO_VOTES, &none, 1));
-    assert_eq!(signature, "liveness/no-leader");
+    assert_eq!(phases(NO_VOTES, &none), [(Phase::Faults, 0), (Phase::Settle, 8)]);
 }
 
 #[test]
@@ -390,7 +439,7 @@ fn a_healed_quorum_must_elect() {
     let short = scenario("[limits]\nduration = \"1s\"\nheal = \"quorum\"");
     let (signature, message) = found(verdict(NO_VOTES, &short, 1));
     assert_eq!(signature, "liveness/no-leader");
-    assert!(message.contains("were healed"), "{message}");
+    assert_eq!(message.matches(" n").count(), 3, "three nodes are healed: {message}");
     assert_eq!(verdict(NOTHING, &short, 1), Verdict::Pass);
 }
 
@@ -415,6 +464,7 @@ fn unhealed_nodes_stay_down_or_isolated() {
                     EventKind::FaultStart { name, detail, .. } if name == "unhealed" => {
                         broken = Some(detail.nodes);
                     }
+                    EventKind::Phase { name: Phase::Settle } => broken = None,
                     EventKind::Start { node, .. } => {
                         up.insert(*node, true);
                         let stays = broken.is_some_and(|broken| broken.contains(*node));
@@ -498,7 +548,7 @@ fn no_progress_required_after_quorum_loss() {
     let healthy = scenario(&STRANDED.replace("what = \"wipe\"", "what = \"stall\""));
     assert_eq!(verdict(NOTHING, &healthy, 1), Verdict::Pass);
     let (signature, _) = found(verdict(NO_ACKNOWLEDGEMENTS, &healthy, 1));
-    assert_eq!(signature, "liveness/no-progress");
+    assert!(signature.starts_with("liveness/no-"), "{signature}");
 }
 
 #[test]

@@ -26,6 +26,7 @@ mod long;
 mod missed;
 mod node_model;
 mod partial_reports;
+mod random_scenarios;
 mod releases;
 mod reported;
 mod runs;

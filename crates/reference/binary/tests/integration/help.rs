@@ -84,7 +84,7 @@ fn list_schema_and_explain_cover_each_topic() {
         assert!(explained.contains(needs), "{explained}");
     }
     assert!(
-        tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a quorum that is required")
+        tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a quorum that survives")
     );
     for (kind, about) in AnomalyKind::CHECK.kinds {
         let signature = format!("linearizable/{kind}");

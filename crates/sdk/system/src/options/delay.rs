@@ -31,6 +31,13 @@ pub enum Delay {
 }
 
 impl Delay {
+    /// Returns the longest duration that the distribution can produce.
+    #[must_use]
+    pub fn longest(self) -> Nanos {
+        let (Delay::Fixed(max) | Delay::Uniform { max, .. } | Delay::LongTail { max, .. }) = self;
+        max
+    }
+
     /// Maps 64 uniformly random bits to a duration from this distribution.
     ///
     /// # Panics

@@ -523,7 +523,12 @@ impl<'t, 'a> Stall<'t, 'a> {
         }
         let (configuration, configured) =
             trace.configuration(node, end).filter(|(_, event)| event.seq < request.sent.seq)?;
-        let grants = trace.received(node, request.sent.seq..end).filter(|(grant, _)| {
+        // A vote no longer counts once the candidate has started another campaign.
+        let next = trace
+            .sent(node, request.sent.seq..end)
+            .find(|later| !is_pre_vote && is_vote_request(later) && later.fields.term > Some(term));
+        let campaign = request.sent.seq..next.map_or(end, |next| next.sent.seq);
+        let grants = trace.received(node, campaign).filter(|(grant, _)| {
             grant.accepts(if is_pre_vote { PreVoteResponse } else { VoteResponse })
                 && grant.fields.term == Some(term)
         });

@@ -86,7 +86,6 @@ fn run(plan: &SweepPlan, chunk: u64, scenario: &str, seed: u64) -> RunRecord {
         recoveries,
         longest_read_outage: Some(seed % 50),
         longest_write_outage: None,
-        progress_not_required: if seed < 3 { vec!["a reason"] } else { Vec::new() },
         finding,
     }
 }

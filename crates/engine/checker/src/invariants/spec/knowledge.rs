@@ -197,6 +197,9 @@ pub(super) struct Knowledge {
     /// Whether the node has acknowledged an entry that it didn't have. If so, a log that ends before
     /// `acknowledged` is no evidence of a truncation.
     pub(super) has_acknowledged_beyond_log: bool,
+    /// The time of the latest input that may have started a leadership transfer. The node may have
+    /// to wait for its disk before it can report the transfer.
+    pub(super) transfer_requested: Option<Nanos>,
     /// The highest term in which the node received `TimeoutNow`.
     pub(super) timeout_now_term: Option<u64>,
     /// The latest term for which the node is known to have campaigned because of `TimeoutNow`.

@@ -474,7 +474,10 @@ impl Specification {
                 knowledge.timer = Some(event.seq);
                 knowledge.election_timer.input(Moment::of(event), false);
             }
-            EventKind::Request { node, .. } => {
+            EventKind::Request { node, id } => {
+                if id.client == 0 {
+                    self.knowledge[*node].transfer_requested = Some(event.at);
+                }
                 let turn = Moment { seq: event.cause, at: event.at };
                 self.knowledge[*node].election_timer.input(turn, false);
             }
@@ -539,6 +542,10 @@ impl Specification {
     /// Records the effect of a fault on the settings and timers of its target nodes.
     fn start_fault(&mut self, now: Nanos, fault: FaultId, name: &str, detail: &FaultDetail) {
         for node in detail.nodes.iter() {
+            // A leader may hand over before it stops.
+            if detail.how == "stop" {
+                self.knowledge[node].transfer_requested = Some(now);
+            }
             match name {
                 PAUSE_KIND | TICK_STALL_KIND => self.knowledge[node].election_timer.suspend(fault),
                 DRIFT_KIND => {

@@ -152,8 +152,10 @@ impl Step<'_> {
                 self.reconfigure(Configuration { index, voters, outgoing, learners });
             }
             RaftEvent::Transfer { to } => {
-                let leadership = &mut self.knowledge.leadership;
-                leadership.transfer = Some((to, self.state.log.last_index(), self.now));
+                let at = self.knowledge.transfer_requested.take().unwrap_or(self.now.at);
+                let (leadership, began) =
+                    (&mut self.knowledge.leadership, Moment { at, ..self.now });
+                leadership.transfer = Some((to, self.state.log.last_index(), began));
                 leadership.transfer_targets.insert(to);
                 leadership.quorum_round = leadership.rounds;
             }

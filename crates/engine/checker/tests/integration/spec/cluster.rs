@@ -202,6 +202,10 @@ impl Cluster {
         self.claim_durable(node)
     }
 
+    pub(super) fn request_admin(&mut self, node: NodeId) -> &mut Self {
+        self.input(node, EventKind::Request { node, id: OpId { client: 0, number: 1 } })
+    }
+
     pub(super) fn request_read(&mut self, node: NodeId) -> &mut Self {
         self.input(node, EventKind::Request { node, id: OP })
     }

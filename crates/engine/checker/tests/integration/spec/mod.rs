@@ -860,6 +860,8 @@ fn leader_accepts_no_proposals_during_a_transfer() {
     let ended = RaftEvent::TransferEnded { to: 2, moved: false };
     led().hand_over(2).wait(100).report(1, proposed).breaks("proposal-during-transfer");
     led().hand_over(2).wait(150).report(1, proposed).conforms();
+    // The transfer began with its request, although the leader was slow to report it.
+    led().request_admin(1).wait(50).hand_over(2).wait(100).report(1, proposed).conforms();
     led().hand_over(2).report(1, ended).report(1, proposed).conforms();
     led().hand_over(2).configure(1, 1, &[1, 3], &[]).report(1, proposed).conforms();
 }

@@ -211,7 +211,7 @@ fn end() -> impl Strategy<Value = (Limits, SweepExpectation)> {
                 settle,
                 heal,
                 available_within,
-                require_progress: available_within % 2 == 1,
+                probe: (available_within % 1_000_001) as u32,
                 events_max,
                 steps_max,
                 check_max,

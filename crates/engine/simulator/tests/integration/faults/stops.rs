@@ -162,7 +162,7 @@ fn node_ignoring_stop_is_killed_after_timeout() {
 #[test]
 fn node_stopping_at_heal_restarts_immediately() {
     let events = events(
-        "[limits]\nduration = '2s'\nsettle = '10s'\n[[fault]]\npause = { at = '1s', for = '4s', \
+        "[limits]\nduration = '2s'\nprobe = 0\n[[fault]]\npause = { at = '1s', for = '4s', \
          node = 'n2' }\n[[fault]]\ncrash = { at = '1500ms', for = '50s', node = 'n2', \
          how = 'stop' }",
     );

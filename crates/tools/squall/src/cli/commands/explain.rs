@@ -105,9 +105,7 @@ fn exit_code(word: &str) -> Option<String> {
 /// empty string if the check applies to every run.
 fn prerequisites_line(check: &str) -> String {
     let needs = match check {
-        "liveness" => {
-            Some("a quorum that is required to make progress, and no excused outage".to_owned())
-        }
+        "liveness" => Some("a quorum that survives the faults".to_owned()),
         "recovery" => Some(
             "a scenario with `[expect] recovery` bounds, and a run that recovers from a fault"
                 .to_owned(),

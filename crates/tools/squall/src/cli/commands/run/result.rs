@@ -182,19 +182,11 @@ impl RunResult<'_> {
         format!("          {}\n", wrap_text(&message, TEXT_COLUMN, TEXT_COLUMN + 13))
     }
 
-    /// Formats the longest outages, and the reasons why the cluster was at times not required to
-    /// make progress.
+    /// Formats the longest outages, and the liveness check's notes.
     fn format_availability(&self) -> String {
         let availability = &self.report.availability;
         let outages = longest_outages(availability).map(|text| format!("longest outage: {text}"));
-        let waivers = availability.waivers.iter().map(|(waiver, duration)| {
-            let duration = squall_trace::text::format_time(*duration);
-            format!("progress not required for {duration}: {}", waiver.reason())
-        });
-        let hint = availability.has_excused_outage.then(|| {
-            "to make this outage a failure, set `limits.require-progress = true`".to_owned()
-        });
-        let lines = outages.into_iter().chain(waivers).chain(hint);
+        let lines = outages.into_iter().chain(availability.notes.iter().map(ToString::to_string));
         lines
             .map(|line| format!("          {}\n", wrap_text(&line, TEXT_COLUMN, TEXT_COLUMN + 2)))
             .collect()
@@ -442,13 +434,10 @@ fn longest_outages(availability: &Availability) -> Option<String> {
 
 fn availability_json(availability: &Availability) -> Value {
     let outage = |outage: Outage| json!({ "t": outage.start, "duration": outage.duration });
-    let waivers = availability.waivers.iter().map(|(waiver, duration)| {
-        json!({ "kind": waiver.name(), "why": waiver.reason(), "duration": duration })
-    });
     json!({
         "longest_read_outage": availability.longest_read_outage.map(outage),
         "longest_write_outage": availability.longest_write_outage.map(outage),
-        "progress_not_required": waivers.collect::<Vec<_>>(),
+        "notes": availability.notes.iter().map(ToString::to_string).collect::<Vec<_>>(),
     })
 }
 

@@ -259,7 +259,6 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
     run.recoveries = availability.recoveries.clone();
     run.longest_read_outage = availability.longest_read_outage.map(|outage| outage.duration);
     run.longest_write_outage = availability.longest_write_outage.map(|outage| outage.duration);
-    run.progress_not_required = availability.waivers.keys().map(|waiver| waiver.reason()).collect();
 }
 
 fn divergence(difference: TraceDifference) -> Divergence {

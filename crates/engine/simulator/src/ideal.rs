@@ -1,0 +1,79 @@
+//! The ideal conditions of a liveness probe.
+//!
+//! Raft is safe under any timing, but it makes progress only if a round trip to a quorum takes much
+//! less than the election timeout (Raft §5.6). A probe therefore removes loss, reordering and
+//! bandwidth limits, and caps each latency at a small fraction of the election timeout. The default
+//! network and disk are ideal for the default election timeout.
+
+use squall_environment::network::LinkConditions;
+use squall_environment::{KeyedRng, RngStream, StreamKey};
+use squall_scenario::{DiskOptions, FaultTarget, NetworkOptions, Scenario};
+use squall_system::options::{Delay, SECOND};
+use squall_system::{Nanos, NodeSet};
+
+use crate::links::resolve_links;
+
+/// The length of a suspicious outage, and the least that `limits.settle` can be, in election
+/// timeouts.
+pub(crate) const SUSPICIOUS_TIMEOUTS: u64 = 12;
+
+/// The default of `limits.settle`, in election timeouts.
+const PATIENCE_TIMEOUTS: u64 = 200;
+
+/// The least that the default of `limits.settle` can be. Some delays, such as the restart of a
+/// node that hit a disk error, don't scale with the election timeout.
+const MIN_PATIENCE: Nanos = 10 * SECOND;
+
+/// Returns the time without progress after which a cluster is stuck beyond reasonable doubt.
+pub(crate) fn default_patience(election_timeout: Nanos) -> Nanos {
+    election_timeout.saturating_mul(PATIENCE_TIMEOUTS).max(MIN_PATIENCE)
+}
+
+/// Returns the ideal counterpart of the scenario's network.
+pub(crate) fn network(scenario: &Scenario, election_timeout: Nanos) -> NetworkOptions {
+    let net = scenario.net;
+    NetworkOptions {
+        delay: capped(net.delay, election_timeout / 15),
+        in_order: net.in_order,
+        ..NetworkOptions::default()
+    }
+}
+
+/// Returns the ideal counterpart of the scenario's disks.
+pub(crate) fn disk(scenario: &Scenario, election_timeout: Nanos) -> DiskOptions {
+    let DiskOptions { write, sync, sector_bytes, survive, tear, .. } = scenario.disk;
+    let [write, sync] = [write, sync].map(|delay| capped(delay, election_timeout / 75));
+    DiskOptions::fault_free(write, sync, sector_bytes, survive, tear)
+}
+
+fn capped(delay: Delay, max: Nanos) -> Delay {
+    if delay.longest() <= max { delay } else { Delay::Uniform { min: max / 10, max } }
+}
+
+/// Returns the settings of `scenario` that are not ideal, each as a phrase that names its key.
+pub(crate) fn shortfalls(scenario: &Scenario, election_timeout: Nanos) -> Vec<String> {
+    let Scenario { net, workload, cluster, .. } = scenario;
+    let ideal = network(scenario, election_timeout);
+    let timeout = workload.attempt_timeout.min(workload.op_timeout);
+    let reasonable = 10 * ideal.delay.longest()..election_timeout * SUSPICIOUS_TIMEOUTS;
+    let settings = [
+        ("`[net]`", *net != ideal),
+        ("`[disk]`", scenario.disk != disk(scenario, election_timeout)),
+        ("`cluster.cpu-bandwidth`", cluster.cpu_bandwidth.is_some()),
+        ("the clients' timeouts", !reasonable.contains(&timeout)),
+    ];
+    let settings = settings.into_iter().filter(|(_, differs)| *differs);
+    let links = scenario.links.iter().enumerate();
+    let links = links.filter(|(_, link)| link.quality != LinkConditions::default());
+    let links = links.map(|(index, link)| {
+        // The entries name their nodes, so the random stream doesn't affect the result.
+        let mut unused = KeyedRng::new(0).stream(StreamKey::Target(0));
+        let named = |target, _: &mut RngStream| match target {
+            FaultTarget::Node(id) => Some(id),
+            _ => None,
+        };
+        let all = NodeSet::first_n(cluster.total_nodes());
+        format!("`net.link.{index}` ({})", resolve_links(&link.shape, all, named, &mut unused).1)
+    });
+    links.chain(settings.map(|(key, _)| key.to_owned())).collect()
+}

@@ -1,0 +1,401 @@
+//! The phases that follow the fault phase.
+//!
+//! Each phase waits for a goal, and all of them wait in the same way. After a suspiciously long time
+//! without progress, the conditions become [ideal](crate::ideal). If the cluster then goes without
+//! progress for `limits.settle`, the run fails with the unmet goal. Progress means that a required
+//! client operation succeeds, or that a node catches up.
+
+use squall_checker::liveness::{Liveness, LivenessNote, Outage};
+use squall_history::OpId;
+use squall_scenario::CrashMode;
+use squall_system::{Nanos, NodeId, NodeSet, Op};
+use squall_trace::Violation;
+use squall_trace::text::format_time;
+
+use super::Simulator;
+use crate::client::Client;
+use crate::cluster::{NodeLifecycle, SimNode};
+use crate::links::client_endpoint;
+use crate::phase::Phase;
+use crate::workload::{final_reads, final_write_read};
+use crate::world::ScheduledEvent;
+
+/// The interval between checks of whether the current phase is complete.
+const PHASE_CHECK_INTERVAL: Nanos = 20_000_000;
+
+/// How long nodes stay down after the cluster-wide power failure in the final durability check.
+const BLACKOUT: Nanos = 100_000_000;
+
+/// The assumed size of a message in addition to the value that it carries, in bytes.
+const OVERHEAD_BYTES: u64 = 64;
+
+/// How long a snapshot transfer may take, as a multiple of `limits.settle`. A trace doesn't show
+/// whether a transfer is advancing or starting over.
+const SNAPSHOT_PATIENCE: u64 = 4;
+
+/// The state of the wait for a phase's goal.
+///
+/// Catching up counts as progress only up to the limits that are fixed when the wait starts, so a
+/// cluster that keeps appending entries or resending a snapshot can't postpone its failure forever.
+#[derive(Default)]
+pub(super) struct Wait {
+    /// The highest log index of any node.
+    index_max: u64,
+    /// The highest sum of the healed nodes' indexes so far, each capped at `index_max`.
+    index_sum: u64,
+    /// The total size of snapshot messages that would bring every node up to date twice.
+    snapshot_bytes_max: u64,
+    /// The total size of snapshot messages at the latest check.
+    snapshot_bytes: u64,
+    /// The time after which snapshot messages no longer count as progress.
+    snapshots_until: Nanos,
+    /// The outage that made the conditions ideal.
+    outage: Option<Outage>,
+}
+
+fn stall(kind: Liveness, message: String, nodes: impl IntoIterator<Item = NodeId>) -> Violation {
+    Violation { nodes: nodes.into_iter().collect(), ..Violation::new(kind, message) }
+}
+
+impl Simulator<'_> {
+    /// Advances to the next phase if the current one is complete, and schedules the next check.
+    pub(super) fn check_phase(&mut self) {
+        self.world.check_recovery_time();
+        self.cluster.report_query_failures(&mut self.world);
+        if self.world.phases.is_fault_phase() {
+            self.end_fault_phase();
+        } else if !self.heal_nodes_needed_for_quorum() {
+            match self.unmet_goal() {
+                None => self.advance(),
+                Some(failure) => self.wait_for_goal(failure),
+            }
+        }
+        self.world.schedule(self.world.now() + PHASE_CHECK_INTERVAL, ScheduledEvent::PhaseCheck);
+    }
+
+    /// Heals more nodes if a membership change has left the healed ones without a quorum. Returns
+    /// `true` if there are any.
+    fn heal_nodes_needed_for_quorum(&mut self) -> bool {
+        let healed = self.world.phases.healed;
+        if healed == NodeSet::first_n(self.cluster.len()) {
+            return false;
+        }
+        let missing = self.completed_to_quorum(healed).difference(healed);
+        if !missing.is_empty() {
+            self.heal_nodes(missing);
+        }
+        !missing.is_empty()
+    }
+
+    /// Returns the violation to report if the cluster stays in its current state, or `None` if the
+    /// phase has reached its goal.
+    fn unmet_goal(&mut self) -> Option<Violation> {
+        let operations = self.clients.iter().find_map(Client::unfinished_operation);
+        match self.world.phases.phase() {
+            Phase::Probe => {
+                let healed = self.world.phases.healed;
+                let leader = self.cluster.leader_of(healed);
+                let leader = leader.or_else(|| self.cluster.leader_of(self.interfering_nodes()));
+                // The leader may be deposed by the last operation or request that the probe needs.
+                if self.probe.is_requesting {
+                    let unfinished = operations.or_else(|| self.injector().unfinished_request())?;
+                    return self.unstable_leader(leader).or(Some(unfinished));
+                }
+                self.unstable_leader(leader).or(operations)
+            }
+            Phase::Settle => self.unsettled().or(operations),
+            Phase::FinalWrites => {
+                operations.or_else(|| self.unsettled()).or_else(|| self.unanswered_request())
+            }
+            _ => operations,
+        }
+    }
+
+    fn advance(&mut self) {
+        if let Some(outage) = self.wait.outage.take() {
+            self.note_slow_recovery(outage);
+        }
+        let workload = &self.world.scenario().workload;
+        match self.world.phases.phase() {
+            Phase::Probe if !self.probe.is_requesting => {
+                self.probe.is_requesting = true;
+                self.injector().resume_requests();
+                if let Some(client) = self.clients.first_mut() {
+                    client.require(&mut self.world, true, [final_write_read(workload, 1)].into());
+                }
+            }
+            Phase::Probe => {
+                if let Some(diagnosis) = self.probe.diagnosis.take() {
+                    return self.world.fail_liveness(diagnosis);
+                }
+                let is_faulty = !self.members().difference(self.world.phases.healed).is_empty();
+                self.world.counters_mut().probed = u64::from(is_faulty);
+                return self.end_probe();
+            }
+            Phase::Settle => {
+                self.world.phases.recovery = Some(self.world.now() - self.world.phases.healed_at);
+                self.world.enter(Phase::FinalReads);
+                self.read_keys(&self.final_reads());
+            }
+            Phase::FinalReads => {
+                self.world.enter(Phase::FinalWrites);
+                for client in &mut self.clients {
+                    client.require(&mut self.world, true, Vec::new());
+                }
+            }
+            Phase::FinalWrites => self.begin_durability_check(),
+            _ => self.read_disks(),
+        }
+        self.restart_wait();
+    }
+
+    /// Ends a probe that found no stall.
+    fn end_probe(&mut self) {
+        if self.probe.trial == Some(self.world.checker().violations().len()) {
+            self.hindsight.dismissed += 1;
+            self.world.phases.enter(Phase::Finished);
+        } else {
+            self.heal();
+        }
+    }
+
+    /// Restarts the wait for the phase's goal, from the time at which the disk operations and
+    /// messages that earlier faults delayed are out of the way.
+    pub(super) fn restart_wait(&mut self) {
+        self.world.phases.progress_at = self.world.now();
+        if self.world.phases.ideal_timeout.is_none() {
+            return;
+        }
+        let (healed, network) = (self.world.phases.healed, self.world.network());
+        let clients = (0..=self.clients.len() as u64).map(client_endpoint);
+        let busy_until = healed.iter().flat_map(|id| {
+            let links = healed.iter().chain(clients.clone());
+            let links =
+                links.map(move |to| network.busy_until(id, to).max(network.busy_until(to, id)));
+            links.chain([self.cluster[id].busy_until])
+        });
+        self.world.phases.progress_at = busy_until.fold(self.world.now(), Nanos::max);
+        let statuses = self.cluster.iter().filter_map(SimNode::status);
+        let indexes = statuses.filter_map(|status| status.last_index.max(status.applied));
+        let state_bytes = self.cluster.iter().map(|node| node.disk().used_bytes()).max();
+        self.wait = Wait {
+            index_max: indexes.max().unwrap_or(0),
+            snapshot_bytes_max: self.world.snapshot_bytes
+                + 2 * healed.len() as u64 * state_bytes.unwrap_or(0),
+            index_sum: 0,
+            snapshot_bytes: self.world.snapshot_bytes,
+            snapshots_until: (self.world.now())
+                .saturating_add(self.patience().saturating_mul(SNAPSHOT_PATIENCE)),
+            outage: self.wait.outage,
+        };
+    }
+
+    /// Returns `true` if a healed node has caught up further since the last call.
+    fn is_catching_up(&mut self) -> bool {
+        let healed = self.world.phases.healed.iter();
+        let statuses: Vec<_> = healed.filter_map(|id| self.cluster[id].status()).collect();
+        let wait = &mut self.wait;
+        let indexes = statuses.iter().flat_map(|status| [status.last_index, status.applied]);
+        let sum = indexes.flatten().map(|index| index.min(wait.index_max)).sum();
+        let has_advanced = sum > wait.index_sum;
+        wait.index_sum = wait.index_sum.max(sum);
+        let sent = self.world.snapshot_bytes.min(wait.snapshot_bytes_max);
+        let is_receiving = sent > std::mem::replace(&mut wait.snapshot_bytes, sent)
+            && self.world.now() < wait.snapshots_until
+            && statuses.iter().any(|status| status.applied.is_none_or(|own| own < wait.index_max));
+        has_advanced || is_receiving
+    }
+
+    /// Keeps waiting for a goal, improves the conditions, or fails the run with `failure`.
+    fn wait_for_goal(&mut self, failure: Violation) {
+        let (now, is_ideal) = (self.world.now(), self.world.phases.ideal_timeout.is_some());
+        if is_ideal && self.is_catching_up() {
+            self.world.phases.progress_at = self.world.phases.progress_at.max(now);
+        }
+        let waited = now.saturating_sub(self.world.phases.progress_at);
+        if waited < self.suspicious_outage().min(self.patience()) {
+            return;
+        }
+        if !self.has_intact_quorum() {
+            self.skip_goal();
+        } else if !is_ideal {
+            // The meter sees no outage if the baseline conditions leave no quorum connected.
+            let (start, first_event) = (now - waited, self.world.phases.start_event);
+            let unmeasured = Outage { start, duration: waited, first_event };
+            let unmeasured = (self.world.phases.phase() == Phase::Settle).then_some(unmeasured);
+            self.wait.outage = self.world.availability_mut().current_outage(now).or(unmeasured);
+            self.make_ideal();
+            self.record_probe();
+            self.restart_wait();
+        } else if waited >= self.patience() {
+            self.give_up(failure, waited);
+        }
+    }
+
+    fn give_up(&mut self, mut failure: Violation, waited: Nanos) {
+        let (scenario, healed) = (self.world.scenario(), self.world.phases.healed);
+        let entry_bytes = u64::from(scenario.workload.value_bytes) + OVERHEAD_BYTES;
+        if scenario.net.message_bytes_max.is_some_and(|max| max < entry_bytes) {
+            let reason = "the cluster stalled, but a value of `workload.value-bytes` does not fit in \
+                          `net.message-bytes-max`";
+            self.world.cut_off(Some(reason.to_owned()));
+            return;
+        }
+        let healthy: NodeSet = self.cluster.ids(SimNode::is_up).intersection(healed);
+        let (problem, waited) = (&failure.message, format_time(waited));
+        failure.message = format!("{problem}, after {waited} of ideal conditions for {healthy}");
+        failure.core = vec![self.world.phases.start_event];
+        if !self.isolate_suspects(&failure) {
+            self.world.fail_liveness(failure);
+        }
+    }
+
+    /// Moves on without the phase's goal, because too many nodes are lost to form a quorum.
+    fn skip_goal(&mut self) {
+        match self.world.phases.phase() {
+            Phase::Probe => {
+                for client in &mut self.clients {
+                    client.dismiss(&mut self.world);
+                }
+                self.end_probe();
+            }
+            Phase::DurabilityCheck => {
+                self.world.mark_durability_unverified();
+                self.read_disks();
+            }
+            _ => {
+                self.world.availability_mut().note(LivenessNote::QuorumLost);
+                self.begin_durability_check();
+                self.restart_wait();
+            }
+        }
+    }
+
+    /// Returns a violation unless there is a `leader` that has left any joint configuration. A
+    /// system that doesn't report roles shows its progress only by responding.
+    fn unstable_leader(&self, leader: Option<NodeId>) -> Option<Violation> {
+        let Some(leader) = leader else {
+            let (message, healed) =
+                ("the cluster has no leader".to_owned(), self.world.phases.healed);
+            return self
+                .cluster
+                .reports_roles()
+                .then(|| stall(Liveness::NoLeader, message, healed.iter()));
+        };
+        (!self.cluster.status(leader).outgoing.is_empty()).then(|| {
+            let message = format!("leader n{leader} is still in a joint configuration");
+            stall(Liveness::NoMemberChange, message, [leader])
+        })
+    }
+
+    /// Returns a violation unless a leader has committed its whole log, and the healed members have
+    /// applied it.
+    fn unsettled(&self) -> Option<Violation> {
+        let healed = self.world.phases.healed;
+        let leader = self.cluster.leader_of(healed);
+        let Some(leader) = leader else { return self.unstable_leader(None) };
+        let status = self.cluster.status(leader);
+        if let Some((commit, last)) = status.commit.zip(status.last_index)
+            && commit < last
+        {
+            let message = format!("leader n{leader} has committed {commit} of {last} entries");
+            return Some(stall(Liveness::NoCommit, message, [leader]));
+        }
+        let lagging = |id: NodeId| {
+            let (node, own) = (&self.cluster[id], self.cluster.status(id));
+            let follows = status.leader.is_none_or(|known| known == 0)
+                || own.leader.is_none_or(|known| known == leader);
+            let message = match own.applied.zip(status.applied) {
+                // A node that lost durable data is right to stay down.
+                _ if !node.is_up() && (node.may_have_lost_data || node.is_destroyed) => {
+                    return None;
+                }
+                _ if !node.is_up() => format!("n{id} is down"),
+                Some((applied, total)) if applied != total => {
+                    format!("n{id} has applied {applied} of {total} entries")
+                }
+                _ if !follows => format!("n{id} does not recognize n{leader} as its leader"),
+                _ => return None,
+            };
+            Some(stall(Liveness::NotConverged, message, [id]))
+        };
+        let members = status.voters.union(status.learners).intersection(healed);
+        self.unstable_leader(Some(leader)).or_else(|| members.iter().find_map(lagging))
+    }
+
+    /// Returns a violation for the oldest request that a healed node has not answered, if the system
+    /// guarantees a response to every request.
+    fn unanswered_request(&self) -> Option<Violation> {
+        if !self.world.effective_plan.contract.capabilities.always_replies {
+            return None;
+        }
+        let healed = self.cluster.iter().filter(|node| self.world.phases.healed.contains(node.id));
+        let pending =
+            healed.flat_map(|node| node.unanswered.iter().map(|request| (node.id, *request)));
+        let (node, request) = pending.min_by_key(|(_, request)| request.accepted_at)?;
+        let (id, at) = (OpId::from_request_id(request.id), format_time(request.accepted_at));
+        let message = format!(
+            "n{node} accepted an attempt of op {id} at {at} and is still running, but has not \
+             responded to that attempt"
+        );
+        Some(Violation { ops: vec![id], ..stall(Liveness::NoAnswer, message, [node]) })
+    }
+
+    fn final_reads(&self) -> Vec<Op> {
+        final_reads(&self.world.scenario().workload, self.clients.iter().map(Client::generator))
+    }
+
+    /// Distributes `reads` round-robin among the clients.
+    fn read_keys(&mut self, reads: &[Op]) {
+        let count = self.clients.len();
+        for (index, client) in self.clients.iter_mut().enumerate() {
+            let share = reads.iter().skip(index).step_by(count).cloned().collect();
+            client.require(&mut self.world, false, share);
+        }
+    }
+
+    /// Starts the final durability check, or ends the run if the check is not applicable.
+    fn begin_durability_check(&mut self) {
+        self.world.enter(Phase::DurabilityCheck);
+        if !self.world.effective_plan.allows_restarts() {
+            return self.world.phases.enter(Phase::Finished);
+        }
+        let healed = self.world.phases.healed;
+        let can_serve = self.cluster.ids(|node| {
+            node.is_intact() || node.lifecycle == NodeLifecycle::Up && healed.contains(node.id)
+        });
+        if self.cluster.exposes_logs() && self.world.checker().can_verify_durability_from_logs() {
+            self.read_disks();
+        } else if self.world.checker().membership().is_quorum(can_serve) {
+            self.read_back();
+        } else {
+            self.world.mark_durability_unverified();
+            self.read_disks();
+        }
+    }
+
+    /// Ends the run. If the system exposes its log, first cuts the power and records the state that
+    /// each node recovers.
+    fn read_disks(&mut self) {
+        if self.world.checker().can_check_disks() && self.cluster.exposes_logs() {
+            self.cluster.read_disks(&mut self.world);
+        }
+        self.world.phases.enter(Phase::Finished);
+    }
+
+    /// Cuts the power of all healed nodes. After they restart, the clients read every key again,
+    /// including the keys used for the final writes.
+    fn read_back(&mut self) {
+        for id in self.world.phases.healed.iter() {
+            if self.cluster[id].is_up() {
+                self.cluster[id].crash(&mut self.world, CrashMode::Power, 0, BLACKOUT);
+            }
+        }
+        let scenario = self.world.scenario();
+        let mut reads = self.final_reads();
+        reads.extend(
+            (1..=scenario.cluster.clients).map(|id| final_write_read(&scenario.workload, id)),
+        );
+        self.read_keys(&reads);
+    }
+}

@@ -1,0 +1,426 @@
+//! The liveness probe, an experiment that tells a stuck cluster from a slow one.
+//!
+//! Slow links, impatient clients and an unlucky series of faults can all cause a long outage in a
+//! correct system, so no deadline for the workload is both safe and strict. A probe removes these
+//! explanations instead. It extends TigerBeetle's liveness mode (`src/vopr.zig`):
+//!
+//! 1. It picks a quorum of healthy, connected nodes, healing as few nodes as necessary, and gives
+//!    them [ideal conditions](crate::ideal). The faults of all other nodes become permanent.
+//! 2. It stops the workload. The quorum must elect a leader and leave any joint configuration
+//!    without the help of new requests.
+//! 3. One client tries every node until a write and a read have succeeded.
+//!
+//! A probe runs at the end of the fault phase, so that healing can't rescue a stuck cluster. It also
+//! runs as soon as an outage is suspiciously long. Because that ends the fault phase early, such a
+//! probe is a *trial* that the observer doesn't see. The simulation then starts over, and either
+//! repeats the probe or, if the cluster recovered, carries on with the fault phase.
+//!
+//! If the probe runs out of patience while degraded or partially connected nodes are running, it
+//! isolates them and waits again. A recovery then proves that they were the cause.
+
+use squall_checker::Membership;
+use squall_checker::liveness::{Liveness, LivenessNote, Outage, largest_connected_set};
+use squall_environment::StreamKey;
+use squall_environment::partition::{self, DirectedLink};
+use squall_scenario::HealScope;
+use squall_system::options::OptionValue;
+use squall_system::{Nanos, NodeId, NodeSet, NodeStatus};
+use squall_trace::text::format_time;
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, Violation};
+
+use super::{LIVENESS_CHECK_INTERVAL, Simulator};
+use crate::cluster::{NodeLifecycle, SimNode};
+use crate::ideal::{self, SUSPICIOUS_TIMEOUTS};
+use crate::links::shuffled;
+use crate::phase::Phase;
+use crate::world::ScheduledEvent;
+
+/// The fault ID of the partitions that isolate nodes after the fault phase. It cannot collide with
+/// planned faults, which are numbered from 1.
+const UNHEALED: FaultId = 0;
+
+/// The state of the probes of one simulation.
+#[derive(Default)]
+pub(super) struct Probe {
+    /// The number of suspicions so far. Each one doubles the length of a suspicious outage, which
+    /// bounds the number of trials.
+    suspicions: u32,
+    /// If a trial is in progress, the number of violations that preceded it.
+    pub(super) trial: Option<usize>,
+    /// Whether the probe's client has started.
+    pub(super) is_requesting: bool,
+    /// The links that were blocked when the probe began, each with the responsible fault.
+    cuts: Vec<(FaultId, DirectedLink)>,
+    /// The nodes that are cut off from all others.
+    isolated: NodeSet,
+    /// The former members that were isolated because they may disrupt elections.
+    evicted: NodeSet,
+    /// The violation to report if the cluster recovers now that its cause has been isolated.
+    pub(super) diagnosis: Option<Violation>,
+    /// The time at which the last of the faults that have started ends.
+    pub(super) faults_until: Nanos,
+}
+
+impl Simulator<'_> {
+    /// Returns the election timeout of each node.
+    fn election_timeouts(&self) -> impl Iterator<Item = Nanos> {
+        self.cluster.iter().map(|node| self.world.effective_plan.election_timeout_with(&node.setup))
+    }
+
+    fn longest_election_timeout(&self) -> Nanos {
+        self.election_timeouts().max().unwrap_or(0)
+    }
+
+    /// Returns the length of an outage that calls for ideal conditions.
+    pub(super) fn suspicious_outage(&self) -> Nanos {
+        let least = self.longest_election_timeout().saturating_mul(SUSPICIOUS_TIMEOUTS);
+        self.world.scenario().limits.available_within.max(least)
+    }
+
+    /// Returns how long the cluster may go without progress under ideal conditions.
+    pub(super) fn patience(&self) -> Nanos {
+        let timeout = self.longest_election_timeout();
+        match self.world.scenario().limits.settle {
+            0 => ideal::default_patience(timeout),
+            settle => settle.max(timeout.saturating_mul(SUSPICIOUS_TIMEOUTS)),
+        }
+    }
+
+    /// Returns the scenario's settings that a probe would replace with ideal ones.
+    pub(super) fn shortfalls(&self) -> Vec<String> {
+        ideal::shortfalls(self.world.scenario(), self.election_timeouts().min().unwrap_or(0))
+    }
+
+    /// Starts a probe if the current outage is suspiciously long, or if a required membership change
+    /// or leadership transfer is about to time out.
+    pub(super) fn check_outage(&mut self) {
+        let now = self.world.now();
+        let suspicious =
+            self.suspicious_outage().saturating_mul(1 << self.probe.suspicions.min(63));
+        let outage = self.world.availability_mut().current_outage(now);
+        let outage = outage.filter(|outage| outage.duration >= suspicious);
+        let is_expiring = self.injector().take_expiring_request(now + LIVENESS_CHECK_INTERVAL);
+        if (outage.is_some() || is_expiring) && self.has_intact_quorum() {
+            self.test_suspicion(outage);
+        } else if let Some(failure) = self.unprovoked_outage() {
+            self.world.fail_liveness(failure);
+        }
+    }
+
+    fn test_suspicion(&mut self, outage: Option<Outage>) {
+        self.probe.suspicions += 1;
+        if self.probe.suspicions <= self.hindsight.dismissed {
+            if let Some(outage) = outage {
+                self.note_slow_recovery(outage);
+            }
+            return;
+        }
+        if !self.hindsight.is_confirmed {
+            self.probe.trial = Some(self.world.checker().violations().len());
+            self.world.abandon();
+        }
+        self.injector().suspend_requests();
+        self.begin_probe(self.pick_probed_nodes());
+        self.world.schedule(self.world.now(), ScheduledEvent::PhaseCheck);
+    }
+
+    /// Reports an outage that ended under ideal conditions. Only the first one is described.
+    pub(super) fn note_slow_recovery(&mut self, outage: Outage) {
+        if std::mem::replace(&mut self.world.counters_mut().slow_recoveries, 1) == 0 {
+            let relaxed = self.shortfalls();
+            self.world.availability_mut().note(LivenessNote::SlowRecovery { outage, relaxed });
+        }
+    }
+
+    /// Returns a violation if the workload itself has been stuck for very long, although the
+    /// conditions are ideal and no fault is in place. A probe misses such a stall if stopping the
+    /// workload ends it.
+    fn unprovoked_outage(&mut self) -> Option<Violation> {
+        let outage = self.world.availability_mut().current_recovery()?;
+        let duration =
+            outage.duration.min(self.world.now().saturating_sub(self.probe.faults_until));
+        let all = NodeSet::first_n(self.cluster.len());
+        let is_stuck = duration >= ideal::default_patience(self.longest_election_timeout())
+            && self.healthy_nodes() == all
+            && self.shortfalls().is_empty();
+        is_stuck.then(|| {
+            let (start, duration) = (format_time(outage.start), format_time(duration));
+            let message = format!(
+                "no operation has succeeded since {start}, although no fault was in place for the \
+                 last {duration}"
+            );
+            Violation::new(Liveness::NoProgress, message).with_events(&[(0, outage.first_event)])
+        })
+    }
+
+    /// Ends the fault phase with a probe if this seed has one and a member would stay faulty, and
+    /// otherwise by healing the cluster.
+    pub(super) fn end_fault_phase(&mut self) {
+        let scenario = self.world.scenario();
+        self.world.record_untriggered_steps();
+        self.clients.iter_mut().for_each(|client| client.record_late_steps(&mut self.world));
+        // An assertion presupposes that the faults end as written.
+        let may_probe = scenario.limits.available_within > 0
+            && scenario.assertions.is_empty()
+            && !self.clients.is_empty()
+            && self.world.rng.stream(StreamKey::Probe).with_probability(scenario.limits.probe);
+        let probed = (may_probe && self.has_intact_quorum()).then(|| self.pick_probed_nodes());
+        match probed.filter(|probed| !self.members().difference(*probed).is_empty()) {
+            Some(probed) => self.begin_probe(probed),
+            None => self.heal(),
+        }
+    }
+
+    /// Returns a large set of nodes that are free of faults and have healthy links to each other.
+    fn healthy_nodes(&self) -> NodeSet {
+        let (now, network) = (self.world.now(), self.world.network());
+        let works = |from, to| !network.is_blocked(now, from, to) && !network.is_degraded(from, to);
+        let is_open = |a, b| a == b || works(a, b) && works(b, a);
+        let nodes = self.cluster.ids(|node| {
+            !matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Halted)
+                && node.paused_by == 0
+                && node.degradation(now).is_none()
+        });
+        largest_connected_set(nodes, self.world.checker().membership(), is_open)
+    }
+
+    fn pick_probed_nodes(&self) -> NodeSet {
+        self.completed_to_quorum(self.healthy_nodes())
+    }
+
+    /// Adds random nodes to `nodes` until it contains an intact quorum of the committed
+    /// configuration, and of the possibly different configuration of each of its nodes.
+    pub(super) fn completed_to_quorum(&self, mut nodes: NodeSet) -> NodeSet {
+        let intact = self.cluster.ids(SimNode::is_intact);
+        let own = nodes.iter().map(|id| {
+            let NodeStatus { voters, outgoing, .. } = self.cluster.status(id);
+            Membership { voters, outgoing, ..Membership::default() }
+        });
+        for membership in [self.world.checker().membership()].into_iter().chain(own) {
+            let is_enough = |nodes: NodeSet| membership.is_quorum(nodes.intersection(intact));
+            if is_enough(nodes) {
+                continue;
+            }
+            let mut stream = self.world.rng.stream(StreamKey::Target(0));
+            for id in shuffled(membership.possible_voters(), &mut stream) {
+                if intact.contains(id) && !is_enough(nodes) {
+                    nodes.insert(id);
+                }
+            }
+        }
+        nodes
+    }
+
+    /// Returns `true` if the nodes that can run with all their data form a quorum. Otherwise, the
+    /// cluster is not required to make progress.
+    pub(super) fn has_intact_quorum(&self) -> bool {
+        self.world.checker().membership().is_quorum(self.cluster.ids(SimNode::is_intact))
+    }
+
+    pub(super) fn members(&self) -> NodeSet {
+        let membership = self.world.checker().membership();
+        membership.possible_voters().union(membership.learners)
+    }
+
+    /// Heals the `probed` nodes, and makes the faults of all others permanent.
+    fn begin_probe(&mut self, probed: NodeSet) {
+        let (now, nodes, network) = (self.world.now(), self.cluster.len(), self.world.network());
+        let links = (1..=nodes).flat_map(|from| (1..=nodes).map(move |to| (from, to)));
+        let blocked = links.filter(|&(from, to)| from != to && network.is_blocked(now, from, to));
+        let fault = |(from, to)| network.partitioning_fault(from, to).unwrap_or(UNHEALED);
+        self.probe.cuts = blocked.map(|link| (fault(link), link)).collect();
+        self.world.enter(Phase::Probe);
+        self.injector().freeze_faults();
+        self.make_ideal();
+        self.heal_nodes(probed);
+    }
+
+    /// Ends all faults. With `heal = "quorum"`, all nodes but a random quorum are isolated instead.
+    pub(super) fn heal(&mut self) {
+        self.world.enter(Phase::Settle);
+        self.world.phases.healed_at = self.world.now();
+        self.world.network_mut().heal_all();
+        self.injector().freeze_faults();
+        let (now, all) = (self.world.now(), NodeSet::first_n(self.cluster.len()));
+        self.cluster.iter_mut().for_each(|node| node.clear_faults(now));
+        let healed = match self.world.scenario().limits.heal {
+            HealScope::All => all,
+            HealScope::Quorum => self.completed_to_quorum(NodeSet::EMPTY),
+        };
+        (self.probe.cuts, self.probe.isolated) = (Vec::new(), all.difference(healed));
+        self.world.phases.healed = NodeSet::EMPTY;
+        self.heal_nodes(healed);
+    }
+
+    /// Ends the faults of `nodes`, restarts those that are down, and connects them to the nodes that
+    /// were healed earlier.
+    pub(super) fn heal_nodes(&mut self, nodes: NodeSet) {
+        let now = self.world.now();
+        self.world.phases.healed = self.world.phases.healed.union(nodes);
+        self.probe.isolated = self.probe.isolated.difference(nodes);
+        self.apply_partitions();
+        for id in nodes.iter() {
+            self.cluster[id].clear_faults(now);
+            if self.cluster[id].lifecycle == NodeLifecycle::Down {
+                self.cluster.start(&mut self.world, id, Event::NO_CAUSE);
+            }
+        }
+        let exempt = self.exempt_nodes();
+        if !exempt.is_empty() {
+            self.world.availability_mut().note(LivenessNote::Exempt(exempt));
+            self.isolate(exempt);
+        }
+        // Let paused nodes process their mailboxes.
+        self.cluster.iter_mut().for_each(|node| node.run_until_blocked(&mut self.world));
+        self.cluster.release_held(&mut self.world);
+        self.restart_wait();
+    }
+
+    fn isolate(&mut self, nodes: NodeSet) {
+        self.world.phases.healed = self.world.phases.healed.difference(nodes);
+        self.probe.isolated = self.probe.isolated.union(nodes);
+        self.apply_partitions();
+    }
+
+    /// Cuts the links of the isolated nodes, and those that the probe found blocked, except among
+    /// the healed nodes.
+    fn apply_partitions(&mut self) {
+        let (healed, isolated) = (self.world.phases.healed, self.probe.isolated);
+        if !isolated.is_empty() {
+            let detail = Box::new(FaultDetail::for_nodes("", isolated));
+            let kind = EventKind::FaultStart { fault: UNHEALED, name: "unhealed".into(), detail };
+            self.world.record(Event::NO_CAUSE, kind);
+        }
+        let is_probing = self.world.phases.phase() == Phase::Probe;
+        let network = self.world.network_mut();
+        network.unblock_all();
+        if is_probing {
+            network.spare(healed);
+        }
+        for &(fault, (from, to)) in &self.probe.cuts {
+            if !healed.contains(from) || !healed.contains(to) {
+                network.partition(fault, [(from, to)]);
+            }
+        }
+        let all = NodeSet::first_n(self.cluster.len());
+        network.partition(UNHEALED, isolated.iter().flat_map(|id| partition::isolate(id, all)));
+        self.update_health();
+        self.record_probe();
+    }
+
+    /// Records which nodes must make progress under ideal conditions, if there are any.
+    pub(super) fn record_probe(&mut self) {
+        let (healthy, patience) = (self.world.phases.healed, self.patience());
+        if self.world.phases.ideal_timeout.is_some() {
+            self.world.phases.start_event =
+                self.world.record(Event::NO_CAUSE, EventKind::Probe { healthy, patience });
+        }
+    }
+
+    /// Replaces the scenario's baseline conditions with ideal ones for the rest of the run.
+    pub(super) fn make_ideal(&mut self) {
+        let (scenario, shortest) = (self.world.scenario(), self.election_timeouts().min());
+        let shortest = shortest.unwrap_or(0);
+        self.world.phases.ideal_timeout = Some(self.longest_election_timeout());
+        self.world.network_mut().set_baseline(ideal::network(scenario, shortest));
+        for node in self.cluster.iter_mut() {
+            node.disk_mut().set_baseline(ideal::disk(scenario, shortest));
+        }
+        self.clients.iter_mut().for_each(|client| client.wind_down(&mut self.world));
+    }
+
+    /// Returns the unhealed nodes that are running and can exchange some messages with the healed
+    /// ones.
+    pub(super) fn interfering_nodes(&self) -> NodeSet {
+        let healed = self.world.phases.healed;
+        self.cluster.ids(|node| {
+            node.is_up()
+                && node.paused_by == 0
+                && !healed.contains(node.id)
+                && self.blocked_links(node.id) < 2 * healed.len()
+        })
+    }
+
+    /// Returns the directed links between a node and the healed nodes.
+    fn links_to_healed(&self, id: NodeId) -> impl Iterator<Item = DirectedLink> + use<> {
+        self.world.phases.healed.iter().flat_map(move |peer| [(id, peer), (peer, id)])
+    }
+
+    fn blocked_links(&self, id: NodeId) -> usize {
+        let (now, network) = (self.world.now(), self.world.network());
+        self.links_to_healed(id).filter(|&(from, to)| network.is_blocked(now, from, to)).count()
+    }
+
+    fn has_degraded_links(&self, id: NodeId) -> bool {
+        self.links_to_healed(id).any(|(from, to)| self.world.network().is_degraded(from, to))
+    }
+
+    /// Describes the fault that degrades a node, if there is one.
+    fn degradation(&self, id: NodeId) -> Option<String> {
+        let links = || self.has_degraded_links(id).then(|| "has slow or lossy links".to_owned());
+        self.cluster[id].degradation(self.world.now()).or_else(links)
+    }
+
+    /// Returns `true` if the system promises that no node can disrupt a leader with elections. Only
+    /// pre-vote and check-quorum prevent that (thesis §4.2.3, §9.6).
+    fn tolerates_disruption(&self) -> bool {
+        let is_unprotected = |node: &SimNode| {
+            let is_off = |feature| node.setup.get(feature) == Some(OptionValue::Flag(false));
+            node.is_up() && (is_off("pre-vote") || is_off("check-quorum"))
+        };
+        self.world.effective_plan.contract.capabilities.tolerates_partial_partitions
+            && !self.cluster.iter().any(is_unprotected)
+    }
+
+    /// Returns the interfering nodes whose faults the system doesn't promise to tolerate.
+    fn exempt_nodes(&self) -> NodeSet {
+        let capabilities = self.world.effective_plan.contract.capabilities;
+        let is_exempt = |&id: &NodeId| {
+            let may_campaign = self.blocked_links(id) > 0
+                || self.has_degraded_links(id)
+                || self.cluster[id].clock.fault != 0;
+            may_campaign && !self.tolerates_disruption()
+                || self.degradation(id).is_some() && !capabilities.tolerates_degraded_nodes
+        };
+        self.interfering_nodes().iter().filter(is_exempt).collect()
+    }
+
+    /// Isolates the next group of nodes that may be the cause of `failure`, and waits again. Returns
+    /// `false` if there is no such group.
+    pub(super) fn isolate_suspects(&mut self, failure: &Violation) -> bool {
+        let interfering = self.interfering_nodes();
+        let degraded = interfering.iter().filter_map(|id| Some((id, self.degradation(id)?)));
+        let partial = interfering.iter().filter(|id| self.blocked_links(*id) > 0);
+        let partial = partial.map(|id| (id, "is partially connected".to_owned()));
+        let groups: [(_, Vec<_>); 2] = [
+            (Liveness::DegradedNode, degraded.collect()),
+            (Liveness::PartialPartition, partial.collect()),
+        ];
+        // An operator would stop a node that never learned of its removal.
+        let removed = self.world.phases.healed.difference(self.members().union(self.probe.evicted));
+        let mut suspects: NodeSet = removed
+            .iter()
+            .filter(|&id| {
+                self.cluster.status(id).voters.contains(id) && !self.tolerates_disruption()
+            })
+            .collect();
+        if !suspects.is_empty() {
+            self.probe.evicted = self.probe.evicted.union(suspects);
+            self.probe.diagnosis = None;
+        } else if let Some((kind, nodes)) = groups.iter().find(|(_, nodes)| !nodes.is_empty()) {
+            suspects = nodes.iter().map(|(id, _)| *id).collect();
+            let causes: Vec<_> = nodes.iter().map(|(id, why)| format!("n{id} {why}")).collect();
+            let (causes, stall) = (causes.join("; "), &failure.message);
+            let message = format!("{causes}: {stall}; isolating {suspects} ended the stall");
+            let (at, core) = (self.world.now(), failure.core.clone());
+            let nodes = suspects.iter().collect();
+            self.probe.diagnosis =
+                Some(Violation { at, core, nodes, ..Violation::new(*kind, message) });
+        } else {
+            return false;
+        }
+        self.isolate(suspects);
+        self.restart_wait();
+        true
+    }
+}
