@@ -1,3 +1,5 @@
+//go:build go1.26
+
 package squall
 
 // An Event is a change in a node's Raft state. Events are optional, and each kind enables more of Squall's

@@ -1,4 +1,4 @@
-//go:build !squall
+//go:build go1.26 && !squall
 
 package squall
 

@@ -1,3 +1,5 @@
+//go:build go1.26
+
 // Package squall runs a Go program as a node in Squall, a deterministic simulator for Raft.
 //
 // A program describes itself with a [System] and calls [Main]. Squall starts one process per node

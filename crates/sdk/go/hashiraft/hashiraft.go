@@ -1,3 +1,5 @@
+//go:build go1.26
+
 // Package hashiraft runs an application of github.com/hashicorp/raft in Squall.
 //
 // The library runs unmodified, with its own goroutines and timers. This package supplies its log store,
@@ -144,7 +146,6 @@ func newConfig(node *squall.Node) *raft.Config {
 	config.MaxAppendEntries = node.Int("max-append-entries")
 	// A leader that is demoted or removed keeps running, so that it can be promoted or added again.
 	config.ShutdownOnRemove = false
-	config.NoLegacyTelemetry = true
 	config.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: os.Stderr, DisableTime: true})
 	return config
 }
@@ -245,7 +246,7 @@ func (s *server[F]) read(request *squall.Request) error {
 
 // confirmLeadership implements ReadIndex (Raft thesis §6.4) with VerifyLeader.
 func (s *server[F]) confirmLeadership() error {
-	term := s.raft.CurrentTerm()
+	term := s.logs.term()
 	if s.barrierTerm != term {
 		// A new leader doesn't know the commit index until it has committed an entry.
 		if err := s.wait(s.raft.Barrier(s.enqueueTimeout())); err != nil {
@@ -258,7 +259,7 @@ func (s *server[F]) confirmLeadership() error {
 	if err := s.wait(s.raft.VerifyLeader()); err != nil {
 		return err
 	}
-	if !s.await(func() bool { return s.applied >= readIndex }) || s.raft.CurrentTerm() != term {
+	if !s.await(func() bool { return s.applied >= readIndex }) || s.logs.term() != term {
 		return raft.ErrNotLeader
 	}
 	return nil

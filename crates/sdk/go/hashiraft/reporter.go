@@ -1,3 +1,5 @@
+//go:build go1.26
+
 package hashiraft
 
 import (
@@ -61,7 +63,7 @@ func (r *reporter) attach(library *raft.Raft) {
 
 // poll reports changes of the role, term, leader and commit index.
 func (r *reporter) poll() {
-	role := squall.RoleChanged{Role: squall.Follower, Term: r.raft.CurrentTerm(), Leader: r.leader()}
+	role := squall.RoleChanged{Role: squall.Follower, Term: r.logs.term(), Leader: r.leader()}
 	switch state := r.raft.State(); {
 	case state == raft.Leader:
 		// The library clears the leader just before it steps down, which is not a new election.

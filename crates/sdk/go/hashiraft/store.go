@@ -1,3 +1,5 @@
+//go:build go1.26
+
 package hashiraft
 
 import (
@@ -271,6 +273,8 @@ func (s *logStore) loadVote() {
 	s.vote.Candidate = nodeID(s.values[candidateKey])
 }
 
+// term returns the stored term. It is also the library's current term, which the library sets as soon as
+// the write returns.
 func (s *logStore) term() uint64 {
 	term, _ := s.GetUint64([]byte(termKey))
 	return term

@@ -1,3 +1,5 @@
+//go:build go1.26
+
 // Package overlay builds Go programs with a deterministic runtime.
 //
 // It copies a few files of the installed standard library, patches the copies, and passes them to

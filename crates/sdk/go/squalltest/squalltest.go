@@ -1,3 +1,5 @@
+//go:build go1.26
+
 // Package squalltest runs simulations from "go test".
 //
 //	func TestChaos(t *testing.T) {

@@ -1,3 +1,5 @@
+//go:build go1.26
+
 // Package wal stores checksummed records in a file on a node's simulated disk.
 //
 // A record is atomic: after a crash, it is either recovered completely or not at all. Each record is synced

@@ -1,3 +1,5 @@
+//go:build go1.26
+
 // Command squall-go builds a program with the deterministic runtime that package squall requires.
 //
 // Usage:

@@ -1,3 +1,5 @@
+//go:build go1.26
+
 // Command kv tests a key-value store that is built on hashicorp/raft.
 //
 // The application's state machine is in fsm.go. This file connects it to Squall.

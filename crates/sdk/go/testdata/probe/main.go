@@ -1,3 +1,5 @@
+//go:build go1.26
+
 // Command probe reports everything that varies between runs of an ordinary Go program, as the reason for
 // halting.
 package main
