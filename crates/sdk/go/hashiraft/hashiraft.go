@@ -64,7 +64,7 @@ func (app App[F]) System() squall.System {
 		Fixed:  map[string]any{"check_quorum": true},
 		Options: []squall.Option{
 			squall.BoolOption("verify-leader", false, "Whether read-index reads use VerifyLeader instead of Barrier."),
-			squall.BoolOption("pipeline", true, "Whether the transport pipelines AppendEntries requests."),
+			squall.IntOption("max-rpcs-in-flight", raft.DefaultMaxRPCsInFlight, 1, 130, "Maximum number of pipelined AppendEntries requests, as in NetworkTransport. 1 disables pipelining."),
 			squall.BoolOption("heartbeat-fast-path", true, "Whether heartbeats bypass the main loop, as they do with NetworkTransport."),
 			squall.BoolOption("monotonic-log", false, "Whether the log store is a MonotonicLogStore, like raft-wal and unlike raft-boltdb."),
 			squall.IntOption("max-append-entries", 64, 1, 1024, "Maximum number of entries in one AppendEntries request."),

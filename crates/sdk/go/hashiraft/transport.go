@@ -13,9 +13,6 @@ import (
 	"squall"
 )
 
-// maxInFlight is the number of requests that a pipeline sends before it waits for a response.
-const maxInFlight = 128
-
 // snapshotBytesPerTimeout extends the timeout of large snapshots, like NetworkTransport's TimeoutScale.
 const snapshotBytesPerTimeout = 256 << 10
 
@@ -27,11 +24,13 @@ var errTimeout = errors.New("i/o timeout")
 // as with TCP, but different connections can overtake each other. A lost message stalls its connection
 // until the caller times out.
 type transport struct {
-	reporter           *reporter
-	consumer           chan raft.RPC
-	heartbeat          func(raft.RPC)
-	timeout            time.Duration
-	pipeline, fastPath bool
+	reporter  *reporter
+	consumer  chan raft.RPC
+	heartbeat func(raft.RPC)
+	timeout   time.Duration
+	fastPath  bool
+	// maxInFlight has the meaning of NetworkTransportConfig.MaxRPCsInFlight.
+	maxInFlight int
 
 	lastConnection uint64
 	// pending holds the calls that are waiting for a response.
@@ -86,7 +85,7 @@ func newTransport(r *reporter) *transport {
 		reporter:       r,
 		consumer:       make(chan raft.RPC),
 		timeout:        2 * r.node.ElectionTimeout(),
-		pipeline:       r.node.Bool("pipeline"),
+		maxInFlight:    r.node.Int("max-rpcs-in-flight"),
 		fastPath:       r.node.Bool("heartbeat-fast-path"),
 		lastConnection: r.node.Incarnation << 32,
 		pending:        map[callID]*call{},
@@ -308,13 +307,15 @@ func summarizeResponse(kind squall.MessageKind, name string, term uint64, succes
 }
 
 func (t *transport) AppendEntriesPipeline(to raft.ServerID, _ raft.ServerAddress) (raft.AppendPipeline, error) {
-	if !t.pipeline {
+	if t.maxInFlight < 2 {
 		return nil, raft.ErrPipelineReplicationNotSupported
 	}
 	t.lastConnection++
+	// One request is with the sender and one with the collector, so the channels hold the rest.
+	buffer := t.maxInFlight - 2
 	p := &pipeline{
 		transport: t, to: to, next: callID{Connection: t.lastConnection},
-		inFlight: make(chan *appendFuture, maxInFlight), done: make(chan raft.AppendFuture, maxInFlight), closed: make(chan struct{}),
+		inFlight: make(chan *appendFuture, buffer), done: make(chan raft.AppendFuture, buffer), closed: make(chan struct{}),
 	}
 	go p.collect()
 	return p, nil
@@ -346,9 +347,8 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, out *raft.Appe
 	select {
 	case p.inFlight <- future:
 		return future, nil
-	case <-time.After(p.transport.timeout):
-		// A TCP write would time out in the same way once the peer stops reading.
-		return nil, errTimeout
+	case <-p.closed:
+		return nil, raft.ErrPipelineShutdown
 	}
 }
 
