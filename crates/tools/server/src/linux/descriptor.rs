@@ -57,6 +57,8 @@ pub(super) enum Protocol {
     Udp,
     Unix,
     Pipe,
+    /// A route socket, which reports that the machine has no interfaces, addresses or routes.
+    Netlink,
 }
 
 #[derive(Clone, Copy)]

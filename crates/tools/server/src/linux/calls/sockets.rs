@@ -57,9 +57,13 @@ impl Kernel {
             (AF_INET, SOCK_DGRAM, 0 | IPPROTO_UDP) => Protocol::Udp,
             (AF_INET, ..) => return errno(EPROTONOSUPPORT),
             (AF_UNIX, ..) => Protocol::Unix,
+            (AF_NETLINK, _, NETLINK_ROUTE) => Protocol::Netlink,
             _ => return errno(EAFNOSUPPORT),
         };
-        let socket = Socket { protocol, state: SocketState::New, read_timeout: None };
+        let mut socket = Socket { protocol, state: SocketState::New, read_timeout: None };
+        if protocol == Protocol::Netlink {
+            self.bind_if_new(&mut socket)?;
+        }
         self.open_placeholder(call, Object::Socket(socket), kind)
     }
 
@@ -72,11 +76,22 @@ impl Kernel {
         }
     }
 
-    /// Writes a `sockaddr_in` and its length, unless `address` is null.
-    fn write_address(&self, address: u64, len: u64, value: SocketAddrV4) -> CallResult<()> {
+    /// Writes a socket's address and its length, unless `address` is null. Only IP sockets have
+    /// names.
+    fn write_address(
+        &self,
+        socket: &Socket,
+        (address, len): (u64, u64),
+        name: SocketAddrV4,
+    ) -> CallResult<()> {
         if address != 0 {
-            let bytes =
-                [&[2, 0], &value.port().to_be_bytes()[..], &value.ip().octets(), &[0; 8]].concat();
+            let bytes = match socket.protocol {
+                Protocol::Unix | Protocol::Pipe => vec![AF_UNIX as u8, 0],
+                Protocol::Netlink => [&[AF_NETLINK as u8][..], &[0; 11]].concat(),
+                Protocol::Tcp | Protocol::Udp => {
+                    [&[2, 0], &name.port().to_be_bytes()[..], &name.ip().octets(), &[0; 8]].concat()
+                }
+            };
             self.scatter(&Buffers::single(address, self.process.read_u32(len)?.into()), &bytes)?;
             self.process.write_u32(len, bytes.len() as u32)?;
         }
@@ -84,8 +99,8 @@ impl Kernel {
     }
 
     fn bind(&mut self, call: Call, socket: &mut Socket, _: i32) -> CallResult {
-        if socket.protocol == Protocol::Unix {
-            // The name is ignored. Such a socket can listen, but nothing can connect to it.
+        if matches!(socket.protocol, Protocol::Unix | Protocol::Netlink) {
+            // The name is ignored. A Unix socket can listen, but nothing can connect to it.
             return Ok(0);
         }
         self.bind_to(socket, self.read_address(call.args[1])?).and(Ok(0))
@@ -100,10 +115,10 @@ impl Kernel {
             local.set_port(self.net.ephemeral_port());
         }
         socket.state = match socket.protocol {
-            Protocol::Udp if self.net.datagrams.bind(local) => {
+            Protocol::Udp | Protocol::Netlink if self.net.datagrams.bind(local) => {
                 SocketState::Datagrams { local, peer: None }
             }
-            Protocol::Udp => return errno(EADDRINUSE),
+            Protocol::Udp | Protocol::Netlink => return errno(EADDRINUSE),
             _ => SocketState::Bound(local),
         };
         Ok(())
@@ -169,7 +184,7 @@ impl Kernel {
         else {
             return self.block(call, flags, socket.read_timeout);
         };
-        self.write_address(address, len, self.net.connection(end).remote)?;
+        self.write_address(socket, (address, len), self.net.connection(end).remote)?;
         let accepted = Object::Socket(Socket { state: SocketState::Connected(end), ..*socket });
         self.open_placeholder(
             call,
@@ -206,12 +221,7 @@ impl Kernel {
         };
         let name = if call.number == SYS_getsockname { Some(local) } else { peer };
         let (name, [_, address, len, ..]) = (name.ok_or(Break::Errno(ENOTCONN))?, call.args);
-        if socket.protocol == Protocol::Unix {
-            self.process.write(address, &(AF_UNIX as u16).to_le_bytes())?;
-            self.process.write_u32(len, 2)?;
-        } else {
-            self.write_address(address, len, name)?;
-        }
+        self.write_address(socket, (address, len), name)?;
         Ok(0)
     }
 
@@ -273,6 +283,11 @@ impl Kernel {
                 Err(EAGAIN) => return self.block(call, flags, None),
                 result => result.map_err(Break::Errno)?,
             },
+            SocketState::Datagrams { local, .. } if socket.protocol == Protocol::Netlink => {
+                // The response is only the end of a list, with the request's sequence number.
+                let done = [20, NLMSG_DONE as u32, integer(bytes, 8, 4) as u32, 0, 0];
+                self.net.send_datagram(0, local, done.map(u32::to_le_bytes).as_flattened());
+            }
             SocketState::Datagrams { .. } if bytes.len() > MAX_DATAGRAM_BYTES => {
                 return errno(EMSGSIZE);
             }
@@ -297,7 +312,7 @@ impl Kernel {
         let (len, sender) =
             self.receive(call, (*socket, flags), &Buffers::single(buffer, len), options)?;
         match sender {
-            Some(sender) => self.write_address(from, from_len, sender)?,
+            Some(sender) => self.write_address(socket, (from, from_len), sender)?,
             None if from != 0 => self.process.write_u32(from_len, 0)?,
             None => {}
         }
@@ -310,7 +325,9 @@ impl Kernel {
         let buffers = self.buffers(integer(&fields, 16, 8), integer(&fields, 24, 8))?;
         let (len, sender) = self.receive(call, (*socket, flags), &buffers, options)?;
         match sender {
-            Some(sender) => self.write_address(integer(&fields, 0, 8), header + 8, sender)?,
+            Some(sender) => {
+                self.write_address(socket, (integer(&fields, 0, 8), header + 8), sender)?
+            }
             None => self.process.write_u32(header + 8, 0)?,
         }
         // There are no control messages and no flags.
