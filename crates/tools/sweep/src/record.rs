@@ -81,7 +81,6 @@ pub struct ChunkFooter {
     /// Totals for each coverage point that was reached.
     pub coverage: BTreeMap<String, CoverageTotals>,
     /// The number of runs that exercised each check.
-    #[serde(default)]
     pub checks: BTreeMap<String, u64>,
     /// For each coverage point and fault kind, the number of seeds that reached the point while
     /// such a fault was active.
@@ -105,10 +104,8 @@ pub struct ChunkFooter {
     /// see [`crate::enabled_knobs`].
     pub knobs: BTreeMap<String, u64>,
     /// A histogram of recovery times, in the form of [`squall_trace::Histogram::buckets`].
-    #[serde(default)]
     pub recoveries: BTreeMap<u32, u64>,
     /// The run with the longest recovery, or `None` if there were no recoveries.
-    #[serde(default)]
     pub slowest: Option<SlowestRun>,
     /// The longest client-visible outages, and the reasons why the liveness check was sometimes
     /// suspended.

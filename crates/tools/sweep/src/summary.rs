@@ -86,7 +86,6 @@ pub struct SweepSummary {
     pub fail: u64,
     /// The number of runs with a known failure, meaning one that the scenario expects or the
     /// `--baseline` file lists.
-    #[serde(default)]
     pub expected: u64,
     /// The number of inconclusive runs.
     pub unknown: u64,
@@ -253,7 +252,6 @@ pub struct ScenarioSummary {
     /// The number of runs that failed unexpectedly.
     pub fail: u64,
     /// The number of runs that failed with an expected signature.
-    #[serde(default)]
     pub expected: u64,
     /// An error message, set if one of the scenario's expected failures didn't occur.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -271,7 +269,6 @@ pub struct ScenarioSummary {
     /// Totals for each coverage point that was reached.
     pub coverage: BTreeMap<String, CoverageTotals>,
     /// The number of runs that exercised each check.
-    #[serde(default)]
     pub checks: BTreeMap<String, u64>,
     /// The checks that the scenario doesn't need to exercise, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -289,7 +286,6 @@ pub struct ScenarioSummary {
     pub matrix: BTreeMap<String, BTreeMap<String, u64>>,
     /// The coverage after all seeds, after half of them, a quarter and so on, in ascending order.
     /// Once it stops growing, more seeds mostly repeat combinations that were already tested.
-    #[serde(default)]
     pub coverage_growth: Vec<CoverageStep>,
     /// For each random choice, such as enabling a kind of fault, the number of seeds that made it
     /// and how many of them failed.
@@ -301,10 +297,8 @@ pub struct ScenarioSummary {
     pub slowest: Option<SlowestRun>,
     /// The longest client-visible outages, and the reasons why the liveness check was sometimes
     /// suspended.
-    #[serde(default)]
     pub availability: AvailabilityStats,
     /// Whether the scenario sets any `[expect] recovery` bounds.
-    #[serde(default)]
     pub bounded: bool,
     /// A message for each recovery time limit that was exceeded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

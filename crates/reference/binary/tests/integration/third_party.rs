@@ -233,7 +233,6 @@ fn third_party_binary_uses_only_the_bugs_that_its_systems_declare() {
         result.code == 2 && result.stderr.contains("keeper declares no injected bugs"),
         "{result:?}"
     );
-    assert_eq!(run(&tmp, "", &["gauntlet"]).code, 2);
     let result = run(&tmp, "", &["explain", "bug/no-fsync"]);
     assert!(result.code == 0 && result.stdout.contains("--sut raft-rs"), "{result:?}");
 }

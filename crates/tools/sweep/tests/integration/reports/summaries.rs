@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
+use squall_sweep::recovery::AvailabilityStats;
 use squall_sweep::{RecoveryStats, SweepSummary};
 
 /// Deserializes a summary, and marks the disk-related coverage points as unreachable in its
@@ -40,7 +41,8 @@ fn scenario(name: &str, run: u64, fail: u64, unknown: u64) -> serde_json::Value 
             "snapshot-lost": { "none": 1 },
         },
         "knobs": {},
-        "recovery": null,
+        "recovery": null, "expected": 0, "coverage_growth": [], "bounded": false,
+        "availability": AvailabilityStats::default(),
     })
 }
 
@@ -59,7 +61,7 @@ fn sweep(scenarios: &[serde_json::Value]) -> serde_json::Value {
             "scenario": "raftexample", "seeds": 1, "caught": true,
             "sig": "linearizable/stale-read", "seed": 0,
         },
-        "signatures": [], "unknowns": [], "nondeterminism": [],
+        "signatures": [], "unknowns": [], "nondeterminism": [], "expected": 0,
         "scenarios": scenarios,
     })
 }
@@ -68,6 +70,7 @@ fn signature(sig: &str, seeds: u64, message: &str, times: BTreeMap<u64, u64>) ->
     let place = json!({ "seed": 2_417_721_923_u64, "scenario": "lease-read" });
     json!({
         "sig": sig, "seeds": seeds, "scenarios": { "lease-read": seeds }, "expected": false,
+        "violations": { "lease-read": [sig] },
         "first": place, "earliest": { "seed": 2_417_739_004_u64, "scenario": "lease-read" },
         "t": 911_000_000, "examples": [place], "message": message,
         "explanation": ["c3.1  put x 7   invoked 0.900s  ok 0.905s", "c2.1  get x     -> 3"],
