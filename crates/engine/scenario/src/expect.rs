@@ -137,7 +137,7 @@ fn recovery(reader: &mut Reader, node: &Node) -> Option<RecoveryBounds> {
 
 /// Parses a signature pattern: `check/kind` or `check/*`.
 pub(crate) fn signature(reader: &mut Reader, node: &Node) -> Option<String> {
-    let text = crate::aliases::canonical_name(&reader.text(node)?);
+    let text = reader.text(node)?;
     let word = |word: &str| {
         !word.is_empty() && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
     };

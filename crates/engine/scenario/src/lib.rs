@@ -35,7 +35,6 @@
 //! assert_eq!(scenario.faults[0].at, 1_000_000_000);
 //! ```
 
-pub mod aliases;
 pub mod assertion;
 pub mod case;
 pub mod diagnostic;

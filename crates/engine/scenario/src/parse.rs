@@ -147,7 +147,7 @@ fn parse_tree(file_name: &str, text: &str, source: usize) -> Result<Node, Diagno
         return Err(too_large(file_name, text.len()));
     }
     let origin = Origin { source, shift: 0 };
-    let mut root = if text.trim_start().starts_with('{') {
+    if text.trim_start().starts_with('{') {
         json::parse(text, origin).map_err(|error| {
             let message = format!("invalid JSON: {}", error.message);
             single_error(file_name, text, "S004", message, error.at..error.at + 1)
@@ -157,9 +157,7 @@ fn parse_tree(file_name: &str, text: &str, source: usize) -> Result<Node, Diagno
             let message = format!("invalid TOML: {}", error.message());
             single_error(file_name, text, "S003", message, error.span().unwrap_or(0..0))
         })
-    }?;
-    root.rename_old_keys("");
-    Ok(root)
+    }
 }
 
 /// Creates the report for an error that prevents the file from being parsed at all.

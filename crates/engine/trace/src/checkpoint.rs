@@ -1,26 +1,21 @@
 //! Trace lines that are not events: checkpoints, log records and the footer.
 //!
-//! A checkpoint records either the run hash so far, which lets a reader locate corruption, or part
-//! of the cluster state, which lets a reader start in the middle of a trace. Checkpoints are
-//! derived from the events and don't contribute to the run hash, so a reader may skip them.
+//! A checkpoint records the run hash so far, which lets a reader locate corruption. None of these
+//! lines contribute to the run hash, so a reader may skip them.
 
 use std::collections::BTreeMap;
 
-use squall_history::CowStr;
 use squall_history::json::JsonFields;
 use squall_system::diagnostics::{Level, LogRecord};
 use squall_system::{MessageKind, Nanos, NodeId};
 
 use crate::codec::{
-    Counts, FaultRef, Flatten, Hex, KindTable as _, MaybeText, Name, Node, NonEmptyText, Number,
-    ParseError, Text, fields,
+    Counts, Flatten, Hex, KindTable as _, MaybeText, Name, Node, NonEmptyText, Number, ParseError,
+    Text, fields,
 };
 use crate::event::{Event, EventKind};
-use crate::fault::FaultDetail;
 use crate::json::{FieldSink as _, JsonObjectWriter};
 use crate::kinds::events;
-use crate::state::{NodeState, StateTable};
-use crate::subject::FaultId;
 
 events! {
     /// A trace line that summarizes or annotates the events around it.
@@ -32,30 +27,6 @@ events! {
             events: u64 = Number,
             /// The hash of all events before this line.
             hash: u64 = Hex,
-        },
-        /// The state of one node at this point in the trace.
-        Node "raft.state" {
-            /// The number of events before this line.
-            events: u64 = Number,
-            /// The virtual time of the preceding event, in nanoseconds.
-            at: Nanos = Number("t"),
-            /// The ID of the node that this line describes.
-            node: NodeId = Node,
-            /// The state of the node.
-            state: Box<NodeState> = Flatten,
-        },
-        /// A fault that is active at this point in the trace.
-        Fault "fault.state" {
-            /// The number of events before this line.
-            events: u64 = Number,
-            /// The virtual time of the preceding event, in nanoseconds.
-            at: Nanos = Number("t"),
-            /// The ID of the active fault.
-            fault: FaultId = FaultRef,
-            /// The fault kind, as written in scenarios.
-            name: CowStr = Text("kind"),
-            /// The targets and parameters of the fault.
-            detail: Box<FaultDetail> = Flatten,
         },
         /// A log message from a node. These lines are present only if logs were requested.
         Log "log" {
@@ -115,39 +86,6 @@ impl From<LogRecord> for Checkpoint {
             level,
             target,
             message,
-        }
-    }
-}
-
-impl StateTable {
-    /// Returns checkpoint lines that capture this table: one for each node and one for each active
-    /// fault. `last` is the most recent event that the table has observed.
-    pub fn checkpoints(&self, last: &Event) -> impl Iterator<Item = Checkpoint> {
-        let (events, at) = (last.seq + 1, last.at);
-        let nodes = self.nodes().map(move |(node, state)| Checkpoint::Node {
-            events,
-            at,
-            node,
-            state: Box::new(state.clone()),
-        });
-        let faults = self.faults().map(move |(fault, name, detail)| {
-            let (name, detail) = (name.clone(), Box::new(detail.clone()));
-            Checkpoint::Fault { events, at, fault, name, detail }
-        });
-        nodes.chain(faults)
-    }
-
-    /// Returns `true` if the node state or active fault recorded in `checkpoint` matches this state
-    /// table.
-    pub(crate) fn agrees_with(&self, checkpoint: &Checkpoint) -> bool {
-        match checkpoint {
-            Checkpoint::Node { node, state, .. } => {
-                self.node(*node).is_some_and(|known| known.is_consistent_with(state))
-            }
-            Checkpoint::Fault { fault, name, detail, .. } => {
-                self.faults().any(|known| known == (*fault, name, &**detail))
-            }
-            Checkpoint::Mark { .. } | Checkpoint::Log { .. } | Checkpoint::End { .. } => true,
         }
     }
 }

@@ -417,10 +417,9 @@ impl Codec<RaftEventKinds> for KindList {
     }
 
     fn parse(key: &str, line: JsonFields<'_>) -> Result<RaftEventKinds, ParseError> {
-        // A later minor version may add kinds, so unknown names are skipped.
-        let kind = |value: &Value| value.as_str().map(RaftEventKind::named);
+        let kind = |value: &Value| value.as_str().and_then(RaftEventKind::named);
         let kinds = line.parse_list_field(key, "a list of Raft event kinds", kind)?;
-        Ok(kinds.into_iter().flatten().collect())
+        Ok(kinds.into_iter().collect())
     }
 }
 

@@ -7,9 +7,8 @@ use squall_system::Digest;
 use crate::hash::format_hash;
 use crate::json::{FieldSink as _, JsonObjectWriter};
 
-/// The trace format version that this build writes, as `major.minor`. This build can read any trace
-/// with the same major version.
-pub const TRACE_VERSION: &str = "4.0";
+/// The trace format version that this build writes. It is the only version that it reads.
+pub const TRACE_VERSION: &str = "5.0";
 
 /// Identifies the binary that wrote a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,12 +21,11 @@ pub struct BuildInfo {
     pub system_version: String,
     /// The Cargo profile, such as `release`.
     pub profile: String,
-    /// The target triple, such as `x86_64-unknown-linux-gnu`. Empty in older traces.
+    /// The target triple, such as `x86_64-unknown-linux-gnu`.
     pub target: String,
-    /// The Rust compiler version. Empty in older traces.
+    /// The Rust compiler version.
     pub rustc: String,
-    /// A prefix of the git hash of `Cargo.lock`, which identifies the dependency versions. Empty in
-    /// older traces.
+    /// A prefix of the git hash of `Cargo.lock`, which identifies the dependency versions.
     pub lock: String,
 }
 
@@ -137,10 +135,6 @@ impl TraceHeader {
         };
         let (plan, system, build) = (object("plan")?, object("system")?, object("build")?);
         let cluster = object("cluster")?;
-        let later = |key: &str| match build.get(key) {
-            None => Ok(String::new()),
-            Some(_) => build.string(key).map(Into::into),
-        };
         let pair = |value: &Value| {
             let [key, value] = value.as_array()?.as_slice() else { return None };
             Some((key.as_str()?.to_string(), value.as_str()?.to_string()))
@@ -169,9 +163,9 @@ impl TraceHeader {
                 system: system.string("name")?.into(),
                 system_version: system.string("version")?.into(),
                 profile: build.string("profile")?.into(),
-                target: later("target")?,
-                rustc: later("rustc")?,
-                lock: later("lock")?,
+                target: build.string("target")?.into(),
+                rustc: build.string("rustc")?.into(),
+                lock: build.string("lock")?.into(),
             },
         })
     }
@@ -192,9 +186,6 @@ fn run_id_of(inputs: &str) -> String {
 }
 
 /// Checks that the input hash matches the inputs in the header.
-///
-/// This hashes the JSON as it was written, not a parsed scenario, so old traces stay valid when
-/// scenarios gain new options.
 fn verify_run_id(line: JsonFields<'_>) -> Result<(), String> {
     let mut text = String::new();
     let mut inputs = JsonObjectWriter::open(&mut text);

@@ -6,7 +6,7 @@
 //! * Lines are streamed and limited to [`MAX_LINE_BYTES`], so memory use doesn't depend on the
 //!   length of the trace.
 //! * Corruption is reported close to where it occurs. Each line must be byte for byte what this
-//!   build would write (unless the trace has a newer minor version), and the hash of the events
+//!   build would write, and the hash of the events
 //!   must match every checkpoint and the footer. The hash doesn't cover annotations such as message
 //!   names and contents, so corruption in them is detected only in a compressed trace, which has a
 //!   checksum.
@@ -25,7 +25,6 @@ use crate::event::Event;
 use crate::hash::{RunHash, format_hash};
 use crate::header::{TRACE_VERSION, TraceHeader};
 use crate::line::{parse_fields, write_line};
-use crate::state::StateTable;
 
 /// The maximum length of a line in a trace, in bytes.
 pub const MAX_LINE_BYTES: u64 = 16 * 1024 * 1024;
@@ -39,8 +38,7 @@ pub struct TraceLine {
     pub number: u64,
     /// The text of the line, without the trailing newline.
     pub text: String,
-    /// The event on this line, or `None` for a checkpoint, the footer, or an event kind that this
-    /// build doesn't know.
+    /// The event on this line, or `None` for a checkpoint, a log record or the footer.
     pub event: Option<Event>,
     /// The log record on this line, if it has one.
     pub log: Option<LogRecord>,
@@ -51,7 +49,7 @@ pub struct TraceLine {
 pub struct LoadedTrace {
     /// The inputs of the run.
     pub header: TraceHeader,
-    /// The events in order, except for those of kinds that this build doesn't know.
+    /// The events in order.
     pub events: Vec<Event>,
     /// The log records in order. Empty unless logs were requested when the trace was recorded.
     pub logs: Vec<LogRecord>,
@@ -66,14 +64,11 @@ pub struct LoadedTrace {
 pub struct TraceReader<R> {
     input: R,
     header: TraceHeader,
-    /// True if the trace has a newer minor version, and so may contain unknown fields and kinds.
-    newer: bool,
     number: u64,
     events: u64,
     /// The hash of the events read so far. It is set to `None` once a line can't be parsed, after
     /// which checkpoints are no longer verified.
     hash: Option<RunHash>,
-    state: StateTable,
     verified: u64,
     footer: Option<TraceFooter>,
     /// The log record on the line that is being parsed.
@@ -95,15 +90,13 @@ impl<R: BufRead> TraceReader<R> {
             let cut = error.kind() == io::ErrorKind::UnexpectedEof;
             return Err(if cut { error_at(1, TRUNCATED_HEADER) } else { io_error(1, &error) });
         }
-        let (header, newer) = parse_header(&line)?;
+        let header = parse_header(&line)?;
         Ok(TraceReader {
             input,
             header,
-            newer,
             number: 1,
             events: 0,
             hash: Some(RunHash::new()),
-            state: StateTable::new(),
             verified: 1,
             footer: None,
             log: None,
@@ -160,7 +153,7 @@ impl<R: BufRead> TraceReader<R> {
         let line = JsonFields(&fields);
         let event = match Checkpoint::parse_fields(line) {
             Ok(Some(checkpoint)) => self.checkpoint(checkpoint, &text).map(|()| None),
-            Ok(None) => self.event(line, &text),
+            Ok(None) => self.event(line, &text).map(Some),
             Err(problem) => Err(problem),
         };
         match event {
@@ -169,34 +162,24 @@ impl<R: BufRead> TraceReader<R> {
         }
     }
 
-    fn event(&mut self, line: JsonFields<'_>, text: &str) -> Result<Option<Event>, String> {
+    fn event(&mut self, line: JsonFields<'_>, text: &str) -> Result<Event, String> {
         self.events += 1;
         let Some(event) = parse_fields(line)? else {
-            self.hash = None;
-            if self.newer {
-                return Ok(None);
-            }
-            let name = line.string("k").unwrap_or_default();
-            return Err(format!("unknown event kind `{name}` in a version {TRACE_VERSION} trace"));
+            return Err(format!("unknown event kind `{}`", line.string("k")?));
         };
-        if !self.newer {
-            let mut expected = String::with_capacity(text.len());
-            write_line(&event, &mut expected);
-            check_canonical(text, &expected, event.kind.name())?;
-        }
-        self.state.observe(&event);
+        let mut expected = String::with_capacity(text.len());
+        write_line(&event, &mut expected);
+        check_canonical(text, &expected, event.kind.name())?;
         if let Some(hash) = &mut self.hash {
             hash.update(&event);
         }
-        Ok(Some(event))
+        Ok(event)
     }
 
     fn checkpoint(&mut self, checkpoint: Checkpoint, text: &str) -> Result<(), String> {
-        if !self.newer {
-            let mut expected = String::with_capacity(text.len());
-            checkpoint.write_line(&mut expected);
-            check_canonical(text, &expected, checkpoint.kind())?;
-        }
+        let mut expected = String::with_capacity(text.len());
+        checkpoint.write_line(&mut expected);
+        check_canonical(text, &expected, checkpoint.kind())?;
         match checkpoint {
             Checkpoint::Mark { events, hash } => self.verify(events, hash),
             Checkpoint::Log { events, at, node, level, target, message } => {
@@ -209,11 +192,6 @@ impl<R: BufRead> TraceReader<R> {
                 self.footer = Some(*footer);
                 verified
             }
-            _ if self.hash.is_none() || self.state.agrees_with(&checkpoint) => Ok(()),
-            _ => Err(format!(
-                "{}: this checkpoint's state does not match the preceding events",
-                checkpoint.kind()
-            )),
         }
     }
 
@@ -348,9 +326,8 @@ fn json_error_message(error: &serde_json::Error) -> String {
     text.split(" at line ").next().unwrap_or_default().to_string()
 }
 
-/// Parses the header line. Also returns whether the trace has a newer minor version than this
-/// build.
-fn parse_header(bytes: &[u8]) -> Result<(TraceHeader, bool), TraceError> {
+/// Parses the header line.
+fn parse_header(bytes: &[u8]) -> Result<TraceHeader, TraceError> {
     const NOT_A_TRACE: &str =
         "this file is not a trace: expected it to start with {\"squall\":\"trace\"";
     const GZIP: &str =
@@ -373,31 +350,16 @@ fn parse_header(bytes: &[u8]) -> Result<(TraceHeader, bool), TraceError> {
         return Err(error_at(1, NOT_A_TRACE));
     }
     let line = JsonFields(&fields);
-    let newer = check_version(line).map_err(|message| error_at(1, message))?;
-    Ok((TraceHeader::parse(line).map_err(|message| error_at(1, message))?, newer))
-}
-
-/// Checks that the major version is supported, and returns `true` if the minor version is newer
-/// than this build's.
-fn check_version(line: JsonFields<'_>) -> Result<bool, String> {
-    let found = line.string("v")?;
-    let parts = |text: &str| {
-        let (major, minor) = text.split_once('.')?;
-        Some((major.parse::<u32>().ok()?, minor.parse::<u32>().ok()?))
-    };
-    let ours = parts(TRACE_VERSION).expect("`TRACE_VERSION` has the form `major.minor`");
-    match parts(found) {
-        Some((major, minor)) if major == ours.0 => Ok(minor > ours.1),
-        Some((major, _)) if major < ours.0 => Err(format!(
-            "unsupported trace version {found}; this build reads version {}.x. To record it \
+    let version = line.string("v").map_err(|message| error_at(1, message))?;
+    if version != TRACE_VERSION {
+        let message = format!(
+            "unsupported trace version {}; this build reads version {TRACE_VERSION}. To record it \
              again, use `squall run` with the scenario and seed from its first line",
-            ours.0
-        )),
-        Some(_) => {
-            Err(format!("unsupported trace version {found}; this build reads version {}.x", ours.0))
-        }
-        None => Err(format!("field `v` should be a version like \"{TRACE_VERSION}\"")),
+            version.escape_debug()
+        );
+        return Err(error_at(1, message));
     }
+    TraceHeader::parse(line).map_err(|message| error_at(1, message))
 }
 
 /// Opens a trace, detecting zstd compression from its magic number.
@@ -543,7 +505,7 @@ mod tests {
         assert_eq!(recording.footer, Some(footer(&events)));
         let text = String::from_utf8(bytes).expect("traces are UTF-8");
         assert_eq!(text.lines().count(), 1 + 2500 + 2 + 1);
-        assert!(text.starts_with(r#"{"squall":"trace","v":"4.0","run":""#));
+        assert!(text.starts_with(r#"{"squall":"trace","v":"5.0","run":""#));
     }
 
     #[test]
@@ -624,10 +586,10 @@ mod tests {
     #[test]
     fn non_trace_files_get_specific_errors() {
         let bytes = written(&ticks(1));
-        let other = change(&bytes, r#""v":"4.0""#, r#""v":"2.0""#);
+        let other = change(&bytes, r#""v":"5.0""#, r#""v":"2.0""#);
         assert_eq!(
             single_error(&other),
-            "line 1: unsupported trace version 2.0; this build reads version 4.x. To record it \
+            "line 1: unsupported trace version 2.0; this build reads version 5.0. To record it \
              again, use `squall run` with the scenario and seed from its first line"
         );
         let cases: [(&[u8], &str); 7] = [
@@ -645,15 +607,6 @@ mod tests {
         }
         let more = [&bytes[..], b"{}\n"].concat();
         assert!(single_error(&more).contains("unexpected data after the footer"));
-    }
-
-    #[test]
-    fn newer_minor_version_may_add_fields_and_kinds() {
-        let newer = change(&written(&ticks(3)), r#""v":"4.0""#, r#""v":"4.9""#);
-        let newer = change(&newer, r#""timer":"tick""#, r#""timer":"tick","after":7"#);
-        assert_eq!(problems(&newer), (vec![], 3), "an unknown field");
-        let newer = change(&newer, "timer.fire", "timer.stop");
-        assert_eq!(problems(&newer), (vec![], 2), "an unknown kind");
     }
 
     #[test]

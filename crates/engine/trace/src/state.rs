@@ -1,8 +1,7 @@
 //! Reconstruction of the cluster state from events.
 //!
 //! Feeding a prefix of a run's events to a [`StateTable`] yields the state of every node at that
-//! point. Traces also store this state in a [checkpoint](crate::checkpoint) every
-//! [`crate::CHECKPOINT_INTERVAL`] events, so that a reader doesn't have to start at the beginning.
+//! point.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +11,12 @@ use squall_system::{
 };
 
 use crate::codec::{
-    Flag, IfTrue, LogTerms, MaybeName, MaybePeer, NonEmptyNodes, NonEmptyText, NonZero, Number,
-    ReportedNumber, ReportedTerm, fields,
+    Codec as _, Flag, Flatten, IfTrue, LogTerms, MaybeName, MaybePeer, NonEmptyNodes, NonEmptyText,
+    NonZero, Number, ReportedNumber, ReportedTerm, fields,
 };
 use crate::event::{Event, EventKind};
 use crate::fault::{self, FaultDetail};
+use crate::json::{FieldSink as _, JsonObjectWriter};
 use crate::subject::FaultId;
 use crate::text;
 
@@ -157,6 +157,35 @@ impl StateTable {
         partition.map_or(&[], |(_, detail)| &detail.groups)
     }
 
+    /// Formats the table as JSON Lines: a `raft.state` line for each node, then a `fault.state` line
+    /// for each active fault. `at` is the time of the state, in nanoseconds.
+    #[must_use]
+    pub fn to_json_lines(&self, at: Nanos) -> String {
+        let mut out = String::new();
+        let mut write = |kind, fields: &dyn Fn(&mut JsonObjectWriter<'_>)| {
+            let mut line = JsonObjectWriter::open(&mut out);
+            line.text("k", kind);
+            line.number("t", at);
+            fields(&mut line);
+            line.close();
+            out.push('\n');
+        };
+        for (node, state) in self.nodes() {
+            write("raft.state", &|line| {
+                line.node("node", node);
+                Flatten::write(&Box::new(state.clone()), "", line);
+            });
+        }
+        for (fault, name, detail) in self.faults() {
+            write("fault.state", &|line| {
+                line.fault("fault", fault);
+                line.text("kind", name);
+                Flatten::write(&Box::new(detail.clone()), "", line);
+            });
+        }
+        out
+    }
+
     /// Formats the table as text: the time `at`, then one row per node, then the active faults.
     /// A `?` stands for a value that the system doesn't report.
     #[must_use]
@@ -190,22 +219,6 @@ impl NodeState {
     #[must_use]
     pub fn last_entry(&self) -> Option<(u64, u64)> {
         Some((self.last_index?, self.terms.last().map_or(0, |(_, term)| *term)))
-    }
-
-    /// Returns `true` if `recorded` matches this state, ignoring unknown values. Older traces
-    /// record zero in place of an unknown value.
-    pub(crate) fn is_consistent_with(&self, recorded: &NodeState) -> bool {
-        let completed = NodeState {
-            role: self.role.or(recorded.role),
-            term: self.term.or(recorded.term),
-            commit: self.commit.or(recorded.commit),
-            applied: self.applied.or(recorded.applied),
-            first_index: self.first_index.or(recorded.first_index),
-            last_index: self.last_index.or(recorded.last_index),
-            synced: self.synced.or(recorded.synced),
-            ..self.clone()
-        };
-        completed == *recorded
     }
 
     /// Clears the fields for which the system doesn't report changes. An event such as a recovery
@@ -345,16 +358,11 @@ fn format_columns<const N: usize>(rows: &[[String; N]]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use proptest::collection::vec;
-    use proptest::prelude::*;
-    use squall_history::json::JsonFields;
     use squall_system::{EffectKind, EntryKind, NodeSet, RaftEvent, Role};
 
     use super::StateTable;
-    use crate::checkpoint::Checkpoint;
     use crate::event::{CrashKind, Event, EventKind};
     use crate::fault::FaultDetail;
-    use crate::line::arbitrary::event;
     use squall_system::{NodeId, RaftEventKinds};
 
     fn table(kinds: Vec<EventKind>) -> StateTable {
@@ -405,6 +413,13 @@ n3    crashed (f2)  ?     ?       ?        ?           ?            2         B
 fault f1 (partition): {n1 n2}|{n3}
 ";
         assert_eq!(table.render(1_490_500_000), expected);
+        let json = table.to_json_lines(7);
+        let lines: Vec<&str> = json.lines().collect();
+        assert!(
+            lines[0].starts_with(r#"{"k":"raft.state","t":7,"node":"n1","up":true,"#),
+            "{json}"
+        );
+        assert!(lines[2].starts_with(r#"{"k":"fault.state","t":7,"fault":"f1","kind":"part"#));
     }
 
     #[test]
@@ -494,50 +509,5 @@ fault f1 (partition): {n1 n2}|{n3}
             raft_event(1, RaftEvent::Truncate { from: 1 }),
         ]);
         assert_eq!(state.node(1).expect("the node has started").last_entry(), Some((0, 0)));
-    }
-
-    /// Loads a checkpoint, as a reader that starts in the middle of a trace would.
-    fn restore(table: &mut StateTable, checkpoint: Checkpoint) {
-        match checkpoint {
-            Checkpoint::Node { node, state, .. } => drop(table.nodes.insert(node, *state)),
-            Checkpoint::Fault { fault, name, detail, .. } => {
-                table.faults.insert(fault, (name, *detail));
-            }
-            Checkpoint::Mark { .. } | Checkpoint::Log { .. } | Checkpoint::End { .. } => {}
-        }
-    }
-
-    /// Applies `events` to `table` and returns the result.
-    fn fold(mut table: StateTable, events: &[Event]) -> StateTable {
-        events.iter().for_each(|event| table.observe(event));
-        table
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
-
-        /// Starting at a checkpoint must give the same state as reading from the beginning.
-        #[test]
-        fn resuming_from_checkpoint_matches_full_replay(
-            mut events in vec(event(), 1..40),
-            cut: usize,
-        ) {
-            for (seq, event) in (0..).zip(&mut events) {
-                event.seq = seq;
-            }
-            let (before, after) = events.split_at(1 + cut % events.len());
-            // The reported kinds of event are a property of the system, not part of a checkpoint.
-            let reported = crate::reported_raft_events(before);
-            let mut restored = StateTable { reported, ..StateTable::new() };
-            for checkpoint in fold(StateTable::new(), before).checkpoints(&before[before.len() - 1]) {
-                let mut line = String::new();
-                checkpoint.write_line(&mut line);
-                let fields = serde_json::from_str(&line).expect("the line is valid JSON");
-                let read = Checkpoint::parse_fields(JsonFields(&fields)).expect("the checkpoint is valid");
-                prop_assert_eq!(read.as_ref(), Some(&checkpoint), "{}", line);
-                restore(&mut restored, checkpoint);
-            }
-            prop_assert_eq!(fold(restored, after), fold(StateTable::new(), &events));
-        }
     }
 }

@@ -1,7 +1,4 @@
 //! The JSON Schema of trace files, for tools written in other languages.
-//!
-//! The schema describes the current format version. Later minor versions may add fields and event
-//! kinds, so readers should ignore those that they don't know.
 
 use serde_json::{Map, Value, json};
 use squall_system::{MessageKind, ReadPath};
@@ -102,7 +99,6 @@ fn definitions() -> Value {
         "links": list("link"),
         "groups": list("nodes"),
         "entries": pairs(),
-        "terms": pairs(),
         "changes": pairs(),
         "settings": pairs(),
         "type": names(&MessageKind::ALL.map(MessageKind::name)),
@@ -147,11 +143,7 @@ fn header() -> Value {
     let about = "Identifies the file as a Squall trace.";
     let mut fields = vec![FieldSchema { key: "squall", about, schema, is_required: true }];
     fields.extend([
-        field(
-            "v",
-            "version",
-            "The format version, as `major.minor`. Readers accept newer minor versions.",
-        ),
+        field("v", "version", "The format version."),
         field("run", "run", "The input hash, which is a hash of the run's inputs."),
         field("name", "text", "The name of the scenario."),
         field("scenario", "object", "The scenario, with any command-line overrides applied."),

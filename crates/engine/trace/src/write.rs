@@ -1,8 +1,8 @@
 //! Writing trace files.
 //!
 //! A trace consists of a header, the events and a footer, each on its own line. A trace without a
-//! footer is truncated. After every [`CHECKPOINT_INTERVAL`] events, the writer inserts
-//! [checkpoints](crate::checkpoint) with the run hash and the cluster state.
+//! footer is truncated. After every [`CHECKPOINT_INTERVAL`] events, the writer inserts a
+//! [checkpoint](crate::checkpoint) with the run hash.
 
 use std::io::{self, Write};
 
@@ -14,7 +14,6 @@ use crate::event::Event;
 use crate::hash::RunHash;
 use crate::header::TraceHeader;
 use crate::line::write_line;
-use crate::state::StateTable;
 
 /// The interval between checkpoints in a trace, in events.
 pub const CHECKPOINT_INTERVAL: u64 = 1000;
@@ -30,7 +29,6 @@ pub struct TraceWriter<W: Write> {
     out: W,
     buffer: String,
     hash: RunHash,
-    state: StateTable,
     event_count: u64,
 }
 
@@ -45,7 +43,6 @@ impl<W: Write> TraceWriter<W> {
             out,
             buffer: String::with_capacity(BUFFER_BYTES + 4096),
             hash: RunHash::new(),
-            state: StateTable::new(),
             event_count: 0,
         };
         header.write_json(&mut writer.buffer);
@@ -53,24 +50,20 @@ impl<W: Write> TraceWriter<W> {
         Ok(writer)
     }
 
-    /// Writes the next event. After every [`CHECKPOINT_INTERVAL`] events, also writes checkpoint
-    /// lines.
+    /// Writes the next event. After every [`CHECKPOINT_INTERVAL`] events, also writes a checkpoint.
     ///
     /// # Errors
     ///
     /// Returns any I/O error from the underlying writer.
     pub fn write_event(&mut self, event: &Event) -> io::Result<()> {
         self.hash.update(event);
-        self.state.observe(event);
         self.event_count += 1;
         write_line(event, &mut self.buffer);
         self.buffer.push('\n');
         if self.event_count.is_multiple_of(CHECKPOINT_INTERVAL) {
             let mark = Checkpoint::Mark { events: self.event_count, hash: self.hash.value() };
-            for checkpoint in std::iter::once(mark).chain(self.state.checkpoints(event)) {
-                checkpoint.write_line(&mut self.buffer);
-                self.buffer.push('\n');
-            }
+            mark.write_line(&mut self.buffer);
+            self.buffer.push('\n');
         }
         if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
     }

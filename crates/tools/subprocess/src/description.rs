@@ -96,7 +96,6 @@ pub(crate) struct JsonDescription {
     links: Option<LinkGuarantee>,
     restart: Option<Restart>,
     /// The supported features, in addition to get and put.
-    #[serde(alias = "offers")]
     capabilities: Option<Vec<Capability>>,
     /// The kinds of Raft event that the nodes promise to report every time they occur.
     raft_events: Option<Vec<JsonEventKind>>,
@@ -162,9 +161,7 @@ enum Capability {
     Learners,
     Transfer,
     LeaseReads,
-    #[serde(alias = "answers")]
     AlwaysReplies,
-    #[serde(alias = "undisturbed")]
     ToleratesPartialPartitions,
     ToleratesDegradedNodes,
 }

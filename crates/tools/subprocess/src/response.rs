@@ -20,7 +20,6 @@ pub(crate) struct TurnResponse {
     pub(crate) turn: Option<u64>,
     /// The effects to execute, in order.
     pub(crate) effects: Option<Vec<JsonEffect>>,
-    #[serde(alias = "view")]
     pub(crate) status: Option<StatusUpdate>,
 }
 
@@ -35,7 +34,6 @@ pub(crate) struct StatusUpdate {
     commit: Option<u64>,
     applied: Option<u64>,
     first_index: Option<u64>,
-    #[serde(alias = "last")]
     last_index: Option<u64>,
     digest: Option<u64>,
     voters: Option<JsonNodeSet>,

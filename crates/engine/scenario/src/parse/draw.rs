@@ -15,7 +15,6 @@ use super::sections::{TOP_KEYS, entries, scenario};
 use super::settings::write_option;
 use super::source::{Field, Node, Span, Value};
 use super::{overrides, parse_scenario};
-use crate::aliases::canonical_key;
 use crate::faults::FaultDistribution;
 use crate::scenario::{SampledOptions, Scenario, key_paths_overlap};
 
@@ -37,7 +36,7 @@ pub(super) fn restrict_to_overrides(root: &mut Node, flags: &[(String, String)])
     if flags.is_empty() {
         return;
     }
-    let overridden: Vec<_> = flags.iter().map(|(key, _)| canonical_key("", key)).collect();
+    let overridden: Vec<_> = flags.iter().map(|(key, _)| key).collect();
     // Invalid tables are reported later, by `draws`.
     let reader = &mut Reader::new();
     let tables = root.get("draw").map_or(&[][..], Node::items).to_vec();
@@ -45,7 +44,7 @@ pub(super) fn restrict_to_overrides(root: &mut Node, flags: &[(String, String)])
         let (fixed, free): (ValueLists<'_>, ValueLists<'_>) = value_lists(reader, table)
             .into_iter()
             .flatten()
-            .partition(|(key, _)| overridden.contains(&key.name));
+            .partition(|(key, _)| overridden.contains(&&key.name));
         let is_partly_overridden = |(key, _): &(&Field, _)| {
             overridden.iter().any(|flag| key_paths_overlap(flag, &key.name))
         };
@@ -88,7 +87,7 @@ pub(super) fn draws(
         let choices: Vec<_> =
             (0..lines[0].1.len()).map(|nth| choice(reader, &lines, nth)).collect();
         let draw = SampledOptions { keys, choices: choices.into_iter().collect::<Option<_>>()? };
-        if flags.iter().any(|(key, _)| draw.affects_key(&canonical_key("", key))) {
+        if flags.iter().any(|(key, _)| draw.affects_key(key)) {
             return None;
         }
         validate_choices(reader, root, stem, &lines);

@@ -25,17 +25,15 @@ fn apply(reader: &mut Reader, root: &mut Node, source: usize, flag: &(String, St
     let whole = Span { source, start: 0, end: key.len() };
     let mut at = 0;
     let mut segments = Vec::new();
-    let current = crate::aliases::canonical_key("", key);
-    for (typed, name) in key.split('.').zip(current.split('.')) {
-        segments.push((name, Span { source, start: at, end: at + typed.len() }));
-        at += typed.len() + 1;
+    for name in key.split('.') {
+        segments.push((name, Span { source, start: at, end: at + name.len() }));
+        at += name.len() + 1;
     }
     if segments.iter().any(|(name, _)| name.is_empty()) {
         reader.error("S026", format!("invalid key path `{key}`"), whole, "");
         return;
     }
-    let mut value = value_of(text, Origin { source, shift: key.len() + 1 });
-    value.rename_old_keys(current.rsplit('.').next().unwrap_or_default());
+    let value = value_of(text, Origin { source, shift: key.len() + 1 });
     walk(reader, root, key, segments, whole, value);
 }
 

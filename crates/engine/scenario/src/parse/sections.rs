@@ -239,7 +239,7 @@ fn exemptions(reader: &mut Reader, node: &Node) -> Option<BTreeMap<String, Strin
 /// Parses the name of a coverage point.
 pub(crate) fn coverage_point(reader: &mut Reader, node: &Node) -> Option<CoveragePoint> {
     let text = reader.nonempty(node)?;
-    let found = CoveragePoint::from_name(&crate::aliases::canonical_name(&text));
+    let found = CoveragePoint::from_name(&text);
     if found.is_none() {
         let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
         let help = suggestion("coverage point", &text, &names)

@@ -298,7 +298,7 @@ impl SettingsCheck<'_> {
             if self.reader.diagnostics.iter().any(|diagnostic| diagnostic.source == source) {
                 continue;
             }
-            let key = crate::aliases::canonical_key("", &flag.0);
+            let key = &flag.0;
             let span = Span { source, start: 0, end: overrides::flag_text(flag).len() };
             let pointer = format!("/{}", key.replace('.', "/"));
             let used = actual.pointer(&pointer);

@@ -48,23 +48,6 @@ pub(crate) struct Field {
 }
 
 impl Node {
-    /// Replaces old key names with their current names, recursively. `table` is the key under which
-    /// this value is stored.
-    pub(crate) fn rename_old_keys(&mut self, table: &str) {
-        match &mut self.value {
-            Value::List(items) => items.iter_mut().for_each(|item| item.rename_old_keys(table)),
-            Value::Table(fields) => {
-                for field in fields {
-                    field.name = crate::aliases::canonical_key(table, &field.name);
-                    field.node.rename_old_keys(&field.name);
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-impl Node {
     /// Returns the fields of a table, or an empty slice for any other value.
     pub(crate) fn fields(&self) -> &[Field] {
         match &self.value {

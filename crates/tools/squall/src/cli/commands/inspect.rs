@@ -169,16 +169,7 @@ fn contents(event: &Event, always: bool) -> Option<String> {
 fn format_state(events: &[Event], at: Nanos, format: Format) -> String {
     let mut table = StateTable::new();
     events.iter().take_while(|event| event.at <= at).for_each(|event| table.observe(event));
-    if format == Format::Human {
-        return table.render(at);
-    }
-    let last = events.iter().take_while(|event| event.at <= at).last();
-    let mut text = String::new();
-    for checkpoint in last.into_iter().flat_map(|last| table.checkpoints(last)) {
-        checkpoint.write_line(&mut text);
-        text.push('\n');
-    }
-    text
+    if format == Format::Human { table.render(at) } else { table.to_json_lines(at) }
 }
 
 fn parse_time(text: &str) -> Result<Nanos, CommandError> {
