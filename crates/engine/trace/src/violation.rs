@@ -92,7 +92,7 @@ pub struct Violation {
     pub message: String,
     /// The virtual time of the last event that proves the violation, in nanoseconds.
     pub at: Nanos,
-    /// The client operations involved.
+    /// The client operations involved. In a linearizability violation, the last one is at fault.
     pub ops: Vec<OpId>,
     /// The nodes involved.
     pub nodes: Vec<NodeId>,
@@ -164,7 +164,8 @@ impl Violation {
 
 impl From<&Counterexample> for Violation {
     fn from(proof: &Counterexample) -> Violation {
-        let cited: Vec<&Operation> = proof.cited.iter().collect();
+        let mut cited: Vec<&Operation> = proof.cited.iter().collect();
+        cited.sort_by_key(|operation| operation.id == proof.blamed_op);
         let violation = Violation::new(proof.claim.kind(), &proof.message).with_operations(&cited);
         Violation { core: proof.events(), ..violation }
     }

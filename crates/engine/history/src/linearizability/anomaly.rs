@@ -8,9 +8,11 @@
 //!    written only by a failed operation.
 //! 2. `v` contains a suffix more often than that suffix was appended.
 //! 3. Two compare-and-swaps both replaced the same occurrence of `v`.
-//! 4. An earlier operation wrote or observed a different value, and `v` can't have been written
+//! 4. `v` extends a value that another operation observed, by a suffix whose append had completed
+//!    before that operation began. The other operation is then at fault, not the last one.
+//! 5. An earlier operation wrote or observed a different value, and `v` can't have been written
 //!    again in between (see [`write_bound`]).
-//! 5. A concurrent operation observed a different value, and neither value can have been written
+//! 6. A concurrent operation observed a different value, and neither value can have been written
 //!    after the other was observed.
 //!
 //! Locks, and compare-and-swaps that returned false, have their own rules. If no rule applies, the
@@ -20,18 +22,14 @@ use squall_system::{Output, ValueChange};
 
 use super::describe::OperationTerminology;
 use super::effects::{
-    Content, WriteBound, appended, can_be_built, can_replace, confirms, contains, expected_by,
-    failed, fewest_uses, observed, overused_suffixes, precedes, rules_out, seen_by, swapped_from,
-    write_bound, written_value,
+    Content, WriteBound, appended, can_be_built, can_produce, can_replace, confirms, contains,
+    expected_by, failed, fewest_uses, observed, overused_suffixes, precedes, rules_out, seen_by,
+    swapped_from, write_bound, written_value,
 };
 use super::explanation::{AnomalyKind, ViolationExplanation};
 use super::subhistory::Subhistory;
 use crate::formats::lock::{is_acquire, is_release};
 use crate::{Operation, Outcome};
-
-/// The maximum number of operations that a violation lists. Operations that its message relies on
-/// are listed first, and any remaining room goes to the most recent operations.
-const MAX_OPS: usize = 64;
 
 /// The maximum number of candidate operations or suffixes to examine when testing one explanation
 /// of a violation.
@@ -39,20 +37,6 @@ const MAX_SUSPECTS: usize = 64;
 
 /// The number of recent acquisitions to consider when looking for a lock's holder.
 const MAX_HOLDERS: usize = 64;
-
-/// Selects the operations to cite for the last response in `part`, in invocation order. `claim`
-/// explains why that response is impossible.
-pub(super) fn cited(part: &Subhistory<'_>, claim: &ViolationExplanation) -> Vec<Operation> {
-    let last = part.last();
-    let mut operations: Vec<&Operation> = claim.supporting_operations();
-    operations.push(last);
-    let mut others = part.operations.clone();
-    others.retain(|other| operations.iter().all(|named| named.id != other.id));
-    others.drain(..others.len().saturating_sub(MAX_OPS.saturating_sub(operations.len())));
-    operations.extend(others);
-    operations.sort_by_key(|operation| operation.invoked_seq);
-    operations.into_iter().cloned().collect()
-}
 
 /// Determines why the last response in `part` is impossible. `all` holds every operation on the
 /// key.
@@ -108,6 +92,7 @@ fn store_claim(
         || {
             let bound = write_bound(last, seen, initial, all);
             both_swapped(last, seen, part, &bound)
+                .or_else(|| missed_append(last, seen, part, all))
                 .or_else(|| replaced(last, seen, part, all, &bound))
                 .or_else(|| replaced_in_part(last, seen, part, all))
         },
@@ -131,6 +116,42 @@ fn both_swapped(
     let other = part.operations.iter().find(is_other)?;
     let since = bound.observer.filter(|_| !bound.is_once).cloned();
     Some(ViolationExplanation::BothSwapped { other: (*other).clone(), since })
+}
+
+/// Diagnoses an earlier operation that missed a completed append, which only `last` reveals.
+///
+/// If `put "a"` and `append "b"` are concurrent, a later read may return `"a"`, because the put may
+/// have come second. Once `last` has observed `"ab"`, it is known that the append came second, so it
+/// was the earlier read that returned a stale value.
+fn missed_append(
+    last: &Operation,
+    seen: Content<'_>,
+    part: &Subhistory<'_>,
+    all: &[&Operation],
+) -> Option<ViolationExplanation> {
+    let bytes = seen?;
+    let in_time = |o: &&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
+    let happened = || all.iter().copied().filter(in_time).filter(|o| !failed(o));
+    let is_needed = |write: &Operation| {
+        !can_be_built(bytes, part.initial, happened().filter(|o| o.id != write.id))
+    };
+    let earlier = part.operations.iter().rev().filter(|o| o.returned_seq < last.returned_seq);
+    earlier.take(MAX_SUSPECTS).find_map(|stale| {
+        let old = observed(stale)??;
+        let added = bytes.strip_prefix(old)?;
+        let append = happened().find(|o| {
+            let is_next =
+                |end: &[u8]| !end.is_empty() && added.starts_with(end) && !contains(old, end);
+            precedes(o, stale)
+                && matches!(o.op.value_change(), ValueChange::Append(end) if is_next(end))
+        })?;
+        let mut sources = happened().filter(|o| can_produce(o, Some(old)));
+        let source = sources.next().filter(|_| sources.next().is_none())?;
+        (is_needed(source) && is_needed(append)).then(|| ViolationExplanation::MissedAppend {
+            stale: (*stale).clone(),
+            append: Box::new(append.clone()),
+        })
+    })
 }
 
 /// Diagnoses an operation that observed a value after it had been overwritten, and chooses the most

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 
 use squall_system::Value;
 
-use super::anomaly;
 use super::describe::OperationTerminology;
 use super::effects::failed;
 use super::explanation::ViolationExplanation;
-use super::objects::Decision;
+use super::limits::{Budget, DEFAULT_MEMORY_LIMIT, Meter, SearchResult};
+use super::objects::{self, Decision};
 use super::subhistory::{self, Subhistory};
+use super::{anomaly, evidence};
 use crate::{OpId, Operation, Outcome};
 
 /// The maximum number of operations in a counterexample for which an example order is computed.
@@ -48,9 +49,12 @@ pub struct LinearizationStep {
 pub struct Counterexample {
     /// A sentence that states the contradiction, without a final period.
     pub message: String,
-    /// Up to 64 operations to report: those that support the explanation, the failing operation,
-    /// and other operations from the counterexample.
+    /// The operations to display, in invocation order. They contradict each other without any
+    /// further context, so a display must not omit any of them.
     pub cited: Vec<Operation>,
+    /// The operation whose response is wrong, which the message is about. This is the failing
+    /// operation, unless its response only reveals that an earlier one was wrong.
+    pub blamed_op: OpId,
     /// The sequence number at which the counterexample ends. Later responses play no part in it.
     pub horizon: u64,
     /// The contradiction that the message describes.
@@ -97,9 +101,11 @@ pub(super) fn from_subhistory(part: &Subhistory<'_>, all: &[&Operation]) -> Coun
     let last = part.last();
     let claim = anomaly::claim(part, all);
     let vocabulary = OperationTerminology::for_key(part.initial, all);
+    let cited = evidence::select(part, &claim, all);
     Counterexample {
-        message: claim.message(last, vocabulary),
-        cited: anomaly::cited(part, &claim),
+        message: claim.message(last, &cited, vocabulary),
+        cited,
+        blamed_op: claim.blamed(last).id,
         horizon: part.horizon,
         operations: part.operations.iter().filter(|o| !failed(o)).map(|o| o.id).collect(),
         claim,
@@ -187,6 +193,33 @@ impl OrderSearch<'_> {
     }
 }
 
+/// Extends `part`, which ends with the failing call, by at least `count` of the most recent updates
+/// of the object, and sorts it by invocation. Doubles their number until `part` is not linearizable
+/// by itself.
+fn add_updates<'a>(
+    initial: Option<&[u8]>,
+    operations: &[&'a Operation],
+    part: &mut Vec<&'a Operation>,
+    mut count: usize,
+) {
+    let end = part.last().map_or(0, |failing| failing.returned_seq);
+    let mut rest = operations.to_vec();
+    rest.retain(|o| o.invoked_seq < end && !failed(o) && part.iter().all(|shown| shown.id != o.id));
+    // Reads are the last resort, because they can only matter by ruling out some orders.
+    rest.sort_by_key(|o| !o.op.is_read());
+    count = count.min(rest.iter().filter(|o| !o.op.is_read()).count());
+    let mut budget = Budget { search_states: MAX_TRIED as u64, bytes: DEFAULT_MEMORY_LIMIT };
+    loop {
+        part.extend(rest.drain(rest.len().saturating_sub(count)..));
+        part.sort_by_key(|operation| operation.invoked_seq);
+        let found = objects::search(initial, part, &mut Meter::new(&mut budget, &mut |_, _| true));
+        if found.result != SearchResult::Yes || rest.is_empty() {
+            return;
+        }
+        count = part.len();
+    }
+}
+
 /// Builds the counterexample for an object from the end of its longest partial linearization.
 pub(super) fn from_object_order(
     initial: Option<&[u8]>,
@@ -218,10 +251,12 @@ pub(super) fn from_object_order(
         part.extend(earlier.rev().take(MAX_OBJECT_ORDER - 1));
     }
     part.push(next);
-    part.sort_by_key(|operation| operation.invoked_seq);
+    let is_total = matches!(claim, ViolationExplanation::OutOfRange(_));
+    add_updates(initial, operations, &mut part, if is_total { MAX_OBJECT_ORDER - 1 } else { 0 });
     let vocabulary = OperationTerminology::Store;
     Counterexample {
-        message: claim.message(next, vocabulary),
+        message: claim.message(next, &[], vocabulary),
+        blamed_op: next.id,
         cited: part.iter().copied().cloned().collect(),
         horizon: next.returned_seq,
         operations: part.iter().map(|operation| operation.id).collect(),

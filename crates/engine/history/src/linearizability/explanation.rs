@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use squall_system::{Output, Value};
 
 use super::describe::{OperationTerminology, element, quoted, text, time};
-use super::effects::{observed, swapped_from};
+use super::effects::{can_produce, observed, swapped_from};
 use crate::{Operation, Outcome};
 
 /// The maximum number of operations that a message lists by name.
@@ -77,6 +77,14 @@ pub enum ViolationExplanation {
         /// An earlier operation that observed the replaced value, proving that it had been written
         /// by then. Set only if the write returned too late to prove this.
         since: Option<Operation>,
+    },
+    /// An earlier operation missed an append that had already completed. The failing response only
+    /// reveals this, by showing that the append extended the value that the earlier one observed.
+    MissedAppend {
+        /// The operation that is at fault.
+        stale: Operation,
+        /// The append that it missed.
+        append: Box<Operation>,
     },
     /// The observed value had been overwritten, and no operation of the counterexample can have
     /// restored it.
@@ -166,6 +174,7 @@ impl ViolationExplanation {
             ViolationExplanation::Overwritten { kind, .. }
             | ViolationExplanation::WrongMembership { kind, .. } => *kind,
             ViolationExplanation::ConflictingReads { .. }
+            | ViolationExplanation::MissedAppend { .. }
             | ViolationExplanation::SpuriousMismatch(Some(_)) => AnomalyKind::StaleRead,
             ViolationExplanation::LockHeld(_) => AnomalyKind::TwoHolders,
             ViolationExplanation::LockNotHeld(_) => AnomalyKind::NotHeld,
@@ -209,14 +218,72 @@ impl ViolationExplanation {
             ViolationExplanation::ConflictingReads { other, since } => {
                 since.iter().chain([other]).collect()
             }
+            ViolationExplanation::MissedAppend { stale, append } => vec![append, stale],
             ViolationExplanation::NoOrder(others) if others.len() > MAX_NAMED => Vec::new(),
             ViolationExplanation::NoOrder(others) => others.iter().collect(),
         }
     }
 
-    /// Formats the message about the failing operation `last`, without a final period.
-    pub(super) fn message(&self, last: &Operation, vocabulary: OperationTerminology) -> String {
-        format!("{}{}", vocabulary.describe(last), self.contradiction(last, vocabulary))
+    /// Returns the operation whose response is wrong, given the failing operation `last`.
+    pub(super) fn blamed<'a>(&'a self, last: &'a Operation) -> &'a Operation {
+        match self {
+            ViolationExplanation::MissedAppend { stale, .. } => stale,
+            _ => last,
+        }
+    }
+
+    /// Formats the message for the failing operation `last`, without a final period. `shown` holds
+    /// the operations that are displayed with the message.
+    pub(super) fn message(
+        &self,
+        last: &Operation,
+        shown: &[Operation],
+        vocabulary: OperationTerminology,
+    ) -> String {
+        let blamed = vocabulary.describe(self.blamed(last));
+        let message = blamed + &self.contradiction(last, vocabulary);
+        // Two observations don't contradict each other unless the writes came first.
+        let observers = match self {
+            ViolationExplanation::Overwritten { by, kind: AnomalyKind::StaleRead, .. }
+                if by.op.is_read() =>
+            {
+                vec![last]
+            }
+            ViolationExplanation::ConflictingReads { other, .. } => vec![other, last],
+            _ => return message,
+        };
+        let writes = observers.into_iter().filter_map(|o| self.earlier_write(o, shown, vocabulary));
+        let writes: Vec<String> = writes.collect();
+        if writes.is_empty() {
+            message
+        } else {
+            format!("{message}, after {}", writes.join(" and "))
+        }
+    }
+
+    /// Describes the displayed write whose value `observer` saw, and the time by which it had taken
+    /// effect.
+    fn earlier_write(
+        &self,
+        observer: &Operation,
+        shown: &[Operation],
+        vocabulary: OperationTerminology,
+    ) -> Option<String> {
+        let value = observed(observer)?;
+        let is_source =
+            |o: &&Operation| o.invoked_seq < observer.returned_seq && can_produce(o, value);
+        let write = shown.iter().filter(is_source).max_by_key(|o| o.returned_seq)?;
+        let since = match self {
+            ViolationExplanation::Overwritten { since, .. } => since.as_slice(),
+            ViolationExplanation::ConflictingReads { since, .. } => since,
+            _ => &[],
+        };
+        let name = vocabulary.identify(write);
+        match since.iter().find(|o| observed(o) == Some(value)) {
+            Some(o) => Some(format!("op {} had seen {name} at {}", o.id, time(o.returned_at))),
+            None if write.returned_seq == u64::MAX => None,
+            None => Some(format!("{name} had completed at {}", time(write.returned_at))),
+        }
     }
 
     /// Formats the second half of the message, which states the contradiction.
@@ -253,6 +320,9 @@ impl ViolationExplanation {
             ViolationExplanation::Overwritten { by, kind, .. } => {
                 replaced(last, by, *kind, vocabulary)
             }
+            ViolationExplanation::MissedAppend { append, .. } => {
+                missed_append(last, append, vocabulary)
+            }
             ViolationExplanation::ConflictingReads { other, .. } => {
                 format!(
                     ", but {} at {}",
@@ -286,6 +356,15 @@ impl ViolationExplanation {
             ViolationExplanation::NoOrder(others) => no_order(others, vocabulary),
         }
     }
+}
+
+fn missed_append(last: &Operation, append: &Operation, vocabulary: OperationTerminology) -> String {
+    format!(
+        ", missing {}, which had completed at {}; the append was not overwritten, since {}",
+        vocabulary.identify(append),
+        time(append.returned_at),
+        vocabulary.describe(last)
+    )
 }
 
 fn no_order(others: &[Operation], vocabulary: OperationTerminology) -> String {

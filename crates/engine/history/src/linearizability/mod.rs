@@ -36,6 +36,7 @@
 //! | | `subhistory` | Prefixes and windows of a history |
 //! | | `anomaly` | Finds the operations that contradict a response |
 //! | | `shrink` | Minimizes a non-linearizable history |
+//! | | `evidence` | Selects the operations to display |
 //! | | `counterexample` | Assembles the report |
 //! | | `order` | Finds a linearization for display |
 //! | API | this module | Splits a history by key and combines the results |
@@ -45,6 +46,7 @@ mod counterexample;
 mod depth_first;
 mod describe;
 mod effects;
+mod evidence;
 mod explanation;
 mod frontier;
 mod intern;

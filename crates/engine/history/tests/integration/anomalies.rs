@@ -151,6 +151,39 @@ fn swap_of_value_never_written() {
 }
 
 #[test]
+fn read_that_missed_an_append_is_blamed() {
+    // The second reader may be the same client, and earlier history must not hide the writes.
+    for (reader, earlier) in [(3, 0), (4, 0), (4, 8)] {
+        let mut lines: Vec<_> = (0..earlier).map(|n| (9, "append z", 2 * n, 2 * n + 1)).collect();
+        lines.extend([
+            (1, "append b", 20, 70),
+            (2, "put a", 30, 40),
+            (2, "get a", 50, 60),
+            (3, "get a", 80, 90),
+            (reader, "get ab", 100, 110),
+        ]);
+        let witness = if reader == 3 { "c3.2" } else { "c4.1" };
+        let message = format!(
+            "op c3.1 read x and got \"a\" at 0.090s, missing op c1.1 (append \"b\" to x), which had \
+             completed at 0.070s; the append was not overwritten, since op {witness} read x and got \
+             \"ab\" at 0.110s"
+        );
+        assert_violation(&lines, "stale-read", 4, &message);
+    }
+}
+
+#[test]
+fn conflicting_reads_name_the_write_that_preceded_them() {
+    assert_violation(
+        &[(1, "put a", 10, 30), (2, "put b", 20, 40), (3, "get a", 50, 60), (4, "get b", 70, 80)],
+        "stale-read",
+        4,
+        "op c4.1 read x and got \"b\" at 0.080s, but op c3.1 read x and got \"a\" at 0.060s, after op \
+         c2.1 (put x=\"b\") had completed at 0.040s",
+    );
+}
+
+#[test]
 fn read_precedes_its_write() {
     assert_violation(
         &[(1, "put 1", 10, 20), (2, "get 12", 30, 40), (3, "append 2", 50, 60)],
@@ -175,9 +208,9 @@ fn stale_read_cites_latest_witness() {
             (4, "get 2", 70, 75),
         ],
         "stale-read",
-        3,
+        4,
         "op c4.1 read x and got \"2\" at 0.075s, but op c3.1 read x and got \"4\" at \
-         0.065s",
+         0.065s, after op c1.3 (put x=\"2\") had completed at 0.055s",
     );
 }
 
@@ -196,7 +229,8 @@ fn concurrent_reads_after_all_writes_must_agree() {
         "stale-read",
         4,
         "op c4.1 read x and got \"2\" at 0.090s, but op c3.1 read x and got \"1\" at \
-         0.080s",
+         0.080s, after op c1.1 (put x=\"1\") had completed at 0.040s and op c2.1 (put x=\"2\") had \
+         completed at 0.050s",
     );
 }
 
@@ -325,5 +359,5 @@ fn window_isolates_double_acquire() {
     lines.push((7, "cas free held", 10_020, 10_030));
     let message = "op c7.1 (cas x \"free\"->\"held\") swapped at 10.030s, but so did op c6.1 (cas \
          x \"free\"->\"held\")";
-    assert_violation(&lines, "lost-update", 2, message);
+    assert_violation(&lines, "lost-update", 3, message);
 }

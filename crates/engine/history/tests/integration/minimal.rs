@@ -87,14 +87,6 @@ fn shown(history: &History) -> Option<History> {
     let is_shown = |o: &&Operation| proof.operations.contains(&o.id);
     let mut operations: Vec<Operation> =
         history.operations.iter().filter(is_shown).cloned().collect();
-    let witnesses = proof.claim.supporting_operations();
-    for Operation { id, .. } in &proof.cited {
-        let is_witness = witnesses.iter().any(|witness| witness.id == *id);
-        assert!(
-            is_witness || proof.operations.contains(id),
-            "the violation lists an unrelated operation"
-        );
-    }
     for operation in &mut operations {
         if operation.returned_seq > horizon {
             operation.returned_seq = u64::MAX;

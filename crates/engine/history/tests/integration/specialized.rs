@@ -164,6 +164,12 @@ fn small_histories_match_brute_force() {
                 DetailedVerdict::No(proof) => {
                     failures += 1;
                     assert!(!is_valid(u64::MAX - 1), "false alarm: {history:?}");
+                    let shown = History { initial: None, operations: proof.cited.clone() };
+                    let shown = prefix(&shown, u64::MAX - 1);
+                    assert!(
+                        !has_order(&State::of(workload.0), &shown.iter().collect::<Vec<_>>()),
+                        "the displayed operations are linearizable: {proof:?}"
+                    );
                     let failing = history.operations.iter().find(|o| o.id == proof.failing_op);
                     let returned = failing.expect("the operation exists").returned_seq;
                     // An open `next` is only tried with the result that it returns later.

@@ -44,6 +44,7 @@ pub struct ExplanationSection {
 
 impl ExplanationSection {
     pub(super) const CITED: &'static str = "Events involved";
+    pub(super) const OPERATIONS: &'static str = "Operations that contradict each other";
     pub(super) const CHAIN: &'static str = "Causal chain";
     pub(super) const CHANGES: &'static str = "Last notable events at the node";
     pub(super) const DISK: &'static str = "Storage events (at most two appends or syncs are shown)";
@@ -91,6 +92,7 @@ impl Explanation {
                 &[(ExplanationSection::CHANGES, 3), (ExplanationSection::OTHER, 2)]
             }
             None => &[
+                (ExplanationSection::OPERATIONS, 0),
                 (ExplanationSection::CITED, 4),
                 (ExplanationSection::CHAIN, 5),
                 (ExplanationSection::CHANGES, 3),
@@ -100,6 +102,9 @@ impl Explanation {
             ],
             _ if section(ExplanationSection::DISK).is_some() => &[(ExplanationSection::DISK, 6)],
             _ if section(ExplanationSection::CITED).is_some() => &[(ExplanationSection::CHAIN, 3)],
+            _ if section(ExplanationSection::OPERATIONS).is_some() => {
+                &[(ExplanationSection::CHAIN, 3)]
+            }
             _ => &[(ExplanationSection::STATES, 0)],
         };
         let shown = titles.iter().filter_map(|(title, rows)| Some((section(title)?, *rows)));
@@ -153,8 +158,9 @@ impl Explanation {
 
     fn section(&self, section: &ExplanationSection, max_rows: usize, columns: usize) -> String {
         let rows: Vec<Row> = section.facts.iter().filter_map(|fact| self.row(fact)).collect();
-        let max_rows =
-            if section.title == ExplanationSection::STATES { usize::MAX } else { max_rows };
+        let is_indivisible =
+            [ExplanationSection::STATES, ExplanationSection::OPERATIONS].contains(&section.title);
+        let max_rows = if is_indivisible { usize::MAX } else { max_rows };
         let mut text = format!("{}:{}", section.title, self.table(rows, None, max_rows, columns));
         for fact in section.facts.iter().filter(|fact| self.row(fact).is_none()) {
             text = format!(

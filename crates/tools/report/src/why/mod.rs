@@ -28,6 +28,7 @@ mod target;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use squall_history::OpId;
+use squall_history::linearizability::AnomalyKind;
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent};
 use squall_trace::violation::{ViolationKind, strip_signature_location};
 use squall_trace::{Event, EventKind, Phase, Violation, text};
@@ -139,6 +140,13 @@ impl<'a> Builder<'_, 'a> {
                 node_set(violation.nodes.iter().copied()),
                 reached.unwrap_or(event),
             );
+        } else if violation.check == AnomalyKind::CHECK.name {
+            let facts = cited.iter().copied().map(Fact::event).collect();
+            self.section(ExplanationSection::OPERATIONS, facts);
+            // Later events only reveal that the operation at fault was wrong.
+            let blamed =
+                cited.iter().rposition(|event| event.kind.subject().op.as_ref() == ops.last());
+            self.explain_steps(blamed.map_or(&cited[..], |blamed| &cited[..=blamed]), ops);
         } else {
             self.list(ExplanationSection::CITED, cited.iter().copied());
             // A missing response is noticed only in a later step, which is not at fault.

@@ -24,9 +24,6 @@ use crate::cli::args::parse_duration;
 use crate::cli::output::{CommandError, Style, detail};
 use crate::cli::{exit, format, output, progress, registry, saved_runs};
 
-/// Maximum number of operations printed for a counterexample.
-const MAX_LISTED: usize = 12;
-
 /// The baseline memory usage of the process, in bytes, independent of the size of the history.
 const PROCESS_BYTES: u64 = 24 << 20;
 
@@ -354,14 +351,14 @@ impl CheckResult<'_> {
             format::format_wall_time(self.wall),
             format::wrap_text(&format!("{}.", violation.message), 2, 2)
         );
-        let listed = operations_to_list(proof);
-        for operation in listed.iter().filter_map(|id| self.operation(*id)) {
+        for operation in &proof.cited {
             out += &format!(
                 "    {}\n",
                 format::wrap_text(&format_operation_line(operation, proof.vocabulary), 4, 11)
             );
         }
-        let more = proof.operations.iter().filter(|id| !listed.contains(id)).count() as u64;
+        let is_listed = |id: &OpId| proof.cited.iter().any(|operation| operation.id == *id);
+        let more = proof.operations.iter().filter(|id| !is_listed(id)).count() as u64;
         if more > 0 {
             out += &format!("    and {} more\n", format::format_thousands(more));
         }
@@ -392,10 +389,6 @@ impl CheckResult<'_> {
         out += &detail("notation", "c1.2 is the 2nd operation of client (or process) 1");
         let meaning = format!("{} explain {}", registry::command_name(), violation.signature());
         out + &detail("explain", &meaning)
-    }
-
-    fn operation(&self, id: OpId) -> Option<&Operation> {
-        self.input.history.operations.iter().find(|operation| operation.id == id)
     }
 
     /// Formats the result as one line of JSON.
@@ -466,22 +459,6 @@ impl CheckResult<'_> {
 /// that a stale read missed.
 fn witnesses(proof: &Counterexample) -> impl Iterator<Item = OpId> {
     proof.claim.supporting_operations().into_iter().map(|operation| operation.id)
-}
-
-/// Selects the operations of a counterexample to print, in invocation order. If there are too many,
-/// returns the non-linearizable operation and the operations that conflict with it, followed by the
-/// most recent of the rest.
-fn operations_to_list(proof: &Counterexample) -> Vec<OpId> {
-    let ops = &Violation::from(proof).ops;
-    if ops.len() <= MAX_LISTED {
-        return ops.clone();
-    }
-    let is_named =
-        |id: &OpId| *id == proof.failing_op || witnesses(proof).any(|named| named == *id);
-    let (mut listed, others): (Vec<OpId>, Vec<OpId>) = ops.iter().copied().partition(is_named);
-    let omitted = others.len().saturating_sub(MAX_LISTED.saturating_sub(listed.len()));
-    listed.extend(&others[omitted..]);
-    listed
 }
 
 /// Formats an operation, such as `c3.4  put x=7   invoked 1.395s  ok 1.433s`.

@@ -32,7 +32,7 @@ pub(crate) fn bytes(value: &Value) -> Vec<u8> {
 }
 
 /// Returns the value that a read or a successful compare-and-swap observed.
-fn saw(o: &Operation) -> Option<Held> {
+pub(crate) fn saw(o: &Operation) -> Option<Held> {
     match (&o.op, output(o)) {
         (Op::Get { .. }, Some(Output::Value(value))) => Some(value.as_ref().map(bytes)),
         (Op::Cas { expect, .. }, Some(Output::Swapped(true))) => Some(expect.as_ref().map(bytes)),
@@ -56,7 +56,7 @@ fn rules_out(o: &Operation, held: &Held) -> bool {
 }
 
 /// Returns `true` if operation `o` can change the key from some other value to `held`.
-fn can_produce(o: &Operation, held: &Held) -> bool {
+pub(crate) fn can_produce(o: &Operation, held: &Held) -> bool {
     if failed(o) || output(o) == Some(&Output::Swapped(false)) {
         return false;
     }
@@ -86,7 +86,11 @@ impl Case<'_> {
 
     /// Returns `true` if the operations in `by` can produce the value `held`. Each append may be
     /// used any number of times.
-    fn can_build<'a>(&self, held: &Held, by: impl Iterator<Item = &'a Operation>) -> bool {
+    pub(crate) fn can_build<'a>(
+        &self,
+        held: &Held,
+        by: impl Iterator<Item = &'a Operation>,
+    ) -> bool {
         let by: Vec<&Operation> = by.collect();
         let Some(value) = held else {
             let deletes = |o: &&Operation| matches!(o.op, Op::Delete { .. });
@@ -292,6 +296,24 @@ impl Case<'_> {
         }
     }
 
+    fn missed_append(&self, stale: &Operation, append: &Operation) {
+        let Op::Append { value, .. } = &append.op else { panic!("the witness is not an append") };
+        assert!(append.returned_seq < stale.invoked_seq && output(append).is_some());
+        let old = saw(stale).flatten().expect("the stale operation observed a value");
+        let seen = self.seen().expect("the observed value is present");
+        assert!(
+            seen.starts_with(&[&old[..], value].concat()),
+            "the append did not extend the value"
+        );
+        let happened = || self.in_time().filter(|o| !failed(o));
+        let writers: Vec<_> = happened().filter(|o| can_produce(o, &Some(old.clone()))).collect();
+        assert_eq!(writers.len(), 1, "the old value may have been written again");
+        for write in [writers[0], append] {
+            let others = happened().filter(|o| o.id != write.id);
+            assert!(!self.can_build(&self.seen(), others), "the value does not need {}", write.id);
+        }
+    }
+
     fn conflicting_reads(&self, other: &Operation, observers: &[Operation]) {
         let (same_key, theirs) =
             (self.seen(), saw(other).expect("the other operation observed a value"));
@@ -408,6 +430,9 @@ impl Case<'_> {
             }
             ViolationExplanation::ConflictingReads { other, since } => {
                 self.conflicting_reads(other, since)
+            }
+            ViolationExplanation::MissedAppend { stale, append } => {
+                self.missed_append(stale, append)
             }
             ViolationExplanation::SpuriousMismatch(by) => self.unchanged(by.as_ref()),
             ViolationExplanation::LockHeld(holder) => self.held(holder),

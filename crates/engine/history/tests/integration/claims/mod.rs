@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 
 use crate::reference::{corrupt_responses, wing_gong_lowe};
 use crate::synthetic::{Mix, Shape, SplitMix64, generate};
-use case::{Case, bytes, output};
+use case::{Case, bytes, can_produce, failed, output, saw};
 use squall_history::formats::lock;
 use squall_history::linearizability::{
-    AnomalyKind, Counterexample, DetailedVerdict, SearchLimits, explain,
+    AnomalyKind, Counterexample, DetailedVerdict, OperationTerminology, SearchLimits, explain,
 };
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG};
 use squall_system::{Op, Output, Value};
@@ -22,6 +22,8 @@ const HISTORIES: u64 = 1_200;
 /// The maximum number of operations in a counterexample to verify. The reference checker is too
 /// slow for larger ones.
 const MAX_PART: usize = 24;
+/// The number of displayed operations from which the checker may omit older writes.
+const MAX_CONTEXT: usize = 12;
 
 /// Returns the operations of a counterexample. Any that returned after its last event are given an
 /// unknown outcome.
@@ -73,6 +75,38 @@ fn has_no_order(part: &[Operation], initial: Option<&Value>) -> bool {
     })
 }
 
+/// Checks that the displayed operations contradict each other on their own.
+///
+/// The reference checker must reject them. That alone would prove little, because it also rejects a
+/// correct read whose write is hidden. So if the history can explain a value that a displayed
+/// read or a named operation observed, a write that produces that value must be displayed too.
+fn check_displayed(proof: &Counterexample, history: &History) -> Result<(), String> {
+    let shown = History { initial: history.initial.clone(), operations: proof.cited.clone() };
+    if wing_gong_lowe(&shown) {
+        return Err("the displayed operations are linearizable".to_owned());
+    }
+    if proof.vocabulary == OperationTerminology::Lock {
+        return Ok(());
+    }
+    let named = proof.claim.supporting_operations();
+    for last in &proof.cited {
+        let Some(value) = saw(last) else { continue };
+        let is_earlier = |o: &&Operation| {
+            o.id != last.id && !failed(o) && o.invoked_seq < last.returned_seq.min(proof.horizon)
+        };
+        let initial = history.initial.as_ref().map(bytes);
+        let case = Case { initial, all: &history.operations, last, part: &proof.cited };
+        let explains = |by: &[Operation]| case.can_build(&value, by.iter().filter(is_earlier));
+        let has_source = proof.cited.iter().filter(is_earlier).any(|o| can_produce(o, &value));
+        let is_named = last.id == proof.failing_op || named.contains(&last);
+        let needs_source = is_named || last.op.is_read() && proof.cited.len() < MAX_CONTEXT;
+        if explains(&history.operations) && needs_source && !has_source && !explains(&proof.cited) {
+            return Err(format!("the write that {} observed is not displayed", last.id));
+        }
+    }
+    Ok(())
+}
+
 /// Verifies the checker's report on `history`. Returns the kind of anomaly, or `None` if there is
 /// no violation.
 fn verify(history: &History, what: &str) -> Option<AnomalyKind> {
@@ -92,7 +126,8 @@ fn verify(history: &History, what: &str) -> Option<AnomalyKind> {
         Case { initial, all: &history.operations, last, part: &part }.verify(&proof.claim);
     });
     assert!(result.is_ok(), "{}", show());
-    assert!(proof.message.starts_with(&format!("op {} ", last.id)), "{}", show());
+    assert!(proof.message.starts_with(&format!("op {} ", proof.blamed_op)), "{}", show());
+    assert_eq!(check_displayed(&proof, history), Ok(()), "{:#?}\n{}", proof.cited, show());
     for witness in proof.claim.supporting_operations() {
         assert_eq!(witness, find(witness.id), "{}", show());
         assert!(proof.cited.contains(witness), "witness {} is not listed: {}", witness.id, show());
