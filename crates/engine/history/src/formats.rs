@@ -275,6 +275,19 @@ impl ImportedHistory {
         Ok(self)
     }
 
+    /// Returns the number of operations whose client never learned the outcome. A read that returned
+    /// `nil` is not one of them, although the checker accepts any value for it.
+    #[must_use]
+    pub fn unknown_outcome_count(&self) -> usize {
+        let is_unknown = |outcome: &&Outcome| matches!(outcome, Outcome::Unknown(why) if why != events::NIL_READ);
+        self.history
+            .operations
+            .iter()
+            .map(|operation| &operation.outcome)
+            .filter(is_unknown)
+            .count()
+    }
+
     /// Returns warnings about properties of the file that can make the verdict misleading, such as
     /// timestamps that contradict the order of events.
     #[must_use]

@@ -278,11 +278,6 @@ pub(crate) struct CheckResult<'a> {
     pub(crate) wall: Duration,
 }
 
-fn unknown_outcome_count(found: &ImportedHistory) -> u64 {
-    let is_open = |o: &&Operation| matches!(o.outcome, Outcome::Unknown(_));
-    found.history.operations.iter().filter(is_open).count() as u64
-}
-
 fn distinct_key_count(found: &ImportedHistory) -> u64 {
     found.history.operations.iter().map(|o| o.op.key()).collect::<BTreeSet<_>>().len() as u64
 }
@@ -293,7 +288,7 @@ pub(crate) fn describe_history_size(found: &ImportedHistory) -> String {
         "{} on {}, {} with unknown outcome",
         format::format_count(operations, "operation", "operations"),
         format::format_count(distinct_key_count(found), "key", "keys"),
-        format::format_thousands(unknown_outcome_count(found)),
+        format::format_thousands(found.unknown_outcome_count() as u64),
     )
 }
 
@@ -444,7 +439,7 @@ impl CheckResult<'_> {
             "operations": self.input.history.operations.len(),
             "keyed": self.input.keyed,
             "keys": distinct_key_count(self.input),
-            "unknown": unknown_outcome_count(self.input),
+            "unknown": self.input.unknown_outcome_count(),
             "verdict": verdict,
             "reason": reason,
             "exit": self.exit_code(),
