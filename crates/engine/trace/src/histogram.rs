@@ -17,12 +17,15 @@ const SUB_BUCKET_BITS: u32 = 3;
 pub struct Histogram {
     /// The count for each non-empty bucket, keyed by [`bucket`].
     buckets: BTreeMap<u32, u64>,
+    /// The longest duration, which is exact.
+    max: Nanos,
 }
 
 impl Histogram {
     /// Records one duration.
     pub fn add(&mut self, duration: Nanos) {
         *self.buckets.entry(bucket(duration)).or_default() += 1;
+        self.max = self.max.max(duration);
     }
 
     /// Adds all durations in `other` to this histogram. Merging is commutative and associative.
@@ -30,6 +33,7 @@ impl Histogram {
         for (bucket, count) in &other.buckets {
             *self.buckets.entry(*bucket).or_default() += count;
         }
+        self.max = self.max.max(other.max);
     }
 
     /// Returns `(bucket, count)` for each non-empty bucket, in ascending order. This is the inverse
@@ -38,10 +42,17 @@ impl Histogram {
         self.buckets.iter().map(|(bucket, count)| (*bucket, *count))
     }
 
-    /// Creates a histogram from `(bucket, count)` pairs, as returned by [`Histogram::buckets`].
+    /// Creates a histogram from `(bucket, count)` pairs, as returned by [`Histogram::buckets`],
+    /// and the longest duration.
     #[must_use]
-    pub fn from_buckets(buckets: impl IntoIterator<Item = (u32, u64)>) -> Self {
-        Histogram { buckets: buckets.into_iter().filter(|(_, count)| *count > 0).collect() }
+    pub fn from_buckets(buckets: impl IntoIterator<Item = (u32, u64)>, max: Nanos) -> Self {
+        Histogram { buckets: buckets.into_iter().filter(|(_, count)| *count > 0).collect(), max }
+    }
+
+    /// Returns the longest duration, or `None` if the histogram is empty.
+    #[must_use]
+    pub fn max(&self) -> Option<Nanos> {
+        (!self.buckets.is_empty()).then_some(self.max)
     }
 
     /// Returns the number of recorded durations.
@@ -72,7 +83,7 @@ impl Histogram {
     /// Panics if `per_mille` is greater than 1000.
     #[must_use]
     pub fn quantile_upper_bound(&self, per_mille: u64) -> Option<Nanos> {
-        self.bucket_at(per_mille).map(bucket_max)
+        self.bucket_at(per_mille).map(|bucket| bucket_max(bucket).min(self.max))
     }
 
     fn bucket_at(&self, per_mille: u64) -> Option<u32> {
@@ -150,6 +161,7 @@ mod tests {
         }
         assert_eq!(all.count(), 1_000);
         assert!(within(0, 1_000_000) && within(500, 500_000_000) && within(990, 990_000_000));
-        assert_eq!(Histogram::from_buckets(all.buckets()), all);
+        assert_eq!(Histogram::from_buckets(all.buckets(), 1_000_000_000), all);
+        assert_eq!([all.max(), all.quantile_upper_bound(1_000)], [Some(1_000_000_000); 2]);
     }
 }

@@ -142,7 +142,8 @@ fn summarize_scenario(
     let footer = &sum.footer;
     let findings = || sum.findings.iter();
     let expected = findings().filter(|finding| expectations.is_expected(finding)).count() as u64;
-    let recoveries = Histogram::from_buckets(footer.recoveries.clone());
+    let recoveries =
+        Histogram::from_buckets(footer.recoveries.clone(), footer.slowest.map_or(0, |run| run.t));
     let (slow, mut unchecked) = match footer.run {
         0 => (Vec::new(), Vec::new()),
         _ => recovery::check_recovery_bounds(scenario.recovery, &recoveries),

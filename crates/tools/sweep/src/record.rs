@@ -193,7 +193,7 @@ impl ChunkRecord {
             faults: run.faults.into_iter().map(|(kind, effect)| (kind, effect.into())).collect(),
             unreported: run.unreported.into_iter().map(|kind| (kind.to_owned(), 1)).collect(),
             recoveries: run.recoveries.buckets().collect(),
-            slowest: run.recoveries.quantile_upper_bound(1_000).map(this_run),
+            slowest: run.recoveries.max().map(this_run),
             availability: AvailabilityStats {
                 longest_read_outage: run.longest_read_outage.map(this_run),
                 longest_write_outage: run.longest_write_outage.map(this_run),

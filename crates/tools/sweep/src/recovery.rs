@@ -18,8 +18,8 @@ use squall_trace::text::format_time;
 
 use crate::summary::SweepSummary;
 
-/// Recovery time statistics across many runs. Times are in simulated nanoseconds, rounded up by at
-/// most 12.5%.
+/// Recovery time statistics across many runs. Times are in simulated nanoseconds. Percentiles are
+/// rounded up by at most 12.5%.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryStats {
     /// The number of recoveries. Cluster startup counts as one.
@@ -37,7 +37,7 @@ pub struct RecoveryStats {
 /// The run with the longest recovery or outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SlowestRun {
-    /// The duration in simulated nanoseconds. A recovery time is rounded up by at most 12.5%.
+    /// The duration in simulated nanoseconds.
     pub t: u64,
     /// The seed of the run.
     pub seed: u64,
@@ -141,7 +141,7 @@ impl RecoveryStats {
             count: all.count(),
             p50: all.quantile_upper_bound(500)?,
             p99: all.quantile_upper_bound(990)?,
-            max: all.quantile_upper_bound(1_000)?,
+            max: all.max()?,
             buckets: all.buckets().collect(),
         })
     }
@@ -160,7 +160,7 @@ impl RecoveryStats {
     /// Returns the recovery times as a histogram.
     #[must_use]
     pub fn histogram(&self) -> Histogram {
-        Histogram::from_buckets(self.buckets.clone())
+        Histogram::from_buckets(self.buckets.clone(), self.max)
     }
 }
 
