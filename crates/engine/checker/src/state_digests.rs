@@ -56,6 +56,8 @@ impl Mismatch {
 /// The first reported state for each log index.
 #[derive(Debug, Default)]
 pub(crate) struct StateDigests {
+    /// The lowest index at which nodes reported different states for the same entry.
+    diverged_at: Option<u64>,
     pub(crate) reports: IndexTable<Option<ReportedState>>,
     /// Whether two reports of an applied entry have been compared.
     pub(crate) has_compared_entries: bool,
@@ -69,8 +71,12 @@ impl StateDigests {
         self.reports.last_index() == 0
     }
 
-    /// Returns the first digest reported for `index`, if any.
+    /// Returns the digest that a correct state has at `index`, if it is known. Once the state
+    /// machines have diverged, it is unknown which of them is correct.
     pub(crate) fn digest_at(&self, index: u64) -> Option<u64> {
+        if self.diverged_at.is_some_and(|diverged| diverged <= index) {
+            return None;
+        }
         self.reports.get(index).copied().flatten()?.digest
     }
 
@@ -109,6 +115,9 @@ impl StateDigests {
         }
         (old.term, old.digest) = (old.term.or(term), old.digest.or(digest));
         let digests_differ = mismatch.old.digest.zip(digest).is_some_and(|(old, new)| old != new);
+        if digests_differ && mismatch.different_terms().is_none() {
+            self.diverged_at = Some(self.diverged_at.map_or(index, |known| known.min(index)));
+        }
         (digests_differ || mismatch.different_terms().is_some()).then_some(mismatch)
     }
 }

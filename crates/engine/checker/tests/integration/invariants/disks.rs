@@ -235,6 +235,26 @@ fn snapshot_with_correct_digest_covers_write() {
 }
 
 #[test]
+fn diverged_state_machine_does_not_count_as_a_lost_write() {
+    let mut run = committed_run();
+    run.commit(2, 1).apply(2, 1, 1, 6).final_disk(1, &[(1, 101)]).final_disk(3, &[]);
+    let found = DiskContents {
+        snapshot_index: 1,
+        snapshot_digest: Some(6),
+        first_index: 2,
+        ..DiskContents::default()
+    };
+    run.event(EventKind::DiskContents { node: 2, found: Box::new(found) });
+    let Verdict::Fail(found) = run.checker.finish(&acknowledged(1), SearchLimits::new(1000)) else {
+        panic!("the divergence was not detected");
+    };
+    assert_eq!(
+        found.iter().map(|found| &*found.check).collect::<Vec<_>>(),
+        ["state-machine-safety"]
+    );
+}
+
+#[test]
 fn unreadable_disk_is_distinguished_from_lost_write() {
     let mut run = committed_run();
     let found =
