@@ -104,7 +104,7 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
         sink.discard(&shard.chunks(&plan))?;
         return Err(changed);
     }
-    result::finish_sweep(args, color, &sink, &set, &stop)
+    result::finish_sweep(args, color, &sink, &set, &stop, &signals)
 }
 
 /// Checks that a sweep plan was created by this build of Squall, with the same options for the

@@ -13,6 +13,7 @@ use squall_sweep::{
 use super::args::SweepArgs;
 use super::{RecordSink, reports, store, traces};
 use crate::cli::output::{self, Color, CommandError, Format};
+use crate::cli::signals::Signals;
 use crate::cli::{exit, format, html};
 
 /// Returns the first line of JSON output, which describes the sweep.
@@ -82,6 +83,7 @@ pub(crate) fn finish_sweep(
     sink: &RecordSink,
     set: &RecordSet<'_>,
     stop: &StopCondition,
+    signals: &Signals,
 ) -> Result<u8, CommandError> {
     let budget = args.budget.map(format::format_wall_time).unwrap_or_default();
     let (counted, stopped) = stop.chunks_to_merge(set, &budget);
@@ -104,7 +106,7 @@ pub(crate) fn finish_sweep(
         RecordSink::Store(store) => {
             let shrink = args.shrink.then_some(color);
             if !args.worker {
-                let saved = traces::save(store, set, &summary, shrink)?;
+                let saved = traces::save(store, set, &summary, shrink, signals)?;
                 if saved.hash_mismatches > 0 {
                     summary.conclusion = SweepVerdict::Nondeterminism;
                     summary.repeated += saved.hash_mismatches;

@@ -12,6 +12,7 @@ use squall_trace::Event;
 
 use super::store::ResultsDir;
 use crate::cli::output::{self, Color, CommandError};
+use crate::cli::signals::Signals;
 use crate::cli::{format, html, record, registry, saved_runs, shrinking};
 
 /// The subdirectory of the results directory that holds the traces.
@@ -38,7 +39,18 @@ pub(crate) fn save(
     set: &RecordSet<'_>,
     summary: &SweepSummary,
     shrink: Option<Color>,
+    signals: &Signals,
 ) -> Result<SavedTraces, CommandError> {
+    // A signal to the process group also kills the nodes of a subprocess system. That changes the
+    // events of the rerun, which says nothing about determinism.
+    let had_signal = signals.received();
+    let report_signal = || {
+        let is_stopped = signals.received() && !had_signal;
+        if is_stopped {
+            output::eprint_line(" stopped  by a signal; the remaining traces were not saved");
+        }
+        is_stopped
+    };
     saved_runs::set_latest(saved_runs::Latest::Unsaved);
     let first = summary.failures().map(|signature| &signature.first).min();
     if let Some(RunId { seed, scenario }) = first
@@ -47,7 +59,11 @@ pub(crate) fn save(
     {
         let plan = plan(set.plan(), scenario, *seed);
         let header = record::trace_header(&plan, &set.plan().set);
-        let _ = record::save_trace(&plan, &header, hash).inspect_err(CommandError::warn);
+        match record::save_trace(&plan, &header, hash) {
+            Ok(_) => {}
+            Err(_) if report_signal() => return Ok(SavedTraces::default()),
+            Err(error) => error.warn(),
+        }
     }
     let mut saved = SavedTraces::default();
     for signature in summary.failures().take(MAX_TRACES) {
@@ -60,6 +76,9 @@ pub(crate) fn save(
             let report = record::run_traced_to_file(&path, &plan, &header)?;
             if hash != format!("{:016x}", report.hash) {
                 let _ = std::fs::remove_file(&path);
+                if report_signal() {
+                    return Ok(saved);
+                }
                 let mut known = summary.nondeterminism.iter();
                 if known.all(|known| known.run != signature.earliest) {
                     output::eprint_line(&format!(
