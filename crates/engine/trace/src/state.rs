@@ -14,7 +14,7 @@ use crate::codec::{
     Codec as _, Flag, Flatten, IfTrue, LogTerms, MaybeName, MaybePeer, NonEmptyNodes, NonEmptyText,
     NonZero, Number, ReportedNumber, ReportedTerm, fields,
 };
-use crate::event::{Event, EventKind};
+use crate::event::{Event, EventKind, Phase};
 use crate::fault::{self, FaultDetail};
 use crate::json::{FieldSink as _, JsonObjectWriter};
 use crate::subject::FaultId;
@@ -76,6 +76,8 @@ fields! {
 pub struct StateTable {
     nodes: BTreeMap<NodeId, NodeState>,
     faults: BTreeMap<FaultId, (CowStr, FaultDetail)>,
+    /// For each active crash or restart fault, the targets that have not restarted yet.
+    awaiting_restart: BTreeMap<FaultId, NodeSet>,
     reported: RaftEventKinds,
 }
 
@@ -96,6 +98,7 @@ impl StateTable {
                 let state =
                     NodeState { up: true, incarnation: *incarnation, role, ..NodeState::default() };
                 self.nodes.insert(*node, state);
+                self.restarted(*node);
             }
             EventKind::Crash { node, fault, .. } => {
                 let by = if *fault == 0 { String::new() } else { format!(" (f{fault})") };
@@ -113,14 +116,31 @@ impl StateTable {
             EventKind::Disk { node, error, .. } => {
                 self.nodes.entry(*node).or_default().disk_error = *error;
             }
+            // A jump is over as soon as it has happened.
+            EventKind::FaultStart { name, .. } if name == fault::JUMP_KIND => {}
             EventKind::FaultStart { fault, name, detail } => {
+                if name == fault::CRASH_KIND || name == fault::RESTART_KIND {
+                    self.awaiting_restart.insert(*fault, detail.nodes);
+                }
                 self.faults.insert(*fault, (name.clone(), (**detail).clone()));
             }
             EventKind::FaultEnd { fault, .. } => {
                 self.faults.remove(fault);
             }
+            EventKind::Phase { name: Phase::Heal | Phase::Settle } => self.faults.clear(),
             _ => {}
         }
+    }
+
+    /// Ends the crash and restart faults for which `node` was the last target to come back.
+    fn restarted(&mut self, node: NodeId) {
+        self.awaiting_restart.retain(|fault, nodes| {
+            *nodes = nodes.iter().filter(|target| *target != node).collect();
+            if nodes.is_empty() {
+                self.faults.remove(fault);
+            }
+            !nodes.is_empty()
+        });
     }
 
     fn mark_down(&mut self, node: NodeId, why: String) {
@@ -140,6 +160,19 @@ impl StateTable {
     /// Returns the state of every node that has started, in order of node ID.
     pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &NodeState)> {
         self.nodes.iter().map(|(id, state)| (*id, state))
+    }
+
+    /// Returns whether `node` has been a member of the cluster, but is not in the configuration of
+    /// the node with the highest commit index. A removed node may never learn of its removal.
+    #[must_use]
+    pub fn is_removed(&self, node: NodeId) -> bool {
+        let configured = || self.nodes().filter(|(_, state)| !state.voters.is_empty());
+        let newest = configured().max_by_key(|(_, state)| (state.commit, state.applied));
+        let Some((_, newest)) = newest.filter(|(_, state)| state.commit.is_some()) else {
+            return false;
+        };
+        let members = newest.voters.union(newest.outgoing).union(newest.learners);
+        configured().any(|(id, _)| id == node) && members.iter().all(|member| member != node)
     }
 
     /// Returns the ID, kind and details of each active fault.
@@ -199,7 +232,7 @@ impl StateTable {
             let group = groups.iter().position(|group| group.contains(*id)).unwrap_or(26);
             let letter = u8::try_from(group).ok().filter(|group| *group < 26);
             let letter = letter.map_or("-".into(), |group| char::from(b'A' + group).to_string());
-            rows.push(state.row(*id, letter));
+            rows.push(state.row(*id, letter, self.is_removed(*id)));
         }
         let faults = self
             .faults
@@ -313,7 +346,7 @@ impl NodeState {
         self.last_index = Some(from.saturating_sub(1));
     }
 
-    fn row(&self, id: NodeId, group: String) -> [String; 9] {
+    fn row(&self, id: NodeId, group: String, is_removed: bool) -> [String; 9] {
         let show = |value: Option<u64>| value.map_or("?".to_owned(), |value| value.to_string());
         let role = if self.up { self.role.map_or("?", Role::name) } else { &self.down };
         let disk = match (self.disk_error, self.synced) {
@@ -324,7 +357,7 @@ impl NodeState {
         let last_entry = self.last_entry();
         [
             format!("n{id}"),
-            role.to_owned(),
+            if is_removed { format!("{role} (removed)") } else { role.to_owned() },
             show(self.term),
             show(self.commit),
             show(self.applied),
@@ -420,6 +453,41 @@ fault f1 (partition): {n1 n2}|{n3}
             "{json}"
         );
         assert!(lines[2].starts_with(r#"{"k":"fault.state","t":7,"fault":"f1","kind":"part"#));
+    }
+
+    #[test]
+    fn crash_ends_with_the_last_restart_and_healing_ends_the_rest() {
+        let fault = |fault, name: &'static str| {
+            let detail = Box::new(FaultDetail::for_nodes("", NodeSet::first_n(2)));
+            EventKind::FaultStart { fault, name: name.into(), detail }
+        };
+        let mut events = vec![fault(1, "crash"), fault(2, "partition"), fault(3, "jump")];
+        for (next, active) in [
+            (start(3, 1), &[1, 2][..]),
+            (start(1, 1), &[1, 2]),
+            (start(2, 1), &[2]),
+            (EventKind::Phase { name: super::Phase::Settle }, &[]),
+        ] {
+            events.push(next);
+            let found: Vec<u32> = table(events.clone()).faults().map(|(id, ..)| id).collect();
+            assert_eq!(found, active);
+        }
+    }
+
+    #[test]
+    fn node_that_missed_its_removal_is_marked_as_removed() {
+        let conf = |node, index, voters| {
+            let (voters, none) = (NodeSet::first_n(voters), NodeSet::EMPTY);
+            raft_event(node, RaftEvent::Conf { index, voters, outgoing: none, learners: none })
+        };
+        let commit = |node, index| raft_event(node, RaftEvent::Commit { index });
+        let mut events = vec![start(1, 0), start(3, 0), start(4, 0), conf(1, 0, 3), conf(3, 0, 3)];
+        events.extend([commit(3, 4), commit(1, 5)]);
+        assert!(!table(events.clone()).render(0).contains("removed"));
+        events.push(conf(1, 5, 2));
+        let table = table(events);
+        assert_eq!([1, 3, 4].map(|node| table.is_removed(node)), [false, true, false]);
+        assert!(table.render(0).contains("n3    follower (removed)"));
     }
 
     #[test]

@@ -37,7 +37,7 @@ function cellsOf(state) {
   const missing = unsynced(state);
   const disk = !state.up ? state.down : state.error ? `failed: ${state.error}`
     : missing > 0 ? `${missing} unsynced` : missing === undefined ? '?' : 'synced';
-  return [role, ...[state.term, state.commit, state.applied, state.last?.[0]].map((value) => String(value ?? '?')), disk];
+  return [state.removed ? `${role} (removed)` : role, ...[state.term, state.commit, state.applied, state.last?.[0]].map((value) => String(value ?? '?')), disk];
 }
 
 /** The number of log indexes to show. */

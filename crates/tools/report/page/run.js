@@ -184,6 +184,8 @@ function readFaults(events, areLasting) {
       faults.set(event.fault, { id: event.fault, kind: event.kind, begin: pos, end: -1 });
     } else if (event.k === 'fault.end' && faults.has(event.fault)) {
       faults.get(event.fault).end = pos;
+    } else if (event.k === 'phase' && ['heal', 'settle'].includes(event.name)) {
+      for (const fault of faults.values()) if (fault.end < 0 && LASTING.test(fault.kind)) fault.end = pos;
     }
   });
   const all = [...faults.values()];

@@ -251,8 +251,17 @@ impl StateChanges {
     pub(crate) fn observe(&mut self, event: &Event, index: usize) {
         self.table.observe(event);
         let Some(node) = event.kind.subject().node else { return };
+        self.record(node, index);
+        // One node's event can remove another node, which may never have an event again.
+        let is_stale =
+            |(id, fields): &(&NodeId, &Fields)| fields["removed"] != self.table.is_removed(**id);
+        let stale: Vec<NodeId> = self.last.iter().filter(is_stale).map(|(id, _)| *id).collect();
+        stale.into_iter().for_each(|id| self.record(id, index));
+    }
+
+    fn record(&mut self, node: NodeId, index: usize) {
         let Some(state) = self.table.node(node) else { return };
-        let now = fields(state, self.focus);
+        let now = fields(state, self.table.is_removed(node), self.focus);
         let before = self.last.entry(node).or_default();
         let is_new = |(key, value): &(&String, &Value)| before.get(*key) != Some(*value);
         let change: Fields =
@@ -284,9 +293,10 @@ fn visible_terms(state: &NodeState, focus: Option<u64>) -> Vec<[u64; 3]> {
         .collect()
 }
 
-fn fields(state: &NodeState, focus: Option<u64>) -> Fields {
+fn fields(state: &NodeState, is_removed: bool, focus: Option<u64>) -> Fields {
     let fields = json!({
         "up": state.up,
+        "removed": is_removed,
         "inc": state.incarnation,
         "down": state.down,
         "role": state.role.map(|role| role.name()),
