@@ -85,7 +85,8 @@ impl Run {
 /// Runs one node with one client for 300 ms, unless `settings` override that.
 fn run(server: &Server, seed: u64, faults: &str, settings: &[(&str, &str)]) -> Run {
     let text = format!(
-        "about = 'A test.'\ncluster = {{ nodes = 1, clients = 1 }}\nlimits.duration = '300ms'\n\
+        "about = 'A test.'\ncluster = {{ nodes = 1, clients = 1 }}\n\
+         limits = {{ duration = '300ms', probe = 0 }}\n\
          workload = {{ keys = 3, value-bytes = 1 }}\n{faults}"
     );
     let settings: Vec<_> =

@@ -72,7 +72,7 @@ impl Server {
              mix = {{ get = 1, put = 1 }}, \
              attempt-timeout = '{attempt}', op-timeout = '{attempt}' }}\n\
              disk = {{ survive = 1 }}\n\
-             limits = {{ duration = '1ms', settle = '{patience}' }}"
+             limits = {{ duration = '1ms', probe = 0, settle = '{patience}' }}"
         );
         let scenario = parse_scenario("trial.toml", &text, &[]).expect("the scenario is valid");
         let ((sender, records), mut seen) = (mpsc::channel(), Observations::default());
