@@ -38,7 +38,8 @@ func find(t *testing.T, program *squalltest.Program, scenario, bug string, flags
 
 func TestHashicorp(t *testing.T) {
 	program := build(t, "./examples/kv")
-	program.Check(t, "chaos", 1, slowClients)
+	// The flags avoid the pipeline deadlock, and a bug in 1.7.0 that makes followers reject pre-votes.
+	program.Check(t, "chaos", 1, slowClients, "--set=node.max-rpcs-in-flight=1", "--set=node.pre-vote=false")
 }
 
 func TestCustomModel(t *testing.T) {
