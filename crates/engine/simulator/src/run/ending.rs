@@ -293,7 +293,8 @@ impl Simulator<'_> {
     fn unsettled(&self) -> Option<Violation> {
         let healed = self.world.phases.healed;
         let leader = self.cluster.leader_of(healed);
-        let Some(leader) = leader else { return self.unstable_leader(None) };
+        let unstable = self.unstable_leader(leader);
+        let (Some(leader), None) = (leader, &unstable) else { return unstable };
         let status = self.cluster.status(leader);
         if let Some((commit, last)) = status.commit.zip(status.last_index)
             && commit < last
@@ -320,7 +321,7 @@ impl Simulator<'_> {
             Some(stall(Liveness::NotConverged, message, [id]))
         };
         let members = status.voters.union(status.learners).intersection(healed);
-        self.unstable_leader(Some(leader)).or_else(|| members.iter().find_map(lagging))
+        members.iter().find_map(lagging)
     }
 
     /// Returns a violation for the oldest request that a healed node has not answered, if the system
