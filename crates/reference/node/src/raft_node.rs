@@ -150,7 +150,9 @@ impl System for RaftNode {
                 lease_reads: config.leases,
                 always_replies: true,
                 tolerates_partial_partitions: config.pre_vote && config.check_quorum,
-                tolerates_degraded_nodes: true,
+                // A leader that writes in the background keeps sending heartbeats while its disk
+                // hangs, but may stop applying entries.
+                tolerates_degraded_nodes: !config.async_persist,
             },
         }
     }
