@@ -33,7 +33,7 @@ fn local_scenario_shadows_builtin() {
         "{result:?}"
     );
     let list = tmp.run(&["list", "scenarios"]).stdout;
-    assert!(list.contains("steady             mine\n"), "{list}");
+    assert!(list.contains("steady                mine\n"), "{list}");
     let hidden = "(shadowed by scenarios/steady.toml)";
     assert!(list.contains(hidden) && list.contains("\n  chaos "), "{list}");
     let unchanged =

@@ -137,7 +137,7 @@ pub(super) struct Readiness {
 impl Readiness {
     pub(super) fn new(is_readable: bool, is_writable: bool, edges: u64) -> Self {
         let events =
-            i32::from(is_readable) * libc::EPOLLIN | i32::from(is_writable) * libc::EPOLLOUT;
+            (i32::from(is_readable) * libc::EPOLLIN) | (i32::from(is_writable) * libc::EPOLLOUT);
         Readiness { events: events as u32, edges }
     }
 }
@@ -211,9 +211,9 @@ impl Connection {
         let mut readiness =
             Readiness::new(is_readable, has_failed || self.is_writable(), self.edges);
         let is_hung_up = has_failed || self.is_at_end && self.sent_end.is_some();
-        readiness.events |= (i32::from(is_over) * libc::EPOLLRDHUP
-            | i32::from(is_hung_up) * libc::EPOLLHUP
-            | i32::from(has_failed) * libc::EPOLLERR) as u32;
+        readiness.events |= ((i32::from(is_over) * libc::EPOLLRDHUP)
+            | (i32::from(is_hung_up) * libc::EPOLLHUP)
+            | (i32::from(has_failed) * libc::EPOLLERR)) as u32;
         readiness
     }
 

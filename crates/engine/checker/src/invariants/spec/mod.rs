@@ -19,8 +19,8 @@ mod rules;
 
 use squall_history::{OpId, Outcome};
 use squall_system::{
-    ConfigOverrides, Contract, EffectKind, MessageKind, Nanos, NodeId, NodeSet, PortableSettings,
-    RaftEvent, RaftVariation, RestartContract, Role, Support,
+    ConfigOverrides, Contract, EffectKind, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
+    PortableSettings, RaftEvent, RaftVariation, RestartContract, Role, Support,
 };
 use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, PAUSE_KIND, RESTART_KIND, TICK_STALL_KIND};
 use squall_trace::violation::ViolationKind as _;
@@ -404,6 +404,22 @@ impl Specification {
         self.profile.disabled = u64::MAX;
     }
 
+    /// Interprets a sent message, using the conventions that the system's messages have shown so
+    /// far.
+    fn classify(&mut self, number: u64, sent: Moment, summary: &MessageSummary) -> Message {
+        let mut message = Message::new(number, sent, summary);
+        self.has_message_types |= summary.kind != MessageKind::Other;
+        message.is_opaque |= summary.kind == MessageKind::Other
+            && (!self.has_message_types
+                || self.profile.allows(RaftVariation::UnclassifiedMessages));
+        self.heartbeats_are_appends |=
+            summary.kind == MessageKind::Heartbeat && summary.log_term > Some(0);
+        if self.heartbeats_are_appends {
+            message.treat_heartbeat_as_append();
+        }
+        message
+    }
+
     /// Validates an event. `replicas` must not have been updated with it yet.
     #[inline(always)]
     pub(crate) fn observe(
@@ -419,16 +435,7 @@ impl Specification {
                 self.record(*node, raft_event, event.seq);
             }
             EventKind::Send { message: id, summary, .. } => {
-                let mut message = Message::new(id.number, Moment::of(event), summary);
-                self.has_message_types |= summary.kind != MessageKind::Other;
-                message.is_opaque |= summary.kind == MessageKind::Other
-                    && (!self.has_message_types
-                        || self.profile.allows(RaftVariation::UnclassifiedMessages));
-                self.heartbeats_are_appends |=
-                    summary.kind == MessageKind::Heartbeat && summary.log_term > Some(0);
-                if self.heartbeats_are_appends {
-                    message.treat_heartbeat_as_append();
-                }
+                let mut message = self.classify(id.number, Moment::of(event), summary);
                 self.step(event, id.from, replicas, violations).send(id.to, &mut message);
                 let link = element(&mut self.links[id.from], id.to);
                 match link.get_mut((id.number % LINK_CAPACITY) as usize) {
