@@ -86,7 +86,6 @@ impl Digest {
     }
 
     /// Mixes a byte slice and its length into the hash.
-    #[inline]
     #[must_use]
     pub fn add_bytes(self, bytes: &[u8]) -> Self {
         let mut digest = self.add_u64(bytes.len() as u64);

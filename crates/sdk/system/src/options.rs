@@ -308,3 +308,6 @@ impl OptionType for OptionValue {
         value
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -242,3 +242,6 @@ fn transmission_time(bytes: u64, bandwidth: Option<u64>) -> Duration {
         Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / per_second.max(1))
     })
 }
+
+#[cfg(test)]
+mod tests;

@@ -83,9 +83,7 @@ fn list_schema_and_explain_cover_each_topic() {
         let needs = "  needs  a granted vote; otherwise the check is reported as `not exercised`";
         assert!(explained.contains(needs), "{explained}");
     }
-    assert!(
-        tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a quorum that survives")
-    );
+    assert!(tmp.run(&["explain", "liveness"]).stdout.contains("  needs  a quorum that survives"));
     for (kind, about) in AnomalyKind::CHECK.kinds {
         let signature = format!("linearizable/{kind}");
         let explained = tmp.run(&["explain", &signature]);

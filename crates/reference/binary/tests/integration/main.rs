@@ -1,4 +1,5 @@
-//! End-to-end tests that run the `squall` binary in temporary directories.
+//! End-to-end tests that run the `squall` binary in temporary directories, and tests that the
+//! injected bugs are detected.
 
 // The determinism lints don't apply here, because these tests start processes and read files.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
@@ -11,6 +12,7 @@ mod columns;
 mod corpus;
 mod crash_test;
 mod debugging;
+mod detection;
 mod help;
 mod html_report;
 mod init;

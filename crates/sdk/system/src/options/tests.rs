@@ -1,7 +1,8 @@
 //! Tests for the `options!` macro.
 
-use squall_system::options;
-use squall_system::options::{Nanos, OptionKind, OptionValue, Options};
+#![allow(unreachable_pub, reason = "the macro declares public types")]
+
+use crate::options::{Nanos, OptionKind, OptionValue, Options};
 
 options! {
     /// A thing

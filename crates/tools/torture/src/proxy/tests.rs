@@ -1,18 +1,15 @@
 //! Tests that the proxies delay, throttle, stall and break connections without altering their
 //! bytes.
 
-// These tests use real sockets and clocks.
-#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
-
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use crate::links::{ConditionsOverride, LinkTable, ProxyConditions};
+use crate::proxy::{ProxyRoute, ProxySet};
 use squall_environment::{Delay, KeyedRng};
-use squall_torture::links::{ConditionsOverride, LinkTable, ProxyConditions};
-use squall_torture::proxy::{ProxyRoute, ProxySet};
 
 const PLAIN: ProxyConditions = ProxyConditions { delay: Delay::Fixed(0), bandwidth: None };
 

@@ -10,7 +10,6 @@ use squall_scenario::Scenario;
 use squall_trace::{Event, EventKind, Histogram, Verdict};
 use squall_verifier as explanations;
 
-#[expect(clippy::disallowed_methods, reason = "the tests read the scenario files")]
 fn scenario(name: &str) -> Scenario {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
     let file = format!("{name}.toml");
@@ -49,15 +48,14 @@ fn explained_signatures(scenario: &Scenario, seed: u64) -> Vec<String> {
     signatures
 }
 
-/// Runs the `swarm` scenario and the scenario that targets this bug until the bug is detected. If
-/// the seed limit is reached first, returns an error that lists any other violations.
+/// Runs the scenario that targets this bug, and then `swarm`, until the bug is detected. If the
+/// seed limit is reached first, returns an error that lists any other violations.
 fn check_detected(bug: &InjectedBug<InjectionPoint>) -> Result<(), String> {
-    let scenarios = ["swarm", bug.scenario]
-        .map(|name| Scenario { injected_bug: Some(bug.id.to_owned()), ..scenario(name) });
     let mut others = Vec::new();
-    for seed in 0..bug.max_seeds {
-        for scenario in &scenarios {
-            let found = explained_signatures(scenario, seed);
+    for name in [bug.scenario, "swarm"] {
+        let scenario = Scenario { injected_bug: Some(bug.id.to_owned()), ..scenario(name) };
+        for seed in 0..bug.max_seeds {
+            let found = explained_signatures(&scenario, seed);
             if found.iter().any(|signature| bug.is_expected_signature(signature)) {
                 return Ok(());
             }
