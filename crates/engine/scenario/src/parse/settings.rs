@@ -271,7 +271,8 @@ impl SettingsCheck<'_> {
         }
         for field in root.get("workload").map_or(&[][..], Node::fields) {
             let key = format!("workload.{}", field.name);
-            if let Some(reason) = why_unused(key, scenario).filter(|_| !is_from_flag(&field.node)) {
+            if let Some(reason) = why_unused(&key, scenario).filter(|_| !is_from_flag(&field.node))
+            {
                 self.reader.error(
                     "S033",
                     format!("`{key}` would have no effect"),
@@ -311,7 +312,7 @@ impl SettingsCheck<'_> {
                 };
                 self.reader.error("S033", message, span, label).help =
                     Some(UNSUPPORTED_HELP.to_owned());
-            } else if let Some(reason) = why_unused(&key, scenario) {
+            } else if let Some(reason) = why_unused(key, scenario) {
                 self.reader.error("S033", format!("`{key}` would have no effect"), span, reason);
             }
         }
