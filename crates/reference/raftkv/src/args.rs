@@ -142,7 +142,7 @@ pub(crate) struct ServeArgs {
     #[arg(long, default_value_t = 32 << 20, value_name = "BYTES")]
     pub(crate) snapshot_bytes: u64,
     /// Chunk size for writing and sending large snapshots
-    #[arg(long, alias = "snapshot-piece-bytes", default_value_t = 512 << 10, value_name = "BYTES")]
+    #[arg(long, default_value_t = 512 << 10, value_name = "BYTES")]
     #[arg(value_parser = clap::value_parser!(u64).range(64..=4 << 20))]
     pub(crate) snapshot_chunk_bytes: u64,
     /// Maximum rate, in bytes per second, for receiving a chunked snapshot; higher rates slow down

@@ -20,18 +20,10 @@ use crate::url::Url;
 /// * A node started with `--join` adopts the id of the first member that connects to it.
 /// * `--force-new-cluster` picks a random id, because from then on its log can conflict with the
 ///   logs of the former members.
-/// * A directory from before cluster ids existed gets [`ClusterId::LEGACY`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct ClusterId(NonZeroU64);
 
 impl ClusterId {
-    /// The cluster ID of every data directory that was created before cluster IDs were introduced.
-    ///
-    /// Such a directory has no record of its original `--cluster` flag, so its ID can't be derived.
-    /// A constant ensures that all members agree. These members still reject nodes that were
-    /// bootstrapped with a derived ID.
-    pub(crate) const LEGACY: ClusterId = ClusterId(NonZeroU64::MIN);
-
     /// Derives the cluster ID from the cluster name and the peer URLs of the initial members.
     pub(crate) fn from_initial_members(name: &str, urls: &[Url]) -> Self {
         Self::hash(&urls.iter().fold(name.to_owned(), |text, url| format!("{text} {url}")))
@@ -46,12 +38,12 @@ impl ClusterId {
     fn hash(text: &str) -> Self {
         let hash = digest(&SHA256, text.as_bytes());
         let prefix = hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
-        Self::avoiding_reserved(u64::from_be_bytes(*prefix))
+        Self::nonzero(u64::from_be_bytes(*prefix))
     }
 
     /// Generates a random cluster ID.
     pub(crate) fn random() -> Self {
-        Self::avoiding_reserved(OsRandom::new().next_u64())
+        Self::nonzero(OsRandom::new().next_u64())
     }
 
     /// Converts a cluster ID from its on-disk representation, in which 0 means that there is no ID
@@ -65,8 +57,8 @@ impl ClusterId {
         id.map_or(0, |id| id.0.get())
     }
 
-    fn avoiding_reserved(bits: u64) -> Self {
-        Self::from_bits(bits.max(2)).expect("the value is at least 2")
+    fn nonzero(bits: u64) -> Self {
+        ClusterId(NonZeroU64::new(bits).unwrap_or(NonZeroU64::MIN))
     }
 }
 

@@ -149,9 +149,6 @@ pub(crate) struct BackupArgs {
 pub(crate) struct RestoreArgs {
     /// Path of the backup file
     pub(crate) file: PathBuf,
-    /// Accept a backup from an older raftkv, which has no checksum to detect corruption
-    #[arg(long)]
-    pub(crate) allow_unverified: bool,
     #[command(flatten)]
     pub(crate) servers: ServerArgs,
 }

@@ -11,8 +11,7 @@
 //! # sha256 5f1c...
 //! ```
 //!
-//! It contains no membership or session data, so it can be restored into any cluster. Version 1 had
-//! neither header nor checksum, and is restored only with `--allow-unverified`.
+//! It contains no membership or session data, so it can be restored into any cluster.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
@@ -94,7 +93,7 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let path = args.file.display();
     let invalid = |reason| Failure::new(BAD_ARGUMENT, format!("{path}: {reason}"));
     let mut file = File::open(&args.file).map_err(|error| invalid(error.to_string()))?;
-    let records = validate(BufReader::new(&file), args.allow_unverified).map_err(invalid)?;
+    let records = validate(BufReader::new(&file)).map_err(invalid)?;
     file.rewind().map_err(|error| {
         invalid(format!("failed to reread the backup file after validating it: {error}"))
     })?;
@@ -145,24 +144,23 @@ fn restore_key(
 ///
 /// A second pass can use the CRCs to verify that the file hasn't changed, without holding the whole
 /// backup in memory.
-fn validate(mut reader: impl BufRead, allow_unverified: bool) -> Result<Vec<u32>, String> {
+fn validate(mut reader: impl BufRead) -> Result<Vec<u32>, String> {
     let mut next_line = || {
         let mut line = Vec::new();
         reader.read_until(b'\n', &mut line).map(|_| line).map_err(|error| error.to_string())
     };
     let mut hasher = Context::new(&SHA256);
-    let mut line = next_line()?;
-    let has_checksum = line == HEADER;
-    if has_checksum {
-        hasher.update(&line);
-        line = next_line()?;
+    if next_line()? != HEADER {
+        return Err("the backup is corrupt or has an unknown format version".to_owned());
     }
+    hasher.update(HEADER);
+    let mut line = next_line()?;
     let (mut records, mut previous_key) = (Vec::new(), Vec::new());
     while !line.starts_with(b"#") {
         let record = line.strip_suffix(b"\n").ok_or("the backup is truncated")?;
         let key = parse_record(record).map(|(key, _)| key).filter(|key| *key > previous_key);
         previous_key = key.ok_or_else(|| {
-            let number = records.len() + 1 + usize::from(has_checksum);
+            let number = records.len() + 2;
             format!("line {number} is malformed or out of order")
         })?;
         records.push(crc32fast::hash(record));
@@ -171,24 +169,16 @@ fn validate(mut reader: impl BufRead, allow_unverified: bool) -> Result<Vec<u32>
     }
     let trailer = format!("# {} keys at entry ", records.len());
     if !line.starts_with(trailer.as_bytes()) || !line.ends_with(b"\n") {
-        return Err(format!(
-            "the backup is corrupt or has an unknown format version: expected the line \
-                 `{trailer}N`"
-        ));
+        return Err(format!("the backup is corrupt: expected the line `{trailer}N`"));
     }
     hasher.update(&line);
-    if has_checksum && next_line()? != checksum_line(hasher).as_bytes() {
+    if next_line()? != checksum_line(hasher).as_bytes() {
         return Err("the backup is corrupt: its checksum is wrong or missing".to_owned());
     }
     if !next_line()?.is_empty() {
         return Err(
             "the backup is corrupt: unexpected data follows the end of the backup".to_owned()
         );
-    }
-    if !has_checksum && !allow_unverified {
-        return Err("the backup was written by an older raftkv and has no checksum; pass \
-                    --allow-unverified to restore it anyway"
-            .to_owned());
     }
     Ok(records)
 }
@@ -232,9 +222,8 @@ mod tests {
         let mut hasher = Context::new(&SHA256);
         hasher.update(&backup);
         backup.extend(checksum_line(hasher).bytes());
-        assert_eq!(validate(&backup[..], false).map(|records| records.len()), Ok(2));
-        // Allowing old backups must not weaken the checks on new ones.
-        let is_rejected = |bytes: &[u8]| validate(bytes, true).is_err();
+        assert_eq!(validate(&backup[..]).map(|records| records.len()), Ok(2));
+        let is_rejected = |bytes: &[u8]| validate(bytes).is_err();
         for bit in 0..backup.len() * 8 {
             let mut damaged = backup.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
@@ -245,13 +234,12 @@ mod tests {
     }
 
     #[test]
-    fn old_backups_need_the_flag_and_valid_records() {
-        assert!(validate(LISTING, true).is_ok());
-        assert!(validate(LISTING, false).unwrap_err().contains("--allow-unverified"));
+    fn malformed_and_unordered_records_are_rejected() {
         let long_key = format!("{} v", "k".repeat(MAX_KEY_BYTES + 1));
         for record in ["b", "b %4", "b c d", " v", "%00b v", "a again", &long_key] {
             let backup = format!("a 1\n{record}\n# 2 keys at entry 3\n");
-            assert!(validate(backup.as_bytes(), true).unwrap_err().contains("line 2"), "{record}");
+            let error = validate(&[HEADER, backup.as_bytes()].concat()[..]).unwrap_err();
+            assert!(error.contains("line 3"), "{record}");
         }
     }
 }

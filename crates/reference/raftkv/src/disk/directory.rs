@@ -28,8 +28,7 @@ use squall_system::{NodeId, Random};
 use crate::cluster_id::ClusterId;
 use crate::random::OsRandom;
 
-/// The current version of the metadata format. Version 2 added `disk`, version 3 `state`, and version
-/// 4 `cluster-id`.
+/// The version of the metadata format.
 const FORMAT: u64 = 4;
 /// The name of the temporary file that new metadata is written to before it is renamed into place.
 const TEMPORARY_FILE: &str = "raftkv.tmp";
@@ -170,8 +169,7 @@ impl DataDir {
     /// Does nothing if the ID is already fixed, which happens once the node has been active with
     /// it. The change becomes durable with the next call to [`DataDir::increment_start_count`].
     pub(crate) fn propose_cluster_id(&mut self, id: Option<ClusterId>) {
-        let is_fixed = |current| self.meta.has_been_active || current == ClusterId::LEGACY;
-        if !self.meta.cluster_id.is_some_and(is_fixed) {
+        if self.meta.cluster_id.is_none() || !self.meta.has_been_active {
             self.meta.cluster_id = id;
         }
     }
@@ -284,40 +282,27 @@ impl DirMetadata {
             text.parse::<u64>().map_err(|_| format!("`{name}` is not a number: {text}"))
         };
         let format = number("format", field("format")?)?;
-        if !(1..=FORMAT).contains(&format) {
+        if format != FORMAT {
             return Err(format!(
-                "unsupported format version {format}; this build supports versions 1 to {FORMAT}"
+                "unsupported format version {format}; this build supports version {FORMAT}"
             ));
         }
         let id = number("node", field("node")?)?;
         let cluster = field("cluster")?;
-        let disk = match format {
-            1 => random_disk(),
-            _ => {
-                let text = field("disk")?;
-                let disk = u64::from_str_radix(&text, 16).ok().filter(|&disk| disk != 0);
-                disk.ok_or_else(|| format!("`disk` is not a nonzero hexadecimal number: {text}"))?
-            }
-        };
+        let text = field("disk")?;
+        let disk = u64::from_str_radix(&text, 16).ok().filter(|&disk| disk != 0);
+        let disk =
+            disk.ok_or_else(|| format!("`disk` is not a nonzero hexadecimal number: {text}"))?;
         let starts = number("starts", field("starts")?)?;
         let has_been_active = flag("lived", &field("lived")?, ["yes", "no"])?;
-        let state = match format {
-            1 | 2 => DirState::Usable,
-            _ => {
-                let text = field("state")?;
-                let states = [DirState::Usable, DirState::Diverged, DirState::Wiped];
-                let state = states.into_iter().find(|state| state.name() == text);
-                state.ok_or_else(|| format!("invalid `state`: {text}"))?
-            }
-        };
-        let cluster_id = match format {
-            1..=3 => Some(ClusterId::LEGACY),
-            _ => {
-                let text = field("cluster-id")?;
-                let bits = u64::from_str_radix(&text, 16).ok().filter(|_| text.len() == 16);
-                ClusterId::from_bits(bits.ok_or_else(|| format!("invalid `cluster-id`: {text}"))?)
-            }
-        };
+        let text = field("state")?;
+        let states = [DirState::Usable, DirState::Diverged, DirState::Wiped];
+        let state = states.into_iter().find(|state| state.name() == text);
+        let state = state.ok_or_else(|| format!("invalid `state`: {text}"))?;
+        let text = field("cluster-id")?;
+        let bits = u64::from_str_radix(&text, 16).ok().filter(|_| text.len() == 16);
+        let cluster_id =
+            ClusterId::from_bits(bits.ok_or_else(|| format!("invalid `cluster-id`: {text}"))?);
         Ok(DirMetadata { id, cluster, cluster_id, disk, starts, has_been_active, state })
     }
 
@@ -369,13 +354,10 @@ mod tests {
     }
 
     #[test]
-    fn old_formats_parse_and_unknown_ones_are_rejected() {
+    fn other_formats_and_truncated_files_are_rejected() {
         let text = metadata().text();
         let newer = DirMetadata::parse(&text.replace("format 4", "format 5"));
         assert!(newer.unwrap_err().starts_with("unsupported format version 5"));
-        let older =
-            DirMetadata::parse("format 1\nnode 3\ncluster a\nstarts 7\nlived yes\n").unwrap();
-        assert_eq!((older.starts, older.cluster_id), (7, Some(ClusterId::LEGACY)));
         for cut in 0..text.len() - 1 {
             assert!(DirMetadata::parse(&text[..cut]).is_err(), "{:?}", &text[..cut]);
         }

@@ -82,16 +82,6 @@ fn corrupt_backup_is_rejected_before_any_write() {
 }
 
 #[test]
-fn backup_without_checksum_needs_a_flag() {
-    let cluster = Cluster::started(1, &[]);
-    let node = cluster.node(1);
-    let old = cluster.dir.file("old", "alice 100\n# 1 keys at entry 2\n");
-    assert_eq!(run(node, &["restore", &old]).0, Some(2));
-    assert_eq!(run(node, &["restore", &old, "--allow-unverified"]).0, Some(0));
-    assert_eq!(node.get("/alice").text(), "100");
-}
-
-#[test]
 fn backup_is_private_even_over_a_leftover_temporary_file() {
     let cluster = Cluster::started(1, &[]);
     let leftover = cluster.dir.file("backup.part", "");

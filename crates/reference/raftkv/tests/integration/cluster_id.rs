@@ -12,36 +12,22 @@ fn run_first_node_alone(cluster: &Cluster) {
     eventually("the single node accepts a write", || single.put("/old", "v").status == 204);
 }
 
-/// Rewrites a node's metadata in format 3, which had no cluster id.
-fn downgrade(node: &Node) {
-    let path = node.directory.join("raftkv");
-    let text = fs::read_to_string(&path).unwrap().replace("format 4", "format 3");
-    fs::write(path, text.split("cluster-id").next().unwrap()).unwrap();
-}
-
 /// Follows raftexample's tutorial, which starts a single node and then a three-node cluster in the
 /// same directory.
 #[test]
 fn single_node_directory_is_rejected_by_a_new_cluster() {
-    for is_legacy in [false, true] {
-        let mut cluster = Cluster::new(3, "http", &[]);
-        run_first_node_alone(&cluster);
-        if is_legacy {
-            downgrade(cluster.node(1));
-        }
-        cluster.nodes.iter_mut().for_each(Node::start);
-        assert_eq!(cluster.node_mut(1).wait().code(), Some(1));
-        assert!(cluster.node(1).log().contains("with an empty data directory to join them"));
-        eventually("the other nodes accept a write", || {
-            cluster.node(2).put("/k", "v").status == 204
-        });
-        assert_eq!(cluster.node(3).get("/old").status, 404);
+    let mut cluster = Cluster::new(3, "http", &[]);
+    run_first_node_alone(&cluster);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    assert_eq!(cluster.node_mut(1).wait().code(), Some(1));
+    assert!(cluster.node(1).log().contains("with an empty data directory to join them"));
+    eventually("the other nodes accept a write", || cluster.node(2).put("/k", "v").status == 204);
+    assert_eq!(cluster.node(3).get("/old").status, 404);
 
-        // The remedy in the error message works.
-        fs::remove_dir_all(&cluster.node(1).directory).unwrap();
-        cluster.node_mut(1).start();
-        eventually("node 1 catches up", || cluster.node(1).get("/k").text() == "v");
-    }
+    // The remedy in the error message works.
+    fs::remove_dir_all(&cluster.node(1).directory).unwrap();
+    cluster.node_mut(1).start();
+    eventually("node 1 catches up", || cluster.node(1).get("/k").text() == "v");
 }
 
 #[test]
