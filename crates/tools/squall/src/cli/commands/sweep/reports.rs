@@ -4,7 +4,6 @@
 //! Failing to write a report only produces a warning. It doesn't change the verdict or the exit
 //! code.
 
-use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -26,9 +25,6 @@ pub(crate) struct SweepReportArgs {
     /// Write a Markdown summary to this file. At most one report can use `-` to write to stdout.
     #[arg(long, value_name = "FILE")]
     pub(crate) summary_md: Option<PathBuf>,
-    /// Write an HTML summary to this file, in addition to report.html in the results directory.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) summary_html: Option<PathBuf>,
     /// Whether to emit GitHub Actions annotations and a job summary: auto, on or off.
     #[arg(long, value_name = "WHEN", default_value = "auto", hide_possible_values = true)]
     pub(crate) github: GitHub,
@@ -110,11 +106,10 @@ impl SweepReportArgs {
         results: Option<&Path>,
         inputs: &[PathBuf],
     ) -> Result<(), CommandError> {
-        let [junit, markdown, html] =
-            [&self.junit, &self.summary_md, &self.summary_html].map(Option::as_deref);
+        let [junit, markdown] = [&self.junit, &self.summary_md].map(Option::as_deref);
         let inputs: Vec<_> =
             inputs.iter().chain(&self.baseline).map(|path| Some(&**path)).collect();
-        destination::prepare_output_path(&[results, junit, markdown, html], &inputs)
+        destination::prepare_output_path(&[results, junit, markdown], &inputs)
     }
 
     /// Marks the failures in the `--baseline` file as known.
@@ -150,9 +145,6 @@ impl SweepReportArgs {
         }
         if let Some(path) = &self.summary_md {
             write_report(path, &squall_sweep::render_markdown(summary));
-        }
-        if let Some(path) = &self.summary_html {
-            write_report(path, &squall_sweep::render_html(summary, &BTreeMap::new()));
         }
         if github && self.is_github() {
             for line in squall_sweep::github::render_annotations(summary, &file_of) {
