@@ -295,10 +295,18 @@ impl AvailabilityMeter {
         waits.chain(request).max_by_key(|outage| outage.duration)
     }
 
-    /// Returns the outage in progress if clients are getting no response that needs a quorum.
+    /// Returns the longest wait in progress for reads, for writes or for any response that needs a
+    /// quorum, and the kind of stall that it would be.
     #[must_use]
-    pub fn current_recovery(&self) -> Option<Outage> {
-        self.waits[RECOVERY].current
+    pub fn current_stall(&self) -> Option<(Liveness, Outage)> {
+        let classes = [
+            (Liveness::NoRead, READ),
+            (Liveness::NoWrite, WRITE),
+            (Liveness::NoProgress, RECOVERY),
+        ];
+        let waits = classes.map(|(kind, class)| Some((kind, self.waits[class].current?)));
+        // A tie goes to the last and most general class.
+        waits.into_iter().flatten().max_by_key(|(_, outage)| outage.duration)
     }
 
     /// Adds a finding to the measurements, unless it is already there.

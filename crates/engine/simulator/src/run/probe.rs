@@ -107,17 +107,26 @@ impl Simulator<'_> {
         }
     }
 
-    fn test_suspicion(&mut self, outage: Option<Outage>) {
+    /// Starts a trial, or the repetition of one that found a stall. Returns `false` if an earlier
+    /// simulation has already tried this probe and found nothing.
+    fn begin_trial(&mut self) -> bool {
         self.probe.suspicions += 1;
         if self.probe.suspicions <= self.hindsight.dismissed {
-            if let Some(outage) = outage {
-                self.note_slow_recovery(outage);
-            }
-            return;
+            return false;
         }
         if !self.hindsight.is_confirmed {
             self.probe.trial = Some(self.world.checker().violations().len());
             self.world.abandon();
+        }
+        true
+    }
+
+    fn test_suspicion(&mut self, outage: Option<Outage>) {
+        if !self.begin_trial() {
+            if let Some(outage) = outage {
+                self.note_slow_recovery(outage);
+            }
+            return;
         }
         self.injector().suspend_requests();
         self.begin_probe(self.pick_probed_nodes());
@@ -132,11 +141,11 @@ impl Simulator<'_> {
         }
     }
 
-    /// Returns a violation if the workload itself has been stuck for very long, although the
-    /// conditions are ideal and no fault is in place. A probe misses such a stall if stopping the
-    /// workload ends it.
+    /// Returns a violation if the workload's reads or writes have been stuck for very long, although
+    /// the conditions are ideal and no fault is in place. A probe misses such a stall if stopping
+    /// the workload ends it.
     fn unprovoked_outage(&mut self) -> Option<Violation> {
-        let outage = self.world.availability_mut().current_recovery()?;
+        let (kind, outage) = self.world.availability_mut().current_stall()?;
         let duration =
             outage.duration.min(self.world.now().saturating_sub(self.probe.faults_until));
         let all = NodeSet::first_n(self.cluster.len());
@@ -145,11 +154,16 @@ impl Simulator<'_> {
             && self.shortfalls().is_empty();
         is_stuck.then(|| {
             let (start, duration) = (format_time(outage.start), format_time(duration));
+            let class = match kind {
+                Liveness::NoRead => "read",
+                Liveness::NoWrite => "write",
+                _ => "operation",
+            };
             let message = format!(
-                "no operation has succeeded since {start}, although no fault was in place for the \
+                "no {class} has succeeded since {start}, although no fault was in place for the \
                  last {duration}"
             );
-            Violation::new(Liveness::NoProgress, message).with_events(&[(0, outage.first_event)])
+            Violation::new(kind, message).with_events(&[(0, outage.first_event)])
         })
     }
 
@@ -159,15 +173,15 @@ impl Simulator<'_> {
         let scenario = self.world.scenario();
         self.world.record_untriggered_steps();
         self.clients.iter_mut().for_each(|client| client.record_late_steps(&mut self.world));
-        // An assertion presupposes that the faults end as written.
+        // An assertion presupposes that the faults end as written, so its probe is only a trial.
+        let has_assertions = !scenario.assertions.is_empty();
         let may_probe = scenario.limits.available_within > 0
-            && scenario.assertions.is_empty()
             && !self.clients.is_empty()
             && self.world.rng.stream(StreamKey::Probe).with_probability(scenario.limits.probe);
         let probed = (may_probe && self.has_intact_quorum()).then(|| self.pick_probed_nodes());
         match probed.filter(|probed| !self.members().difference(*probed).is_empty()) {
-            Some(probed) => self.begin_probe(probed),
-            None => self.heal(),
+            Some(probed) if !has_assertions || self.begin_trial() => self.begin_probe(probed),
+            _ => self.heal(),
         }
     }
 

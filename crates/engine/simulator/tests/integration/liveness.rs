@@ -240,6 +240,17 @@ fn healing_does_not_rescue_a_cluster_that_needs_one_node() {
     }
 }
 
+#[test]
+fn scenario_with_assertions_is_probed() {
+    let asserting = scenario(
+        "limits = { duration = '2s', probe = 1 }\nassert = [{ eventually = 'k:node.crash' }]\n\
+         fault = [{ crash = { at = '1500ms', for = '1s', node = 'n1' } }]",
+    );
+    assert_eq!(found(verdict(NEEDS_N1, &asserting, 1)).0, "liveness/no-leader");
+    assert_eq!(verdict(NOTHING, &asserting, 1), Verdict::Pass);
+    assert!(phases(NOTHING, &asserting).iter().all(|(phase, _)| *phase != Phase::Probe));
+}
+
 /// Returns a scenario in which `fault` hits the leader for the rest of the fault phase.
 fn faulty_leader(settings: &str, fault: &str) -> Scenario {
     scenario(&format!(
@@ -271,7 +282,7 @@ fn leader_that_cannot_commit_over_slow_links_is_a_degraded_node() {
 
 #[test]
 fn workload_that_is_stuck_without_faults_fails_although_probes_succeed() {
-    // Only the probe's keys work.
+    // Only the probe's keys can be written.
     let text = "cluster = { nodes = 3, clients = 2 }\nlimits.duration = '32s'\n\
                 workload = { mix = { put = 1 }, sessions = false }";
     struct OnlyProbes;
@@ -285,7 +296,8 @@ fn workload_that_is_stuck_without_faults_fails_although_probes_succeed() {
         ) {
             use squall_system::{Input, Request};
             match &input {
-                Input::Request { request: Request::Op { op, .. }, .. } if op.key()[0] == b'k' => {}
+                Input::Request { request: Request::Op { op, .. }, .. }
+                    if !op.is_read() && op.key()[0] == b'k' => {}
                 _ => node.handle(now, input, effects),
             }
         }
@@ -294,6 +306,12 @@ fn workload_that_is_stuck_without_faults_fails_although_probes_succeed() {
     let (signature, message) = found(verdict(Some(bug), &scenario(text), 1));
     assert_eq!(signature, "liveness/no-progress");
     assert!(message.contains("no fault was in place for the last 30."), "{message}");
+
+    // Successful reads don't hide the stuck writes.
+    let with_readers = scenario(
+        &text.replace("mix =", "readers = 1, mix =").replace("put = 1", "put = 9, get = 1"),
+    );
+    assert_eq!(found(verdict(Some(bug), &with_readers, 1)).0, "liveness/no-write");
 }
 
 /// Returns a scenario in which n3 needs a snapshot at 3 s, just before the quorum starts to need n3.
