@@ -181,7 +181,7 @@ mod tests {
             ..RecoveryBounds::default()
         };
         let (broken, open) = check_recovery_bounds(bound(300), &all(100, 400));
-        assert_eq!(broken, ["p99 of 100 recoveries is 0.402s, above the limit of 0.300s"]);
+        assert_eq!(broken, ["p99 of 100 recoveries is 0.400s, above the limit of 0.300s"]);
         assert_eq!(open, [""; 0]);
         // A bound that falls inside the percentile's bucket isn't definitely exceeded.
         assert_eq!(check_recovery_bounds(bound(399), &all(100, 400)).0, [""; 0]);

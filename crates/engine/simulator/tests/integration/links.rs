@@ -75,7 +75,7 @@ fn clog_holds_messages_in_flight_and_keeps_their_order() {
 
 #[test]
 fn groups_select_distinct_nodes_by_role() {
-    let text = "fault = [{ partition = { at = '1s', for = '500ms', \
+    let text = "fault = [{ partition = { at = '700ms', for = '200ms', \
                 groups = [['follower', 'rest'], ['follower', 'leader']] } }]";
     let run = Run::new(text, &[("cluster.nodes", "5")]);
     let leader = run.first("k:raft.role role:leader").kind.subject().node.expect("a node leads");

@@ -183,7 +183,7 @@ fn outage_caused_by_the_baseline_conditions_is_a_slow_recovery() {
         ),
         (patient, "the clients' timeouts"),
         (far, "`net.link.0` ({n1 n2}|{n3})"),
-        (&format!("{regions}\nloss = 1"), "`net.link.0` ({n1 n2}|{n3 n4}|{n5})"),
+        (&format!("limits.probe = 0\n{regions}\nloss = 1"), "`net.link.0` ({n1 n2}|{n3 n4}|{n5})"),
         ("net.delay = '200ms'", "`[net]`"),
         ("net.bandwidth = 1000", "`[net]`"),
         ("net.corrupt = 0.9", "`[net]`"),

@@ -34,7 +34,7 @@ fn plan() -> Plan {
     )
 }
 
-/// A filter that rewrites a node's effects between 90 s and 110 s, long after the checker has
+/// A filter that rewrites a node's effects between 90 s and 140 s, long after the checker has
 /// started discarding old state.
 struct Late(fn(&mut Vec<NodeEffect>), Nanos);
 
@@ -45,7 +45,7 @@ impl EffectFilter for Late {
     }
 
     fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<NodeEffect>) {
-        if (90 * SECOND..110 * SECOND).contains(&self.1) {
+        if (90 * SECOND..140 * SECOND).contains(&self.1) {
             self.0(effects);
         }
     }

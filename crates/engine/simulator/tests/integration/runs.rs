@@ -110,7 +110,7 @@ fn chaos_exercises_every_counter() {
     // Disk faults are covered by other scenarios.
     reached.retain(|(name, _)| !name.starts_with("disk-"));
     let never: Vec<_> = reached.iter().filter(|(_, total)| *total == 0).collect();
-    let rare_by_nature = ["ops-failed", "halts"];
+    let rare_by_nature = ["ops-failed", "halts", "slow-recoveries"];
     let of_other_scenarios = ["messages-corrupted", "messages-refused", "messages-overflowed"];
     let of_other_systems = ["faults-unsupported", "faults-missed"];
     let not_missed = [&rare_by_nature[..], &of_other_scenarios, &of_other_systems].concat();

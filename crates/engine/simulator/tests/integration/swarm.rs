@@ -224,25 +224,10 @@ fn hold_delays_one_message_or_its_copy() {
 }
 
 #[test]
-fn progress_is_required_while_only_a_copy_is_held() {
-    for copy in [false, true] {
-        let text = format!(
-            "inject-bug = 'no-prevote-no-checkquorum'
-             node.check-spec = false
-             [[fault]]
-             hold = {{ at = '900ms', when = 'k:msg.send type:HeartbeatResp', for = '8s', copy = {copy} }}
-             [[fault]]
-             partition = {{ at = '1s', for = '8s', shape = 'deaf-leader' }}"
-        );
-        let run = Run::new(&text, &[("limits.duration", "10s")]);
-        assert_eq!(!run.all("k:check.violation no-progress").is_empty(), copy);
-    }
-}
-
-#[test]
-fn progress_is_required_during_a_fault_that_did_not_start() {
+fn other_faults_do_not_excuse_a_stall() {
     for fault in [
         "hold = { at = '900ms', for = '8s' }",
+        "hold = { at = '900ms', when = 'k:msg.send type:HeartbeatResp', for = '8s' }",
         "drift = { at = '900ms', for = '8s', rate = 0.1, target = 'any' }",
         "tick-stall = { at = '900ms', for = '8s', target = 'n4' }",
     ] {
@@ -258,7 +243,7 @@ fn progress_is_required_during_a_fault_that_did_not_start() {
              partition = {{ at = '1s', for = '8s', shape = 'deaf-leader' }}"
         );
         let run = Run::new(&text, &[("limits.duration", "10s")]);
-        assert!(!run.all("k:check.violation no-progress").is_empty(), "{fault}");
+        assert!(!run.all("k:check.violation partial-partition").is_empty(), "{fault}");
     }
 }
 

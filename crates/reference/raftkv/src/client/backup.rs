@@ -78,7 +78,7 @@ fn write_backup(args: &BackupArgs, temporary: &Path) -> Result<(), Failure> {
     drop(out);
     file.sync_all().and_then(|()| file.rewind()).map_err(failed)?;
     // Never replace an older backup with one that cannot be restored.
-    let records = validate(BufReader::new(&file), false);
+    let records = validate(BufReader::new(&file));
     let records = records.map_err(|reason| {
         Failure::new(FAILED, format!("the server sent an invalid key listing: {reason}"))
     })?;

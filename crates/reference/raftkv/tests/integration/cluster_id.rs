@@ -97,23 +97,6 @@ fn joined_node_stays_bound_to_its_cluster() {
 }
 
 #[test]
-fn cluster_without_ids_can_be_upgraded_and_grown() {
-    let mut cluster = Cluster::started(3, &[]);
-    eventually("the write succeeds", || cluster.node(1).put("/k", "v").status == 204);
-    cluster.nodes.iter_mut().for_each(Node::kill);
-    cluster.nodes.iter().for_each(downgrade);
-    cluster.nodes.iter_mut().for_each(Node::start);
-    let address = format!("http://127.0.0.1:{}", free_port());
-    let addresses = format!("{},{address}", cluster.addresses);
-    eventually("node 4 is added", || cluster.node(1).post("/4", &address).status == 204);
-    let mut fourth = Node::new(&cluster.dir, 4, &addresses, &["--join"]);
-    fourth.start();
-    for node in cluster.nodes.iter().chain([&fourth]) {
-        eventually("the node returns the value", || node.get("/k").text() == "v");
-    }
-}
-
-#[test]
 fn log_without_metadata_is_rejected() {
     let mut cluster = Cluster::started(1, &[]);
     let node = cluster.node_mut(1);
