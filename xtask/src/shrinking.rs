@@ -41,7 +41,7 @@ const BUGS: &[(&str, &str, u64)] = &[
     ("openraft-0.9-write-never-answered", "partitions", 4),
     ("omnipaxos-0.2-delta-snapshot-loses-entries", "crashes", 0),
     ("omnipaxos-0.2-last-decide-is-lost", "follower-reads", 38),
-    ("omnipaxos-0.2-stop-sign-counted-twice", "process-faults", 9),
+    ("omnipaxos-0.2-stop-sign-counted-twice", "membership-storm", 0),
     ("omnipaxos-0.2-stop-sign-is-answered-once", "membership-storm", 69),
     ("noraft-0.7-removed-leader-votes-twice", "membership-storm", 8),
 ];

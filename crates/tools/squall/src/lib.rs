@@ -171,7 +171,6 @@
 //! * `openraft`, `openraft-storage-v1`, `openraft-0-10`: the `openraft` or `openraft_0_10` module,
 //!   which tests an application's own openraft storage and state machine.
 //! * `raft-rs`: the `raft_rs` module, which connects an application's own `Ready` loop.
-//! * `tls`: TLS for the clients of the `torture` command. Implies `cli`.
 
 // This crate runs outside the simulation, so it may use files, the environment and the real clock.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, clippy::float_arithmetic)]

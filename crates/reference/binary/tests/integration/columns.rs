@@ -32,7 +32,6 @@ const LINES: &[&str] = &[
     "squall sweep merge nosuch",
     "squall sweep status nosuch",
     "squall crash-test steady --seed 1 --operations 1 --disk-states 1",
-    "squall torture --program nosuch",
     "squall conformance --color never",
     "squall init --system Raft",
     "squall init --system raft",

@@ -142,7 +142,7 @@ fn json_result_is_a_single_object() {
 fn every_signature_and_verdict_can_be_explained() {
     let tmp = TestDir::empty("explain");
     let signatures = squall_simulator::all_signatures().map(|(signature, _)| signature);
-    let others = squall_torture::SIGNATURES.iter().chain(squall_sweep::WORKER_FAILURE_SIGNATURES);
+    let others = squall_sweep::WORKER_FAILURE_SIGNATURES.iter();
     let others = others.map(|(signature, _)| (*signature).to_owned());
     let words = "sut/aborted sut/hung sut/panic#raft-0.7.0/src/raft_log.rs:292 sut/halt#corrupt \
                  PASS FAIL UNKNOWN NONDET VACUOUS INCOMPLETE NO-REPRO 0 100 exit/75 130 durability";

@@ -34,5 +34,4 @@ mod sweep;
 mod sweep_resume;
 mod test_dir;
 mod third_party;
-mod torture;
 mod why;

@@ -19,7 +19,6 @@ mod report;
 mod run;
 mod shrink;
 mod sweep;
-mod torture;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -44,7 +43,6 @@ use report::ReportArgs;
 use run::RunArgs;
 use shrink::ShrinkArgs;
 use sweep::{MergeArgs, PlanArgs, SweepArgs, SweepStatusArgs};
-use torture::TortureArgs;
 
 /// Deterministic simulation testing for Raft. The same scenario and seed always produce the same
 /// run.
@@ -95,8 +93,6 @@ enum Command {
     },
     /// Rerun a short workload with a crash at every possible point
     CrashTest(CrashTestArgs),
-    /// Run a scenario against real processes and check the history
-    Torture(Box<TortureArgs>),
     /// Set up a project with a scenario, a CI workflow or an adapter
     Init(InitArgs),
     /// Check that a program follows the subprocess protocol
@@ -161,7 +157,7 @@ enum SweepCommand {
 
 /// The visible commands, grouped by task for `--help`.
 const GROUPS: [(&str, &[&str]); 5] = [
-    ("Find bugs", &["run", "sweep", "crash-test", "torture"]),
+    ("Find bugs", &["run", "sweep", "crash-test"]),
     ("Debug a failure", &["replay", "inspect", "report", "shrink"]),
     ("Check and keep results", &["check", "export", "corpus"]),
     ("Look things up", &["list", "explain", "schema"]),
@@ -189,12 +185,11 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
     match command {
         // The parent process controls the lifetime of the internal commands.
         Command::Worker | Command::Hash(_) => return Ok(()),
-        // These commands handle signals themselves in order to shut down cleanly. Except for
-        // `torture`, they also draw their own progress.
+        // These commands handle signals themselves in order to shut down cleanly, and draw their
+        // own progress.
         Command::Sweep { command: None, .. } | Command::Shrink(_) | Command::CrashTest(_) => {
             progress::end();
         }
-        Command::Torture(_) => {}
         _ => interrupt::install_handler().map_err(CommandError::environment)?,
     }
     progress::start();
@@ -236,7 +231,6 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
             Some(SweepCommand::Merge(args)) => sweep::merge(&args),
             Some(SweepCommand::Status(args)) => sweep::status(&args),
         },
-        Command::Torture(args) => torture::torture(&args, color),
         Command::Worker => sweep::worker(),
         Command::Hash(args) => hash::print_hashes(&args, color),
     };

@@ -97,13 +97,6 @@ fn write_through<T>(
     Ok(value)
 }
 
-/// Copies a file into `directory` atomically, and returns the new path.
-pub(crate) fn copy(file: &Path, directory: &Path) -> Result<PathBuf, CommandError> {
-    let target = directory.join(file.file_name().unwrap_or_default());
-    write_atomically(&target, |writer| io::copy(&mut File::open(file)?, writer))?;
-    Ok(target)
-}
-
 /// Resolves a file, a run directory, a run ID or `latest` to a file path. `latest` is the most
 /// recently saved run, or the case that it has since been shrunk to.
 pub(crate) fn resolve(target: &str) -> Result<PathBuf, CommandError> {

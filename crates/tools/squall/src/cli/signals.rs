@@ -45,22 +45,6 @@ impl Signals {
         Ok(signals)
     }
 
-    /// Installs signal handlers that don't force an exit, even on a second signal. Used by commands
-    /// that must stop their child processes before exiting.
-    pub(crate) fn listen_without_forced_exit() -> io::Result<Self> {
-        let signals = Signals::default();
-        for signal in [SIGINT, SIGTERM] {
-            flag::register_usize(signal, signals.number.clone(), signal as usize)?;
-            flag::register(signal, signals.received.clone())?;
-        }
-        Ok(signals)
-    }
-
-    /// Returns the flag that is set when a signal arrives.
-    pub(crate) fn flag(&self) -> &AtomicBool {
-        &self.received
-    }
-
     /// Returns the conventional exit code (130 or 143) if a signal has been received.
     pub(crate) fn exit_code(&self) -> Option<u8> {
         let number = self.number.load(Ordering::Relaxed) as i32;

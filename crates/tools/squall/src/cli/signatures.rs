@@ -11,7 +11,7 @@ const WORKER_SIGNATURES: &[(&str, &str)] = &[
 
 /// Returns every signature that a single run can fail with, and its description.
 pub(crate) fn all() -> Vec<(String, &'static str)> {
-    let others = squall_torture::SIGNATURES.iter().chain(WORKER_SIGNATURES);
+    let others = WORKER_SIGNATURES.iter();
     let others = others.map(|(signature, about)| ((*signature).to_owned(), *about));
     squall_simulator::all_signatures().chain(others).collect()
 }

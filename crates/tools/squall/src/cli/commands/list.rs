@@ -143,7 +143,7 @@ const SCENARIO_TOPICS: [(&str, &str); 8] = [
     ("Network", "network-storm partial-partitions"),
     (
         "Processes and disks",
-        "process-faults recovery-times crash-points disk-storm degraded-node lost-nodes upgrades",
+        "recovery-times crash-points disk-storm degraded-node lost-nodes upgrades",
     ),
     ("Snapshots", "snapshot-storm conflicting-snapshots"),
     ("Membership", "membership membership-storm grow-and-shrink single-node cluster-sizes"),
