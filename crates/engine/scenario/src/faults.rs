@@ -137,6 +137,8 @@ faults! { $
     Pause = "pause", DurationSemantics::Lasting, {
         /// The node to pause.
         target: Vec<FaultTarget> => FaultTarget,
+        /// Whether the node then receives its backlog one input at a time, instead of all at once.
+        gradual: Ppm => bool = process::Gradual,
     }
 
     /// Crashes a node repeatedly, often while it is still recovering.

@@ -12,14 +12,15 @@
 //! current phase requires. Once the conditions are ideal, they also ignore the workload's timeouts
 //! and the nodes' leader hints: they try every node in turn, with growing patience.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use squall_checker::liveness::{Liveness, is_permanent_refusal};
 use squall_environment::KeyedRng;
 use squall_history::{OpId, Outcome};
-use squall_scenario::{Pacing, PacingOverride, ScriptedOp, Workload};
+use squall_scenario::{Pacing, PacingOverride, Scenario, ScriptedOp, Workload};
 use squall_system::{
-    ClientId, Nanos, NodeId, Op, ReadMode, Refusal, Reply, Request, RequestId, Response, SessionSeq,
+    ClientId, Key, Nanos, NodeId, Op, ReadMode, Refusal, Reply, Request, RequestId, Response,
+    SessionSeq,
 };
 use squall_trace::{Event, EventKind, FaultId, Violation};
 
@@ -27,7 +28,7 @@ use crate::contract::OPERATION;
 use crate::nemesis::conditions::Action;
 use crate::nemesis::missed::MissReason;
 use crate::phase::Phase;
-use crate::workload::WorkloadGenerator;
+use crate::workload::{WorkloadGenerator, read_of};
 use crate::world::{ScheduledEvent, World, request_id, split_request_id};
 
 /// The delay before retrying a rejected attempt.
@@ -65,6 +66,8 @@ pub(crate) struct Client {
     needs_write: bool,
     /// The reads that the current phase still requires from the client.
     pending_reads: VecDeque<Op>,
+    /// A write like the one that the current phase requires after all other operations.
+    last_write: Option<Op>,
     /// If the latest required operation failed, its ID and whether it was a read.
     last_failure: Option<(OpId, bool)>,
 }
@@ -121,6 +124,7 @@ impl Client {
             invoked_at: None,
             needs_write: false,
             pending_reads: VecDeque::new(),
+            last_write: None,
             last_failure: None,
         }
     }
@@ -212,7 +216,12 @@ impl Client {
                     }
                 }
             },
-            _ if !self.needs_write && self.pending_reads.is_empty() => return,
+            _ if !self.needs_write
+                && self.pending_reads.is_empty()
+                && self.last_write.is_none() =>
+            {
+                return;
+            }
             phase if phase == Phase::DurabilityCheck || self.last_failure.is_some() => {
                 now + Timeouts::of(world).backoff
             }
@@ -275,10 +284,14 @@ impl Client {
                 && (self.pending_reads.is_empty()
                     || self.last_failure.is_none_or(|(_, was_read)| was_read)) =>
             {
-                let write = self.generator.final_write(workload, self.number + 1);
+                let write = self.generator.final_write(workload, self.id, self.number + 1);
                 write.map(|op| (op, None, None))
             }
-            _ => self.pending_reads.front().cloned().map(|op| (op, None, None)),
+            _ => {
+                let repeat = |write| self.generator.repeat(workload, write, self.number + 1);
+                let read = self.pending_reads.front().cloned();
+                read.or_else(|| self.last_write.as_ref().map(repeat)).map(|op| (op, None, None))
+            }
         }
     }
 
@@ -484,6 +497,7 @@ impl Client {
         if is_required {
             self.end_required(world, (id, op.is_read()), &outcome);
         }
+        world.failures.observe(op, &outcome, is_required);
         world.record(cause, EventKind::Return { id, outcome: Box::new(outcome), node: from });
         self.schedule_next_op(world);
     }
@@ -509,7 +523,8 @@ impl Client {
         world.phases.progress_at = world.phases.progress_at.max(world.now());
         match is_read {
             true => drop(self.pending_reads.pop_front()),
-            false => self.needs_write = false,
+            false if self.needs_write => self.needs_write = false,
+            false => self.last_write = None,
         }
     }
 
@@ -517,6 +532,7 @@ impl Client {
     /// required one.
     pub(crate) fn unfinished_operation(&self) -> Option<Violation> {
         let (kind, problem) = match (self.needs_write, !self.pending_reads.is_empty()) {
+            (false, false) if self.last_write.is_some() => (Liveness::NoWrite, "a write"),
             (false, false) if self.is_idle() => return None,
             (true, false) => (Liveness::NoWrite, "a write"),
             (false, true) => (Liveness::NoRead, "a read"),
@@ -533,8 +549,8 @@ impl Client {
     pub(crate) fn require(&mut self, world: &mut World<'_>, writes: bool, reads: Vec<Op>) {
         let workload = &world.scenario().workload;
         self.needs_write =
-            writes && self.generator.final_write(workload, self.number + 1).is_some();
-        (self.pending_reads, self.last_failure) = (reads.into(), None);
+            writes && self.generator.final_write(workload, self.id, self.number + 1).is_some();
+        (self.pending_reads, self.last_write, self.last_failure) = (reads.into(), None, None);
         if !world.phases.healed.contains(self.preferred_node) {
             self.choose_next_node(world, 0);
         }
@@ -543,6 +559,22 @@ impl Client {
         } else {
             self.operation().is_required = false;
         }
+    }
+
+    /// Adds an operation like `op` to the required ones. A write follows a read of its key, so that
+    /// it overwrites no evidence of a lost write.
+    pub(crate) fn require_like(&mut self, world: &mut World<'_>, op: Op) {
+        self.pending_reads.push_back(read_of(&op));
+        self.last_write = (!op.is_read()).then_some(op);
+        if self.is_idle() {
+            self.schedule_next_op(world);
+        }
+    }
+
+    /// Adds a write of a key that no client has used to the required operations.
+    pub(crate) fn require_new_key(&mut self, world: &mut World<'_>) {
+        let Scenario { workload, cluster, .. } = world.scenario();
+        self.last_write = self.generator.final_write(workload, cluster.clients + 1, 0);
     }
 
     /// Cancels the required operations.
@@ -583,6 +615,30 @@ impl Client {
     /// Restores the client's normal workload.
     pub(crate) fn clear_override(&mut self) {
         self.load_override = None;
+    }
+}
+
+/// The workload's operations that have failed without a later success of the same kind on the same
+/// key, each with its number of failures.
+#[derive(Default)]
+pub(crate) struct Failures(BTreeMap<(Key, &'static str, bool), (u64, Op)>);
+
+impl Failures {
+    fn observe(&mut self, op: Op, outcome: &Outcome, is_required: bool) {
+        let class = || (op.key().clone(), op.kind().name(), op.is_read());
+        match outcome {
+            Outcome::Ok { .. } if self.0.is_empty() => {}
+            Outcome::Ok { .. } => drop(self.0.remove(&class())),
+            Outcome::Failed(reason) if is_permanent_refusal(reason) => {}
+            _ if is_required => {}
+            _ => self.0.entry(class()).or_insert((0, op)).0 += 1,
+        }
+    }
+
+    /// Returns the operation that has failed most often. If the cluster is stuck only for some keys
+    /// or kinds of operation, it is the most likely to be one of those.
+    pub(crate) fn worst(&self) -> Option<Op> {
+        self.0.values().max_by_key(|(count, _)| count).map(|(_, op)| op.clone())
     }
 }
 

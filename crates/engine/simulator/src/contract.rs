@@ -37,6 +37,7 @@ const SESSIONS: &str = "it does not support client sessions";
 const LEASES: &str = "it does not support lease reads";
 const LEARNERS: &str = "it does not support learners";
 const MEMBERS: &str = "it does not support membership changes";
+const REJOIN: &str = "a removed node cannot rejoin it";
 const JOINT: &str = "it does not support joint consensus";
 const FORCE: &str = "it does not support forced membership changes";
 const RELEASES: &str = "it does not provide two releases to upgrade between";
@@ -381,6 +382,7 @@ fn membership_support(change: MemberChange, contract: &Contract) -> FaultSupport
         }
         // Rejoining restarts the node under its old id.
         MemberChangeKind::Rejoin if contract.restart == RestartContract::Volatile => Some(VOLATILE),
+        MemberChangeKind::Rejoin if !contract.allows_rejoining => Some(REJOIN),
         MemberChangeKind::Rejoin => missing_feature(capabilities, false, false),
         MemberChangeKind::AddLearner | MemberChangeKind::Promote | MemberChangeKind::Demote => {
             missing_feature(capabilities, false, true)

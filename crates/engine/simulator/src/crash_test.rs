@@ -447,7 +447,7 @@ impl CrashSpec {
 /// just before the effect.
 fn stages(kind: EffectKind) -> &'static [EffectStage] {
     match kind {
-        EffectKind::Send => &[EffectStage::After],
+        EffectKind::Send | EffectKind::Reply => &[EffectStage::After],
         kind if kind.is_disk_effect() => &[EffectStage::Inside, EffectStage::After],
         _ => &[],
     }

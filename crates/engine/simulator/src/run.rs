@@ -18,10 +18,11 @@
 //! 3. **Final reads.** Clients read every key, which exposes lost writes to the linearizability
 //!    checker.
 //! 4. **Final writes.** Each client writes to a fresh key, which proves that the cluster can still
-//!    commit without overwriting evidence. Every accepted request must also have been answered.
+//!    commit without overwriting evidence. Every accepted request must also have been answered,
+//!    and the workload's least successful operation must succeed.
 //! 5. **Final durability check.** All nodes lose power. If the system exposes its log, each disk is
 //!    recovered and compared with the committed entries. If that can't verify every acknowledged
-//!    write, the nodes restart and clients read every key again.
+//!    write, the nodes restart and clients read every key again, and then write.
 //!    Systems without persistent state skip this phase.
 //!
 //! With `heal = "quorum"`, only a random quorum is healed in step 2, and the other nodes stay down
@@ -224,6 +225,7 @@ impl<'a> Simulator<'a> {
             }
             ScheduledEvent::Admin { index } => self.injector().wake_admin(index),
             ScheduledEvent::Backup(fault) => self.injector().back_up(fault),
+            ScheduledEvent::FaultStart(_) if self.probe.loaded.is_some() => {}
             ScheduledEvent::FaultStart(fault) => {
                 if self.injector().start_fault(fault) {
                     let ends = self.world.now() + plan::fault(self.world.plan, fault).duration;
@@ -259,7 +261,7 @@ impl<'a> Simulator<'a> {
 
     /// Runs the periodic checks of the fault phase, and prunes the history if that is due.
     fn check_liveness(&mut self) {
-        if !self.world.phases.is_fault_phase() {
+        if !self.world.phases.is_fault_phase() || self.probe.loaded.is_some() {
             return;
         }
         self.world.check_recovery_time();

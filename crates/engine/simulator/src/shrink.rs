@@ -288,12 +288,22 @@ struct Reproduction {
     steps: u64,
     /// The virtual time at which the run ended.
     end: Nanos,
+    /// The factor by which the system's election timeout exceeds the scenario's, or else 1.
+    stretch: u64,
 }
 
 impl Reproduction {
     fn new(candidate: ShrinkCandidate, signature: String, plan: &Plan, report: &RunReport) -> Self {
         let size = RunSize::of(&plan.scenario, plan.faults.len(), report);
-        Reproduction { candidate, signature, size, steps: report.steps, end: report.end_time }
+        let stretch = (report.election_timeout / plan.scenario.node.election_timeout()).max(1);
+        Reproduction {
+            candidate,
+            signature,
+            size,
+            steps: report.steps,
+            end: report.end_time,
+            stretch,
+        }
     }
 }
 

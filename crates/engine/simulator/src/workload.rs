@@ -145,17 +145,20 @@ impl WorkloadGenerator {
         self.stream.uniform_between(mean / 2, mean + mean / 2)
     }
 
-    /// Generates the write that the client performs at the end of a run to show that the cluster
-    /// can still commit. No other client writes the same key. Returns `None` if the workload is
-    /// read-only.
-    #[must_use]
-    pub fn final_write(&mut self, workload: &Workload, number: u64) -> Option<Op> {
+    /// Generates a write to the private key of the client `owner`, which shows at the end of a run
+    /// that the cluster can still commit. Returns `None` if the workload is read-only.
+    pub(crate) fn final_write(
+        &mut self,
+        workload: &Workload,
+        owner: ClientId,
+        number: u64,
+    ) -> Option<Op> {
         let has = |kind: &OpKind| match &workload.script[..] {
             [] => workload.mix.weight(*kind) > 0,
             script => script.iter().any(|scripted| scripted.op.kind() == *kind),
         };
         (self.value_bytes, self.is_small) = (workload.value_bytes as usize, false);
-        let key = final_write_key(workload, self.client);
+        let key = final_write_key(workload, owner);
         if let Some(model) = final_write_model(workload) {
             return Some(self.call(model, key, false, number));
         }
@@ -164,6 +167,16 @@ impl WorkloadGenerator {
         // Prefer an unconditional write that leaves a value, because its loss is easiest to detect.
         let rank = |op: &Op| (op.value().is_none(), op.expected_value().is_some());
         ops.filter(|op| !op.is_read()).min_by_key(rank)
+    }
+
+    /// Generates a write with the same kind and key as `write`, and a new value.
+    pub(crate) fn repeat(&mut self, workload: &Workload, write: &Op, number: u64) -> Op {
+        (self.value_bytes, self.is_small) = (workload.value_bytes as usize, false);
+        let (key, expect) = (write.key().clone(), write.expected_value().flatten().cloned());
+        match called_model(write) {
+            Some(model) => self.call(model, key, false, number),
+            None => self.op(write.kind(), key, expect, number),
+        }
     }
 
     /// Generates an operation on an object of the given model, such as a queue. The operation is a
@@ -236,14 +249,17 @@ pub fn final_reads<'a>(
     }
     let mut seen = BTreeSet::new();
     let ops = workload.script.iter().map(|scripted| &scripted.op);
-    ops.filter(|op| seen.insert(op.key()))
-        .map(|op| read_op(called_model(op), op.key().clone()))
-        .collect()
+    ops.filter(|op| seen.insert(op.key())).map(read_of).collect()
 }
 
 /// Returns an operation that reads back the end-of-run write of `client`.
 pub(crate) fn final_write_read(workload: &Workload, client: ClientId) -> Op {
     read_op(final_write_model(workload), final_write_key(workload, client))
+}
+
+/// Returns an operation that reads the key of `op`.
+pub(crate) fn read_of(op: &Op) -> Op {
+    read_op(called_model(op), op.key().clone())
 }
 
 /// Returns the object model (such as a queue) used for the end-of-run writes: the workload's model

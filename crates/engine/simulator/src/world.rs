@@ -29,6 +29,7 @@ use squall_trace::{
 };
 
 use crate::assertions::{AssertionMonitor, AssertionResults};
+use crate::client::Failures;
 use crate::contract::{EffectivePlan, UnsupportedFeature};
 use crate::counters::Counters;
 use crate::erased::Message;
@@ -78,6 +79,7 @@ pub(crate) struct World<'a> {
     pub(crate) phases: PhaseState,
     /// The total size of the snapshot messages sent to healed nodes, in bytes.
     pub(crate) snapshot_bytes: u64,
+    pub(crate) failures: Failures,
     pub(crate) transport: Transport,
     /// The requests and replies that a clog is holding back, in order of arrival.
     held_client_messages: Vec<ScheduledEvent>,
@@ -147,6 +149,7 @@ impl<'a> World<'a> {
             recorder,
             held_client_messages: Vec::new(),
             snapshot_bytes: 0,
+            failures: Failures::default(),
             phases: PhaseState::START,
             transport: Transport::new(&plan.scenario, contract.link, &rng),
             has_client_link_faults: plan
@@ -729,8 +732,7 @@ impl<'a> World<'a> {
     /// also returns the length and hash of the events that the observer has already
     /// received.
     pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
-        let at = self.queue.now();
-        let availability = self.recorder.availability.finish(at);
+        let availability = self.recorder.availability.finish(self.queue.now());
         self.check_recovery_time();
         let may_test_nothing = self.scenario().exempt.contains_key("linearizable");
         let history = std::mem::take(&mut self.recorder.history).finish();
@@ -789,7 +791,8 @@ impl<'a> World<'a> {
             hash,
             events,
             steps: self.steps.total,
-            end_time: at,
+            end_time: self.queue.now(),
+            election_timeout: self.effective_plan.election_timeout(),
             counters,
             coverage: self.recorder.coverage.reached_points(),
             application_coverage: self.recorder.coverage.application_points().clone(),
@@ -871,6 +874,8 @@ pub(crate) enum ScheduledNodeEvent {
     Notice { input: Box<Input<Message>>, cause: u64 },
     /// A node in a crash loop is due to crash again.
     CrashAgain,
+    /// A crash that is timed to interrupt an asynchronous sync is due.
+    CrashDue,
     /// The deadline for a graceful stop expires.
     StopOverdue,
 }
@@ -925,6 +930,8 @@ pub struct RunReport {
     pub steps: u64,
     /// The virtual time at which the run ended, in nanoseconds.
     pub end_time: Nanos,
+    /// The nodes' initial election timeout, in nanoseconds.
+    pub election_timeout: Nanos,
     /// Counts of notable events in the run, such as crashes, elections and lost messages.
     pub counters: Counters,
     /// The coverage points that the run reached.

@@ -161,6 +161,15 @@ events! {
             /// The location and message of the panic.
             panic: Box<PanicInfo> = Flatten,
         },
+        /// The status of a node that reports no role events shows a new role or term.
+        Role "node.role" {
+            /// The node whose role has changed.
+            node: NodeId = Node,
+            /// The new role.
+            role: squall_system::Role = Name,
+            /// The node's term. Absent if the node doesn't reveal it.
+            term: Option<u64> = ReportedTerm,
+        },
         /// An `always!` assertion in application code fails, which fails the run.
         AssertionFailed "app.assertion-failed" {
             /// The node that evaluated the condition.

@@ -356,7 +356,7 @@ impl Predicate {
             Predicate::Name(name) => kind.message_label() == Some(name),
             Predicate::Role(wanted) => matches!(
                 kind,
-                EventKind::Raft { raft_event: RaftEvent::Role { role, .. }, .. } if role == wanted
+                EventKind::Raft { raft_event: RaftEvent::Role { role, .. }, .. } | EventKind::Role { role, .. } if role == wanted
             ),
             Predicate::Entry(wanted) => matches!(
                 kind,

@@ -113,6 +113,10 @@ impl StateTable {
                 state.apply_raft_event(raft_event);
                 state.clear_unreported(self.reported);
             }
+            EventKind::Role { node, role, term } => {
+                let state = self.nodes.entry(*node).or_default();
+                (state.role, state.term) = (Some(*role), *term);
+            }
             EventKind::Disk { node, error, .. } => {
                 self.nodes.entry(*node).or_default().disk_error = *error;
             }

@@ -128,6 +128,10 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Sometimes { name, .. } => format!("does not reach the coverage point {name}"),
         EventKind::Buggify { name, .. } => format!("triggers the fault point {name}"),
         EventKind::Raft { raft_event, .. } => format_raft_event(raft_event),
+        EventKind::Role { role, term: None, .. } => format!("is {}", role.name()),
+        EventKind::Role { role, term: Some(term), .. } => {
+            format!("is {} in term {term}", role.name())
+        }
         EventKind::Timer { timer, .. } => format!("timer {timer} fires"),
         EventKind::Send { message, summary, .. } => {
             let (name, fields) = (summary.label(), message_fields(summary));

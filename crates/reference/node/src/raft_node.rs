@@ -128,6 +128,7 @@ impl System for RaftNode {
             restart: RestartContract::Durable,
             raft_events: RaftEventKinds::ALL,
             stops_on_disk_error: false,
+            allows_rejoining: true,
             min_voters: 1,
             uses_simulated_disk: true,
             writes_whole_sectors: false,

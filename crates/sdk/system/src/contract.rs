@@ -42,6 +42,8 @@ pub struct Contract {
     /// [`crate::HaltReason::DiskFailed`], and the node is restarted. If false, the node must report
     /// that reason itself.
     pub stops_on_disk_error: bool,
+    /// Whether a node that was removed from the cluster can be added again, with its old disk.
+    pub allows_rejoining: bool,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
     /// The kinds of [`crate::RaftEvent`] that the system reports every time they occur.
@@ -213,6 +215,7 @@ impl Contract {
         uses_simulated_disk: true,
         writes_whole_sectors: false,
         stops_on_disk_error: false,
+        allows_rejoining: true,
         capabilities: Capabilities::NONE,
         raft_events: RaftEventKinds::NONE,
         min_voters: 1,

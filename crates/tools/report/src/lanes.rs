@@ -80,6 +80,7 @@ fn is_significant(kind: &EventKind) -> bool {
                 | RaftEvent::Transfer { .. }
         ),
         EventKind::Start { .. }
+        | EventKind::Role { .. }
         | EventKind::Crash { .. }
         | EventKind::Halt { .. }
         | EventKind::Panic { .. }
@@ -90,6 +91,16 @@ fn is_significant(kind: &EventKind) -> bool {
         | EventKind::Phase { .. }
         | EventKind::Violation { .. } => true,
         _ => false,
+    }
+}
+
+fn role_symbol(role: Role, term: Option<u64>) -> String {
+    let term = term.map_or(String::new(), |term| term.to_string());
+    match role {
+        Role::Leader => format!("L{term}"),
+        Role::Candidate | Role::PreCandidate => format!("?{term}"),
+        Role::Follower => "|".to_owned(),
+        Role::Learner => ":".to_owned(),
     }
 }
 
@@ -125,14 +136,9 @@ impl Lanes {
             | EventKind::Halt { node, .. }
             | EventKind::Panic { node, .. } => (node, "x".to_owned()),
             EventKind::Raft { node, raft_event: RaftEvent::Role { role, term, .. } } => {
-                let state = match role {
-                    Role::Leader => format!("L{term}"),
-                    Role::Candidate | Role::PreCandidate => format!("?{term}"),
-                    Role::Follower => "|".to_owned(),
-                    Role::Learner => ":".to_owned(),
-                };
-                (node, state)
+                (node, role_symbol(*role, Some(*term)))
             }
+            EventKind::Role { node, role, term } => (node, role_symbol(*role, *term)),
             _ => return,
         };
         self.states.insert(*node, state);

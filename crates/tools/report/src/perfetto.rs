@@ -79,6 +79,11 @@ impl Timeline<'_> {
                 self.roles.insert(*node, (at, format!("{} in term {term}", role.name())));
                 self.count(*node, at, "term", *term)
             }
+            EventKind::Role { node, role, .. } => {
+                self.end_role(*node, at)?;
+                self.roles.insert(*node, (at, role.name().to_owned()));
+                Ok(())
+            }
             EventKind::Raft { node, raft_event: RaftEvent::Commit { index } } => {
                 self.count(*node, at, "commit", *index)
             }

@@ -36,7 +36,7 @@ pub use squall_system::options::{MICROSECOND, MILLISECOND, SECOND};
 ///     when: None,
 ///     until: None,
 ///     optional: false,
-///     fault: Fault::Pause(Pause { target: FaultTarget::Leader }),
+///     fault: Fault::Pause(Pause { target: FaultTarget::Leader, gradual: false }),
 /// });
 /// let report = Simulation::new(squall::demo::sut(), scenario).run(0)?;
 /// assert_eq!(report.fault_kinds().collect::<Vec<_>>(), [("pause", true)]);

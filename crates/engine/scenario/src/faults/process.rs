@@ -1,4 +1,4 @@
-//! Parameters of the faults that terminate a process: `crash`, `crash-loop` and `restart`.
+//! Parameters of the faults that stop a process: `crash`, `crash-loop`, `restart` and `pause`.
 
 use serde_json::Value as Json;
 use squall_environment::RngStream;
@@ -10,7 +10,7 @@ use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, int, one_or_more, property, reference};
+use crate::schema::build::{described, flag, int, one_or_more, property, reference};
 
 /// The number of upcoming effects (writes, syncs, sends and so on) from which a randomly timed
 /// crash picks the one to interrupt.
@@ -130,6 +130,8 @@ squall_system::named! {
         Name = "name",
         /// Messages to peers and replies to clients.
         Send = "send",
+        /// Replies to clients.
+        Reply = "reply",
     }
 }
 
@@ -138,7 +140,8 @@ squall_system::named! {
     pub enum EffectStage {
         /// The node's I/O operation has not started.
         Before = "before",
-        /// The operation is in progress: a write is torn, or a sync is partly complete.
+        /// The operation is in progress: a write is torn, or a sync is partly complete. If the sync is
+        /// asynchronous, the node keeps running for a random part of its duration.
         Inside = "inside",
         /// The operation is complete, and the next one has not started.
         After = "after",
@@ -272,6 +275,48 @@ impl FaultField for CrashPoint {
         let stage = *stream.choose(&EffectStage::ALL);
         let class = if classes.is_empty() { EffectClass::Any } else { *stream.choose(classes) };
         CrashPoint::Effect { n, class, stage, outcome: None }
+    }
+}
+
+/// The `gradual` field of a `pause` fault.
+pub(crate) struct Gradual;
+
+impl FaultField for Gradual {
+    type Range = squall_system::options::Ppm;
+    type One = bool;
+
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
+        let about = "Whether the node then receives its backlog one input at a time, with the \
+            senders in random order, instead of all at once. Default: false.";
+        let chance = "The probability that the node then receives its backlog gradually.";
+        vec![match is_swarm {
+            true => ("gradual", described(reference("chance"), chance)),
+            false => property("gradual", flag(), about),
+        }]
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Self::Range> {
+        Some(reader.optional(table, "gradual", Reader::ppm).unwrap_or(0))
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<bool> {
+        Some(reader.optional(table, "gradual", Reader::flag).unwrap_or(false))
+    }
+
+    fn write_range(chance: &Self::Range, table: &mut Json) {
+        if *chance > 0 {
+            table["gradual"] = format_ppm(*chance).into();
+        }
+    }
+
+    fn write(is_gradual: &bool, table: &mut Json) {
+        if *is_gradual {
+            table["gradual"] = true.into();
+        }
+    }
+
+    fn draw(chance: &Self::Range, stream: &mut RngStream) -> bool {
+        *chance > 0 && stream.with_probability(*chance)
     }
 }
 

@@ -203,7 +203,7 @@ fn required_node(fault: &Fault) -> Option<u64> {
         | Fault::CrashLoop(CrashLoop { target, .. })
         | Fault::Drift(Drift { target, .. })
         | Fault::Jump(Jump { target, .. })
-        | Fault::Pause(Pause { target })
+        | Fault::Pause(Pause { target, .. })
         | Fault::TickStall(TickStall { target }) => target,
         Fault::Disk(Disk { target, fault }) if fault.kind.has_duration() => target,
         _ => return None,

@@ -15,6 +15,9 @@
 //! faults and crash points. A disk operation in the node's own queue waits until they have
 //! completed.
 //!
+//! After a pause, the backlog can arrive *gradually*, as it does from real sockets: one input at a
+//! time, in order for each sender but interleaved at random, with a turn in between.
+//!
 //! # Termination
 //!
 //! * A **crash** destroys the process immediately, or at an effect that was armed in advance. A
@@ -27,7 +30,7 @@
 //! so events for an earlier incarnation are ignored.
 
 use std::cell::{OnceCell, Ref, RefCell, RefMut};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
@@ -40,8 +43,8 @@ use squall_system::options::SECOND;
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
     ConfigOverrides, DiskError, DiskFailure, DiskFault, Effect, EffectKind, EntryFingerprint,
-    FileEffect, Halt, HaltReason, Input, Nanos, NodeId, NodeStatus, RaftEvent, Refusal, Reply,
-    Request, RequestId, Role, Timer,
+    FileEffect, Halt, HaltReason, Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind,
+    Refusal, Reply, Request, RequestId, Role, Timer,
 };
 use squall_trace::text::format_duration;
 use squall_trace::{CrashKind, Event, EventKind, FaultId, Violation};
@@ -78,6 +81,9 @@ const WORDS_PER_ITERATION: u64 = 8;
 
 /// The number of crash loop iterations after which a node's random choices start to repeat.
 const MAX_ITERATIONS: u64 = 1 << 20;
+
+/// The longest gap between two inputs of a backlog that arrives gradually.
+const MAX_BACKLOG_GAP: Nanos = 200_000;
 
 /// The maximum length of a node's halt message, in bytes. Longer messages are truncated.
 const MAX_DETAIL_BYTES: usize = 4096;
@@ -122,7 +128,8 @@ pub(crate) struct QueuedInput {
 /// A pending crash that is triggered by one of the node's upcoming effects, such as its third sync.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ArmedCrash {
-    /// The number of matching effects left until the crash, including the one that triggers it.
+    /// The number of matching effects left until the crash, including the one that triggers it. If
+    /// this is 0, the crash has been triggered, and waits for its moment within a sync.
     pub(crate) remaining: u32,
     /// The class of effects, such as syncs, that count toward the crash.
     pub(crate) class: EffectClass,
@@ -188,6 +195,9 @@ pub(crate) struct SimNode {
     /// toward `budget.silent-loss`.
     pub(super) allows_silent_loss: bool,
     mailbox: VecDeque<QueuedInput>,
+    /// The number of inputs that are yet to be delivered one at a time, and the random stream that
+    /// orders them.
+    backlog: Option<Box<(usize, RngStream)>>,
     /// The requests that the node has accepted but not answered.
     pub(crate) unanswered: Vec<OpenRequest>,
     /// The first failure of a [read-only call](Self::query) into the system that has not been
@@ -255,6 +265,7 @@ impl SimNode {
             is_destroyed: false,
             allows_silent_loss: false,
             mailbox: VecDeque::new(),
+            backlog: None,
             unanswered: Vec::new(),
             query_failure: OnceCell::new(),
             bounds,
@@ -348,12 +359,19 @@ impl SimNode {
 
     /// Updates the cached role and term from the node's status. Does nothing if the node has
     /// emitted a role event since its last start.
-    fn refresh_role(&mut self, world: &World<'_>) {
+    fn refresh_role(&mut self, world: &mut World<'_>) {
         self.bounds = world.bounds();
         if !self.reported.role_events
             && let Some(status) = self.status()
         {
+            let previous = (self.role, self.term);
             (self.role, self.term) = (status.role.unwrap_or_default(), status.term.unwrap_or(0));
+            if let Some(role) = status.role.filter(|_| (self.role, self.term) != previous)
+                && !world.effective_plan.contract.raft_events.contains(RaftEventKind::Role)
+            {
+                let kind = EventKind::Role { node: self.id, role, term: status.term };
+                world.record(self.cause, kind);
+            }
             self.reported.role |= status.role.is_some();
         }
     }
@@ -370,6 +388,7 @@ impl SimNode {
         let _ = catch_panic(|| self.system = None);
         self.effects.clear();
         self.mailbox.clear();
+        self.backlog = None;
         self.unanswered.clear();
         self.timers.clear();
         (self.busy, self.busy_until) = (false, 0);
@@ -404,6 +423,11 @@ impl SimNode {
             ScheduledNodeEvent::Submitted => self.submitted_done(world),
             ScheduledNodeEvent::Notice { input, cause } => self.handle_input(world, *input, cause),
             ScheduledNodeEvent::CrashAgain => self.crash_loop_expired(world),
+            ScheduledNodeEvent::CrashDue => {
+                if let Some(armed) = self.crash.filter(|armed| armed.remaining == 0) {
+                    self.crash(world, armed.how, armed.fault, armed.downtime);
+                }
+            }
             ScheduledNodeEvent::StopOverdue => self.stop_overdue(world),
         }
     }
@@ -483,21 +507,51 @@ impl SimNode {
             } else if turns > 1 && world.is_aborting() {
                 return;
             }
-            self.drain_mailbox(world);
+            let gap = self.backlog.is_some().then(|| self.pick_from_backlog());
+            self.drain_mailbox(world, gap.and(Some(1)));
+            if let Some(gap) = gap
+                && self.perform_effects(world)
+            {
+                let _ = self.wait(world, gap);
+            }
         }
         if self.paused_by != 0 {
             world.misses_mut().confirm(self.paused_by);
         }
     }
 
-    /// Delivers the queued inputs as one batch, followed by a single `flush`. See
-    /// [`Input::batch_limit`] for the only case in which some inputs stay in the mailbox.
-    fn drain_mailbox(&mut self, world: &mut World<'_>) {
+    /// Moves the oldest input of a random source to the front of the mailbox. Returns the time
+    /// until the next input is due.
+    fn pick_from_backlog(&mut self) -> Nanos {
+        let source = |queued: &QueuedInput| match queued.input {
+            Input::Message { from, .. } => (from, 0),
+            Input::Request { id, .. } => (0, OpId::from_request_id(id).client),
+            _ => (0, 0),
+        };
+        let (remaining, stream) = &mut **self.backlog.as_mut().expect("the node has a backlog");
+        let mut sources = BTreeSet::new();
+        let inputs = self.mailbox.iter().enumerate();
+        let oldest: Vec<_> = inputs.filter(|(_, queued)| sources.insert(source(queued))).collect();
+        // A disk failure must be the node's next input.
+        let is_urgent = matches!(self.mailbox[0].input, Input::DiskFailed(_));
+        let index = if is_urgent { 0 } else { stream.choose(&oldest).0 };
+        let gap = stream.uniform_below(MAX_BACKLOG_GAP);
+        self.mailbox.make_contiguous()[..=index].rotate_right(1);
+        *remaining -= 1;
+        self.backlog.take_if(|backlog| backlog.0 == 0);
+        gap
+    }
+
+    /// Delivers up to `limit` queued inputs as one batch, followed by a single `flush`. See
+    /// [`Input::batch_limit`] for the only other case in which some inputs stay in the mailbox.
+    fn drain_mailbox(&mut self, world: &mut World<'_>, limit: Option<usize>) {
         let now = self.clock.read(world.now());
         let mut only_timers = true;
         let mut last_timer = None;
-        let limit = (self.submissions.failure.as_ref())
-            .and_then(|_| Input::batch_limit(self.mailbox.iter().map(|queued| &queued.input)));
+        let limit = limit.filter(|limit| *limit < self.mailbox.len()).or_else(|| {
+            self.submissions.failure.as_ref()?;
+            Input::batch_limit(self.mailbox.iter().map(|queued| &queued.input))
+        });
         let postponed = limit.map(|limit| self.mailbox.split_off(limit));
         for QueuedInput { input, cause } in &self.mailbox {
             only_timers &= matches!(input, Input::Timer(_));
@@ -637,11 +691,7 @@ impl SimNode {
                 return self.wait(world, 0);
             }
             Effect::Send { to, message, report } => self.send(world, to, message, report),
-            Effect::Reply { request, reply } => {
-                self.has_prior_state = true;
-                self.unanswered.retain(|open| open.id != request);
-                world.reply(self.id, request, reply, self.cause);
-            }
+            Effect::Reply { request, reply } => self.reply(world, request, reply),
             Effect::SetTimer { timer, after, periodic } => {
                 self.set_timer(world, timer, after, periodic);
             }
@@ -849,10 +899,23 @@ impl SimNode {
             let next = first.effects.pop_front();
             let pending_latency = self.submissions.pending_latency;
             if let Some(effect) = next {
-                if self.crash.is_some() && self.crashes_at(world, &effect) {
-                    return;
+                let crash = self.crash.and_then(|_| self.count_down(&effect));
+                // The exhaustive crash test chooses the outcome, and needs no random timing.
+                let is_delayed = |armed: &ArmedCrash| {
+                    armed.stage == EffectStage::Inside
+                        && effect.is_sync()
+                        && armed.outcome.is_none()
+                };
+                if let Some(armed) = crash.filter(|armed| !is_delayed(armed)) {
+                    return self.crash_at(world, armed, &effect);
                 }
                 let (latency, blocks) = self.disk_latency(world, &effect, pending_latency);
+                if let Some(armed) = crash {
+                    let mut stream =
+                        iteration_stream(world, armed.fault, self.id, self.incarnation);
+                    let after = stream.uniform_below((pending_latency + latency).max(1));
+                    self.schedule(world, after, ScheduledNodeEvent::CrashDue);
+                }
                 let submissions = &mut self.submissions;
                 submissions.pending_latency += latency;
                 if blocks && submissions.pending_latency > 0 {
@@ -942,10 +1005,8 @@ impl SimNode {
         self.run_until_blocked(world);
     }
 
-    /// Counts `effect` toward the node's pending crash, and crashes the node if the countdown
-    /// reaches zero. Returns `true` if the node crashed.
-    fn crashes_at<M>(&mut self, world: &mut World<'_>, effect: &Effect<M>) -> bool {
-        let Some(armed) = self.count_down(effect) else { return false };
+    /// Crashes the node before, during or after an effect that doesn't leave the node.
+    fn crash_at<M>(&mut self, world: &mut World<'_>, armed: ArmedCrash, effect: &Effect<M>) {
         let mut next_is_immediate = false;
         if effect.is_disk_effect() {
             let mut disk = self.disk.borrow_mut();
@@ -961,31 +1022,32 @@ impl SimNode {
             }
         }
         self.fire_crash(world, armed, effect, next_is_immediate);
-        true
     }
 
     /// Counts an effect from the node's main effect queue toward the pending crash. Returns `true`
     /// if the node crashed.
     ///
-    /// If the crash is set to occur just after a message is sent, the message is sent first.
+    /// If the crash is set to occur just after a message or a reply, that is sent first.
     fn crashes_at_queued_effect(
         &mut self,
         world: &mut World<'_>,
         effect: &Effect<Message>,
     ) -> bool {
-        let Effect::Send { to, message, .. } = effect else {
-            return self.crashes_at(world, effect);
-        };
         let Some(armed) = self.count_down(effect) else { return false };
         // With pending latency, the send would have happened at a later instant.
         let is_late = self.pending_latency > 0;
-        if armed.stage == EffectStage::After {
-            self.send(world, *to, message.duplicate(), None);
-            if !self.is_up() {
-                return true;
+        match (armed.stage, effect) {
+            (EffectStage::After, Effect::Send { to, message, .. }) => {
+                self.send(world, *to, message.duplicate(), None);
             }
+            (EffectStage::After, Effect::Reply { request, reply }) => {
+                self.reply(world, *request, reply.clone());
+            }
+            _ => self.crash_at(world, armed, effect),
         }
-        self.fire_crash(world, armed, effect, armed.stage == EffectStage::After && !is_late);
+        if self.is_up() {
+            self.fire_crash(world, armed, effect, !is_late);
+        }
         true
     }
 
@@ -993,7 +1055,7 @@ impl SimNode {
     /// Returns the crash when the countdown reaches zero.
     fn count_down<M>(&mut self, effect: &Effect<M>) -> Option<ArmedCrash> {
         let armed = self.crash.as_mut().expect("a crash is armed");
-        if !is_in_class(armed.class, effect) {
+        if armed.remaining == 0 || !is_in_class(armed.class, effect) {
             return None;
         }
         armed.remaining -= 1;
@@ -1036,6 +1098,12 @@ impl SimNode {
         } else if !self.is_full(world) {
             self.handle_input(world, Input::Request { id, request }, cause);
         }
+    }
+
+    fn reply(&mut self, world: &mut World<'_>, request: RequestId, reply: Reply) {
+        self.has_prior_state = true;
+        self.unanswered.retain(|open| open.id != request);
+        world.reply(self.id, request, reply, self.cause);
     }
 
     /// Sends a message to a peer.
@@ -1397,9 +1465,11 @@ impl SimNode {
     }
 
     /// Resumes the process if it was suspended by `fault`.
-    pub(crate) fn resume(&mut self, world: &mut World<'_>, fault: FaultId) {
+    pub(crate) fn resume(&mut self, world: &mut World<'_>, fault: FaultId, is_gradual: bool) {
         if self.paused_by == fault {
             self.paused_by = 0;
+            let backlog = || (self.mailbox.len(), iteration_stream(world, fault, self.id, 0));
+            self.backlog = (is_gradual && !self.mailbox.is_empty()).then(backlog).map(Box::new);
             self.run_until_blocked(world);
         }
     }
@@ -1557,6 +1627,7 @@ fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
         (EffectClass::Send, effect) => {
             matches!(effect, Effect::Send { .. } | Effect::Reply { .. })
         }
+        (EffectClass::Reply, effect) => matches!(effect, Effect::Reply { .. }),
     }
 }
 

@@ -261,7 +261,8 @@ impl Injector<'_, '_> {
         let members = view.voters.union(view.learners).union(view.outgoing);
         // A removed node will exit even if it is still running, so it can only rejoin if the system
         // supports restarts.
-        let restarts = self.world.effective_plan.allows_restarts();
+        let plan = self.world.effective_plan;
+        let restarts = plan.allows_restarts() && plan.contract.allows_rejoining;
         let may_join =
             |status| status == NodeLifecycle::New || restarts && status != NodeLifecycle::Halted;
         ClusterMembers {

@@ -187,8 +187,9 @@ impl Injector<'_, '_> {
         let cause = self.world.record_fault_end(number, fault.kind());
         // Resume only now, so that the nodes' events follow the end of the fault in the trace.
         match fault {
-            Fault::Pause(_) => {
-                self.cluster.iter_mut().for_each(|node| node.resume(self.world, number));
+            Fault::Pause(pause) => {
+                let nodes = self.cluster.iter_mut();
+                nodes.for_each(|node| node.resume(self.world, number, pause.gradual));
             }
             Fault::Crash(_) | Fault::Restart(_) => self.end_downtime(number, cause),
             _ => {}

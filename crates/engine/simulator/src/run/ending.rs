@@ -62,7 +62,9 @@ impl Simulator<'_> {
     pub(super) fn check_phase(&mut self) {
         self.world.check_recovery_time();
         self.cluster.report_query_failures(&mut self.world);
-        if self.world.phases.is_fault_phase() {
+        if let Some(outage) = self.probe.loaded {
+            self.check_loaded_probe(outage);
+        } else if self.world.phases.is_fault_phase() {
             self.end_fault_phase();
         } else if !self.heal_nodes_needed_for_quorum() {
             match self.unmet_goal() {
@@ -123,6 +125,7 @@ impl Simulator<'_> {
                 if let Some(client) = self.clients.first_mut() {
                     client.require(&mut self.world, true, [final_write_read(workload, 1)].into());
                 }
+                self.repeat_worst_failure();
             }
             Phase::Probe => {
                 if let Some(diagnosis) = self.probe.diagnosis.take() {
@@ -142,6 +145,7 @@ impl Simulator<'_> {
                 for client in &mut self.clients {
                     client.require(&mut self.world, true, Vec::new());
                 }
+                self.repeat_worst_failure();
             }
             Phase::FinalWrites => self.begin_durability_check(),
             _ => self.read_disks(),
@@ -149,8 +153,15 @@ impl Simulator<'_> {
         self.restart_wait();
     }
 
+    /// Makes the first client repeat the workload's least successful operation.
+    fn repeat_worst_failure(&mut self) {
+        if let Some((client, op)) = self.clients.first_mut().zip(self.world.failures.worst()) {
+            client.require_like(&mut self.world, op);
+        }
+    }
+
     /// Ends a probe that found no stall.
-    fn end_probe(&mut self) {
+    pub(super) fn end_probe(&mut self) {
         if self.probe.trial == Some(self.world.checker().violations().len()) {
             self.hindsight.dismissed += 1;
             self.world.phases.enter(Phase::Finished);
@@ -385,7 +396,7 @@ impl Simulator<'_> {
     }
 
     /// Cuts the power of all healed nodes. After they restart, the clients read every key again,
-    /// including the keys used for the final writes.
+    /// including the keys used for the final writes, and one of them writes once more.
     fn read_back(&mut self) {
         for id in self.world.phases.healed.iter() {
             if self.cluster[id].is_up() {
@@ -398,5 +409,8 @@ impl Simulator<'_> {
             (1..=scenario.cluster.clients).map(|id| final_write_read(&scenario.workload, id)),
         );
         self.read_keys(&reads);
+        if let Some(client) = self.clients.first_mut() {
+            client.require_new_key(&mut self.world);
+        }
     }
 }

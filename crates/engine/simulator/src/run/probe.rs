@@ -8,12 +8,16 @@
 //!    them [ideal conditions](crate::ideal). The faults of all other nodes become permanent.
 //! 2. It stops the workload. The quorum must elect a leader and leave any joint configuration
 //!    without the help of new requests.
-//! 3. One client tries every node until a write and a read have succeeded.
+//! 3. One client tries every node until a write, a read and the workload's least successful
+//!    operation have succeeded.
 //!
 //! A probe runs at the end of the fault phase, so that healing can't rescue a stuck cluster. It also
 //! runs as soon as an outage is suspiciously long. Because that ends the fault phase early, such a
 //! probe is a *trial* that the observer doesn't see. The simulation then starts over, and either
 //! repeats the probe or, if the cluster recovered, carries on with the fault phase.
+//!
+//! Stopping the workload ends a stall that the load itself causes. An outage that lasts very long
+//! without any fault therefore gets a *loaded* probe, which only makes the conditions ideal.
 //!
 //! If the probe runs out of patience while degraded or partially connected nodes are running, it
 //! isolates them and waits again. A recovery then proves that they were the cause.
@@ -59,6 +63,8 @@ pub(super) struct Probe {
     pub(super) diagnosis: Option<Violation>,
     /// The time at which the last of the faults that have started ends.
     pub(super) faults_until: Nanos,
+    /// If a loaded probe is in progress, the outage that it tests.
+    pub(super) loaded: Option<Outage>,
 }
 
 impl Simulator<'_> {
@@ -102,8 +108,8 @@ impl Simulator<'_> {
         let is_expiring = self.injector().take_expiring_request(now + LIVENESS_CHECK_INTERVAL);
         if (outage.is_some() || is_expiring) && self.has_intact_quorum() {
             self.test_suspicion(outage);
-        } else if let Some(failure) = self.unprovoked_outage() {
-            self.world.fail_liveness(failure);
+        } else if let Some(outage) = self.unprovoked_outage() {
+            self.begin_loaded_probe(outage);
         }
     }
 
@@ -141,30 +147,65 @@ impl Simulator<'_> {
         }
     }
 
-    /// Returns a violation if the workload's reads or writes have been stuck for very long, although
-    /// the conditions are ideal and no fault is in place. A probe misses such a stall if stopping
-    /// the workload ends it.
-    fn unprovoked_outage(&mut self) -> Option<Violation> {
-        let (kind, outage) = self.world.availability_mut().current_stall()?;
+    /// Returns the outage if the workload's reads or writes have been stuck for very long, although
+    /// no fault is in place.
+    fn unprovoked_outage(&mut self) -> Option<Outage> {
+        let (_, outage) = self.world.availability_mut().current_stall()?;
         let duration =
             outage.duration.min(self.world.now().saturating_sub(self.probe.faults_until));
-        let all = NodeSet::first_n(self.cluster.len());
-        let is_stuck = duration >= ideal::default_patience(self.longest_election_timeout())
-            && self.healthy_nodes() == all
-            && self.shortfalls().is_empty();
-        is_stuck.then(|| {
-            let (start, duration) = (format_time(outage.start), format_time(duration));
-            let class = match kind {
-                Liveness::NoRead => "read",
-                Liveness::NoWrite => "write",
-                _ => "operation",
-            };
-            let message = format!(
-                "no {class} has succeeded since {start}, although no fault was in place for the \
-                 last {duration}"
-            );
-            Violation::new(kind, message).with_events(&[(0, outage.first_event)])
-        })
+        let is_stuck = duration >= self.loaded_patience()
+            && self.healthy_nodes() == NodeSet::first_n(self.cluster.len());
+        is_stuck.then_some(outage)
+    }
+
+    fn loaded_patience(&self) -> Nanos {
+        ideal::default_patience(self.longest_election_timeout())
+    }
+
+    /// Makes the conditions ideal, but keeps the workload running.
+    fn begin_loaded_probe(&mut self, outage: Outage) {
+        if !self.begin_trial() {
+            self.probe.faults_until = self.world.now();
+            return self.note_slow_recovery(outage);
+        }
+        self.probe.loaded = Some(outage);
+        self.world.phases.healed = NodeSet::first_n(self.cluster.len());
+        self.make_ideal();
+        self.record_probe();
+        self.restart_wait();
+        self.world.schedule(self.world.now(), ScheduledEvent::PhaseCheck);
+    }
+
+    /// Fails the run if the outage that a loaded probe tests has lasted as long again, and ends the
+    /// probe if the outage has ended or the clients have stopped trying.
+    pub(super) fn check_loaded_probe(&mut self, tested: Outage) {
+        let (now, patience) = (self.world.now(), self.loaded_patience());
+        let waited = now.saturating_sub(self.world.phases.progress_at);
+        let meter = self.world.availability_mut();
+        meter.current_outage(now);
+        match meter.current_stall().filter(|(_, outage)| outage.start <= tested.start) {
+            Some((kind, outage))
+                if waited.min(outage.duration.saturating_sub(tested.duration)) >= patience =>
+            {
+                let (start, waited) = (format_time(outage.start), format_time(waited));
+                let class = match kind {
+                    Liveness::NoRead => "read",
+                    Liveness::NoWrite => "write",
+                    _ => "operation",
+                };
+                let message = format!(
+                    "no {class} of the workload has succeeded since {start}, after {waited} of \
+                     ideal conditions for all nodes"
+                );
+                let evidence = [(0, outage.first_event), (0, self.world.phases.start_event)];
+                self.world.fail_liveness(Violation::new(kind, message).with_events(&evidence));
+            }
+            Some(_) if waited < patience.saturating_mul(2) => {}
+            _ => {
+                self.probe.loaded = None;
+                self.end_probe();
+            }
+        }
     }
 
     /// Ends the fault phase with a probe if this seed has one and a member would stay faulty, and

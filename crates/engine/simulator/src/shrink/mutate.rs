@@ -66,18 +66,20 @@ pub(super) fn variant(
 }
 
 /// Builds a short run from a run that failed at time `end`, by reducing everything at once: it has
-/// a few of the faults with little time between them, few nodes, and a light workload.
+/// a few of the faults with little time between them, few nodes, and a light workload. Its
+/// times are `stretch` times as long as the scenario's election timeout calls for.
 pub(super) fn excerpt(
     parent: &ShrinkCandidate,
-    end: Nanos,
+    (end, stretch): (Nanos, u64),
     is_stall: bool,
     rng: &mut RngStream,
 ) -> ShrinkCandidate {
     let mut child = trimmed(parent, end);
     reseed(&mut child, rng);
     let scenario = &mut child.scenario;
-    select_faults(scenario, rng);
-    close_gaps(scenario, rng);
+    let timeout = scenario.node.election_timeout().saturating_mul(stretch);
+    select_faults(scenario, timeout, rng);
+    close_gaps(scenario, timeout, rng);
     if is_stall {
         // A probe finds a stall sooner than an outage does.
         scenario.limits.probe = 1_000_000;
@@ -91,7 +93,7 @@ pub(super) fn excerpt(
         cluster.clients = cluster.clients.min(*rng.choose(&[0, 1, 1, 1, 2, 2, 3, 5]));
         workload.readers = rng.uniform_between(0, workload.readers.min(cluster.clients));
         workload.keys = 1;
-        workload.pace = Pacing::Closed { think: log_uniform(1, 128, rng) * MILLISECOND };
+        workload.pace = Pacing::Closed { think: log_uniform(1, 128, rng) * stretch * MILLISECOND };
     }
     snapshot_sooner(scenario, rng);
     for mutation in [retarget_fault, tick_less_often, vary_fault_rate, widen_races, widen_races] {
@@ -155,10 +157,10 @@ fn pick_mut<'a, T>(items: &'a mut [T], rng: &mut RngStream) -> Option<&'a mut T>
 }
 
 /// Keeps either the faults from the end of the fault phase, or up to four random ones.
-fn select_faults(scenario: &mut Scenario, rng: &mut RngStream) {
+fn select_faults(scenario: &mut Scenario, timeout: Nanos, rng: &mut RngStream) {
     let faults = &mut scenario.faults;
     if rng.uniform_below(2) == 0 {
-        let window = scenario.node.election_timeout().saturating_mul(log_uniform(1, 31, rng));
+        let window = timeout.saturating_mul(log_uniform(1, 31, rng));
         let start = scenario.limits.duration.saturating_sub(window);
         faults.retain(|fault| fault.at + fault.duration >= start && rng.uniform_below(5) > 0);
         return;
@@ -203,8 +205,7 @@ fn resize_interval(scenario: &mut Scenario, from: Nanos, to: Nanos, length: Nano
 }
 
 /// Limits every interval in which no fault starts or ends to a few election timeouts.
-fn close_gaps(scenario: &mut Scenario, rng: &mut RngStream) {
-    let timeout = scenario.node.election_timeout();
+fn close_gaps(scenario: &mut Scenario, timeout: Nanos, rng: &mut RngStream) {
     let longest = log_uniform(timeout, timeout.saturating_mul(16), rng);
     for gap in fault_boundaries(scenario).windows(2).rev() {
         let limit = match gap[0] {
@@ -274,7 +275,7 @@ pub(super) fn aim_at(fault: &mut Fault, role: FaultTarget) {
         Fault::Crash(Crash { target, .. })
         | Fault::CrashLoop(CrashLoop { target, .. })
         | Fault::Disk(Disk { target, .. })
-        | Fault::Pause(Pause { target })
+        | Fault::Pause(Pause { target, .. })
         | Fault::TickStall(TickStall { target }) => *target = role,
         Fault::Partition(Partition { shape })
         | Fault::Clog(Clog { shape, .. })
@@ -427,7 +428,9 @@ mod tests {
                 let old = child.scenario.clone();
                 for _ in 0..10 {
                     child = match rng.uniform_below(8) {
-                        kind @ 0..2 => excerpt(&child, 5_000 * MILLISECOND, kind == 0, &mut rng),
+                        kind @ 0..2 => {
+                            excerpt(&child, (5_000 * MILLISECOND, 1), kind == 0, &mut rng)
+                        }
                         _ => variant(&child, 5_000 * MILLISECOND, &mut rng),
                     };
                     let new = &child.scenario;

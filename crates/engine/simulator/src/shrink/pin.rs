@@ -96,9 +96,8 @@ fn observed(search: &mut Search<'_>) -> BTreeMap<FaultId, ObservedFault> {
     let mut injected: BTreeMap<FaultId, ObservedFault> = BTreeMap::new();
     let mut leader = 0;
     search.observe(&mut |event| match &event.kind {
-        EventKind::Raft { node, raft_event: RaftEvent::Role { role: Role::Leader, .. } } => {
-            leader = *node
-        }
+        EventKind::Raft { node, raft_event: RaftEvent::Role { role: Role::Leader, .. } }
+        | EventKind::Role { node, role: Role::Leader, .. } => leader = *node,
         EventKind::FaultStart { fault, detail, .. } => {
             let (nodes, links) = (detail.nodes, detail.links.clone());
             let (seq, at) = (event.seq, event.at);

@@ -81,9 +81,11 @@ impl RandomSearch {
             _ if self.pool.is_empty() => &search.best,
             _ => &self.pool[self.rng.uniform_below(self.pool.len() as u64) as usize],
         };
-        let Reproduction { candidate, end, signature, .. } = parent;
+        let Reproduction { candidate, end, stretch, signature, .. } = parent;
         let child = match is_excerpt {
-            true => mutate::excerpt(candidate, *end, is_stall(signature), &mut self.rng),
+            true => {
+                mutate::excerpt(candidate, (*end, *stretch), is_stall(signature), &mut self.rng)
+            }
             false => mutate::variant(candidate, *end, &mut self.rng),
         };
         let has_new_seed = child.seed != parent.candidate.seed;
@@ -91,7 +93,8 @@ impl RandomSearch {
         // A few long excerpts would use up the events of hundreds of short ones. Each doubling of
         // the cutoff is therefore half as likely, as in Luby's restart strategy.
         let doublings = self.rng.uniform_below(1 << 16).trailing_zeros().min(16);
-        let events_max = if is_excerpt { EXCERPT_EVENTS << doublings } else { u64::MAX };
+        let events_max =
+            if is_excerpt { (EXCERPT_EVENTS * stretch.min(&4)) << doublings } else { u64::MAX };
         let weight_max = if has_new_seed { weight_max } else { weight - 1 };
         let before = search.events;
         let failure = search.evaluate_within(child, weight_max, events_max);

@@ -109,7 +109,9 @@ fn read_back_covers_scripted_keys_and_final_writes_avoid_them() {
     let (_, writes) = operations_in(Phase::FinalWrites, NO_RECOVERY_EVENTS, &plan);
     assert_eq!(keys(&writes), ["end1_", "end2"]);
     let (verdict, reads) = operations_in(Phase::DurabilityCheck, NO_RECOVERY_EVENTS, &plan);
+    let (reads, writes): (Vec<_>, Vec<_>) = reads.into_iter().partition(|op| op.is_read());
     assert_eq!(keys(&reads), ["end1", "end1_", "end2", "x"]);
+    assert_eq!(keys(&writes), ["end3"]);
     assert_eq!(verdict, Verdict::Pass);
 }
 

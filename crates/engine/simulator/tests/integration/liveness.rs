@@ -7,7 +7,9 @@ use squall_bugs::{InjectionPoint, NodeEffect};
 use squall_node::RaftNode;
 use squall_scenario::Scenario;
 use squall_simulator::{LivenessNote, RunReport};
-use squall_system::{MessageKind, NodeSet, ReadPath, Refusal, Reply, Response, System};
+use squall_system::{
+    Input, MessageKind, NodeSet, Op, ReadPath, Refusal, Reply, Request, Response, System,
+};
 use squall_trace::{Event, EventKind, Phase, Verdict};
 
 /// Drops outgoing messages of the given type.
@@ -280,38 +282,57 @@ fn leader_that_cannot_commit_over_slow_links_is_a_degraded_node() {
     assert_eq!(verdict(NOTHING, &faulty_leader("", slow), 1), Verdict::Pass);
 }
 
-#[test]
-fn workload_that_is_stuck_without_faults_fails_although_probes_succeed() {
-    // Only the probe's keys can be written.
-    let text = "cluster = { nodes = 3, clients = 2 }\nlimits.duration = '32s'\n\
-                workload = { mix = { put = 1 }, sessions = false }";
-    struct OnlyProbes;
-    impl squall_bugs::EffectFilter for OnlyProbes {
-        fn handle(
-            &mut self,
-            node: &mut RaftNode,
-            now: u64,
-            input: squall_bugs::NodeInput,
-            effects: &squall_bugs::Effects,
-        ) {
-            use squall_system::{Input, Request};
-            match &input {
-                Input::Request { request: Request::Op { op, .. }, .. }
-                    if !op.is_read() && op.key()[0] == b'k' => {}
-                _ => node.handle(now, input, effects),
+/// Ignores the operations for which a function returns `true`, given the operation and the
+/// time since the node's previous request.
+macro_rules! ignoring {
+    ($ignores:expr) => {{
+        struct Filter(u64);
+        impl squall_bugs::EffectFilter for Filter {
+            fn handle(
+                &mut self,
+                node: &mut RaftNode,
+                now: u64,
+                input: squall_bugs::NodeInput,
+                effects: &squall_bugs::Effects,
+            ) {
+                let ignores: fn(&Op, u64) -> bool = $ignores;
+                match &input {
+                    Input::Request { request: Request::Op { op, .. }, .. }
+                        if ignores(op, now - std::mem::replace(&mut self.0, now)) => {}
+                    _ => node.handle(now, input, effects),
+                }
             }
         }
-    }
-    let bug = InjectionPoint::Filter(|| Box::new(OnlyProbes));
-    let (signature, message) = found(verdict(Some(bug), &scenario(text), 1));
-    assert_eq!(signature, "liveness/no-progress");
-    assert!(message.contains("no fault was in place for the last 30."), "{message}");
+        Some(InjectionPoint::Filter(|| Box::new(Filter(0))))
+    }};
+}
 
-    // Successful reads don't hide the stuck writes.
-    let with_readers = scenario(
-        &text.replace("mix =", "readers = 1, mix =").replace("put = 1", "put = 9, get = 1"),
-    );
-    assert_eq!(found(verdict(Some(bug), &with_readers, 1)).0, "liveness/no-write");
+#[test]
+fn stall_of_one_key_or_one_kind_of_operation_is_found() {
+    let short = scenario("limits.duration = '3s'\nnet.loss = '1ppm'\nworkload.sessions = false");
+    for bug in [
+        ignoring!(|op, _| !op.is_read() && *op.key() == "k1"),
+        ignoring!(|op, _| matches!(op, Op::Cas { .. })),
+    ] {
+        assert_eq!(found(verdict(bug, &short, 1)).0, "liveness/no-write");
+    }
+}
+
+#[test]
+fn stall_that_ends_with_the_workload_is_found_under_any_conditions() {
+    let bug = ignoring!(|op, idle| !op.is_read() && idle < 100_000_000);
+    for conditions in ["", "net.loss = '1ppm'"] {
+        let text = format!(
+            "cluster = {{ nodes = 1, clients = 8 }}\nlimits.duration = '32s'\n{conditions}\n\
+             workload = {{ mix = {{ get = 1, put = 9 }}, readers = 1, sessions = false }}"
+        );
+        let (signature, message) = found(verdict(bug, &scenario(&text), 1));
+        assert_eq!(signature, "liveness/no-write");
+        assert!(message.starts_with("no write of the workload has succeeded"), "{message}");
+    }
+    // The correct node recovers as soon as the conditions are ideal.
+    let notes = notes("cluster.nodes = 3\nnet.delay = '2s'\nlimits.duration = '32s'");
+    assert!(notes.starts_with("slow recovery"), "{notes}");
 }
 
 /// Returns a scenario in which n3 needs a snapshot at 3 s, just before the quorum starts to need n3.

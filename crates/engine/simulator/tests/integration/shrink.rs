@@ -31,7 +31,7 @@ fn shrunk(plan: &Plan, signature: &str, budget: u64) -> ShrinkResult {
 fn shrinks_failures_to_few_entries() {
     // Each bug, with the maximum numbers of faults, operations, nodes and events after shrinking.
     let cases = [
-        ("send-before-persist", [2, 0, 2, 100]),
+        ("send-before-persist", [2, 1, 2, 100]),
         ("blank-disk-accepted", [1, 1, 3, 100]),
         ("joiner-knows-nobody", [2, 1, 3, 150]),
     ];
@@ -92,7 +92,7 @@ fn generic_failure_shrinks_to_named_anomaly() {
     };
     let seed = (0..50).find(fails).expect("one of 50 seeds fails with the generic signature");
     let plan = squall_simulator::build_plan(&scenario, seed);
-    let small = shrunk(&plan, unnamed, 150_000);
+    let small = shrunk(&plan, unnamed, 400_000);
     assert_ne!(small.signature, unnamed);
     assert!(small.signature.starts_with("linearizable/"), "{}", small.signature);
     assert!(small.size[1].operations <= 6, "{:?}", small.size);

@@ -79,7 +79,7 @@ impl super::Term {
             Kind(family) => super::is_in_family(kind, family) == self.expected,
             _ if !self.expected => true,
             From(_) | To(_) | Message(_) | Type(_) | Name(_) => kind.starts_with("msg."),
-            Predicate::Role(_) => kind == "raft.role",
+            Predicate::Role(_) => kind.ends_with(".role"),
             Entry(_) => kind == "raft.append",
             _ => true,
         }

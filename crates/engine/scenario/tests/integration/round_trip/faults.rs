@@ -161,7 +161,8 @@ fn random_process_or_clock_fault() -> impl Strategy<Value = FaultDistribution> {
             .prop_map(|(shape, in_flight)| FaultDistribution::Clog { shape, in_flight }),
         (vec(shape(), 1..4), up())
             .prop_map(|(shape, period)| FaultDistribution::Flap { shape, period }),
-        targets().prop_map(|target| FaultDistribution::Pause { target }),
+        (targets(), 0..=1_000_000_u32)
+            .prop_map(|(target, gradual)| FaultDistribution::Pause { target, gradual }),
         targets().prop_map(|target| FaultDistribution::TickStall { target }),
         (targets(), how(), up()).prop_map(|(target, how, up)| FaultDistribution::CrashLoop {
             target,
@@ -195,7 +196,8 @@ fn scripted_process_or_clock_fault() -> impl Strategy<Value = Fault> {
         (shape(), any::<bool>())
             .prop_map(|(shape, in_flight)| Fault::Clog(Clog { shape, in_flight })),
         (shape(), positive()).prop_map(|(shape, period)| Fault::Flap(Flap { shape, period })),
-        target().prop_map(|target| Fault::Pause(Pause { target })),
+        (target(), any::<bool>())
+            .prop_map(|(target, gradual)| Fault::Pause(Pause { target, gradual })),
         target().prop_map(|target| Fault::TickStall(TickStall { target })),
         (vec(1..=3_u64, 0..3), select(PACES.to_vec()), 1..=NODES).prop_map(
             |(clients, pace, to)| {

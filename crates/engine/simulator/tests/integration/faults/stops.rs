@@ -276,3 +276,39 @@ fn a_run_with_stops_is_replayed_from_its_header() {
     assert_eq!(again, plan);
     assert_eq!(run(&again).1, hash);
 }
+
+#[test]
+fn crash_after_a_reply_lets_the_reply_leave() {
+    for (place, is_acknowledged) in [("before", false), ("after", true)] {
+        let events = events(&format!(
+            "cluster = {{ nodes = 1, clients = 1 }}\nworkload.sessions = false\n\
+             limits.duration = '2s'\n\
+             op = [{{ client = 1, at = '1s', put = {{ key = 'k', value = 'v' }} }}]\n[[fault]]\n\
+             crash = {{ at = '1s', for = '1ms', node = 'n1', effect = 1, of = 'reply', \
+             place = '{place}' }}"
+        ));
+        let first = events.iter().find_map(|event| match &event.kind {
+            EventKind::Return { outcome, .. } => Some((event.at, outcome)),
+            _ => None,
+        });
+        let (returned_at, outcome) = first.expect("the write ends");
+        assert!(crashes(&events)[0].0 < returned_at);
+        assert_eq!(matches!(**outcome, Outcome::Ok { .. }), is_acknowledged, "{place}");
+    }
+}
+
+#[test]
+fn node_keeps_running_until_a_crash_inside_its_asynchronous_sync() {
+    let crash_time = |place: &str, seed| {
+        let scenario = scenario(&format!(
+            "cluster.nodes = 3\nnode.async-persist = true\ndisk.sync = '20ms'\n\
+             limits.duration = '1500ms'\n[[fault]]\n\
+             crash = {{ at = '1s', for = '1ms', node = 'n1', effect = 1, of = 'sync', \
+             place = '{place}' }}"
+        ));
+        crashes(&run(&squall_simulator::build_plan(&scenario, seed)).0)[0].0
+    };
+    let delays: BTreeSet<u64> =
+        (1..=4).map(|seed| crash_time("inside", seed) - crash_time("before", seed)).collect();
+    assert!(delays.len() == 4 && delays.iter().all(|delay| *delay < 21 * MS), "{delays:?}");
+}

@@ -87,6 +87,40 @@ fn paused_node_is_idle_until_resumed() {
 }
 
 #[test]
+fn gradual_backlog_interleaves_senders_but_keeps_their_order() {
+    let requests = |gradual: bool| {
+        let text = format!(
+            "about = 'x'\ncluster = {{ nodes = 1, clients = 4 }}\nlimits.duration = '2s'\n\
+             workload = {{ attempt-timeout = '50ms', op-timeout = '50ms' }}\n\
+             [[fault]]\npause = {{ at = '1s', for = '300ms', node = 'n1', gradual = {gradual} }}"
+        );
+        let scenario = squall_scenario::parse_scenario("x.toml", &text, &[]).unwrap();
+        let mut requests = Vec::new();
+        let report = squall_bugs::run(&squall_simulator::build_plan(&scenario, 1), &mut |event| {
+            if let EventKind::Request { id, .. } = event.kind
+                && event.at >= 1_300 * MS
+            {
+                requests.push((event.at, id));
+            }
+        });
+        assert_eq!(report.verdict, squall_trace::Verdict::Pass);
+        requests
+    };
+    let (mut at_once, mut gradual) = (requests(false), requests(true));
+    at_once.retain(|(at, _)| *at == 1_300 * MS);
+    gradual.retain(|(_, id)| at_once.iter().any(|(_, queued)| queued == id));
+    assert!(at_once.len() > 12 && gradual.len() == at_once.len(), "{gradual:?}");
+    assert!(gradual.is_sorted_by(|a, b| a.0 < b.0), "{gradual:?}");
+    let order = |requests: &[(u64, squall_history::OpId)]| -> Vec<_> {
+        requests.iter().map(|(_, id)| *id).collect()
+    };
+    assert_ne!(order(&at_once), order(&gradual));
+    at_once.sort_by_key(|(_, id)| id.client);
+    gradual.sort_by_key(|(_, id)| id.client);
+    assert_eq!(order(&at_once), order(&gradual));
+}
+
+#[test]
 fn paused_node_overflows_its_mailbox() {
     let lines = "[net]\nmailbox = 10\n[[fault]]\npause = { at = '1s', for = '500ms', node = 'n1' }";
     let events = watch(lines);
