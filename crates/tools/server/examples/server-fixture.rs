@@ -35,7 +35,11 @@ mod linux {
             "files" => rearrange_files().unwrap(),
             "network" => exchange(other.to_owned()),
             // The nodes don't replicate, so a client must not see more than one of them.
-            "first-only" if other != "1" => thread::sleep(Duration::from_secs(3600)),
+            "first-only" | "first-only-late" if other != "1" => {
+                thread::sleep(Duration::from_secs(3600))
+            }
+            "first-only-late" => thread::sleep(Duration::from_secs(10)),
+            "print" => println!("{:?}", fs::read_to_string(other)),
             "client" => return perform_operations(),
             "chatter" => {
                 println!("hello");
@@ -132,6 +136,7 @@ mod linux {
         text: String,
         mapping: Option<&'static mut [u8; 512]>,
         syncs: bool,
+        syncs_directory: bool,
     }
 
     impl Store {
@@ -159,7 +164,9 @@ mod linux {
                     .cast()
                 }
             });
-            let mut store = Store { text, mapping, syncs: !mode.ends_with("unsynced") };
+            let syncs_directory = !mode.ends_with("syncs-file");
+            let mut store =
+                Store { text, mapping, syncs: !mode.ends_with("unsynced"), syncs_directory };
             // The previous process may have been killed before it synced what this one has read.
             if store.syncs && !store.text.is_empty() && store.save().is_err() {
                 process::exit(1);
@@ -192,7 +199,7 @@ mod linux {
             fs::write("store.new", &self.text)?;
             sync("store.new")?;
             fs::rename("store.new", "store")?;
-            sync(".")
+            sync(if self.syncs_directory { "." } else { "store" })
         }
     }
 

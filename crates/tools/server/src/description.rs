@@ -11,17 +11,17 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Diagnostic, Diagnostics, Scenario};
-use squall_system::options::{MILLISECOND, SECOND};
+use squall_system::options::{MILLISECOND, OptionKind, SECOND};
 use squall_system::{
     Capabilities, Contract, LinkContract, Nanos, NodeId, NodeSet, RestartContract, Role,
-    SettingsSupport, Support,
+    SettingsSupport, Support, SystemOptions as _, system_options,
 };
 use toml::Spanned;
 
 use crate::Error;
-use crate::operations::{Endpoint, Operations};
+use crate::operations::{Endpoint, MemberList, Operations};
 use crate::template::Placeholder::{
-    self, Cluster, Expect, ExpectBase64, Here, Id, Ip, Key, KeyBase64, Nodes, Term, Value,
+    self, Cluster, Expect, ExpectBase64, Here, Id, Ip, Key, KeyBase64, Member, Nodes, Term, Value,
     ValueBase64,
 };
 use crate::template::{Pattern, Template};
@@ -41,9 +41,30 @@ pub(crate) fn address_of(node: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 0, ADDRESS_BASE + node as u8)
 }
 
+/// Returns the value of `{id}` or `{ip}` for a node, or `None` for any other placeholder.
+pub(crate) fn describe_node(node: NodeId, placeholder: Placeholder) -> Option<String> {
+    match placeholder {
+        Id => Some(node.to_string()),
+        Ip => Some(address_of(node).to_string()),
+        _ => None,
+    }
+}
+
 pub(crate) fn node_at(address: Ipv4Addr) -> Option<NodeId> {
     let [127, 0, 0, last] = address.octets() else { return None };
     last.checked_sub(ADDRESS_BASE).filter(|node| *node > 0).map(NodeId::from)
+}
+
+system_options! {
+    /// The settings of the simulated kernel.
+    pub struct KernelOptions {
+        /// Whether a new, renamed or removed name is only certain to survive a power failure once
+        /// its directory has been synced, as POSIX allows. Otherwise, any sync suffices, as on ext4.
+        pub strict_names: bool = false, OptionKind::Flag;
+        /// The time after which a TCP connection with unacknowledged data is reset, as by a
+        /// firewall that has lost its state. 0 means never.
+        pub reset_after: u64 = 0, OptionKind::Duration(0);
+    }
 }
 
 /// A string with its location in the file.
@@ -60,6 +81,12 @@ struct DescriptionFile {
     /// The program and its arguments. The program is looked up in PATH, or relative to this file if
     /// it contains a slash. The arguments may contain {id}, {ip}, {nodes}, {cluster} and {here}.
     command: Vec<Text>,
+    /// Additional arguments for a node that joins a running cluster.
+    #[serde(default)]
+    join: Vec<Text>,
+    /// A program and its arguments, which must succeed once on each node before the server first
+    /// starts there.
+    setup: Option<Vec<Text>>,
     /// How one member is written in {cluster}, with {id} and {ip}. Default: "{ip}".
     member: Option<Text>,
     /// The server's minimum election timeout, such as "1s". Liveness deadlines and the built-in
@@ -95,8 +122,28 @@ struct DescriptionFile {
     cas: Option<OperationTable>,
     /// Writes {value} if the key is absent. Requires `mismatch`, and the `cas` table.
     create: Option<OperationTable>,
+    /// Adds the voter with {id} and {ip}. Requires the `remove` and `log` tables.
+    add: Option<OperationTable>,
+    /// Removes the voter with {id} and {ip}, or the {member} that the `members` table captures.
+    remove: Option<OperationTable>,
+    /// Lists the members. With this table, a joining node starts only once it is listed.
+    members: Option<MembersTable>,
     /// A program that performs the operations, instead of HTTP requests.
     client: Option<ClientTable>,
+}
+
+/// An HTTP request that lists the members of the cluster.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct MembersTable {
+    /// The method and the path.
+    request: Text,
+    /// The request's body.
+    #[serde(default)]
+    body: String,
+    /// A pattern that occurs in the response if the node with {id} or {ip} is a member. It can
+    /// capture the server's own name for that node as {member}.
+    entry: Text,
 }
 
 /// A program that runs next to each server, reads operations from its standard input and writes
@@ -117,6 +164,7 @@ enum OptionalOperation {
     Delete,
     Append,
     Cas,
+    Membership,
 }
 
 /// Patterns for lines of the server's output. `*` matches any text, and {term} captures the term.
@@ -127,6 +175,8 @@ struct LogTable {
     leader: Text,
     /// The line with which a node stops being the leader.
     follower: Option<Text>,
+    /// The line with which a node explains that it exits because it was removed from the cluster.
+    removed: Option<Text>,
 }
 
 /// An HTTP request, and patterns for its responses.
@@ -164,6 +214,10 @@ pub(crate) struct Description {
     version: String,
     directory: PathBuf,
     pub(crate) command: CommandLine,
+    /// The command for a node that joins a running cluster.
+    pub(crate) join: CommandLine,
+    pub(crate) setup: Option<CommandLine>,
+    pub(crate) removal: Option<Pattern>,
     member: Template,
     environment: Vec<(String, Template)>,
     files: Vec<(String, Template)>,
@@ -173,7 +227,7 @@ pub(crate) struct Description {
     pub(crate) interface: Interface,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct CommandLine {
     program: PathBuf,
     arguments: Vec<Template>,
@@ -205,6 +259,17 @@ pub struct ServerConfig {
     pub(crate) nodes: NodeId,
     /// How long a client waits for a response.
     pub(crate) request_timeout: Nanos,
+    pub(crate) options: KernelOptions,
+    pub(crate) kept_data: Option<PathBuf>,
+}
+
+impl ServerConfig {
+    /// Makes each node copy its data directory to `directory`: to `n1/start-0`, `n1/start-1` and so
+    /// on whenever it starts, and to `n1/end` when it ends. Earlier copies are replaced.
+    #[must_use]
+    pub fn keep_data(self, directory: Option<PathBuf>) -> Self {
+        ServerConfig { kept_data: directory, ..self }
+    }
 }
 
 impl Server {
@@ -266,7 +331,8 @@ impl Server {
     pub fn config(&self, scenario: &Scenario) -> ServerConfig {
         let (nodes, request_timeout) =
             (scenario.cluster.total_nodes(), scenario.workload.attempt_timeout);
-        ServerConfig { server: self.clone(), nodes, request_timeout }
+        let options = scenario.node_settings().options();
+        ServerConfig { server: self.clone(), nodes, request_timeout, options, kept_data: None }
     }
 
     pub(crate) fn description(&self) -> &Description {
@@ -279,20 +345,23 @@ impl Server {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
             writes_whole_sectors: true,
+            allows_rejoining: false,
             stops_on_disk_error: true,
             capabilities: match &self.0.interface {
                 Interface::Http(operations) => operations.capabilities(),
                 Interface::Program(_, capabilities) => *capabilities,
             },
-            settings: SettingsSupport { election_timeout, ..SettingsSupport::UNKNOWN },
+            settings: SettingsSupport {
+                election_timeout,
+                options: KernelOptions::SPECS,
+                ..SettingsSupport::UNKNOWN
+            },
             ..Contract::MINIMAL
         }
     }
 
     pub(crate) fn launch(&self, command: &CommandLine, node: NodeId, members: NodeSet) -> Launch {
-        let own = |node: NodeId, placeholder| {
-            if placeholder == Id { node.to_string() } else { address_of(node).to_string() }
-        };
+        let own = |node, placeholder| describe_node(node, placeholder).unwrap_or_default();
         let member = |node| self.0.member.fill(&|placeholder| own(node, placeholder));
         let value = |placeholder| match placeholder {
             Nodes => members.iter().count().to_string(),
@@ -369,7 +438,13 @@ impl Reader {
             [(Role::Leader, Some(&log.leader)), (Role::Follower, log.follower.as_ref())]
         });
         let member = file.member.as_ref().map(|member| self.template(member, &[Id, Ip]));
+        let mut join = command.clone();
+        join.arguments.extend(file.join.iter().map(|text| self.template(text, &NODE_PLACEHOLDERS)));
+        let removal = file.log.as_ref().and_then(|log| log.removed.as_ref());
         Some(Description {
+            join,
+            setup: file.setup.as_ref().map(|setup| self.command(setup, &directory)),
+            removal: removal.map(|text| self.template(text, &[]).into()),
             name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
             version: format!(
                 "{:08x}-{:08x}",
@@ -393,7 +468,7 @@ impl Reader {
 
     fn command(&mut self, words: &[Text], directory: &Path) -> CommandLine {
         let Some((Text(name), arguments)) = words.split_first() else {
-            self.error("S024", 0..0, "`command` is empty".to_owned(), String::new());
+            self.error("S024", 0..0, "a command is empty".to_owned(), String::new());
             return CommandLine::default();
         };
         let (directories, place): (Vec<PathBuf>, _) = match name.get_ref().contains('/') {
@@ -438,7 +513,8 @@ impl Reader {
             return self.operations(file).map(|operations| Interface::Http(Arc::new(operations)));
         };
         let tables = [&file.get, &file.put, &file.delete, &file.append, &file.cas, &file.create];
-        if tables.iter().any(|table| table.is_some())
+        if tables.into_iter().chain([&file.add, &file.remove]).any(Option::is_some)
+            || file.members.is_some()
             || file.port.is_some()
             || !file.headers.is_empty()
         {
@@ -453,10 +529,10 @@ impl Reader {
                 label.to_owned(),
             );
         }
-        let [delete, append, cas] =
-            [OptionalOperation::Delete, OptionalOperation::Append, OptionalOperation::Cas]
-                .map(|operation| client.operations.contains(&operation));
-        let capabilities = Capabilities { delete, append, cas, ..Capabilities::NONE };
+        use OptionalOperation::{Append, Cas, Delete, Membership};
+        let [delete, append, cas, membership] = [Delete, Append, Cas, Membership]
+            .map(|operation| client.operations.contains(&operation));
+        let capabilities = Capabilities { delete, append, cas, membership, ..Capabilities::NONE };
         Some(Interface::Program(self.command(&client.command, directory), capabilities))
     }
 
@@ -489,27 +565,34 @@ impl Reader {
     }
 
     fn operations(&mut self, file: &DescriptionFile) -> Option<Operations> {
-        let (key, value, expect) = ([Key, KeyBase64], [Value, ValueBase64], [Expect, ExpectBase64]);
-        let mut optional = |name, table: &Option<OperationTable>, inputs: &[[Placeholder; 2]]| {
+        let (key, value, expect) =
+            (&[Key, KeyBase64], &[Value, ValueBase64], &[Expect, ExpectBase64]);
+        let members = file.members.as_ref().map(|table| self.member_list(table));
+        let is_named = members.as_ref().is_some_and(|list| list.entry.contains(&[Member]));
+        let node: &[Placeholder] = if is_named { &[Id, Ip, Member] } else { &[Id, Ip] };
+        let mut optional = |name, table: &Option<OperationTable>, inputs: &[&[Placeholder]]| {
             table.as_ref().map(|table| self.endpoint(name, table, inputs))
         };
         let (get, put) =
             (optional("get", &file.get, &[key]), optional("put", &file.put, &[key, value]));
         let delete = optional("delete", &file.delete, &[key]);
         let append = optional("append", &file.append, &[key, value]);
-        let cas = optional("cas", &file.cas, &[key, value, expect]).zip(optional(
-            "create",
-            &file.create,
-            &[key, value],
-        ));
-        if let Some(table) = file.cas.as_ref().xor(file.create.as_ref()) {
-            let label = "a compare-and-swap can expect a value or an absent key".to_owned();
-            self.error(
-                "S014",
-                table.request.0.span(),
-                "[cas] and [create] require each other".to_owned(),
-                label,
-            );
+        let create = optional("create", &file.create, &[key, value]);
+        let cas = optional("cas", &file.cas, &[key, value, expect]).zip(create);
+        let changes =
+            optional("add", &file.add, &[&[Id, Ip]]).zip(optional("remove", &file.remove, &[node]));
+        let requirements = [
+            (file.cas.as_ref().xor(file.create.as_ref()), "[cas] and [create] require each other"),
+            (file.add.as_ref().xor(file.remove.as_ref()), "[add] and [remove] require each other"),
+            (
+                file.add.as_ref().filter(|_| file.log.is_none()),
+                "[add] requires [log], to find the leader",
+            ),
+        ];
+        for (table, message) in requirements {
+            if let Some(table) = table {
+                self.error("S014", table.request.0.span(), message.to_owned(), String::new());
+            }
         }
         Some(Operations {
             port: file.port?.get(),
@@ -523,7 +606,28 @@ impl Reader {
             delete,
             append,
             cas,
+            changes,
+            members,
         })
+    }
+
+    fn member_list(&mut self, table: &MembersTable) -> MemberList {
+        self.check_request_line(&table.request);
+        let errors = self.errors.len();
+        let entry = self.template(&table.entry, &[Id, Ip, Member]);
+        if self.errors.len() == errors && !entry.contains(&[Id, Ip]) {
+            let (message, label) = ("`entry` does not identify a node", "use {id} or {ip}");
+            self.error("S011", table.entry.0.span(), message.to_owned(), label.to_owned());
+        }
+        MemberList { request: table.request.0.get_ref().clone(), body: table.body.clone(), entry }
+    }
+
+    fn check_request_line(&mut self, Text(line): &Text) {
+        let words: Vec<&str> = line.get_ref().split(' ').collect();
+        if !matches!(words[..], [_, path] if path.starts_with('/')) {
+            let label = "expected a method and a path, such as \"PUT /{key}\"".to_owned();
+            self.error("S013", line.span(), "invalid request line".to_owned(), label);
+        }
     }
 
     /// Validates the table `name`, whose request must contain one form of each of the `inputs`.
@@ -531,22 +635,22 @@ impl Reader {
         &mut self,
         name: &str,
         table: &OperationTable,
-        inputs: &[[Placeholder; 2]],
+        inputs: &[&[Placeholder]],
     ) -> Endpoint {
         let (errors, span) = (self.errors.len(), table.request.0.span());
-        let request = self.template(&table.request, inputs.as_flattened());
+        let request = self.template(&table.request, &inputs.concat());
         let body = table
             .body
             .as_ref()
-            .map(|body| self.template(body, inputs.as_flattened()))
+            .map(|body| self.template(body, &inputs.concat()))
             .unwrap_or_default();
         let captures: &[Placeholder] = if name == "get" { &[Value, ValueBase64] } else { &[] };
         let ok = self.template(&table.ok, captures);
         if self.errors.len() == errors {
-            for [input, _] in
-                inputs.iter().filter(|forms| !request.contains(*forms) && !body.contains(*forms))
+            for forms in
+                inputs.iter().filter(|forms| !request.contains(forms) && !body.contains(forms))
             {
-                let message = format!("[{name}] does not send `{{{}}}`", input.name());
+                let message = format!("[{name}] does not send `{{{}}}`", forms[0].name());
                 self.error(
                     "S011",
                     span.clone(),
@@ -564,11 +668,7 @@ impl Reader {
                 );
             }
         }
-        let words: Vec<&str> = table.request.0.get_ref().split(' ').collect();
-        if !matches!(words[..], [_, path] if path.starts_with('/')) {
-            let label = "expected a method and a path, such as \"PUT /{key}\"".to_owned();
-            self.error("S013", span.clone(), "invalid request line".to_owned(), label);
-        }
+        self.check_request_line(&table.request);
         let mut negative = Vec::new();
         let negatives = [
             ("absent", &table.absent, name == "get"),

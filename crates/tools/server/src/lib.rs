@@ -27,11 +27,14 @@ mod unavailable;
 
 use std::path::PathBuf;
 
-pub use description::{Server, ServerConfig, description_schema};
+pub use description::{KernelOptions, Server, ServerConfig, description_schema};
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 pub use linux::ServerNode;
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
 pub use unavailable::ServerNode;
+
+/// A commented description of etcd, to be adapted to another server.
+pub const EXAMPLE: &str = include_str!("example.toml");
 
 /// The log target of the server's standard output and standard error.
 pub const LOG_TARGET: &str = "server";

@@ -9,8 +9,11 @@ use std::net::SocketAddrV4;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use squall_system::{Capabilities, Op, Output, ReadPath, Refusal, Reply, Response};
+use squall_system::{
+    Capabilities, NodeId, NodeSet, Op, Output, ReadPath, Refusal, Reply, Response,
+};
 
+use crate::description::describe_node;
 use crate::template::{Captures, Pattern, Placeholder, Template};
 
 /// The request for one kind of operation, and the meaning of its responses.
@@ -26,6 +29,35 @@ pub(crate) struct Endpoint {
     pub(crate) refused: Vec<Pattern>,
 }
 
+/// The addition or removal of one voter.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MemberChange {
+    pub(crate) node: NodeId,
+    pub(crate) adds: bool,
+}
+
+/// The request that lists the members of the cluster.
+#[derive(Debug)]
+pub(crate) struct MemberList {
+    pub(crate) request: String,
+    pub(crate) body: String,
+    /// The text that lists one member.
+    pub(crate) entry: Template,
+}
+
+impl MemberList {
+    /// Returns the server's name for `node`, which may be empty, if `response` lists that node.
+    pub(crate) fn name_of<'a>(&self, node: NodeId, response: &'a str) -> Option<&'a str> {
+        let entry = self.entry.bind(&|placeholder| describe_node(node, placeholder));
+        Some(entry.find(response)?.get(Placeholder::Member).unwrap_or_default())
+    }
+
+    /// Returns those of the first `nodes` nodes that `response` lists.
+    pub(crate) fn members(&self, nodes: NodeId, response: &str) -> NodeSet {
+        (1..=nodes).filter(|node| self.name_of(*node, response).is_some()).collect()
+    }
+}
+
 /// A server's HTTP interface.
 #[derive(Debug)]
 pub(crate) struct Operations {
@@ -38,13 +70,22 @@ pub(crate) struct Operations {
     pub(crate) append: Option<Endpoint>,
     /// The compare-and-swap requests for an expected value and for an absent key.
     pub(crate) cas: Option<(Endpoint, Endpoint)>,
+    /// The requests that add and remove a member.
+    pub(crate) changes: Option<(Endpoint, Endpoint)>,
+    pub(crate) members: Option<MemberList>,
 }
 
 impl Operations {
     pub(crate) fn capabilities(&self) -> Capabilities {
         let (delete, append, cas) =
             (self.delete.is_some(), self.append.is_some(), self.cas.is_some());
-        Capabilities { delete, append, cas, ..Capabilities::NONE }
+        Capabilities {
+            delete,
+            append,
+            cas,
+            membership: self.changes.is_some(),
+            ..Capabilities::NONE
+        }
     }
 
     fn endpoint(&self, op: &Op) -> Option<&Endpoint> {
@@ -75,12 +116,43 @@ impl Operations {
                 text
             }
         };
-        let (endpoint, headers) = (self.endpoint(op)?, &self.headers);
-        let (request, body) = (endpoint.request.fill(&value), endpoint.body.fill(&value));
-        Some(format!(
-            "{request} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {}\r\n{headers}\r\n{body}",
-            body.len()
-        ))
+        let endpoint = self.endpoint(op)?;
+        Some(self.format(&endpoint.request.fill(&value), &endpoint.body.fill(&value), host))
+    }
+
+    /// Returns the text of an HTTP request, given its method and path, and its body.
+    pub(crate) fn format(&self, request: &str, body: &str, host: SocketAddrV4) -> String {
+        let (len, headers) = (body.len(), &self.headers);
+        format!(
+            "{request} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {len}\r\n{headers}\r\n{body}"
+        )
+    }
+
+    fn change_endpoint(&self, change: MemberChange) -> Option<&Endpoint> {
+        self.changes.as_ref().map(|(add, remove)| if change.adds { add } else { remove })
+    }
+
+    /// Returns the HTTP request for a membership change. `name` is the server's name for the node.
+    pub(crate) fn change_request(
+        &self,
+        change: MemberChange,
+        name: &str,
+        host: SocketAddrV4,
+    ) -> Option<String> {
+        let value = |placeholder| {
+            describe_node(change.node, placeholder).unwrap_or_else(|| name.to_owned())
+        };
+        let endpoint = self.change_endpoint(change)?;
+        Some(self.format(&endpoint.request.fill(&value), &endpoint.body.fill(&value), host))
+    }
+
+    /// Interprets the response to a membership change. Returns `None` if no pattern matches.
+    pub(crate) fn change_reply(&self, change: MemberChange, response: &str) -> Option<Reply> {
+        let endpoint = self.change_endpoint(change)?;
+        let is_refused =
+            endpoint.refused.iter().any(|pattern| pattern.match_start(response).is_some());
+        let refusal = is_refused.then_some(Reply::Failed(Refusal::NotLeader { hint: 0 }));
+        endpoint.ok.match_start(response).map(|_| CHANGED).or(refusal)
     }
 
     /// Interprets a response, given as its status code, a space and its body. Returns `None` if no
@@ -105,6 +177,10 @@ impl Operations {
         Some(success(output))
     }
 }
+
+/// The reply for a membership change that has taken effect.
+pub(crate) const CHANGED: Reply =
+    Reply::Ok { response: Response::Changed, index: 0, path: ReadPath::Log };
 
 /// Returns the reply for an operation that has taken effect.
 pub(crate) fn success(output: Output) -> Reply {

@@ -22,18 +22,18 @@ const THINK: Nanos = 100 * MILLISECOND;
 impl Server {
     /// Adapts the `text` of the built-in scenario `name` to this server.
     ///
-    /// The faults, workload and limits are stretched to the server's election timeout, and clients
-    /// are slower by default. `swarm` is replaced by a variant for servers.
+    /// The faults, workload and limits are stretched to `timescale`, which [`try_out`](Self::try_out)
+    /// returns, and clients are slower by default. `swarm` is replaced by a variant for servers.
     ///
     /// # Panics
     ///
     /// Panics if `text` is not valid TOML.
     #[must_use]
-    pub fn adapt_scenario(&self, name: &str, text: &str) -> String {
+    pub fn adapt_scenario(&self, name: &str, text: &str, timescale: Nanos) -> String {
         let text = if name == "swarm" { SWARM } else { text };
         let mut scenario = text.parse().expect("a built-in scenario is valid TOML");
         add_defaults(&mut scenario);
-        stretch_sections(&mut scenario, self.description().election_timeout);
+        stretch_sections(&mut scenario, timescale);
         scenario.to_string()
     }
 }

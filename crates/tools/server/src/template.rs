@@ -28,6 +28,8 @@ squall_system::named! {
         Expect = "expect",
         /// The value that a compare-and-swap expects, in base64.
         ExpectBase64 = "expect:base64",
+        /// The server's own name for a member.
+        Member = "member",
         /// A Raft term.
         Term = "term",
     }
@@ -78,11 +80,17 @@ impl Template {
         };
         self.0.iter().map(fill).collect()
     }
+
+    /// Returns a pattern in which the placeholders for which `value` has a result are literal text.
+    pub(crate) fn bind(&self, value: &dyn Fn(Placeholder) -> Option<String>) -> Pattern {
+        let text = self.fill(&|name| value(name).unwrap_or_else(|| format!("{{{}}}", name.name())));
+        Template::parse(&text, &Placeholder::ALL).expect("the template is valid").into()
+    }
 }
 
 /// Text to look for, in which `*` and placeholders match anything up to the next literal text.
 ///
-/// Matching never backtracks, so it takes linear time.
+/// Matching never backtracks, so a match at one position takes linear time.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
     /// The text that a match starts with.
@@ -128,9 +136,14 @@ impl Pattern {
         Some(Captures(captures))
     }
 
-    /// Matches the pattern anywhere in `text`.
+    /// Returns the match in `text` that starts last.
     pub(crate) fn find<'a>(&self, text: &'a str) -> Option<Captures<'a>> {
-        self.match_start(&text[text.find(&self.prefix)?..])
+        match self.prefix.is_empty() {
+            true => self.match_start(text),
+            false => {
+                text.rmatch_indices(&self.prefix).find_map(|(at, _)| self.match_start(&text[at..]))
+            }
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::mpsc;
 
 use squall_simulator::{RunReport, build_plan, run_system};
 use squall_system::diagnostics::DiagnosticsContext;
-use squall_system::{DiskError, HaltReason};
+use squall_system::{DiskError, HaltReason, Nanos, Role};
 use squall_trace::{EventKind, Verdict};
 
 use crate::{Server, ServerNode};
@@ -73,6 +73,8 @@ struct Run {
     events: Vec<EventKind>,
     /// The lines that n1 has logged.
     log: Vec<String>,
+    /// The lines that the other nodes have logged, each with its time.
+    other_logs: Vec<(Nanos, String)>,
 }
 
 impl Run {
@@ -96,15 +98,16 @@ fn run(server: &Server, seed: u64, faults: &str, settings: &[(&str, &str)]) -> R
     let ((sender, log), mut events) = (mpsc::channel(), Vec::new());
     let context =
         DiagnosticsContext::default().with_log_sink("server".parse().unwrap(), move |record| {
-            if record.turn.node == 1 {
-                sender.send(record.message.clone()).unwrap();
-            }
+            sender.send(record.clone()).unwrap();
         });
     let (plan, config) = (build_plan(&scenario, seed), server.config(&scenario));
     let report = context.scope(|| {
         run_system::<ServerNode>(&plan, &config, &mut |event| events.push(event.kind.clone()))
     });
-    Run { report, events, log: log.try_iter().collect() }
+    let (log, others): (Vec<_>, Vec<_>) = log.try_iter().partition(|record| record.turn.node == 1);
+    let log = log.into_iter().map(|record| record.message).collect();
+    let other_logs = others.into_iter().map(|record| (record.turn.at, record.message)).collect();
+    Run { report, events, log, other_logs }
 }
 
 fn trial_error(description: &str) -> String {
@@ -154,6 +157,72 @@ fn only_unsynced_writes_are_lost_and_only_in_a_power_failure() {
 fn any_sync_commits_earlier_renames_links_and_holes() {
     let run = run(&fixture(&["files"]), 1, "", &[("disk.survive", "0")]);
     run.assert_logged(r#"["a", "b", "c"] 4294967296 abcd\x00\x00 false"#);
+}
+
+#[test]
+fn strict_names_need_a_sync_of_their_directory() {
+    let signature = |mode, is_strict: &str| {
+        let settings = [("disk.survive", "0"), ("node.strict-names", is_strict)];
+        let crashes = "[[swarm]]\ncrash = { every = '90ms', for = '1ms', how = 'kill' }";
+        run(&fixture(&[mode]), 1, crashes, &settings).report.verdict.signature()
+    };
+    assert_eq!(signature("rename", "true"), None);
+    assert_eq!(signature("rename-syncs-file", "false"), None);
+    assert_eq!(
+        signature("rename-syncs-file", "true").as_deref(),
+        Some("durability/acked-write-lost")
+    );
+}
+
+#[test]
+fn setup_runs_once_and_is_durable_even_if_the_first_start_is_interrupted() {
+    let with_setup = |script: &str| {
+        format!("setup = ['/bin/sh', '-c', '{script}']\n{}", description(&["print", "marker"]))
+    };
+    let server = load(&with_setup("echo n{id} >> marker; echo set up")).unwrap();
+    for (crash, setups) in [("at = '100ms'", 1), ("at = '0s', effect = 2, of = 'sync'", 2)] {
+        let fault = format!("[[fault]]\ncrash = {{ {crash}, for = '1ms', node = 'n1' }}");
+        let run = run(&server, 1, &fault, &[("disk.survive", "0")]);
+        let count = |line| run.log.iter().filter(|logged| *logged == line).count();
+        assert_eq!(
+            (count("set up"), count(r#"Ok("n1\n")"#)),
+            (setups, 4 - setups),
+            "{:?}",
+            run.log
+        );
+    }
+    let error = trial_error(&with_setup("echo error: no space; exit 3"));
+    assert!(
+        error.contains("`setup` failed: the process exited with status 3 after it logged: error"),
+        "{error}"
+    );
+}
+
+#[test]
+fn joining_node_starts_once_a_peer_lists_it() {
+    // The fixture's keys stand in for the membership. Only the name `Y` can be removed.
+    let text = description(&["observe"])
+        + "members = { request = 'GET /members', entry = 'id{member}_n{id}.' }\n\
+           add = { request = 'PUT /members/idX_n1.idY_n{id}.', ok = '204' }\n\
+           remove = { request = 'GET /{member}', ok = '200' }";
+    let steps = "op = [{ client = 1, at = '20ms', put = { key = 'members', value = 'idX_n1.' } },\n\
+                       { client = 1, at = '40ms', put = { key = 'Y', value = 'v' } }]\n\
+                 fault = [{ reconfigure = { at = '100ms', add = ['n2'] } },\n\
+                          { partition = { at = '90ms', for = '100ms', shape = 'isolate-n2' } },\n\
+                          { crash = { at = '550ms', for = '1s', node = 'n2' } },\n\
+                          { reconfigure = { at = '600ms', remove = ['n2'] } }]";
+    let run = run(
+        &load(&text).unwrap(),
+        1,
+        steps,
+        &[("cluster.spares", "1"), ("limits.duration", "800ms")],
+    );
+    let started = run.other_logs.iter().find(|(_, line)| line.starts_with("config")).unwrap();
+    assert_eq!(started.1, "config n2 at 127.0.0.12 of 127.0.0.11,127.0.0.12");
+    assert!(started.0 > 190_000_000, "{started:?}");
+    let changes = run.events.iter().filter(|event| matches!(event, EventKind::AdminDone { .. }));
+    assert_eq!(changes.count(), 2);
+    assert!(run.events.contains(&EventKind::Role { node: 2, role: Role::Leader, term: Some(7) }));
 }
 
 #[test]
@@ -219,6 +288,14 @@ fn streams_survive_an_unreliable_network() {
     run.assert_logged("port 82: ConnectionRefused");
     run.assert_logged("stream from 127.0.0.12 is intact: true");
     run.assert_logged("datagram of 4 bytes from 127.0.0.12:81");
+
+    let cut = "[[fault]]\npartition = { when = 'k:msg.send name:TcpData', for = '1s', shape = 'isolate-n1' }";
+    for (after, is_reset) in [("0s", false), ("500ms", true)] {
+        let settings =
+            [settings[0], settings[1], ("cluster.nodes", "2"), ("node.reset-after", after)];
+        let log = self::run(&server, 1, cut, &settings).log;
+        assert_eq!(log.iter().any(|line| line.contains("ConnectionReset")), is_reset, "{log:?}");
+    }
 }
 
 #[test]
@@ -302,6 +379,19 @@ fn invalid_description_is_reported_with_its_location() {
         (", absent = \"404\"", "", "missing key `absent` in [get]", 6),
         ("200 {value}", "200", "`ok` does not capture the value", 6),
         ("GET /", "/", "invalid request line", 6),
+        ("put =", "add =", "unknown placeholder `{key}`", 7),
+        (
+            "port = 80",
+            "port = 80\nadd = { request = 'PUT /{id}', ok = '' }",
+            "require each other",
+            4,
+        ),
+        (
+            "port = 80",
+            "port = 80\nmembers = { request = 'GET /', entry = 'n' }",
+            "not identify a node",
+            4,
+        ),
         ("server-fixture", "missing", "cannot find the program", 1),
     ] {
         let error = load(&description(&[]).replace(from, to)).unwrap_err().to_string();
@@ -310,6 +400,19 @@ fn invalid_description_is_reported_with_its_location() {
             "{error}"
         );
     }
+}
+
+#[test]
+fn timescale_covers_a_slow_start() {
+    let timescale = |mode| fixture(&[mode, "{id}"]).try_out().unwrap();
+    assert!(
+        timescale("first-only") < 1_000_000_000 && timescale("first-only-late") >= 2_000_000_000
+    );
+}
+
+#[test]
+fn example_is_a_valid_description() {
+    load(&crate::EXAMPLE.replace("\"etcd\"", "\"sh\"")).unwrap();
 }
 
 #[test]
@@ -324,7 +427,7 @@ fn every_built_in_scenario_stays_valid_when_it_is_adapted() {
             squall_scenario::parse_scenario(name, text, &[])
                 .unwrap_or_else(|error| panic!("{}", error.render(false)))
         };
-        let adapted = server.adapt_scenario(name, &text);
+        let adapted = server.adapt_scenario(name, &text, 1_000_000_000);
         assert!(parse(&adapted).limits.duration > parse(&text).limits.duration, "{name}");
     }
 }

@@ -12,7 +12,7 @@ use squall_scenario::{format_duration, parse_scenario};
 use squall_simulator::{build_plan, run_system};
 use squall_system::diagnostics::{DiagnosticsContext, Level, LogRecord, format_truncated};
 use squall_system::options::SECOND;
-use squall_system::{Op, Output, Value};
+use squall_system::{Nanos, Op, Output, Value};
 use squall_trace::{Event, EventKind};
 
 use crate::description::Interface;
@@ -26,9 +26,13 @@ const SHOWN_LINES: usize = 5;
 #[derive(Default)]
 struct Observations {
     pending: Option<Op>,
-    has_read: bool,
     written: Option<Value>,
     has_read_back: bool,
+    /// The time of the first successful operation.
+    ready_at: Option<Nanos>,
+    attempted_at: Nanos,
+    /// The time that the successful attempt of the first write took.
+    latency: Nanos,
     /// The first exit before the write, after which the trial restarts all nodes.
     halt: Option<String>,
 }
@@ -37,10 +41,13 @@ impl Observations {
     fn observe(&mut self, event: &Event) {
         match &event.kind {
             EventKind::Invoke { op, .. } => self.pending = Some((**op).clone()),
+            EventKind::Attempt { .. } => self.attempted_at = event.at,
             EventKind::Return { outcome, .. } => match (self.pending.take(), &**outcome) {
-                (Some(Op::Put { value, .. }), Outcome::Ok { .. }) => self.written = Some(value),
+                (Some(Op::Put { value, .. }), Outcome::Ok { .. }) if self.written.is_none() => {
+                    (self.written, self.latency) = (Some(value), event.at - self.attempted_at);
+                }
                 (_, Outcome::Ok { output: Output::Value(value), .. }) => {
-                    self.has_read = true;
+                    self.ready_at.get_or_insert(event.at);
                     self.has_read_back |= value.is_some() && *value == self.written;
                 }
                 _ => {}
@@ -56,11 +63,14 @@ impl Observations {
 impl Server {
     /// Starts three nodes without faults, and checks that they can write and read a key.
     ///
+    /// Returns the server's *timescale*: the smallest multiple of its election timeout in which it
+    /// can complete a write, and in five of which it can start.
+    ///
     /// # Errors
     ///
     /// Returns [`Error::Trial`] if the server cannot be traced, exits, doesn't respond, or doesn't
     /// behave as its description says.
-    pub fn try_out(&self) -> Result<(), Error> {
+    pub fn try_out(&self) -> Result<Nanos, Error> {
         let timeout = self.description().election_timeout;
         let [attempt, patience] =
             [4 * timeout, (20 * timeout).max(15 * SECOND)].map(format_duration);
@@ -84,9 +94,10 @@ impl Server {
             let (plan, config) = (build_plan(&scenario, 1), self.config(&scenario));
             run_system::<ServerNode>(&plan, &config, &mut |event| seen.observe(event))
         });
+        let timescale = seen.latency.max(seen.ready_at.unwrap_or(0) / 5).max(1);
         match self.find_problem(seen, &records.try_iter().collect::<Vec<_>>()) {
             Some(problem) => Err(Error::Trial { name: self.name().to_owned(), problem }),
-            None => Ok(()),
+            None => Ok(timescale.next_multiple_of(timeout)),
         }
     }
 
@@ -102,7 +113,7 @@ impl Server {
                 let reason = last.map_or(String::new(), |record| {
                     format!(" ({})", format_truncated(&record.message, 500))
                 });
-                let table = if seen.has_read { "put" } else { "get" };
+                let table = if seen.ready_at.is_some() { "put" } else { "get" };
                 let keys = if is_http {
                     format!(", `port` and [{table}]")
                 } else {

@@ -2,13 +2,17 @@
 
 use crate::test_dir::{TestDir, example, scenarios};
 
-/// A short run in which the leader, and then every node, loses power.
+/// A short run in which a node is replaced, and the leader and then every node loses power.
 const SCENARIO: &str = "about = 'Power failures.'
-cluster = { nodes = 3, clients = 2 }
+cluster = { nodes = 3, spares = 1, clients = 2 }
 workload = { keys = 2, pace = { closed = { think = '100ms' } } }
-limits.duration = '1500ms'
+limits.duration = '2500ms'
 [[fault]]
-crash = { at = '1s', for = '100ms', target = 'leader' }
+reconfigure = { at = '900ms', add = ['n4'] }
+[[fault]]
+reconfigure = { at = '1500ms', remove = ['n2'] }
+[[fault]]
+crash = { at = '2s', for = '100ms', target = 'leader' }
 ";
 
 /// Returns a directory with [`SCENARIO`] and raftkv's description, to which `edit` is applied.
@@ -27,8 +31,15 @@ fn raftkv_survives_power_failures_and_replays_with_its_log() {
     let run = ["run", "s.toml", "--sut", "server:raftkv.toml", "--seed", "1", "--trace", "t.jsonl"];
     let result = tmp.run(&run);
     assert_eq!(result.code, 0, "{result:?}");
-    let replay = tmp.run(&["replay", "t.jsonl"]);
-    assert_eq!(replay.code, 0, "{replay:?}");
+    let replay = ["replay", "t.jsonl", "--keep-data", "kept"];
+    let result = tmp.run(&replay);
+    assert_eq!(result.code, 0, "{result:?}");
+    let files = |path| std::fs::read_dir(tmp.path(path)).unwrap().count();
+    assert!(files("kept/n1/start-0") == 0 && files("kept/n1/start-1/raftkv") > 0);
+    assert!(files("kept/n4/end/raftkv") > 0);
+    assert!(tmp.run(&replay).stderr.contains("not empty"));
+    let roles = tmp.run(&["inspect", "t.jsonl", "role:leader"]);
+    assert!(roles.stdout.contains("is leader"), "{roles:?}");
     let log = tmp.run(&["inspect", "t.jsonl", "k:log leader"]);
     assert!(log.stdout.contains("role changed"), "{log:?}");
 }
@@ -45,13 +56,42 @@ fn built_in_scenarios_adapt_to_the_server_but_overrides_do_not() {
 #[test]
 fn mistakes_in_the_setup_are_invalid_input() {
     for (from, to, expected) in [
-        ("{ip}:9021", "{host}:9021", "--> raftkv.toml:7:"),
+        ("{ip}:9021", "{host}:9021", "--> raftkv.toml:8:"),
         ("--data-dir", "--data", "unexpected argument '--data'"),
     ] {
         let tmp = directory("server-mistake", |text| text.replace(from, to));
         let result = tmp.run(&["sweep", "--sut", "server:raftkv.toml"]);
         assert!(result.code == 2 && result.stderr.contains(expected), "{result:?}");
     }
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
+fn no_server_survives_a_killed_squall() {
+    let marker = format!("--cluster-name=orphan-{}", std::process::id());
+    let tmp = directory("server-orphans", |text| {
+        text.replace("\"--id=", &format!("{marker:?}, \"--id="))
+    });
+    let wait_until = |is_running: bool| {
+        for _ in 0..3000 {
+            let entries = std::fs::read_dir("/proc").unwrap().flatten();
+            let mut commands =
+                entries.filter_map(|entry| std::fs::read(entry.path().join("cmdline")).ok());
+            if commands.any(|command| String::from_utf8_lossy(&command).contains(&marker))
+                == is_running
+            {
+                return;
+            }
+            std::thread::sleep(std::time::Duration::from_millis(10));
+        }
+        panic!("timed out waiting until a server is running: {is_running}");
+    };
+    let run = ["run", "s.toml", "--sut", "server:raftkv.toml", "--set", "limits.duration=10m"];
+    let mut squall = tmp.squall(&run).stderr(std::process::Stdio::null()).spawn().unwrap();
+    wait_until(true);
+    squall.kill().unwrap();
+    squall.wait().unwrap();
+    wait_until(false);
 }
 
 #[test]

@@ -18,8 +18,8 @@ use super::log::Log;
 use super::net::{End, Network};
 use super::process::{Exit, Process};
 use crate::CLIENT_LOG_TARGET;
-use crate::description::Launch;
-use crate::operations::{escape, success, unescape, unknown};
+use crate::description::{Launch, address_of};
+use crate::operations::{CHANGED, MemberChange, escape, success, unescape, unknown};
 
 /// The length at which an unfinished line is an error.
 const MAX_LINE_BYTES: usize = 64 << 20;
@@ -58,7 +58,8 @@ pub(super) struct ClientProgram {
     pipe: End,
     unfinished: Vec<u8>,
     last_id: u64,
-    pending: BTreeMap<u64, (RequestId, Op)>,
+    /// The requests in flight, each with its operation unless it is a membership change.
+    pending: BTreeMap<u64, (RequestId, Option<Op>)>,
 }
 
 impl ClientProgram {
@@ -71,7 +72,7 @@ impl ClientProgram {
         let process = Process::start(launch, now, &mut random)?;
         let mut fs = FileSystem::temporary(process.0.clock.read(libc::CLOCK_REALTIME))?;
         fs.add_config_files(&launch.files)?;
-        let log = Log::new(CLIENT_LOG_TARGET, Vec::new());
+        let log = Log::new(CLIENT_LOG_TARGET);
         let mut kernel = Kernel::new(process, fs, Network::new(0, 0, 0), log, random);
         let [pipe, end] = net.pair();
         let socket = Socket {
@@ -91,20 +92,43 @@ impl ClientProgram {
     }
 
     /// Passes an operation to the program. Returns the reply if the program isn't reading them.
-    pub(super) fn send(&mut self, net: &mut Network, (id, op): (RequestId, Op)) -> Option<Reply> {
-        self.last_id += 1;
-        let mut line =
-            json!({ "id": self.last_id, "f": op.kind().name(), "key": escape(op.key()) });
+    pub(super) fn perform(
+        &mut self,
+        net: &mut Network,
+        (id, op): (RequestId, Op),
+    ) -> Option<Reply> {
+        let mut line = json!({ "f": op.kind().name(), "key": escape(op.key()) });
         if let Some(value) = op.value() {
             line["value"] = escape(value).into();
         }
         if let Some(expect) = op.expected_value() {
             line["expect"] = expect.map(|expect| escape(expect)).into();
         }
+        self.send(net, line, (id, Some(op)))
+    }
+
+    /// Like [`perform`](Self::perform), for a membership change.
+    pub(super) fn change(
+        &mut self,
+        net: &mut Network,
+        (id, change): (RequestId, MemberChange),
+    ) -> Option<Reply> {
+        let (f, ip) = (if change.adds { "add" } else { "remove" }, address_of(change.node));
+        self.send(net, json!({ "f": f, "node": change.node, "ip": ip }), (id, None))
+    }
+
+    fn send(
+        &mut self,
+        net: &mut Network,
+        mut line: serde_json::Value,
+        request: (RequestId, Option<Op>),
+    ) -> Option<Reply> {
+        self.last_id += 1;
+        line["id"] = self.last_id.into();
         if net.write(self.pipe, format!("{line}\n").as_bytes()).is_err() {
             return Some(Reply::Failed(Refusal::Overloaded));
         }
-        self.pending.insert(self.last_id, (id, op));
+        self.pending.insert(self.last_id, request);
         None
     }
 
@@ -149,9 +173,16 @@ impl ClientProgram {
             diagnostics::log(
                 Level::Warn,
                 CLIENT_LOG_TARGET,
-                format_args!("{} failed: {error}", op.kind().name()),
+                format_args!(
+                    "{} failed: {error}",
+                    op.as_ref().map_or("change", |op| op.kind().name())
+                ),
             );
         }
+        let Some(op) = op else {
+            let is_done = matches!(result.outcome, Outcome::Ok);
+            return Ok((id, if is_done { CHANGED } else { Reply::Unknown("client error") }));
+        };
         let reply = match (result.outcome, &op, result.value) {
             (Outcome::Fail, ..) => Reply::Failed(Refusal::Dropped),
             (Outcome::Info, ..) => unknown(&op, "client error"),

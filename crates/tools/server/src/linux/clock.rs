@@ -26,7 +26,7 @@ pub(super) const SHARED_BYTES: u64 = 4 * PAGE_BYTES as u64;
 
 /// The wall-clock time at which a run starts: midnight UTC on 1 January 2027. The time of day in a
 /// server's log is thus the virtual time.
-const EPOCH: Nanos = 1_798_761_600 * SECOND;
+pub(super) const EPOCH: Nanos = 1_798_761_600 * SECOND;
 
 /// The value of the monotonic clock when a run starts. Some programs subtract from it.
 const UPTIME: Nanos = 1000 * SECOND;
@@ -66,7 +66,7 @@ pub(super) struct Clock {
     /// The node's simulated time, on the monotonic clock's scale.
     simulated: Nanos,
     /// The sum of all jumps since the process started.
-    jumped: i64,
+    pub(super) jumped: i64,
 }
 
 impl Clock {

@@ -5,6 +5,10 @@
 //! contents are one file on the simulated disk, and all metadata is in a [`Journal`]. Every sync
 //! commits the journal, as on ext4.
 //!
+//! Under *strict* rules, a record that changes a name also needs a mark in a file that belongs to its
+//! directory: byte `n` of that file confirms record `n`. Only a sync of the directory syncs that
+//! file, and recovery skips the records without a mark.
+//!
 //! Each inode also has a copy in a memory file, which acts as the page cache: reads come from it,
 //! and the process can map and lock it. A [`Change`] is first submitted to the simulated disk, and
 //! reaches the cache only if the disk accepts it. One change is in flight at a time. The cache is
@@ -17,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::rc::Rc;
 
 use squall_system::files::parent_dir;
@@ -48,7 +53,7 @@ pub(super) struct Inode {
     pub(super) entries: BTreeMap<String, InodeId>,
     /// A token that every open descriptor holds, to keep the inode alive after it is unlinked.
     pub(super) handle: Rc<()>,
-    /// The path of the contents on the simulated disk, or `None` outside the data directory.
+    /// The path of the contents, or of a directory's marks, on the simulated disk, or `None` outside the data directory.
     stored: Option<FilePath>,
     /// Whether the file at `stored` is known to exist.
     is_stored: bool,
@@ -125,6 +130,7 @@ pub(super) struct FileSystem {
     journal: Journal,
     incarnation: u64,
     is_formatted: bool,
+    has_strict_names: bool,
     /// The directories of the simulated disk that may have files whose names are not durable.
     unsynced_directories: BTreeSet<FilePath>,
     /// The contents of deleted files. They are removed once their deletion is durable.
@@ -145,6 +151,7 @@ impl FileSystem {
             journal,
             incarnation,
             is_formatted: false,
+            has_strict_names: false,
             unsynced_directories: BTreeSet::from(["".into()]),
             garbage: Vec::new(),
         };
@@ -168,16 +175,39 @@ impl FileSystem {
     /// Rebuilds the file system from the simulated disk, whose files `read` returns.
     pub(super) fn mount(
         incarnation: u64,
+        has_strict_names: bool,
         now: Nanos,
         mut read: impl FnMut(&str) -> Option<Vec<u8>>,
     ) -> io::Result<Self> {
-        let (journal, records) =
+        let (mut journal, mut records) =
             Journal::recover(&read(journal::PATH).unwrap_or_default(), incarnation);
-        let mut fs = FileSystem::new(journal, incarnation, Some("".into()), now)?;
-        for record in records {
-            fs.apply(record, now)?;
-            fs.collect_garbage();
+        if !records.iter().any(|record| matches!(record, Record::Mount)) {
+            // Discard the files of an interrupted setup.
+            (journal, records) = Journal::recover(&[], incarnation);
         }
+        let mut fs = FileSystem::new(journal, incarnation, Some("names".into()), now)?;
+        fs.has_strict_names = has_strict_names;
+        let mut marks = BTreeMap::new();
+        for (index, record) in records.into_iter().enumerate() {
+            let is_marked = record.directory().filter(|_| has_strict_names).is_none_or(|id| {
+                let stored = fs.inode(id).stored.as_ref().and_then(|path| {
+                    marks.entry(id).or_insert_with(|| read(path)).as_ref()?.get(index).copied()
+                });
+                stored == Some(1)
+            });
+            match record {
+                _ if is_marked => fs.apply(record, now)?,
+                // A later rename may still give the file a name.
+                Record::Create { inode, mode, stored, .. } => {
+                    fs.add_inode(inode, mode, Some(stored.into()), now)?
+                }
+                _ => {}
+            }
+            if !has_strict_names {
+                fs.collect_garbage();
+            }
+        }
+        fs.collect_garbage();
         fs.garbage.retain(|path| read(path).is_some());
         for inode in fs.inodes.values_mut().filter(|inode| !inode.is_directory()) {
             let Some(path) = &inode.stored else { continue };
@@ -189,12 +219,40 @@ impl FileSystem {
         Ok(fs)
     }
 
-    /// Returns whether the simulated disk has a journal.
+    /// Returns whether the node has started on this disk before.
     pub(super) fn is_formatted(&self) -> bool {
         self.is_formatted
     }
 
-    /// Adds files with the given names and contents to the configuration directory.
+    /// Returns whether the data directory is empty.
+    pub(super) fn is_empty(&self) -> bool {
+        self.inode(DATA).entries.is_empty()
+    }
+
+    /// Replaces the host's directory `path` with a copy of the data directory.
+    pub(super) fn export(&self, path: &Path) -> io::Result<()> {
+        if path.exists() {
+            std::fs::remove_dir_all(path)?;
+        }
+        self.export_inode(self.inode(DATA), path)
+    }
+
+    fn export_inode(&self, inode: &Inode, path: &Path) -> io::Result<()> {
+        if inode.is_directory() {
+            std::fs::create_dir_all(path)?;
+            let mut entries = inode.entries.iter();
+            return entries
+                .try_for_each(|(name, id)| self.export_inode(self.inode(*id), &path.join(name)));
+        }
+        let (file, mut next) = (File::create(path)?, 0);
+        while let Some(offset) = sys::next_data(&inode.cache, next) {
+            file.write_all_at(&inode.read(offset, PAGE)?, offset)?;
+            next = offset + PAGE;
+        }
+        file.set_len(inode.len)
+    }
+
+    /// Adds or replaces files with the given names and contents in the configuration directory.
     pub(super) fn add_config_files(&mut self, files: &[(String, String)]) -> io::Result<()> {
         files.iter().try_for_each(|(name, text)| {
             let (inode, now) = (self.next_inode, self.inode(CONFIG).modified);
@@ -287,6 +345,9 @@ impl FileSystem {
                     effects.extend(path.map(|path| Effect::Truncate { path, len }));
                 }
                 effects.push(self.journal.append(record));
+                if let Some(directory) = record.directory().filter(|_| self.has_strict_names) {
+                    effects.extend(self.store(directory, self.journal.len, &[1], &mut touched));
+                }
                 if commits {
                     effects.push(Effect::Sync { path: journal::PATH.into() });
                 }
@@ -329,7 +390,8 @@ impl FileSystem {
         touched: &mut BTreeSet<InodeId>,
     ) -> Option<FilePath> {
         let inode = self.inode(id);
-        let path = inode.stored.clone().filter(|_| !inode.is_directory())?;
+        let path =
+            inode.stored.clone().filter(|_| self.has_strict_names || !inode.is_directory())?;
         if !inode.is_stored && !touched.contains(&id) {
             effects.extend(self.store(id, 0, &[], touched));
         }
@@ -389,8 +451,13 @@ impl FileSystem {
             }
             Record::Link { entry, inode } => self.link(entry, inode),
             Record::Unlink { entry } => drop(self.unlink(&entry)),
-            Record::Rename { from, to } => {
-                let inode = self.unlink(&from).expect("the source of a rename exists");
+            Record::Rename { from, to, inode } => {
+                // If recovery has skipped an earlier rename, a directory is still in its old place.
+                let old = match self.inode(inode).is_directory() {
+                    true => self.entry_of(inode),
+                    false => Some(from).filter(|from| self.find(from) == Some(inode)),
+                };
+                old.inspect(|old| _ = self.unlink(old));
                 self.link(to, inode);
             }
             // The process can still change an unlinked file, which recovery has already discarded.
@@ -434,6 +501,13 @@ impl FileSystem {
         Ok(())
     }
 
+    fn entry_of(&self, inode: InodeId) -> Option<Entry> {
+        self.inodes.iter().find_map(|(id, directory)| {
+            let (name, _) = directory.entries.iter().find(|(_, own)| **own == inode)?;
+            Some((*id, name.clone()))
+        })
+    }
+
     fn link(&mut self, entry: Entry, inode: InodeId) {
         self.unlink(&entry);
         self.inode_mut(inode).links += 1;
@@ -450,7 +524,8 @@ impl FileSystem {
     fn collect_garbage(&mut self) {
         self.inodes.retain(|_, inode| {
             let is_live = inode.links > 0 || Rc::strong_count(&inode.handle) > 1;
-            if !is_live && !inode.is_directory() {
+            // Under strict rules, a power failure can bring the name back.
+            if !is_live && !inode.is_directory() && !self.has_strict_names {
                 self.garbage.extend(inode.stored.take());
             }
             is_live
@@ -462,10 +537,7 @@ impl FileSystem {
 fn subject(record: &Record) -> InodeId {
     match record {
         Record::Mount => DATA,
-        Record::Create { entry, .. }
-        | Record::Link { entry, .. }
-        | Record::Unlink { entry }
-        | Record::Rename { from: entry, .. } => entry.0,
         Record::Resize { inode, .. } | Record::SetMode { inode, .. } => *inode,
+        other => other.directory().expect("the record changes a name"),
     }
 }

@@ -18,8 +18,8 @@ pub(super) type Entry = (InodeId, String);
 /// A change to the file system's metadata.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Record {
-    /// The node has started. This record is synced at once, so that a missing journal proves that
-    /// the disk was lost.
+    /// The node has been set up, and has started. This record is synced at once, so that its
+    /// absence proves that the disk was lost.
     Mount,
     /// A file or directory was created. `stored` is the path of its contents on the simulated disk.
     Create {
@@ -38,6 +38,7 @@ pub(super) enum Record {
     Rename {
         from: Entry,
         to: Entry,
+        inode: InodeId,
     },
     /// A file was truncated, or extended with a hole.
     Resize {
@@ -50,7 +51,23 @@ pub(super) enum Record {
     },
 }
 
+impl Record {
+    /// Returns the directory whose sync makes this record durable under strict rules, if the record
+    /// changes a name.
+    pub(super) fn directory(&self) -> Option<InodeId> {
+        match self {
+            Record::Create { entry, .. }
+            | Record::Link { entry, .. }
+            | Record::Unlink { entry }
+            | Record::Rename { to: entry, .. } => Some(entry.0),
+            Record::Mount | Record::Resize { .. } | Record::SetMode { .. } => None,
+        }
+    }
+}
+
 pub(super) struct Journal {
+    /// The number of records.
+    pub(super) len: u64,
     /// The valid lines.
     text: String,
     /// The length of the prefix that is known to be durable.
@@ -67,6 +84,7 @@ impl Journal {
     /// Returns the journal whose file contains `bytes`, and its valid records.
     pub(super) fn recover(bytes: &[u8], incarnation: u64) -> (Journal, Vec<Record>) {
         let mut journal = Journal {
+            len: 0,
             text: String::new(),
             synced: 0,
             needs_rewrite: true,
@@ -101,6 +119,7 @@ impl Journal {
     fn push(&mut self, line: &str) {
         self.checksum = self.checksum_with(line);
         self.text.push_str(line);
+        self.len += 1;
     }
 
     /// Returns the effect that appends `record`. Call [`appended`](Self::appended) if it succeeds.

@@ -36,6 +36,8 @@ const MAX_BUSY_CALLS: u64 = 300_000;
 /// The virtual time after which a thread that polls the clock in a loop counts as spinning.
 const MAX_BUSY_TIME: Nanos = 5000 * MILLISECOND;
 
+const MAX_SETUP_TIME: Nanos = 60_000 * MILLISECOND;
+
 /// The choices for the mean number of system calls after which another thread runs.
 const SLICES: [u64; 4] = [1, 4, 32, 1024];
 
@@ -222,6 +224,47 @@ impl Kernel {
             submission: None,
             busy: None,
         }
+    }
+
+    /// Replaces a process that has exited with a new one, which inherits the files and the network.
+    pub(super) fn replace_process(&mut self, process: (Process, Tracee)) -> io::Result<()> {
+        let fs = std::mem::replace(&mut self.fs, FileSystem::temporary(0)?);
+        let net = std::mem::replace(&mut self.net, Network::new(0, 0, 0));
+        let log = std::mem::replace(&mut self.log, Log::new(""));
+        *self = Kernel::new(process, fs, net, log, self.random.clone());
+        Ok(())
+    }
+
+    /// Runs the process until it exits, outside the simulation: no time passes there, and the disk
+    /// neither waits nor fails. Returns the effects that repeat its changes on the simulated disk
+    /// and sync them.
+    pub(super) fn run_to_completion(&mut self) -> Result<Vec<FileEffect>, Exit> {
+        let (mut effects, mut now) = (Vec::new(), 0);
+        while self.exit.is_none() || !self.is_disk_idle() {
+            if let Some(submission) = self.take_submission() {
+                effects.extend(submission);
+                self.finish_change(None);
+            }
+            self.run();
+            if self.is_disk_idle() && self.exit.is_none() {
+                let deadline = self.deadline().map(|at| self.process.clock.until(at));
+                now = deadline
+                    .map(|after| now + after)
+                    .filter(|now| *now < MAX_SETUP_TIME)
+                    .ok_or_else(|| {
+                        Exit::Unsupported(
+                            "it did not exit within a minute of virtual time".to_owned(),
+                        )
+                    })?;
+                self.process.clock.synchronize(now);
+                self.net.advance(self.now());
+            }
+        }
+        if self.start_change(Change::Sync(self.fs.all())) {
+            effects.extend(self.take_submission().into_iter().flatten());
+            self.finish_change(None);
+        }
+        self.exit.clone().filter(|exit| !matches!(exit, Exit::Status(0))).map_or(Ok(effects), Err)
     }
 
     pub(super) fn now(&self) -> Nanos {

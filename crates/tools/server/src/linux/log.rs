@@ -19,17 +19,17 @@ const EXPLANATION_WINDOW: Nanos = 100 * MILLISECOND;
 /// Passes a process's output to Squall's log, and infers the node's role from it.
 pub(super) struct Log {
     target: &'static str,
-    roles: Vec<(Role, Pattern)>,
+    pub(super) roles: Vec<(Role, Pattern)>,
     unfinished: Vec<u8>,
     recent: VecDeque<(Nanos, String)>,
     pub(super) status: NodeStatus,
 }
 
 impl Log {
-    pub(super) fn new(target: &'static str, roles: Vec<(Role, Pattern)>) -> Self {
+    pub(super) fn new(target: &'static str) -> Self {
         Log {
             target,
-            roles,
+            roles: Vec::new(),
             unfinished: Vec::new(),
             recent: VecDeque::new(),
             status: NodeStatus::default(),
@@ -67,6 +67,11 @@ impl Log {
             self.recent.pop_front();
         }
         self.recent.push_back((now, line));
+    }
+
+    /// Returns whether one of the recent lines matches `pattern`.
+    pub(super) fn contains(&self, pattern: &Pattern) -> bool {
+        self.recent.iter().any(|(_, line)| pattern.find(line).is_some())
     }
 
     /// Returns the line that most likely explains why the process has just exited.

@@ -160,6 +160,8 @@ pub(super) struct Connection {
     sent_end: Option<u64>,
     retransmit_at: Option<Nanos>,
     backoff: Nanos,
+    /// The sum of the retransmission timeouts since the last acknowledgment.
+    waited: Nanos,
 
     received: u64,
     /// The segments that arrived early, by offset, each with its `is_last` flag.
@@ -184,6 +186,7 @@ impl Connection {
             sent_end: None,
             retransmit_at: None,
             backoff: MIN_RETRANSMIT,
+            waited: 0,
             received: 0,
             early: BTreeMap::new(),
             readable: VecDeque::new(),
@@ -229,7 +232,7 @@ impl Connection {
             let was_writable = self.is_writable();
             let len = self.unacknowledged.len().min((count - self.acknowledged) as usize);
             self.unacknowledged.drain(..len);
-            (self.acknowledged, self.backoff) = (count, MIN_RETRANSMIT);
+            (self.acknowledged, self.backoff, self.waited) = (count, MIN_RETRANSMIT, 0);
             self.retransmit_at = self.has_unacknowledged().then_some(now + MIN_RETRANSMIT);
             self.edges += u64::from(!was_writable);
         }
@@ -312,7 +315,9 @@ impl<T> Ports<T> {
 pub(super) struct Network {
     node: NodeId,
     /// The number of nodes in the simulation.
-    nodes: NodeId,
+    pub(super) nodes: NodeId,
+    /// The time after which a connection with unacknowledged data is reset, or 0 for never.
+    pub(super) reset_after: Nanos,
     incarnation: u64,
     now: Nanos,
     connections: BTreeMap<End, Connection>,
@@ -334,6 +339,7 @@ impl Network {
         Network {
             node,
             nodes,
+            reset_after: 0,
             incarnation,
             now: 0,
             connections: BTreeMap::new(),
@@ -592,8 +598,15 @@ impl Network {
         let due =
             self.connections.iter().filter(|(_, c)| is_due(c.retransmit_at) || is_due(c.ack_at));
         for end in due.map(|(end, _)| *end).collect::<Vec<_>>() {
-            let connection = self.connection_mut(end);
+            let (limit, connection) = (self.reset_after, self.connection_mut(end));
             if is_due(connection.retransmit_at) {
+                connection.waited +=
+                    if connection.is_established() { connection.backoff } else { 0 };
+                if (1..=connection.waited).contains(&limit) {
+                    self.packets_received += 1;
+                    self.abort(end);
+                    continue;
+                }
                 connection.backoff = (2 * connection.backoff).min(MAX_RETRANSMIT);
                 connection.retransmit_at = Some(now + connection.backoff);
                 let syn = Segment::Syn { from: connection.local, to: connection.remote };

@@ -6,11 +6,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use squall_system::{
-    BootContext, Contract, DiskFailure, Effect, Effects, Halt, HaltReason, Input, MessageSummary,
-    Nanos, NodeSet, NodeStatus, Random, Refusal, Reply, Request, StartMode, System, Timer,
+    AdminRequest, BootContext, ConfChange, Contract, DiskFailure, Effect, Effects, Halt,
+    HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Random, Refusal, Reply,
+    Request, RequestId, StartMode, System, Timer,
 };
 
 use super::client::ClientProgram;
+use super::clock::EPOCH;
 use super::fs::{Change, FileSystem};
 use super::http::HttpClient;
 use super::journal::Record;
@@ -19,6 +21,7 @@ use super::log::Log;
 use super::net::{Network, Packet};
 use super::process::{Exit, Process};
 use crate::description::Interface;
+use crate::operations::MemberChange;
 use crate::{LOG_TARGET, ServerConfig};
 
 /// The only timer, which is set for the earliest deadline of any thread or connection.
@@ -26,11 +29,16 @@ const WAKE: Timer = Timer("wake");
 
 /// A node that runs an unmodified server binary.
 pub struct ServerNode {
-    /// How long a client waits for a response.
-    request_timeout: Nanos,
+    config: ServerConfig,
+    id: NodeId,
     kernel: Kernel,
     client: Client,
     phase: Phase,
+    /// For a node that must be a member before its server can start, the monotonic time at which it
+    /// may next ask a peer whether it is one.
+    ask_at: Option<Nanos>,
+    /// The node's local time at its latest input.
+    now: Nanos,
     /// The monotonic time for which [`WAKE`] is set.
     wake_at: Option<Nanos>,
     /// The packets and replies that have not left the node yet.
@@ -66,50 +74,59 @@ impl System for ServerNode {
         boot: BootContext,
         effects: &Effects<Packet>,
     ) -> Result<Self, Halt> {
-        let members = match boot.start {
-            StartMode::Bootstrap { voters, .. } => voters,
-            StartMode::Join => NodeSet::EMPTY,
+        let description = config.server.description();
+        let (command, members) = match boot.start {
+            StartMode::Bootstrap { voters, .. } => (&description.command, voters),
+            StartMode::Join => (&description.join, NodeSet::first_n(boot.id)),
         };
-        let (description, mut random) =
-            (config.server.description(), SharedRandom(Rc::new(RefCell::new(boot.random))));
-        let launch = config.server.launch(&description.command, boot.id, members);
-        let process = Process::start(&launch, boot.now, &mut random).map_err(runner_error)?;
-        let (now, mut read_error) = (process.0.clock.read(libc::CLOCK_REALTIME), None);
-        let fs = FileSystem::mount(boot.incarnation, now, |path| {
-            effects.read(path).unwrap_or_else(|error| {
-                read_error = Some(format!("cannot read {path}: {}", error.name()));
-                None
-            })
-        });
-        let mut fs = fs.map_err(|error| runner_error(error.into()))?;
-        if let Some(detail) = read_error {
-            return Err(Halt { reason: HaltReason::DiskFailed, detail });
-        } else if boot.has_prior_state && !fs.is_formatted() {
-            // An operator would replace such a node instead of restarting it.
-            return Err(Halt {
-                reason: HaltReason::Corrupt,
-                detail: "its disk was lost".to_owned(),
-            });
+        let launch = |command| config.server.launch(command, boot.id, members);
+        let mut fs = mount(config, &boot, effects)?;
+        let (server, mut random) =
+            (launch(command), SharedRandom(Rc::new(RefCell::new(boot.random))));
+        fs.add_config_files(&server.files).map_err(runner_error)?;
+        let (net, mut log) =
+            (Network::new(boot.id, config.nodes, boot.incarnation), Log::new(LOG_TARGET));
+        log.roles = description.roles.clone();
+        let setup = description.setup.as_ref().filter(|_| !fs.is_formatted()).map(launch);
+        let (first, now) = setup.as_ref().map_or((&server, boot.now), |setup| (setup, 0));
+        let process = Process::start(first, now, &mut random).map_err(runner_error)?;
+        let (mut kernel, mut submission) =
+            (Kernel::new(process, fs, net, log, random.clone()), Vec::new());
+        if setup.is_some() {
+            submission = kernel.run_to_completion().map_err(|exit| {
+                runner_error(Exit::Unsupported(format!("`setup` failed: {}", kernel.explain(exit))))
+            })?;
+            kernel.net = Network::new(boot.id, config.nodes, boot.incarnation);
+            let process = Process::start(&server, boot.now, &mut random).map_err(runner_error)?;
+            kernel.replace_process(process).map_err(runner_error)?;
         }
-        fs.add_config_files(&launch.files).map_err(|error| runner_error(error.into()))?;
-        let mut net = Network::new(boot.id, config.nodes, boot.incarnation);
+        kernel.net.reset_after = config.options.reset_after;
         let client = match &description.interface {
-            Interface::Http(operations) => Client::Http(HttpClient::new(Arc::clone(operations))),
+            Interface::Http(operations) => {
+                Client::Http(HttpClient::new(Arc::clone(operations), boot.id))
+            }
             Interface::Program(command, _) => {
-                let launch = config.server.launch(command, boot.id, members);
-                let program = ClientProgram::start(&launch, boot.now, &mut net, random.clone());
+                let program =
+                    ClientProgram::start(&launch(command), boot.now, &mut kernel.net, random);
                 Client::Program(Box::new(program.map_err(runner_error)?))
             }
         };
-        let log = Log::new(LOG_TARGET, description.roles.clone());
-        let mut kernel = Kernel::new(process, fs, net, log, random);
+        let can_ask = matches!(&client, Client::Http(client) if client.can_list_members());
+        let ask_at = (can_ask && matches!(boot.start, StartMode::Join)).then_some(0);
+        if ask_at.is_some() && kernel.fs.is_empty() {
+            kernel.exit = Some(Exit::Status(0));
+        }
         kernel.start_change(Change::Metadata(Record::Mount));
-        effects.submit(0, kernel.take_submission().unwrap_or_default());
+        submission.extend(kernel.take_submission().into_iter().flatten());
+        effects.submit(0, submission);
         Ok(ServerNode {
-            request_timeout: config.request_timeout,
+            config: config.clone(),
+            id: boot.id,
             kernel,
             client,
             phase: Phase::Mounting,
+            ask_at,
+            now: boot.now,
             wake_at: None,
             outputs: Vec::new(),
             held: None,
@@ -117,21 +134,17 @@ impl System for ServerNode {
     }
 
     fn handle(&mut self, now: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
+        self.now = now;
         self.kernels().for_each(|kernel| kernel.process.clock.synchronize(now));
         self.kernel.net.advance(self.kernel.now());
         match input {
             Input::Timer(_) => self.wake_at = None,
             Input::Message { from, message } => self.kernel.net.receive(from, message),
             Input::Link { peer, up: false } => self.kernel.net.peer_is_down(peer),
-            Input::Request { id, request: Request::Op { op, .. } } => {
-                let deadline = self.kernel.now() + self.request_timeout;
-                let reply = match &mut self.client {
-                    Client::Http(client) => client.send(&mut self.kernel.net, (id, op), deadline),
-                    Client::Program(client) => client.send(&mut self.kernel.net, (id, op)),
-                };
+            Input::Request { id, request } => {
+                let reply = self.start_request(id, request);
                 self.outputs.extend(reply.map(|reply| Effect::Reply { request: id, reply }));
             }
-            Input::Request { id, .. } => effects.reply(id, Reply::Failed(Refusal::Unsupported)),
             Input::Completed { failure, .. } => self.finish_change(failure, effects),
             Input::Stop if self.phase == Phase::Mounting => effects.halt(Halt::stopped()),
             Input::Stop => {
@@ -140,10 +153,6 @@ impl System for ServerNode {
             }
             Input::Link { .. } | Input::Delivery { .. } | Input::DiskFailed(_) => {}
         }
-        // After a pause, the server may act on part of its backlog before it sees the rest.
-        if self.phase != Phase::Mounting && self.kernel.random.below(2) == 0 {
-            self.kernel.run();
-        }
     }
 
     fn flush(&mut self, _: Nanos, effects: &Effects<Packet>) {
@@ -151,18 +160,27 @@ impl System for ServerNode {
             return;
         }
         self.run();
+        if self.is_waiting_to_join() {
+            if let Err(exit) = self.try_to_join() {
+                self.kernel.exit = Some(exit);
+            }
+            self.run();
+        }
         self.release_outputs(effects);
         if let Some(submission) = self.kernel.take_submission() {
             effects.submit(0, submission);
         }
-        if let Some(exit) = self.kernel.exit.clone().filter(|_| self.kernel.is_disk_idle()) {
+        let ask_at = self.ask_at.filter(|_| self.is_waiting_to_join());
+        if let Some(exit) =
+            self.kernel.exit.clone().filter(|_| self.kernel.is_disk_idle() && ask_at.is_none())
+        {
             return effects.halt(self.halt_for(exit));
         }
         let client = match &self.client {
             Client::Http(client) => client.deadline(),
             Client::Program(client) => client.kernel.deadline(),
         };
-        let deadline = self.kernel.deadline().into_iter().chain(client).min();
+        let deadline = self.kernel.deadline().into_iter().chain(client).chain(ask_at).min();
         // A timer that fires too early is harmless, and cheaper than replacing it on every turn.
         if let Some(deadline) = deadline.filter(|at| self.wake_at.is_none_or(|set| *at < set)) {
             self.wake_at = Some(deadline);
@@ -187,7 +205,115 @@ impl System for ServerNode {
     }
 }
 
+impl Drop for ServerNode {
+    fn drop(&mut self) {
+        if let Some(directory) = &self.config.kept_data {
+            // The copy at the node's start has shown that the directory is writable.
+            let _ = self.kernel.fs.export(&directory.join(format!("n{}/end", self.id)));
+        }
+    }
+}
+
+/// Rebuilds a node's file system from its simulated disk.
+fn mount(
+    config: &ServerConfig,
+    boot: &BootContext,
+    effects: &Effects<Packet>,
+) -> Result<FileSystem, Halt> {
+    let (strict, mut read_error) = (config.options.strict_names, None);
+    let fs = FileSystem::mount(boot.incarnation, strict, EPOCH + boot.now, |path| {
+        effects.read(path).unwrap_or_else(|error| {
+            read_error = Some(format!("cannot read {path}: {}", error.name()));
+            None
+        })
+    });
+    let fs = fs.map_err(runner_error)?;
+    if let Some(detail) = read_error {
+        return Err(Halt { reason: HaltReason::DiskFailed, detail });
+    } else if boot.has_prior_state && !fs.is_formatted() {
+        // An operator would replace such a node instead of restarting it.
+        return Err(Halt { reason: HaltReason::Corrupt, detail: "its disk was lost".to_owned() });
+    }
+    if let Some(directory) = &config.kept_data {
+        let path = directory.join(format!("n{}/start-{}", boot.id, boot.incarnation));
+        fs.export(&path).map_err(|error| {
+            runner_error(Exit::Unsupported(format!("cannot write {}: {error}", path.display())))
+        })?;
+    }
+    Ok(fs)
+}
+
 impl ServerNode {
+    /// Passes a request to the client. Returns the reply if there is an immediate one.
+    fn start_request(&mut self, id: RequestId, request: Request) -> Option<Reply> {
+        let (deadline, net) =
+            (self.kernel.now() + self.config.request_timeout, &mut self.kernel.net);
+        let change = match &request {
+            Request::Admin(AdminRequest::Reconfigure { changes, .. }) => match changes[..] {
+                [ConfChange::AddVoter(node)] => Some(MemberChange { node, adds: true }),
+                [ConfChange::Remove(node)] => Some(MemberChange { node, adds: false }),
+                _ => None,
+            },
+            _ => None,
+        };
+        match (&mut self.client, request, change) {
+            (Client::Http(client), Request::Op { op, .. }, _) => {
+                client.perform(net, (id, op), deadline)
+            }
+            (Client::Http(client), _, Some(change)) => client.change(net, (id, change), deadline),
+            (Client::Program(client), Request::Op { op, .. }, _) => {
+                return client.perform(net, (id, op));
+            }
+            (Client::Program(client), _, Some(change)) => return client.change(net, (id, change)),
+            _ => return Some(Reply::Failed(Refusal::Unsupported)),
+        }
+        None
+    }
+
+    fn was_removed(&self) -> bool {
+        let pattern = self.config.server.description().removal.as_ref();
+        pattern.is_some_and(|pattern| self.kernel.log.contains(pattern))
+    }
+
+    /// Returns whether the node is to join the cluster, and its server has not started yet or has
+    /// exited before it had a role. Many servers do that if they can't reach their peers.
+    fn is_waiting_to_join(&self) -> bool {
+        self.ask_at.is_some()
+            && matches!(self.kernel.exit, Some(Exit::Status(_)))
+            && self.phase == Phase::Running
+            && self.kernel.is_disk_idle()
+            && self.kernel.log.status.role.is_none()
+            && !self.was_removed()
+    }
+
+    /// Starts the server if a peer has listed this node as a member, and otherwise asks a peer.
+    fn try_to_join(&mut self) -> Result<(), Exit> {
+        let (Client::Http(client), kernel) = (&mut self.client, &mut self.kernel) else {
+            return Ok(());
+        };
+        let (server, now) = (&self.config.server, kernel.now());
+        if let Some(members) = client.members.take().filter(|members| members.contains(self.id)) {
+            let launch = server.launch(&server.description().join, self.id, members);
+            kernel.fs.add_config_files(&launch.files)?;
+            let mut process = Process::start(&launch, 0, &mut kernel.random)?;
+            // The network's timers refer to the monotonic clock, so it must not move.
+            process.0.clock.jump(kernel.process.clock.jumped);
+            process.0.clock.synchronize(self.now);
+            kernel.replace_process(process)?;
+        } else if self.ask_at.is_some_and(|at| at <= now) {
+            let timeout = server.description().election_timeout;
+            let peer =
+                (self.id + kernel.random.below(self.config.nodes - 1)) % self.config.nodes + 1;
+            client.ask_for_members(
+                &mut kernel.net,
+                peer,
+                now + self.config.request_timeout.max(timeout),
+            );
+            self.ask_at = Some(now + timeout);
+        }
+        Ok(())
+    }
+
     fn kernels(&mut self) -> impl Iterator<Item = &mut Kernel> {
         let client = match &mut self.client {
             Client::Http(_) => None,
@@ -266,6 +392,7 @@ impl ServerNode {
     fn halt_for(&mut self, exit: Exit) -> Halt {
         let reason = match exit {
             Exit::Unsupported(_) => return runner_error(exit),
+            Exit::Status(_) if self.was_removed() => HaltReason::Removed,
             // Many servers report a failure if they are stopped while they start or lack a quorum.
             Exit::Status(0 | 1 | 143) | Exit::Signal(libc::SIGTERM)
                 if self.phase == Phase::Stopping =>
@@ -279,8 +406,8 @@ impl ServerNode {
 }
 
 /// Returns the halt for a process that Squall cannot run.
-fn runner_error(exit: Exit) -> Halt {
-    let detail = match exit {
+fn runner_error(exit: impl Into<Exit>) -> Halt {
+    let detail = match exit.into() {
         Exit::Unsupported(problem) => problem,
         Exit::Status(_) | Exit::Signal(_) => {
             "the server exited before its first instruction".to_owned()

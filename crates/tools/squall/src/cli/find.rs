@@ -80,9 +80,9 @@ fn adapt_to_server(
     let scenario = squall_scenario::parse_scenario_bytes(file, bytes, &sut)
         .map_err(|errors| CommandError::diagnostics(&errors, color))?;
     let loaded = registry::server::selected_by(&scenario, color)?;
-    Ok(loaded.map(|loaded| {
-        loaded.server.adapt_scenario(&scenario.name, &String::from_utf8_lossy(bytes))
-    }))
+    let Some(loaded) = loaded else { return Ok(None) };
+    let text = String::from_utf8_lossy(bytes);
+    Ok(Some(loaded.server.adapt_scenario(&scenario.name, &text, loaded.try_out()?)))
 }
 
 /// Parses a built-in scenario and applies `overrides` to it.
@@ -113,7 +113,7 @@ pub(crate) fn parse(
     registry::check(&scenario)?;
     check_settings(file, bytes, overrides, &scenario, color)?;
     validate_check_names(file, bytes, &scenario)?;
-    server.map_or(Ok(()), |server| server.try_out())?;
+    server.map(|server| server.try_out()).transpose()?;
     scenario.add_declared_options(&registry::contract(&scenario).settings);
     Ok(scenario)
 }

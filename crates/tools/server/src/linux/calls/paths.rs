@@ -295,7 +295,7 @@ impl Kernel {
             None => {}
         }
         self.check_destination(inode, to.0)?;
-        self.record(call, Record::Rename { from, to })
+        self.record(call, Record::Rename { from, to, inode })
     }
 
     fn link(&mut self, call: Call, from: (u64, u64), to: (u64, u64)) -> CallResult {

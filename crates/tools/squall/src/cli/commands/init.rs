@@ -2,7 +2,8 @@
 //!
 //! By default it writes a scenario, the scenario schema, a `.gitignore` entry and
 //! optionally a GitHub workflow. `--openraft` and `--raft-rs` add an example application with
-//! simulation tests, `--system` adds a crate with an adapter template, and
+//! simulation tests, `--system` adds a crate with an adapter template, `--server` writes only a
+//! server description, and
 //! `--histories` writes only a workflow that checks recorded histories. On a terminal, it asks
 //! interactively if none of these flags is given.
 //!
@@ -26,7 +27,7 @@ const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's reference R
 
 /// Arguments of `squall init`.
 #[derive(Clone, Debug, Default, Args)]
-#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "system", "histories"]))]
+#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "system", "server", "histories"]))]
 pub(crate) struct InitArgs {
     /// The project directory. Defaults to the current directory. With --system, defaults to a new
     /// directory named after the crate.
@@ -44,6 +45,9 @@ pub(crate) struct InitArgs {
     /// a test.
     #[arg(long, value_name = "NAME", value_parser = parse_crate_name)]
     system: Option<String>,
+    /// Create a commented description of a server binary, for `--sut server:server.toml`.
+    #[arg(long)]
+    server: bool,
     /// Create a workflow that checks the histories recorded by your own tests, and an example
     /// history.
     #[arg(long)]
@@ -99,6 +103,10 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
         Some(name) => system_files(name, &dependency_source(squall, "kit")?),
         None if args.openraft => application_files(OPENRAFT, &directory, squall)?,
         None if args.raft_rs => application_files(RAFT_RS, &directory, squall)?,
+        None if args.server => {
+            let schema = format!("{:#}\n", squall_server::description_schema());
+            vec![("server.toml", squall_server::EXAMPLE.to_owned()), ("server.schema.json", schema)]
+        }
         None if args.histories => history_check_files(squall)?,
         None => {
             let text = include_str!("init/workflow.yml");
@@ -132,6 +140,10 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
         None if args.openraft || args.raft_rs => {
             format!("    next  {here}cargo test\n          then read tests/simulation/sut.rs\n")
         }
+        None if args.server => format!(
+            "    next  replace etcd with your server in server.toml, then run\n          \
+             {here}squall sweep --sut server:server.toml --seeds 20\n"
+        ),
         None if args.histories => format!("    next  {here}squall check {EXAMPLE}\n"),
         None if squall.is_some() => format!(
             "    note  the workflow tests Squall's reference node, not your own code\n    \
@@ -344,7 +356,7 @@ fn add_to_gitignore(path: &Path, entry: &str) -> Result<bool, CommandError> {
 /// `args` unchanged.
 fn prompt_if_interactive(args: InitArgs) -> Result<InitArgs, CommandError> {
     let has_template = args.openraft || args.raft_rs || args.system.is_some() || args.histories;
-    let has_flags = has_template || args.squall.is_some();
+    let has_flags = has_template || args.server || args.squall.is_some();
     if has_flags || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(args);
     }

@@ -11,11 +11,11 @@
 //!
 //! A case is run and compared only with its expected verdict.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
 use serde_json::json;
-use squall_scenario::{Case, ExpectedCaseVerdict};
+use squall_scenario::{Case, ExpectedCaseVerdict, Scenario};
 use squall_simulator::RunReport;
 use squall_trace::{TraceHeader, Verdict};
 
@@ -36,6 +36,10 @@ pub(crate) struct ReplayArgs {
     /// Under gdb or lldb, stop just before a node handles or produces the event with this number.
     #[arg(long, value_name = "SEQ")]
     break_at: Option<u64>,
+    /// For a server binary, copy each node's data directory to DIR, at each of its starts and at
+    /// the end.
+    #[arg(long, value_name = "DIR")]
+    keep_data: Option<PathBuf>,
     #[command(flatten)]
     log: LogArgs,
     #[command(flatten)]
@@ -46,10 +50,14 @@ impl ReplayArgs {
     /// Calls `run` with the requested log output and breakpoint.
     fn debug<T>(
         &self,
+        scenario: &Scenario,
         header: impl FnOnce() -> TraceHeader,
         run: impl FnOnce() -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         self.log.activate()?;
+        if let Some(directory) = &self.keep_data {
+            registry::server::keep_data(scenario, directory)?;
+        }
         match self.break_at {
             Some(seq) => Breakpoint::session(&header(), seq)?.scope(|| logs::printing(run)),
             None => logs::printing(run),
@@ -80,7 +88,7 @@ pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError
         color,
     );
     let header = || record::trace_header(&recorded.plan, &recorded.header.overrides);
-    let result = args.debug(header, || traces::compare(&recorded))?;
+    let result = args.debug(&recorded.plan.scenario, header, || traces::compare(&recorded))?;
     logs::print_backtrace(&result.report);
     output::print_result(&match args.output.result.format {
         Format::Human => result.to_text(color.on_stdout()),
@@ -194,7 +202,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, Comma
     args.announce(&case.scenario.name, case.seed, &case.title, color);
     let header =
         || record::trace_header(&squall_simulator::build_plan(&case.scenario, case.seed), &[]);
-    let (mut outcome, report) = args.debug(header, || case::run(&case))?;
+    let (mut outcome, report) = args.debug(&case.scenario, header, || case::run(&case))?;
     logs::print_backtrace(&report);
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
     if outcome == CaseOutcome::NotReproduced

@@ -1,11 +1,12 @@
 //! Support for `--sut server:FILE`, which tests an unmodified server binary.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use squall_scenario::Scenario;
 use squall_server::{CLIENT_LOG_TARGET, Error, LOG_TARGET, Server, ServerNode};
+use squall_system::Nanos;
 use squall_system::diagnostics::LogFilter;
 
 use crate::Sut;
@@ -14,16 +15,37 @@ use crate::cli::output::{Color, CommandError};
 /// The prefix that marks a system name as the path of a server description.
 const PREFIX: &str = "server:";
 
+/// The directory to which the nodes copy their data, if the command has asked for that.
+static KEPT_DATA: OnceLock<PathBuf> = OnceLock::new();
+
+/// Makes the nodes of `scenario` copy their data directories to `directory`, which must be new or
+/// empty.
+pub(crate) fn keep_data(scenario: &Scenario, directory: &Path) -> Result<(), CommandError> {
+    if !matches!(load(scenario), Ok(Some(_))) {
+        return Err(CommandError::bad_input(
+            "--keep-data needs a run of a server binary (--sut server:FILE)",
+        ));
+    } else if directory.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
+        let path = directory.display();
+        return Err(CommandError::bad_input(format!(
+            "cannot keep the data in {path}: the directory is not empty"
+        )));
+    }
+    KEPT_DATA.get_or_init(|| directory.to_owned());
+    Ok(())
+}
+
 /// A server whose description has been read.
 pub(crate) struct LoadedServer {
     pub(crate) server: Server,
     pub(super) sut: Sut,
-    trial: OnceLock<Result<(), String>>,
+    trial: OnceLock<Result<Nanos, String>>,
 }
 
 impl LoadedServer {
-    /// Checks that the server works without faults. Only the first call runs it.
-    pub(crate) fn try_out(&self) -> Result<(), CommandError> {
+    /// Checks that the server works without faults, and returns its timescale. Only the first call
+    /// runs it.
+    pub(crate) fn try_out(&self) -> Result<Nanos, CommandError> {
         let trial = || self.server.try_out().map_err(|error| error.to_string());
         self.trial.get_or_init(trial).as_ref().copied().map_err(CommandError::bad_input)
     }
@@ -45,7 +67,7 @@ pub(super) fn load(scenario: &Scenario) -> Result<Option<&'static LoadedServer>,
         let server = Server::load(Path::new(path))?;
         let own = server.clone();
         let sut = Sut::new::<ServerNode>(server.name(), server.version(), move |scenario| {
-            own.config(scenario)
+            own.config(scenario).keep_data(KEPT_DATA.get().cloned())
         });
         // The leak is bounded by the number of distinct descriptions in one invocation.
         loaded.insert(
