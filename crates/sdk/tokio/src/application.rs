@@ -78,15 +78,4 @@ pub enum Storage {
     /// The simulated disk with only the guarantees that POSIX requires. A power failure can lose a
     /// new file until its directory has been synced, even if the file itself was synced.
     SimulatedPosix,
-    /// A real temporary directory, for engines that use memory maps or background threads, such as
-    /// RocksDB, sled, LMDB and SQLite.
-    ///
-    /// Network, clock and process faults apply. Disk faults are skipped and reported as
-    /// unsupported, and a crash keeps everything that had been written, whether it was synced or
-    /// not.
-    ///
-    /// Threads other than those of [`spawn_blocking`](tokio::task::spawn_blocking) run outside the
-    /// simulation, in real time. Runs are deterministic as long as the timing of those threads
-    /// doesn't affect the results of the engine's calls.
-    RealDirectory,
 }

@@ -11,11 +11,11 @@ use squall_system::{
     Input, MessageKind, MessageSummary, Nanos, NodeStatus, System, Timer,
 };
 
+use crate::Application;
 use crate::net::Segment;
 use crate::node::Exit;
 use crate::process::Process;
 use crate::rpc::Envelope;
-use crate::{Application, Storage};
 
 const WAKE: Timer = Timer("tokio");
 
@@ -59,14 +59,8 @@ impl<A> TokioNode<A> {
             effects.push_front(Effect::SetTimer { timer: WAKE, after, periodic: false });
         }
         match node.take_exit()? {
-            Exit::Halt(mut halt) => {
-                process.redact(&mut halt.detail);
-                Some(halt)
-            }
-            Exit::Panic(mut panic) => {
-                process.redact(&mut panic.message);
-                panic.resume()
-            }
+            Exit::Halt(halt) => Some(halt),
+            Exit::Panic(panic) => panic.resume(),
             Exit::Failure(message) => fail(message),
             Exit::Killed => None,
         }
@@ -88,8 +82,7 @@ impl<A: Application> System for TokioNode<A> {
     type Message = Packet;
 
     fn contract(config: &A::Config) -> Contract {
-        let uses_simulated_disk = A::storage(config) != Storage::RealDirectory;
-        Contract { uses_simulated_disk, ..A::contract(config) }
+        A::contract(config)
     }
 
     fn apply_overrides(config: &A::Config, overrides: &ConfigOverrides) -> A::Config {
@@ -104,18 +97,7 @@ impl<A: Application> System for TokioNode<A> {
         let now = boot.now;
         let process = Process::start::<A>(config, boot, effects).map_err(unsupported)?;
         let mut node = TokioNode { process, timer: None, application: PhantomData };
-        match node.run(now, effects) {
-            None => Ok(node),
-            Some(Halt { detail, reason })
-                if reason != HaltReason::Unsupported && node.process.may_have_open_engine() =>
-            {
-                fail(format!(
-                    "the node failed to start: {detail}; its storage engine may still be open, because \
-                 Squall timed out waiting for the node's threads to exit after an earlier crash"
-                ))
-            }
-            Some(halt) => Err(halt),
-        }
+        node.run(now, effects).map_or(Ok(node), Err)
     }
 
     fn handle(&mut self, now: Nanos, input: Input<Packet>, _: &Effects<Packet>) {

@@ -115,6 +115,7 @@
 //!   the node. One thread runs at a time, until it waits for a lock, a channel, a timer or the disk.
 //!   Each incarnation starts with fresh thread-locals.
 //! * **Files.** An fsync blocks only its own thread, so other tasks go on during `tokio::fs` calls.
+//!   Memory maps and `flock` work too.
 //! * **Crashes.** A crash disconnects the node from its disk and the network before it drops the
 //!   tasks, so destructors can't flush anything.
 //! * **Panics.** A panic in any task or thread fails the run, even if it is caught.
@@ -122,9 +123,10 @@
 //! # What is not supported
 //!
 //! The following fail the run with a message that names the call: real sockets, DNS, child
-//! processes, a second runtime, and blocking the runtime's thread forever. On the simulated disk,
-//! so do writes outside the data directory, memory maps, links, renaming a directory or across
-//! directories, and waits in C code. [`Storage::RealDirectory`] allows those.
+//! processes, a second runtime, and blocking the runtime's thread forever. So do writes outside the
+//! data directory, links, renaming a directory or across directories, waits in C code, and thread
+//! pools that nodes share. Test a storage engine that needs those, such as RocksDB or sled, as part of
+//! a whole server.
 //!
 //! Other behavior can't be intercepted:
 //!

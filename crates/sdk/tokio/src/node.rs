@@ -278,6 +278,7 @@ impl Node {
         if self.has_exited() {
             return;
         }
+        crate::process::write_back_mappings();
         let outbox = &mut self.state().outbox;
         assert!(
             outbox.len() < MAX_QUEUED_EFFECTS || std::thread::panicking(),
@@ -298,12 +299,6 @@ impl Node {
             let panic = if let Exit::Killed = exit { None } else { panics::take_first_panic() };
             self.state().exit = Some(panic.map_or(exit, Exit::Panic));
         }
-    }
-
-    /// Returns a number that identifies this incarnation within the process, for as long as a handle
-    /// to it exists.
-    pub(crate) fn address(&self) -> usize {
-        Arc::as_ptr(&self.0).addr()
     }
 
     pub(crate) fn has_exited(&self) -> bool {

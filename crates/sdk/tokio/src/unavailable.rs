@@ -8,6 +8,8 @@ use squall_system::{BootContext, DiskError, Effects, Nanos};
 use crate::host::Packet;
 use crate::{Application, Node};
 
+pub(crate) fn write_back_mappings() {}
+
 pub(crate) struct Process {
     pub(crate) node: Node,
     never: Infallible,
@@ -33,10 +35,6 @@ impl Process {
         match self.never {}
     }
 
-    pub(crate) fn may_have_open_engine(&self) -> bool {
-        match self.never {}
-    }
-
     pub(crate) fn run(&self) -> Option<Nanos> {
         match self.never {}
     }
@@ -44,8 +42,6 @@ impl Process {
     pub(crate) fn clock_jumped(&self, _: i64) {}
 
     pub(crate) fn sync_completed(&self, _: Result<(), DiskError>) {}
-
-    pub(crate) fn redact(&self, _: &mut String) {}
 
     pub(crate) fn kill(&self) {}
 }

@@ -151,6 +151,7 @@ impl<T: ToSocketAddrs + ?Sized> ToSocketAddrs for &T {
 impl Node {
     /// Calls `run` with the node's sockets, and sends the resulting segments.
     pub(crate) fn with_sockets<T>(&self, run: impl FnOnce(&mut Sockets) -> T) -> T {
+        crate::process::write_back_mappings();
         let state = &mut *self.state();
         let result = run(&mut state.sockets);
         while let Some((to, segment)) = state.sockets.outgoing.pop_front() {

@@ -6,16 +6,10 @@ use squall_system::Nanos;
 use squall_system::options::SECOND;
 
 use super::stall::MAX_BLOCKED_SECONDS;
-use crate::Storage;
 
 /// The monotonic clock's value when a node starts. It is large, so that applications can subtract
 /// durations from an `Instant`.
 const MONOTONIC_START: Nanos = 1_000_000 * SECOND;
-
-/// Replaces [`MONOTONIC_START`] if the node uses a real directory. Background threads may compare
-/// the node's instants with the real clock. This value exceeds the uptime of any host, so that the
-/// result of such a comparison is the same everywhere.
-const MONOTONIC_START_WITH_REAL_DIR: Nanos = 1_000_000_000 * SECOND;
 
 /// The wall clock's value when a run starts: 2024-01-01T00:00:00Z.
 const WALL_START: Nanos = 1_704_067_200 * SECOND;
@@ -33,7 +27,6 @@ const SPIN_READING_TIME: Nanos = 1000;
 /// follows its jumps. Computation normally takes no simulated time. There are three exceptions,
 /// which keep real code from looping forever; see [`Clock::tick`] and [`Clock::read`].
 pub(super) struct Clock {
-    monotonic_start: Nanos,
     /// The monotonic time since the node started.
     uptime: Cell<Nanos>,
     /// The difference between the simulated machine's clock and the node's uptime.
@@ -43,12 +36,8 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    pub(super) fn new(machine: Nanos, storage: Storage) -> Clock {
+    pub(super) fn new(machine: Nanos) -> Clock {
         Clock {
-            monotonic_start: match storage {
-                Storage::RealDirectory => MONOTONIC_START_WITH_REAL_DIR,
-                _ => MONOTONIC_START,
-            },
             uptime: Cell::new(0),
             offset: Cell::new(machine.into()),
             wall_readings: Cell::new(0),
@@ -120,7 +109,7 @@ impl Clock {
     fn origin(&self, id: libc::clockid_t) -> i128 {
         match is_wall_clock(id) {
             true => i128::from(WALL_START + self.wall_readings.get()) + self.offset.get(),
-            false => self.monotonic_start.into(),
+            false => MONOTONIC_START.into(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A POSIX file API on top of the simulated disk.
 //!
 //! The simulated disk only stores files by path. This module adds directories, and the state that a
-//! kernel would keep in memory: descriptors, offsets, and files that were removed while open. A
+//! kernel would keep in memory: descriptors, offsets, locks, and files that were removed while open. A
 //! directory is stored as an empty file in [`DIRECTORY_INDEX`], and is durable as soon as it is
 //! created.
 //!
@@ -9,20 +9,25 @@
 //! the real file system should handle the call.
 
 use std::cell::{Cell, RefCell};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CStr, CString, c_int};
-use std::os::fd::RawFd;
+use std::ops::Range;
+use std::os::fd::{AsRawFd, RawFd};
 use std::path::Path;
 use std::rc::Rc;
 
 use libc::{EBADF, EEXIST, EINVAL, EIO, EISDIR, ENOENT, ENOTDIR, dirent64};
 use squall_system::files::{copy_range, parent_dir};
-use squall_system::{Digest, DiskError, DiskHandle, Effect, Effects};
+use squall_system::options::MILLISECOND;
+use squall_system::{Digest, DiskError, DiskHandle, Effect, Effects, Halt, HaltReason};
 
+use super::mapping::PageCache;
 use super::sys::{self, Errno};
 use super::thread::Thread;
 use crate::Storage;
 use crate::host::Packet;
+use crate::node::Exit;
 
 /// The hidden directory that records the application's directories, with one empty file for each.
 const DIRECTORY_INDEX: &str = ".directories";
@@ -45,13 +50,19 @@ pub(super) struct FileSystem {
     /// The files whose creation is known to be durable. A later rename of such a file may not be
     /// durable yet.
     durable_files: RefCell<BTreeSet<String>>,
+    /// The page cache of each file that has been mapped into memory.
+    caches: RefCell<BTreeMap<String, PageCache>>,
+    /// The addresses of each memory map, and the file description that it keeps open.
+    mappings: RefCell<Vec<(Range<usize>, Rc<OpenFile>)>>,
 }
 
 /// An open file description, which duplicated descriptors share.
-struct OpenFile {
+pub(super) struct OpenFile {
     target: RefCell<Target>,
     flags: c_int,
     offset: Cell<u64>,
+    /// The lock from `flock`: `LOCK_SH`, `LOCK_EX` or `LOCK_UN`.
+    lock: Cell<c_int>,
     /// The directory entries that `readdir` has yet to return, in reverse order. This is `None`
     /// until the first call to `readdir`.
     entries: RefCell<Option<Vec<(String, bool)>>>,
@@ -90,6 +101,8 @@ impl FileSystem {
             disk: RefCell::new(Some((effects.clone(), effects.disk()))),
             descriptors: RefCell::default(),
             durable_files: RefCell::default(),
+            caches: RefCell::default(),
+            mappings: RefCell::default(),
         }
     }
 
@@ -99,6 +112,22 @@ impl FileSystem {
 
     pub(super) fn disconnect(&self) {
         self.disk.take();
+        // An abandoned thread leaks the file system, which must not leak the caches' descriptors.
+        self.caches.take();
+    }
+
+    pub(super) fn unmap(&self, address: usize) {
+        self.mappings.borrow_mut().retain(|(addresses, _)| addresses.start != address);
+    }
+
+    pub(super) fn mapped_file(&self, address: usize) -> Option<Rc<OpenFile>> {
+        let mappings = self.mappings.borrow();
+        let found = mappings.iter().rfind(|(addresses, _)| addresses.contains(&address));
+        found.map(|(_, open)| Rc::clone(open))
+    }
+
+    fn has_writable_mapping(&self) -> bool {
+        self.caches.borrow().values().any(|cache| cache.is_writable)
     }
 }
 
@@ -140,7 +169,7 @@ impl<'a> Files<'a> {
             }
             Ok(_) if has(libc::O_DIRECTORY) => return Err(Errno(ENOTDIR)),
             Ok(Metadata { len: 1.., .. }) if has(libc::O_TRUNC) => {
-                self.modify(|disk| disk.truncate(path, 0))?;
+                self.modify_contents(path, 0..0, |disk| disk.truncate(path, 0))?;
             }
             Ok(_) => {}
             Err(Errno(ENOENT)) if has(libc::O_CREAT) => {
@@ -157,6 +186,7 @@ impl<'a> Files<'a> {
             target: RefCell::new(target),
             flags,
             offset: Cell::new(0),
+            lock: Cell::new(libc::LOCK_UN),
             entries: RefCell::default(),
             entry: RefCell::default(),
         }))
@@ -173,7 +203,33 @@ impl<'a> Files<'a> {
 
     pub(super) fn get(self, fd: RawFd) -> Option<File<'a>> {
         let open = Rc::clone(self.system.descriptors.borrow().get(&fd)?);
+        self.write_back();
         Some(File { files: self, open })
+    }
+
+    /// Implements `msync`, which syncs the whole file. Returns `None` if `address` is not in a memory
+    /// map of a simulated file.
+    pub(super) fn sync_mapping(self, address: usize, waits: bool) -> Option<Result> {
+        let file = File { files: self, open: self.system.mapped_file(address)? };
+        self.write_back();
+        Some(if waits { file.sync() } else { Ok(0) })
+    }
+
+    /// Writes the pages that have been modified through memory maps. If the disk fails, the node
+    /// exits, as it would with `SIGBUS`.
+    pub(super) fn write_back(self) {
+        let mut caches = self.system.caches.borrow_mut();
+        for (path, cache) in caches.iter_mut().filter(|(_, cache)| cache.is_writable) {
+            let pages = cache.take_dirty_pages().expect("a file in memory is readable");
+            let write = |(offset, page): &(u64, Vec<u8>)| {
+                self.modify(|disk| disk.write_at(path, *offset, page)).map(drop)
+            };
+            if pages.iter().try_for_each(write).is_err() {
+                let detail = format!("cannot write a page of the memory map of `{path}`");
+                let halt = Halt { reason: HaltReason::DiskFailed, detail };
+                self.thread.process().node.exit(Exit::Halt(halt));
+            }
+        }
     }
 
     /// Removes a descriptor from the simulated file system. Always returns `None`, because the real
@@ -245,9 +301,9 @@ impl<'a> Files<'a> {
             return Ok(0);
         }
         if is_dir || parent_dir(from) != parent_dir(to) {
-            return Err(self.thread.process().unsupported(&format!(
+            return Err(self.thread.process().unsupported_engine(&format!(
                 "the node renamed `{from}` to `{to}` (`rename`), but the simulated disk can only \
-                 rename files within their directory; use `Storage::RealDirectory` instead"
+                 rename files within their directory"
             )));
         }
         if self.lookup(to).is_ok_and(|metadata| metadata.is_dir) {
@@ -256,6 +312,10 @@ impl<'a> Files<'a> {
         self.unlink(to, |disk| disk.rename(from, to))?;
         for open in self.descriptions_of(from) {
             open.target.replace(Target::File(to.into()));
+        }
+        let mut caches = self.system.caches.borrow_mut();
+        if let Some(cache) = caches.remove(from) {
+            caches.insert(to.to_owned(), cache);
         }
         let mut durable_files = self.system.durable_files.borrow_mut();
         if durable_files.remove(from) {
@@ -274,6 +334,7 @@ impl<'a> Files<'a> {
         };
         self.modify(operation)?;
         self.system.durable_files.borrow_mut().remove(path);
+        self.system.caches.borrow_mut().remove(path);
         let contents = Rc::new(RefCell::new(contents.unwrap_or_default()));
         for open in descriptions {
             open.target.replace(Target::Unlinked(Rc::clone(&contents)));
@@ -283,7 +344,10 @@ impl<'a> Files<'a> {
 
     fn descriptions_of(self, path: &str) -> Vec<Rc<OpenFile>> {
         let is_match = |open: &&Rc<OpenFile>| matches!(&*open.target.borrow(), Target::File(file) if **file == *path);
-        self.system.descriptors.borrow().values().filter(is_match).cloned().collect()
+        let (descriptors, mappings) =
+            (self.system.descriptors.borrow(), self.system.mappings.borrow());
+        let mapped = mappings.iter().map(|(_, open)| open);
+        descriptors.values().chain(mapped).filter(is_match).cloned().collect()
     }
 
     /// Resolves `path` to a normalized path relative to the data directory, without `.` or `..`
@@ -306,6 +370,7 @@ impl<'a> Files<'a> {
             }
         }
         let (_, parts) = parts.split_first().filter(|(first, _)| **first == &root[1..])?;
+        self.write_back();
         Some(match parts {
             _ if path.to_str().is_err() => Err(Errno(libc::EILSEQ)),
             _ if parts.iter().any(|part| part.len() > 255) => Err(Errno(libc::ENAMETOOLONG)),
@@ -384,6 +449,27 @@ impl<'a> Files<'a> {
         Ok(0)
     }
 
+    /// Like [`Files::modify`], for a change to a file's length and to the bytes in `range`. The
+    /// file's memory maps see the change.
+    fn modify_contents(
+        self,
+        path: &str,
+        range: Range<usize>,
+        modify: impl FnOnce(&DiskHandle) -> DiskResult<()>,
+    ) -> Result {
+        let result = self.modify(modify);
+        if let Some(cache) = self.system.caches.borrow_mut().get_mut(path)
+            && !self.thread.process().node.has_exited()
+        {
+            // Only the disk knows how much of a failed write took effect.
+            let mut data = vec![0; range.len()];
+            let count = self.read(|disk| disk.read_at(path, range.start as u64, &mut data))?;
+            let len = self.read(|disk| disk.len(path))?.unwrap_or(0);
+            cache.update(len as usize, range.start, &data[..count.unwrap_or(0)])?;
+        }
+        result
+    }
+
     fn check<T>(self, result: DiskResult<T>) -> Result<T> {
         result.map_err(|error| {
             if error != DiskError::NotFound {
@@ -401,7 +487,11 @@ impl<'a> Files<'a> {
     fn sync(self, file: Option<&str>, dir: Option<&str>) -> Result {
         let process = self.thread.process();
         // The final durability check only runs the first turn, so recovery has to complete in it.
-        if process.is_booting.get() || process.node.has_exited() {
+        // Stores to a memory map can't wait for a sync that is in flight, so none may be.
+        if process.is_booting.get()
+            || process.node.has_exited()
+            || self.system.has_writable_mapping()
+        {
             file.map_or(Ok(0), |file| self.modify(|disk| disk.sync(file)))?;
             return dir.map_or(Ok(0), |dir| self.modify(|disk| disk.sync_dir(dir)));
         }
@@ -522,21 +612,22 @@ impl File<'_> {
     fn write_at(&self, offset: u64, data: &[u8]) -> Result {
         let end = offset + data.len() as u64;
         if end > MAX_FILE_BYTES {
-            return Err(self.files.thread.process().unsupported(
-                "the node made a file larger than 1 GiB; configure smaller files, or use \
-                 `Storage::RealDirectory`",
-            ));
+            let process = self.files.thread.process();
+            return Err(process.unsupported_engine("the node made a file larger than 1 GiB"));
         }
+        let range = offset as usize..end as usize;
         match self.target() {
             Target::File(path) if offset == self.len()? => {
-                self.files.modify(|disk| disk.append(&path, data))
+                self.files.modify_contents(&path, range, |disk| disk.append(&path, data))
             }
-            Target::File(path) => self.files.modify(|disk| disk.write_at(&path, offset, data)),
+            Target::File(path) => {
+                self.files.modify_contents(&path, range, |disk| disk.write_at(&path, offset, data))
+            }
             Target::Unlinked(contents) => {
                 let mut contents = contents.borrow_mut();
                 let len = contents.len().max(end as usize);
                 contents.resize(len, 0);
-                contents[offset as usize..end as usize].copy_from_slice(data);
+                contents[range].copy_from_slice(data);
                 Ok(0)
             }
             Target::Dir(_) | Target::Random => Ok(0),
@@ -549,7 +640,7 @@ impl File<'_> {
         match self.target() {
             _ if len > current => self.write_at(len - 1, &[0]),
             Target::File(path) if len < current => {
-                self.files.modify(|disk| disk.truncate(&path, len))
+                self.files.modify_contents(&path, 0..0, |disk| disk.truncate(&path, len))
             }
             Target::Unlinked(contents) => {
                 contents.borrow_mut().truncate(len as usize);
@@ -585,6 +676,64 @@ impl File<'_> {
             Target::Dir(path) => self.files.sync(None, Some(&path)),
             Target::Unlinked(_) | Target::Random => Ok(0),
         }
+    }
+
+    /// Implements `mmap`. `map` performs the real call on the descriptor that it is given.
+    pub(super) fn map(
+        &self,
+        len: usize,
+        protection: c_int,
+        flags: c_int,
+        map: impl FnOnce(RawFd) -> Result,
+    ) -> Result {
+        let (thread, system) = (self.files.thread, self.files.system);
+        let (is_shared, access) = (flags & libc::MAP_SHARED != 0, self.flags() & libc::O_ACCMODE);
+        if access == libc::O_WRONLY
+            || access == libc::O_RDONLY && is_shared && protection & libc::PROT_WRITE != 0
+        {
+            return Err(Errno(libc::EACCES));
+        }
+        thread.wait_for_disk();
+        let Target::File(path) = self.target() else {
+            let what = "the node mapped a file without a name into memory (`mmap`)";
+            return Err(thread.process().unsupported_engine(what));
+        };
+        let mut caches = system.caches.borrow_mut();
+        let cache = match caches.entry(path.to_string()) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let contents = self.files.read(|disk| disk.read(&path))?;
+                entry.insert(PageCache::new(&contents.unwrap_or_default())?)
+            }
+        };
+        // `mprotect` can make the mapping writable later.
+        cache.is_writable |= is_shared && access == libc::O_RDWR;
+        let address = map(cache.memory.as_raw_fd())?;
+        system.mappings.borrow_mut().push((address..address + len, Rc::clone(&self.open)));
+        Ok(address)
+    }
+
+    /// Implements `flock`. A node is one process, so only its own descriptions of a file conflict.
+    pub(super) fn lock(&self, operation: c_int) -> Result {
+        let (thread, wanted) = (self.files.thread, operation & !libc::LOCK_NB);
+        if ![libc::LOCK_SH, libc::LOCK_EX, libc::LOCK_UN].contains(&wanted) {
+            return Err(Errno(EINVAL));
+        }
+        self.open.lock.set(libc::LOCK_UN);
+        let conflicts = |other: &Rc<OpenFile>| {
+            let locks = [wanted, other.lock.get()];
+            locks.contains(&libc::LOCK_EX) && !locks.contains(&libc::LOCK_UN)
+        };
+        while let Target::File(path) = self.target()
+            && self.files.descriptions_of(&path).iter().any(conflicts)
+        {
+            if operation & libc::LOCK_NB != 0 || thread.process().node.has_exited() {
+                return Err(Errno(libc::EWOULDBLOCK));
+            }
+            thread.sleep(thread.process().clock.after(MILLISECOND));
+        }
+        self.open.lock.set(wanted);
+        Ok(0)
     }
 
     /// Fills in `entry` with the next name in the directory. Returns a pointer to it that is valid

@@ -18,10 +18,9 @@
 //! A *turn* ends when no thread is runnable. The earliest deadline of any thread then becomes the
 //! node's only timer. Threads are never preempted, and run in the order in which they were woken.
 
-mod background;
 mod clock;
 mod fs;
-mod real_dir;
+mod mapping;
 mod stall;
 mod sys;
 mod thread;
@@ -35,10 +34,8 @@ use std::os::fd::RawFd;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use squall_system::diagnostics::DiagnosticsContext;
 use squall_system::{BootContext, DiskError, Effects, Halt, HaltReason, Nanos, panics};
@@ -48,14 +45,13 @@ use tokio::task::LocalSet;
 
 use self::clock::Clock;
 use self::fs::FileSystem;
-use self::real_dir::RealDir;
-use self::stall::{BlockedTime, MAX_BLOCKED_SECONDS, Timeouts};
+use self::stall::{BlockedTime, LockTimeout, MAX_BLOCKED_SECONDS};
 use self::sys::Errno;
 use self::thread::{Thread, Wait};
 use self::waker::Waker;
 use crate::host::Packet;
 use crate::node::Exit;
-use crate::{Application, BoxError, Node, Storage};
+use crate::{Application, BoxError, Node};
 
 /// The stack size of the runtime's thread, which is the default for a main thread on Linux.
 const MAIN_STACK_BYTES: usize = 8 << 20;
@@ -68,11 +64,10 @@ const MAX_SWITCHES_PER_TURN: u64 = 1_000_000;
 /// chance to wake up and exit.
 const MAX_TIMEOUTS_AFTER_EXIT: usize = 100;
 
-/// How long a background thread of a real storage engine may run without waiting.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How long the destructors of a crashed node may wait for background threads.
-const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Passes the calling thread's stores to memory maps on to the disk. Does nothing outside a node.
+pub(crate) fn write_back_mappings() {
+    sys::with_current(Thread::write_back_mappings);
+}
 
 /// The simulated process of a node, from one start until it crashes or exits. Call
 /// [`Process::kill`] to release its resources.
@@ -82,20 +77,15 @@ pub(crate) struct Process {
     seed: u64,
     diagnostics: DiagnosticsContext,
     assertions: squall_assert::AssertionContext,
-    /// The simulated file system, or `None` if the node uses a real directory. Exactly one of
-    /// `file_system` and `real_dir` is set.
-    file_system: Option<FileSystem>,
-    real_dir: Option<RealDir>,
+    file_system: FileSystem,
     /// The threads that have not finished, oldest first.
     threads: RefCell<Vec<Rc<Thread>>>,
     runnable: RefCell<VecDeque<Rc<Thread>>>,
     threads_started: Cell<u64>,
-    /// Whether tokio is about to start a thread for `spawn_blocking`.
-    is_spawning_blocking: Arc<AtomicBool>,
     has_runtime: Cell<bool>,
     waker: Cell<Option<Waker>>,
     blocked: Cell<BlockedTime>,
-    timeouts: Rc<Timeouts>,
+    lock_timeout: Rc<LockTimeout>,
     /// Whether the process is in its first turn, during which the application starts up.
     is_booting: Cell<bool>,
     /// The result of the sync that a thread is waiting for in [`Thread::sync`], or `None` if it has
@@ -116,16 +106,10 @@ impl Process {
     ) -> Result<Rc<Process>, String> {
         sys::raise_descriptor_limit();
         let (storage, (shutdown, killed)) = (A::storage(config), oneshot::channel());
-        let real_dir =
-            (storage == Storage::RealDirectory).then(|| RealDir::open(&boot)).transpose()?;
-        let data_dir = match &real_dir {
-            Some(dir) => dir.path().to_owned(),
-            None => PathBuf::from(format!("/squall-n{}", boot.id)),
-        };
+        let data_dir = PathBuf::from(format!("/squall-n{}", boot.id));
         let process = Rc::new(Process {
-            file_system: real_dir.is_none().then(|| FileSystem::new(effects, &data_dir, storage)),
-            real_dir,
-            clock: Clock::new(boot.now, storage),
+            file_system: FileSystem::new(effects, &data_dir, storage),
+            clock: Clock::new(boot.now),
             seed: boot.random.next_u64(),
             node: Node::new(&boot, data_dir),
             diagnostics: DiagnosticsContext::current(),
@@ -133,11 +117,10 @@ impl Process {
             threads: RefCell::default(),
             runnable: RefCell::default(),
             threads_started: Cell::new(0),
-            is_spawning_blocking: Arc::new(AtomicBool::new(true)),
             has_runtime: Cell::new(false),
             waker: Cell::new(None),
             blocked: Cell::default(),
-            timeouts: Timeouts::of_run(&boot),
+            lock_timeout: LockTimeout::of_run(&boot),
             is_booting: Cell::new(true),
             sync_result: Cell::new(None),
             shutdown: Cell::new(Some(shutdown)),
@@ -165,13 +148,9 @@ impl Process {
 
     fn runtime_builder(&self, seed: u64) -> Builder {
         let mut builder = Builder::new_current_thread();
-        let (node, is_spawning) = (self.node.clone(), Arc::clone(&self.is_spawning_blocking));
-        builder.enable_all().on_thread_park(move || node.refresh_status()).thread_name_fn(
-            move || {
-                is_spawning.store(true, Ordering::Relaxed);
-                "tokio-blocking".to_owned()
-            },
-        );
+        let node = self.node.clone();
+        builder.enable_all().on_thread_park(move || node.refresh_status());
+        builder.thread_name("tokio-blocking");
         #[cfg(tokio_unstable)]
         builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
         assert!(
@@ -211,7 +190,6 @@ impl Process {
     /// Runs the process's threads until all of them are blocked. Returns the earliest uptime at
     /// which a thread must be woken, if any.
     pub(crate) fn run(&self) -> Option<Nanos> {
-        let _turn = self.begin_turn();
         self.run_threads(|| self.node.has_exited());
         self.is_booting.set(false);
         let deadline = self.next_deadline();
@@ -226,7 +204,7 @@ impl Process {
     /// Fails the run if the runtime's thread is stuck. `deadline` is the next time at which any
     /// thread wakes up.
     fn check_blocked_runtime(&self, deadline: Option<Nanos>) {
-        let mut message = if let Some(deadline) = deadline {
+        let message = if let Some(deadline) = deadline {
             self.blocked.set(self.blocked.get().with_wait(self.clock.uptime(), deadline));
             if !self.blocked.get().is_too_long() {
                 return;
@@ -240,13 +218,7 @@ impl Process {
              thread, and no other thread can run"
                 .to_owned()
         };
-        if self.real_dir.is_some() {
-            message.push_str(
-                "; note that a storage engine's threads run in real time, and never reach a \
-                 deadline that the node computed from `Instant::now()`",
-            );
-        }
-        self.timeouts.lock.record_failure();
+        self.lock_timeout.record_failure();
         self.node.exit(Exit::Failure(message));
     }
 
@@ -254,7 +226,6 @@ impl Process {
     fn run_threads(&self, is_done: impl Fn() -> bool) {
         for _ in 0..MAX_SWITCHES_PER_TURN {
             if self.runnable.borrow().is_empty() {
-                self.settle();
                 self.wake_ready_threads();
             }
             if is_done() {
@@ -264,9 +235,6 @@ impl Process {
             self.clock.tick();
             thread.coroutine.resume();
             if thread.coroutine.is_finished() {
-                if self.real_dir.is_some() {
-                    background::wait_for_exit(thread.coroutine.thread_id());
-                }
                 self.threads.borrow_mut().retain(|other| !Rc::ptr_eq(other, &thread));
                 self.wake_all(|wait| matches!(wait, Wait::Join(id) if id == thread.id.get()));
             }
@@ -302,54 +270,19 @@ impl Process {
         self.threads.borrow().iter().filter_map(|thread| thread.deadline.get()).min()
     }
 
-    /// Replaces the randomly named path of the node's real data directory with `$DATA_DIR` in
-    /// `text`, so that traces stay deterministic.
-    pub(crate) fn redact(&self, text: &mut String) {
-        if let Some(path) = self.real_dir.as_ref().and_then(|dir| dir.path().to_str()) {
-            *text = text.replace(path, "$DATA_DIR");
-        }
-    }
-
     /// Ends the process, simulating a crash.
     ///
     /// Unlike in a real crash, destructors run, because a sweep would otherwise leak every node's
     /// memory. The node is disconnected from its disk and the network before they run.
     pub(crate) fn kill(&self) {
         self.node.exit(Exit::Killed);
-        let _turn = self.begin_turn();
-        self.file_system.iter().for_each(FileSystem::disconnect);
-        self.real_dir.iter().for_each(RealDir::save);
+        self.file_system.disconnect();
         drop(self.shutdown.take());
         self.sync_completed(Ok(()));
         self.run_after_exit();
-        // A destructor may be waiting for a background thread, which runs in real time. Abandoning
-        // the destructor would leak the engine, along with any global lock that the engine holds.
-        let (start, timeout) = (Instant::now(), self.timeouts.exit.duration(EXIT_TIMEOUT));
-        while self.real_dir.is_some() && self.has_thread(|_| true) {
-            if start.elapsed() > timeout {
-                self.timeouts.exit.record_failure();
-                self.timeouts.abandoned.borrow_mut().insert(self.node.id());
-                break;
-            }
-            background::interrupt_sleeps(&self.node);
-            background::run_periodic_work();
-            self.run_after_exit();
-        }
         self.runnable.take();
-        self.threads.take().iter().for_each(|thread| thread.coroutine.abandon());
+        self.threads.take().iter().for_each(|thread| thread.abandon());
         self.node.clear();
-        self.settle();
-        if self.real_dir.is_some() {
-            background::interrupt_sleeps(&self.node);
-            self.settle();
-        }
-        self.real_dir.iter().for_each(RealDir::remove);
-    }
-
-    /// Returns whether [`Process::kill`] timed out for an earlier incarnation of this node, which
-    /// may have left its storage engine open.
-    pub(crate) fn may_have_open_engine(&self) -> bool {
-        self.timeouts.abandoned.borrow().contains(self.node.id())
     }
 
     /// Runs the threads of a crashed process, firing their timeouts without delay.
@@ -419,41 +352,6 @@ impl Process {
         (woken, preempts)
     }
 
-    /// Returns `true` if the thread being created is a background thread of a real storage engine,
-    /// and must therefore run outside the simulation.
-    fn runs_next_thread_outside(&self) -> bool {
-        !self.is_spawning_blocking.swap(false, Ordering::Relaxed) && self.real_dir.is_some()
-    }
-
-    /// Takes control of the background threads, if the node uses a real storage engine.
-    fn begin_turn(&self) -> Option<background::Turn> {
-        let turn = self.real_dir.as_ref().map(|_| background::Turn::begin());
-        self.settle();
-        turn
-    }
-
-    /// Called before a thread blocks in real time, possibly on a background thread.
-    fn prepare_to_block(&self) {
-        if self.real_dir.is_some() {
-            background::allow_timeouts();
-            if self.node.has_exited() {
-                background::interrupt_sleeps(&self.node);
-            }
-        }
-    }
-
-    /// Waits in real time until the background threads of a real storage engine are idle.
-    fn settle(&self) {
-        let timeout = &self.timeouts.background;
-        if self.real_dir.is_some() && !background::settle(timeout.duration(SETTLE_TIMEOUT)) {
-            timeout.record_failure();
-            self.unsupported(
-                "a background thread keeps running without ever waiting (an earlier run in this \
-                 process may have started it)",
-            );
-        }
-    }
-
     /// Records the creation of an epoll instance. Only the node's own runtime may create one, so a
     /// second call fails the run.
     fn create_epoll(&self) {
@@ -481,6 +379,15 @@ impl Process {
         Errno(libc::EPERM)
     }
 
+    /// Like [`Process::unsupported`], for something that storage engines do and that the user can't
+    /// easily avoid.
+    fn unsupported_engine(&self, what: &str) -> Errno {
+        self.unsupported(&format!(
+            "{what}; a storage engine that needs this can only be tested as part of a whole server, \
+             with `--sut server:FILE`"
+        ))
+    }
+
     /// Fails the run because of a panic inside an overridden libc function, which must not unwind
     /// into its caller. Returns the error code that the call should return.
     fn panicked(&self, payload: Box<dyn Any + Send>) -> Errno {
@@ -500,12 +407,6 @@ fn main<A: Application>(
     let runtime = builder.build().unwrap_or_else(|error| panic!("cannot start tokio: {error}"));
     let tasks = LocalSet::new();
     tasks.block_on(&runtime, async {
-        if A::storage(&config) == Storage::RealDirectory {
-            // The first job of a thread pool that is still starting may or may not be pending, and
-            // the wait advances the clock by a nanosecond. tokio rounds deadlines up, so that would
-            // move them by a millisecond unless the clock has already left its starting point.
-            tokio::task::yield_now().await;
-        }
         let mut application = pin!(A::run(config, node.clone()));
         let result = std::future::poll_fn(|context| match pin!(&mut killed).poll(context) {
             Poll::Ready(_) => Poll::Ready(Ok(())),

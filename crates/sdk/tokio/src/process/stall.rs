@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use squall_system::options::SECOND;
-use squall_system::{BootContext, Nanos, NodeSet};
+use squall_system::{BootContext, Nanos};
 
 /// The simulated time for which a node may block its runtime, or busy-wait on the clock.
 pub(super) const MAX_BLOCKED_SECONDS: u64 = 5;
@@ -36,38 +36,27 @@ impl BlockedTime {
     }
 }
 
-/// The timeouts for waiting on threads outside the simulation, which all nodes of a run share.
+/// The real-time timeout for a lock that a thread outside the simulation may be holding. All nodes of
+/// a run share it.
 ///
-/// Detecting a stuck node means waiting for one of these timeouts to expire. The run then
-/// continues, and the same code usually gets stuck on every node and after every restart. Sharing
-/// the timeouts means that only the first occurrence costs the full wait.
+/// Detecting a deadlock means waiting for this timeout to expire. The run then continues, and the
+/// same code usually gets stuck on every node and after every restart. The timeout therefore drops to
+/// [`SHORT_WAIT`] after the first failure.
 #[derive(Default)]
-pub(super) struct Timeouts {
-    pub(super) lock: Timeout,
-    pub(super) background: Timeout,
-    pub(super) exit: Timeout,
-    /// The nodes that had threads left when the `exit` timeout expired.
-    pub(super) abandoned: RefCell<NodeSet>,
+pub(super) struct LockTimeout {
+    has_failed: Cell<bool>,
 }
 
-impl Timeouts {
-    /// Returns the timeouts of the run on this thread. A run begins with the first start of node 1.
-    pub(super) fn of_run(boot: &BootContext) -> Rc<Timeouts> {
-        thread_local!(static CURRENT: RefCell<Rc<Timeouts>> = RefCell::default());
+impl LockTimeout {
+    /// Returns the timeout of the run on this thread. A run begins with the first start of node 1.
+    pub(super) fn of_run(boot: &BootContext) -> Rc<LockTimeout> {
+        thread_local!(static CURRENT: RefCell<Rc<LockTimeout>> = RefCell::default());
         if (boot.id, boot.incarnation) == (1, 0) {
             CURRENT.take();
         }
         CURRENT.with_borrow(Rc::clone)
     }
-}
 
-/// A real-time timeout that drops to [`SHORT_WAIT`] once a wait has failed.
-#[derive(Default)]
-pub(super) struct Timeout {
-    has_failed: Cell<bool>,
-}
-
-impl Timeout {
     pub(super) fn duration(&self, initial: Duration) -> Duration {
         if self.has_failed.get() { SHORT_WAIT } else { initial }
     }

@@ -10,10 +10,10 @@ use std::time::Duration;
 use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Effect, FileEffect, Nanos, panics};
 
+use super::Process;
 use super::fs::{File, Files};
 use super::stall::{MAX_BLOCKED_SECONDS, SHORT_WAIT};
 use super::sys::{self, Coroutine, Errno, Futex, NewThread};
-use super::{EXIT_TIMEOUT, Process, SETTLE_TIMEOUT, background};
 use crate::node::Exit;
 
 /// How long to wait in real time for a lock that a thread outside the simulation may be holding.
@@ -103,21 +103,34 @@ impl Thread {
         self.number == 0
     }
 
-    /// Returns the simulated file system, or `None` if the node uses a real directory.
-    pub(super) fn files(&self) -> Option<Files<'_>> {
-        let files = self.process.file_system.as_ref()?.accessed_by(self);
+    /// Returns the simulated file system.
+    pub(super) fn files(&self) -> Files<'_> {
         if self.process.node.has_exited() {
             self.calls_after_exit.set(self.calls_after_exit.get() + 1);
             if self.calls_after_exit.get() > MAX_CALLS_AFTER_EXIT {
                 self.freeze();
             }
         }
-        Some(files)
+        self.process.file_system.accessed_by(self)
+    }
+
+    pub(super) fn write_back_mappings(&self) {
+        self.process.file_system.accessed_by(self).write_back();
+    }
+
+    /// Forgets the memory map of a file at `address`, if there is one. Allocators call this too, so it
+    /// must not affect the run.
+    pub(super) fn unmap(&self, address: usize) {
+        self.process.file_system.unmap(address);
+    }
+
+    pub(super) fn is_mapped(&self, address: usize) -> bool {
+        self.process.file_system.mapped_file(address).is_some()
     }
 
     /// Returns the simulated file with this descriptor, if there is one.
     pub(super) fn file(&self, fd: RawFd) -> Option<File<'_>> {
-        self.files()?.get(fd)
+        self.files().get(fd)
     }
 
     pub(super) fn read_clock(&self, id: libc::clockid_t) -> Nanos {
@@ -151,11 +164,6 @@ impl Thread {
 
     pub(super) fn spawn(&self, new: &NewThread) -> Result<(), Errno> {
         let process = &self.process;
-        if process.runs_next_thread_outside() {
-            let result = background::spawn(new, Some(process.node.clone()));
-            process.settle();
-            return result;
-        }
         let number = process.threads_started.replace(process.threads_started.get() + 1);
         let thread = Rc::new(Thread::new(process, number));
         let (this, routine) = (Rc::clone(&thread), new.routine());
@@ -174,6 +182,7 @@ impl Thread {
             let _ = panics::catch_panic(|| {
                 result = Some(process.assertions.scope(|| sys::simulate(self, routine)));
                 self.report_panic();
+                self.write_back_mappings();
             });
         });
         sys::simulate(self, sys::destroy_thread_locals);
@@ -191,6 +200,7 @@ impl Thread {
     /// if the wait timed out.
     fn suspend(&self, wait: Option<Wait>, deadline: Option<Nanos>) -> bool {
         self.report_panic();
+        self.write_back_mappings();
         self.wait.set(wait);
         self.deadline.set(deadline);
         self.yields.set(0);
@@ -202,60 +212,19 @@ impl Thread {
         self.suspend(Some(Wait::Sleep), Some(deadline));
     }
 
-    /// Waits until the thread `id` has finished, if it is a simulated thread, and returns `None`.
-    ///
-    /// If it may be a background thread, calls `join_for` until that returns the result of the real
-    /// join. `join_for` returns `None` if the given timeout expires.
-    pub(super) fn join<T>(
-        &self,
-        id: libc::pthread_t,
-        join_for: impl Fn(Duration) -> Option<T>,
-    ) -> Option<T> {
-        let process = &self.process;
-        if process.has_thread(|thread| thread.id.get() == id) {
+    /// Waits until the thread `id` has finished, if it is a simulated thread.
+    pub(super) fn join(&self, id: libc::pthread_t) {
+        if self.process.has_thread(|thread| thread.id.get() == id) {
             self.suspend(Some(Wait::Join(id)), None);
-            return None;
         }
-        process.real_dir.as_ref()?;
-        let timeout = match process.node.has_exited() {
-            true => process.timeouts.exit.duration(EXIT_TIMEOUT),
-            false => process.timeouts.background.duration(SETTLE_TIMEOUT),
-        };
-        // Wait in slices, because the thread may need to be woken from more than one sleep.
-        for _ in 0..timeout.as_millis().div_ceil(SHORT_WAIT.as_millis()) {
-            process.prepare_to_block();
-            if let Some(result) = join_for(SHORT_WAIT) {
-                return Some(result);
-            }
-        }
-        self.join_timed_out()
     }
 
-    /// Gives up on joining a background thread. This fails the run if the node is still running.
-    /// After a crash, the join comes from a destructor that a real crash would not have run, so it
-    /// is not an error.
-    fn join_timed_out(&self) -> ! {
-        let process = &self.process;
-        if process.node.has_exited() {
-            process.timeouts.exit.record_failure();
-        } else {
-            process.timeouts.background.record_failure();
-            process.unsupported("the node is joining a background thread that doesn't exit");
-        }
-        self.freeze()
-    }
-
-    /// Lets time pass if the thread is spinning. Returns `false` if it should yield for real.
-    ///
-    /// A real yield only helps if there are background threads. On a busy machine it costs a whole
-    /// time slice, and an idle rayon worker yields dozens of times.
-    pub(super) fn yield_now(&self) -> bool {
+    /// Lets time pass if the thread is spinning.
+    pub(super) fn yield_now(&self) {
         self.yields.set(self.yields.get() + 1);
-        let is_spinning = self.yields.get() > YIELDS_UNTIL_BUSY;
-        if is_spinning {
+        if self.yields.get() > YIELDS_UNTIL_BUSY {
             self.sleep(self.process.clock.after(MILLISECOND));
         }
-        is_spinning || self.process.real_dir.is_none()
     }
 
     /// Implements `epoll_wait`, which tokio calls between batches of tasks. The timeout is the time
@@ -288,17 +257,13 @@ impl Thread {
         deadline: Option<Nanos>,
         is_parking_lot: bool,
     ) -> Result<(), Errno> {
-        self.process.settle();
         if futex.has_changed() {
             return Err(Errno(libc::EAGAIN));
         }
         if deadline.is_none()
             && let Some(timeout) = self.time_to_wait_for_outside(futex, is_parking_lot)
         {
-            self.process.prepare_to_block();
-            let is_woken = futex.wait(Some(timeout));
-            self.process.settle();
-            if is_woken {
+            if futex.wait(Some(timeout)) {
                 return Ok(());
             }
             if futex.is_static() {
@@ -307,8 +272,18 @@ impl Thread {
         }
         // `parking_lot` sometimes hands a lock directly to the thread that it wakes, depending on
         // process-wide state. That makes no difference if the woken thread always runs first.
+        if !self.is_runtime() {
+            waiting_workers().insert(self.waiter(futex.address()));
+        }
         let is_woken = self.suspend(Some(Wait::Futex(futex, is_parking_lot)), deadline);
+        if !self.is_runtime() {
+            waiting_workers().remove(&self.waiter(futex.address()));
+        }
         if is_woken { Ok(()) } else { Err(Errno(libc::ETIMEDOUT)) }
+    }
+
+    fn waiter(&self, futex: usize) -> Waiter {
+        (futex, Rc::as_ptr(&self.process).addr(), self.number)
     }
 
     /// Returns how long to wait in real time for a lock that a thread outside the simulation may be
@@ -335,24 +310,22 @@ impl Thread {
         if !self.is_runtime() {
             return is_mutex.then_some(SHORT_WAIT);
         }
-        (is_mutex || process.real_dir.is_some() || process.next_deadline().is_none())
-            .then(|| process.timeouts.lock.duration(LONG_WAIT))
-    }
-
-    /// Waits until any background threads that this thread has just woken are idle again.
-    pub(super) fn wait_for_woken_threads(&self) {
-        if self.process.real_dir.is_some() {
-            background::note_activity();
-            self.process.settle();
-        }
+        (is_mutex || process.next_deadline().is_none())
+            .then(|| process.lock_timeout.duration(LONG_WAIT))
     }
 
     /// Wakes up to `count` threads that are waiting on the futex at `address`, and returns how many
     /// were woken.
     pub(super) fn wake(&self, address: usize, count: usize) -> usize {
         let process = &self.process;
-        self.wait_for_woken_threads();
         let (woken, preempts) = process.wake_futex(address, count);
+        let (_, own, _) = self.waiter(address);
+        let waiters = (address, 0, 0)..=(address, usize::MAX, u64::MAX);
+        if woken == 0 && waiting_workers().range(waiters).any(|waiter| waiter.1 != own) {
+            process.unsupported_engine(
+                "the node handed work to another node's thread, as happens with a global thread pool",
+            );
+        }
         if preempts {
             process.schedule(self, 1);
             self.suspend(None, None);
@@ -361,17 +334,20 @@ impl Thread {
     }
 
     /// Handles a call that would block inside libc, where the scheduler can't see it.
-    ///
-    /// The call is only allowed if the node stores its data in a real directory. In that case, it
-    /// is assumed to be waiting for a background thread.
     pub(super) fn block_in_libc(&self, function: &str) -> Option<Result<usize, Errno>> {
-        self.process.prepare_to_block();
-        self.files()?;
-        self.process.unsupported(&format!(
-            "the node blocked in `{function}`, where the simulator can't wake it; if this is a \
-             storage engine, use `Storage::RealDirectory`"
+        sys::skip_exit_handlers();
+        self.process.unsupported_engine(&format!(
+            "the node blocked in `{function}`, where the simulator can't wake it"
         ));
         self.freeze()
+    }
+
+    /// Terminates a suspended thread without running any more of its code.
+    pub(super) fn abandon(&self) {
+        if let Some(Wait::Futex(futex, _)) = self.wait.get() {
+            waiting_workers().remove(&self.waiter(futex.address()));
+        }
+        self.coroutine.abandon();
     }
 
     /// Suspends the thread permanently. The node must have exited.
@@ -414,6 +390,15 @@ impl Thread {
 fn static_futexes() -> MutexGuard<'static, BTreeSet<usize>> {
     static ADDRESSES: Mutex<BTreeSet<usize>> = Mutex::new(BTreeSet::new());
     ADDRESSES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The address of a futex, the address of a waiting thread's process, and that thread's number.
+type Waiter = (usize, usize, u64);
+
+/// Returns the threads of all nodes that are waiting on a futex, except for the runtimes' threads.
+fn waiting_workers() -> MutexGuard<'static, BTreeSet<Waiter>> {
+    static WAITERS: Mutex<BTreeSet<Waiter>> = Mutex::new(BTreeSet::new());
+    WAITERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Returns the next output of SplitMix64 (*Steele, Lea and Flood 2014*) for this state.

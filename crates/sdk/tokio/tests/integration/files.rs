@@ -1,12 +1,12 @@
-//! Tests of the simulated file system and of access to real directories.
+//! Tests of the simulated file system.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, mpsc};
-use std::time::{Duration, Instant};
+use std::sync::{OnceLock, mpsc};
+use std::time::Instant;
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -73,25 +73,34 @@ fn file_operation(files: &mut Vec<File>, rng: &mut StdRng) -> io::Result<String>
     Ok(format!("{number} {data:?}"))
 }
 
+/// Performs random operations in `dir`, and returns their results.
+fn random_operations(dir: &Path, seed: u64) -> Vec<String> {
+    let (mut rng, mut files) = (StdRng::seed_from_u64(seed), Vec::new());
+    let operation = |_| {
+        files.truncate(6);
+        let result = match files.is_empty() || rng.gen_bool(0.5) {
+            true => path_operation(dir, &mut files, &mut rng),
+            false => file_operation(&mut files, &mut rng),
+        };
+        format!("{:?}", result.map_err(|error| error.kind())).replace(['"', '\\'], "")
+    };
+    (0..400).map(operation).collect()
+}
+
 #[test]
 fn simulated_file_system_behaves_like_a_real_one() {
     let scale = std::env::var("SQUALL_TEST_SCALE").map_or(1, |scale| scale.parse().unwrap());
+    let temp = Path::new(env!("CARGO_TARGET_TMPDIR")).canonicalize().unwrap();
+    let dir = temp.join(format!("real-files-{}", std::process::id()));
     for seed in 0..10 * scale {
         let operations = script(move |node, log| async move {
-            let (mut rng, mut files) = (StdRng::seed_from_u64(seed), Vec::new());
             sleep(millis(1)).await;
-            for _ in 0..400 {
-                files.truncate(6);
-                let result = match files.is_empty() || rng.gen_bool(0.5) {
-                    true => path_operation(node.data_dir(), &mut files, &mut rng),
-                    false => file_operation(&mut files, &mut rng),
-                };
-                log.push(result.map_err(|error| error.kind()));
-            }
+            random_operations(node.data_dir(), seed).iter().for_each(|result| log.push(result));
             Ok(())
         });
-        let (simulated, real) =
-            (operations.log(), operations.storage(Storage::RealDirectory).log());
+        fs::create_dir(&dir).unwrap();
+        let (simulated, real) = (operations.log(), random_operations(&dir, seed));
+        fs::remove_dir_all(&dir).unwrap();
         assert_eq!((simulated.len(), real.len()), (400, 400));
         for (step, (simulated, real)) in simulated.iter().zip(&real).enumerate() {
             assert_eq!(simulated, real, "seed {seed}, step {step}");
@@ -126,8 +135,7 @@ fn power_failure_keeps_only_synced_data() {
     let appends =
         after_power_failure(|dir| write_and_sync(&dir.join("a"), "old")?.write_all(b"new"));
     assert_eq!(appends.log(), ["(true, Some(old))"]);
-    assert_eq!(appends.clone().storage(Storage::SimulatedPosix).log(), ["(true, None)"]);
-    assert_eq!(appends.storage(Storage::RealDirectory).log(), ["(true, Some(oldnew))"]);
+    assert_eq!(appends.storage(Storage::SimulatedPosix).log(), ["(true, None)"]);
 }
 
 #[test]
@@ -172,20 +180,14 @@ fn disk_error_reaches_the_application_and_restarts_the_node() {
     });
     let fault =
         "disk = { at = '250ms', for = '200ms', target = 'n1', what = 'io-error', chance = 1 }";
-    let run = writer.clone().fault(fault).run();
+    let run = writer.fault(fault).run();
     assert_eq!(run.exits, ["disk-failed: Input/output error (os error 5)"]);
     assert_eq!(run.log, ["0", "1"]);
-
-    let real = writer.storage(Storage::RealDirectory).fault(fault).run();
-    assert_eq!(real.exits, [""; 0]);
-    let mut skipped = real.report.unsupported.keys();
-    assert!(skipped.any(|skipped| skipped.reason.contains("does not use the simulated disk")));
 }
 
 #[test]
 #[expect(unsafe_code)]
 fn file_calls_that_are_not_simulated_are_reported_by_name() {
-    use std::os::fd::AsRawFd;
     use std::ptr::null;
 
     let run = |call: fn(i32) -> i64| {
@@ -206,364 +208,163 @@ fn file_calls_that_are_not_simulated_are_reported_by_name() {
     }
 }
 
-#[test]
-fn real_directory_is_removed_and_kept_out_of_the_trace() {
-    let names_path = script(|node, log| async move {
-        log.push(node.data_dir());
-        Err(format!("cannot open {}", node.data_dir().display()).into())
-    });
-    let run = names_path.storage(Storage::RealDirectory).run();
-    assert_eq!(run.exits[0], "library: cannot open $DATA_DIR");
-    assert!(!Path::new(&run.log[0]).exists());
-}
+/// A shared, writable memory map of the first page of a file.
+struct Map(*mut u8);
 
-#[test]
-fn work_on_a_background_thread_takes_no_virtual_time() {
-    let offloads = script(|_, log| async move {
-        let (jobs, queue) = std::sync::mpsc::channel::<tokio::sync::oneshot::Sender<bool>>();
-        std::thread::spawn(move || {
-            queue
-                .iter()
-                .for_each(|job| job.send(squall_tokio::Node::try_current().is_some()).unwrap());
-        });
-        let start = Instant::now();
-        for _ in 0..20 {
-            let (job, is_simulated) = tokio::sync::oneshot::channel();
-            jobs.send(job)?;
-            assert!(!is_simulated.await?);
-        }
-        log.push(start.elapsed().as_millis());
-        Ok(())
-    });
-    assert_eq!(offloads.storage(Storage::RealDirectory).log(), ["0"]);
-}
+#[expect(unsafe_code)]
+impl Map {
+    fn new(file: &File) -> Map {
+        let (protection, fd) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
+        // SAFETY: The kernel chooses the address.
+        let at =
+            unsafe { libc::mmap(std::ptr::null_mut(), 4096, protection, libc::MAP_SHARED, fd, 0) };
+        assert_ne!(at, libc::MAP_FAILED);
+        Map(at.cast())
+    }
 
-#[test]
-fn work_on_a_background_runtime_with_an_io_driver_takes_no_virtual_time() {
-    let offloads = script(|_, log| async move {
-        let (jobs, mut queue) =
-            tokio::sync::mpsc::unbounded_channel::<tokio::sync::oneshot::Sender<()>>();
-        std::thread::spawn(move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.unwrap().block_on(async {
-                while let Some(job) = queue.recv().await {
-                    let start = Instant::now();
-                    while start.elapsed() < millis(2) {}
-                    job.send(()).unwrap();
-                }
-            });
-        });
-        let start = Instant::now();
-        for _ in 0..20 {
-            let (job, done) = tokio::sync::oneshot::channel();
-            jobs.send(job)?;
-            done.await?;
-        }
-        log.push(start.elapsed().as_millis());
-        Ok(())
-    });
-    assert_eq!(offloads.storage(Storage::RealDirectory).log(), ["0"]);
-}
+    fn load(&self, offset: usize) -> char {
+        // SAFETY: The tests stay within the page.
+        unsafe { self.0.add(offset).read_volatile() }.into()
+    }
 
-#[test]
-fn background_timeouts_expire_only_while_the_node_is_waiting() {
-    let watches = |wait: fn(Duration)| {
-        script(move |node, log| async move {
-            let (tick, ticks) = std::sync::mpsc::channel();
-            std::thread::spawn(move || {
-                while tick.send(()).is_ok() {
-                    wait(millis(1));
-                }
-            });
-            // A blocking wait for periodic work succeeds.
-            assert_eq!(ticks.iter().take(5).count(), 5);
-            sleep(millis(1)).await;
-            ticks.try_iter().for_each(drop);
-            // This takes several milliseconds of real time.
-            (0..1000).try_for_each(|_| fs::write(node.data_dir().join("a"), ""))?;
-            log.push(ticks.try_iter().count());
-            Ok(())
-        })
-    };
-    for wait in [std::thread::park_timeout, std::thread::sleep] {
-        assert_eq!(watches(wait).storage(Storage::RealDirectory).log(), ["0"]);
+    fn store(&self, offset: usize, byte: u8) {
+        // SAFETY: As above.
+        unsafe { self.0.add(offset).write_volatile(byte) }
+    }
+
+    fn sync(&self) {
+        // SAFETY: The page is mapped.
+        assert_eq!(unsafe { libc::msync(self.0.cast(), 4096, libc::MS_SYNC) }, 0);
     }
 }
 
-#[test]
-fn crash_waits_for_a_lock_that_a_background_thread_holds() {
-    /// Takes the lock when it is dropped, after asking the background thread to take it first.
-    struct Contender(Arc<Mutex<bool>>, mpsc::Sender<mpsc::Sender<()>>);
-    impl Drop for Contender {
-        fn drop(&mut self) {
-            let (locked, is_locked) = mpsc::channel();
-            self.1.send(locked).unwrap();
-            is_locked.recv().unwrap();
-            *self.0.lock().unwrap() = true;
-        }
-    }
-    let has_locked = Arc::new(Mutex::new(false));
-    let shared = Arc::clone(&has_locked);
-    let contends = script(move |_, _| {
-        let (lock, (requests, queue)) = (Arc::clone(&shared), mpsc::channel());
-        async move {
-            let contender = Contender(Arc::clone(&lock), requests);
-            std::thread::spawn(move || {
-                let locked = queue.recv().unwrap();
-                let _guard = lock.lock().unwrap();
-                locked.send(()).unwrap();
-                let _ = queue.recv_timeout(millis(200));
-            });
-            tokio::spawn(async move { (std::future::pending::<()>().await, contender) });
-            Ok(())
-        }
-    });
-    contends.storage(Storage::RealDirectory).run();
-    assert!(*has_locked.lock().unwrap());
+fn create_synced(path: &Path, text: &str) -> io::Result<File> {
+    write_and_sync(path, text)?;
+    File::options().read(true).write(true).open(path)
 }
 
 #[test]
-fn batching_delay_on_a_background_thread_takes_no_virtual_time() {
-    let commits = script(|_, log| async move {
-        let (jobs, queue) = mpsc::channel::<tokio::sync::oneshot::Sender<()>>();
-        std::thread::spawn(move || {
-            while let Ok(job) = queue.recv() {
-                assert!(queue.recv_timeout(millis(2)).is_err());
-                job.send(()).unwrap();
+fn memory_maps_and_descriptors_see_the_same_contents() {
+    let maps = script(|node, log| async move {
+        let [old, new] = ["old", "new"].map(|name| node.data_dir().join(name));
+        let file = create_synced(&old, "abc")?;
+        let (map, other) = (Map::new(&file), Map::new(&file));
+        map.store(0, b'A');
+        log.push((other.load(0), fs::read_to_string(&old)?));
+        map.store(1, b'B');
+        file.write_all_at(b"CD", 2)?;
+        log.push((map.load(1), map.load(3)));
+        fs::rename(old, &new)?;
+        file.set_len(3)?;
+        drop(file);
+        map.store(0, b'x');
+        log.push(fs::read_to_string(new)?);
+        Ok(())
+    });
+    assert_eq!(maps.log(), ["('A', Abc)", "('B', 'D')", "xBC"]);
+}
+
+#[test]
+fn store_to_a_memory_map_survives_a_power_failure_only_after_msync() {
+    let stores = after_power_failure(|dir| {
+        let map = Map::new(&create_synced(&dir.join("a"), "ab")?);
+        map.store(0, b'A');
+        map.sync();
+        map.store(1, b'B');
+        Ok(())
+    });
+    assert_eq!(stores.log(), ["(true, Some(Ab))"]);
+}
+
+#[test]
+fn store_to_a_memory_map_survives_a_kill_once_a_peer_has_heard_of_it() {
+    #[derive(Clone, Debug)]
+    struct Stored(u8);
+    impl squall_tokio::Message for Stored {}
+
+    let stores = script(|node, log| async move {
+        let path = node.data_dir().join("a");
+        if node.id() == 2 {
+            let mut messages = node.messages::<Stored>();
+            loop {
+                let (_, Stored(count)) = messages.recv().await;
+                log.push(count);
             }
-        });
-        let start = Instant::now();
-        for _ in 0..10 {
-            let (job, done) = tokio::sync::oneshot::channel();
-            jobs.send(job)?;
-            done.await?;
+        } else if node.incarnation() > 0 {
+            log.push(fs::read(path)?[0]);
+            return Ok(());
         }
-        log.push(start.elapsed().as_millis());
+        let map = Map::new(&create_synced(&path, "\0")?);
+        for count in 1..=u8::MAX {
+            sleep(millis(20)).await;
+            map.store(0, count);
+            node.send(2, Stored(count));
+        }
         Ok(())
     });
-    assert_eq!(commits.storage(Storage::RealDirectory).log(), ["0"]);
-}
-
-#[test]
-fn work_after_joining_another_background_thread_takes_no_virtual_time() {
-    /// Delays the exit of a thread after its code has returned.
-    struct SlowExit;
-    impl Drop for SlowExit {
-        fn drop(&mut self) {
-            let start = Instant::now();
-            while start.elapsed() < millis(5) {}
-        }
-    }
-    thread_local!(static SLOW_EXIT: SlowExit = const { SlowExit });
-
-    let flushes = script(|_, log| async move {
-        let start = Instant::now();
-        for _ in 0..10 {
-            let (job, done) = tokio::sync::oneshot::channel();
-            std::thread::spawn(|| job.send(std::thread::spawn(|| SLOW_EXIT.with(|_| ())).join()));
-            done.await?.unwrap();
-        }
-        log.push(start.elapsed().as_millis());
-        Ok(())
-    });
-    assert_eq!(flushes.storage(Storage::RealDirectory).log(), ["0"]);
-}
-
-/// Calls a function when it is dropped.
-struct OnDrop(Option<Box<dyn FnOnce() + Send>>);
-
-impl Drop for OnDrop {
-    fn drop(&mut self) {
-        self.0.take().unwrap()();
+    // The write takes longer than the message, so a kill in between would show the wrong order.
+    let stores = stores.nodes(2).set("disk.write = '15ms'\nnet.delay = '1ms'");
+    for at in (500..540).step_by(5) {
+        let kill =
+            format!("crash = {{ at = '{at}ms', for = '100ms', target = 'n1', how = 'kill' }}");
+        let log = stores.clone().fault(&kill).log();
+        let counts: Vec<u8> = log.iter().map(|count| count.parse().unwrap()).collect();
+        assert!(counts.len() > 5 && counts.is_sorted(), "{counts:?}");
     }
 }
 
 #[test]
-fn crash_lets_destructors_wait_for_a_sleeping_background_thread() {
-    let has_closed = Arc::new(AtomicBool::new(false));
-    let shared = Arc::clone(&has_closed);
-    let closes = script(move |_, _| {
-        let has_closed = Arc::clone(&shared);
-        let engine = OnDrop(Some(Box::new(move || {
-            let worker = std::thread::spawn(|| std::thread::sleep(millis(100)));
-            while !worker.is_finished() {
-                std::thread::sleep(millis(1));
-            }
-            has_closed.store(true, Ordering::SeqCst);
-        })));
-        async move {
-            tokio::spawn(async move { (std::future::pending::<()>().await, engine) });
-            Ok(())
-        }
-    });
-    closes.storage(Storage::RealDirectory).run();
-    assert!(has_closed.load(Ordering::SeqCst));
-}
-
-#[test]
-fn crash_gives_up_on_joining_a_background_thread() {
-    let joins = script(|_, _| async move {
-        let (jobs, queue) = mpsc::channel::<()>();
-        let worker = std::thread::spawn(move || queue.recv());
-        let engine = OnDrop(Some(Box::new(move || drop((worker.join(), jobs)))));
-        tokio::spawn(async move { (std::future::pending::<()>().await, engine) });
+fn file_lock_excludes_other_descriptions_until_it_is_closed_or_the_node_crashes() {
+    let locks = script(|node, log| async move {
+        let open = || File::create(node.data_dir().join("lock"));
+        let (first, second) = (open()?, open()?);
+        first.try_lock()?;
+        log.push(second.try_lock_shared().is_ok());
+        first.lock_shared()?;
+        log.push((second.try_lock().is_ok(), second.try_lock_shared().is_ok()));
+        let start = Instant::now();
+        std::thread::spawn(move || (std::thread::sleep(millis(50)), drop(first)));
+        second.lock()?;
+        log.push(start.elapsed().as_millis() / 10);
+        std::mem::forget(second);
         Ok(())
     });
-    assert_eq!(joins.storage(Storage::RealDirectory).run().exits, [""; 0]);
+    assert_eq!(locks.fault(POWER_FAILURE).log(), ["false", "(false, true)", "5"].repeat(2));
 }
 
 #[test]
-fn panic_on_a_background_thread_fails_the_run() {
-    let panics = script(|_, _| async move {
-        std::thread::spawn(|| std::thread::spawn(|| panic!("compaction failed")));
-        Ok(())
-    });
-    panics.storage(Storage::RealDirectory).assert_fails_with("compaction failed");
-}
-
-#[test]
-fn new_background_thread_runs_before_the_node_continues() {
-    let spawns = script(|_, log| async move {
-        let is_finished = |_: &u32| {
-            let (job, done) = mpsc::channel();
-            std::thread::spawn(move || job.send(()));
-            done.try_recv().is_ok()
+fn global_thread_pool_points_to_the_server_runner() {
+    static POOL: OnceLock<mpsc::Sender<()>> = OnceLock::new();
+    let submits = script(|node, _| async move {
+        sleep(millis(node.id())).await;
+        let start = || {
+            let (jobs, queue) = mpsc::channel();
+            std::thread::spawn(move || queue.iter().count());
+            jobs
         };
-        log.push((0..50).filter(is_finished).count());
-        Ok(())
+        Ok(POOL.get_or_init(start).send(())?)
     });
-    assert_eq!(spawns.storage(Storage::RealDirectory).log(), ["50"]);
+    submits.nodes(2).assert_fails_with("global thread pool; a storage engine that needs this");
 }
 
-/// Returns a script whose engine allows only one open instance at a time. A background thread keeps
-/// the engine open, and calls `wait` until the engine is dropped.
-fn exclusive_engine(wait: fn(), joins: bool) -> Script {
-    let lock = Arc::new(());
-    let opens = script(move |node, log| {
-        let is_open = Arc::strong_count(&lock) > 1;
-        let lock = Arc::clone(&lock);
-        async move {
-            if is_open {
-                return Err("the engine is already open".into());
-            }
-            log.push(node.incarnation());
-            let stop = Arc::new(AtomicBool::new(false));
-            let is_stopped = Arc::clone(&stop);
-            let worker = std::thread::spawn(move || {
-                while !is_stopped.load(Ordering::SeqCst) {
-                    wait();
-                }
-                drop(lock);
-            });
-            let engine = OnDrop(Some(Box::new(move || {
-                stop.store(true, Ordering::SeqCst);
-                if joins {
-                    worker.join().unwrap();
-                }
-            })));
-            tokio::spawn(async move { (std::future::pending::<()>().await, engine) });
-            Ok(())
-        }
-    });
-    opens.storage(Storage::RealDirectory).fault(POWER_FAILURE)
-}
-
-#[test]
-fn crash_wakes_a_sleeping_background_thread_so_that_it_can_exit() {
-    for joins in [true, false] {
-        let sleeps = exclusive_engine(|| std::thread::sleep(millis(60_000)), joins);
-        assert_eq!(sleeps.log(), ["0", "1"]);
-    }
-}
-
-#[test]
-fn joining_after_a_crash_wakes_a_thread_that_sleeps_repeatedly() {
-    let sleeps = exclusive_engine(|| (0..9).for_each(|_| std::thread::sleep(millis(60_000))), true);
-    assert_eq!(sleeps.log(), ["0", "1"]);
-}
-
-#[test]
-fn failed_restart_is_attributed_to_a_destructor_that_timed_out() {
-    exclusive_engine(std::thread::park, true).assert_fails_with("may still be open, because");
-}
-
-#[test]
-fn crash_does_not_shorten_the_sleeps_of_other_nodes() {
-    let has_woken = Arc::new(AtomicBool::new(false));
-    let shared = Arc::clone(&has_woken);
-    let sleeps = script(move |node, log| {
-        let has_woken = Arc::clone(&shared);
-        async move {
-            if node.id() == 2 {
-                let flag = Arc::clone(&has_woken);
-                std::thread::spawn(move || {
-                    std::thread::sleep(millis(600_000));
-                    flag.store(true, Ordering::SeqCst);
-                });
-                sleep(millis(1000)).await;
-                log.push(has_woken.load(Ordering::SeqCst));
-            }
-            Ok(())
-        }
-    });
-    let log = sleeps.nodes(2).storage(Storage::RealDirectory).fault(POWER_FAILURE).log();
-    assert_eq!(log, ["false"]);
-    assert!(has_woken.load(Ordering::SeqCst));
-}
-
-#[test]
-fn deadline_from_the_node_is_never_reached_by_a_background_thread() {
-    let schedules = script(|_, log| async move {
-        let (due, (job, done)) = (Instant::now(), mpsc::channel());
-        let wait = std::thread::spawn(move || due.duration_since(Instant::now())).join().unwrap();
-        log.push(wait > Duration::from_secs(10 * 365 * 86_400));
-        let _job: mpsc::Sender<()> = job;
-        Ok(done.recv_timeout(millis(30_000))?)
-    });
-    let run = schedules.storage(Storage::RealDirectory).run();
-    assert_eq!(run.log[0], "true");
-    assert!(run.exits[0].contains("never reach a deadline"), "{:?}", run.exits);
-}
-
-#[test]
-fn crash_preserves_a_huge_sparse_file() {
-    const TERABYTE: u64 = 1 << 40;
-    let writes = script(|node, log| async move {
-        let path = node.data_dir().join("map");
-        if node.incarnation() == 0 {
-            let file = File::create(path)?;
-            file.set_len(TERABYTE)?;
-            return Ok(file.write_all_at(b"ab", TERABYTE / 2 - 1)?);
-        }
-        let (file, mut bytes) = (File::open(path)?, [1; 4]);
-        file.read_exact_at(&mut bytes, TERABYTE / 2 - 2)?;
-        log.push((bytes, file.metadata()?.len() == TERABYTE));
-        Ok(())
-    });
-    let log = writes.storage(Storage::RealDirectory).fault(POWER_FAILURE).log();
-    assert_eq!(log, ["([0, 97, 98, 0], true)"]);
-}
-
+/// A C++ engine such as RocksDB joins its threads in a static destructor.
 #[test]
 #[expect(unsafe_code)]
-fn c_thread_local_destructors_finish_before_the_node_restarts() {
-    static HAS_FINISHED: AtomicBool = AtomicBool::new(false);
-    extern "C" fn destroy(_: *mut libc::c_void) {
-        std::thread::sleep(millis(100));
-        HAS_FINISHED.store(true, Ordering::SeqCst);
+fn engine_that_blocks_in_c_does_not_keep_the_executable_from_exiting() {
+    const CHILD: &str = "SQUALL_TEST_CHILD";
+    extern "C" fn join_threads() {
+        std::process::abort();
     }
-    let registers = script(|node, log| async move {
-        log.push(HAS_FINISHED.load(Ordering::SeqCst));
-        if node.incarnation() == 0 {
-            let mut key = 0;
-            // SAFETY: `key` is a local variable, and the destructor ignores the value.
-            unsafe {
-                assert_eq!(libc::pthread_key_create(&raw mut key, Some(destroy)), 0);
-                assert_eq!(libc::pthread_setspecific(key, std::ptr::dangling()), 0);
-            }
-        }
+    if std::env::var_os(CHILD).is_none() {
+        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+        let output = child.arg(std::thread::current().name().unwrap()).env(CHILD, "1").output();
+        return assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+    }
+    let waits = script(|_, _| async move {
+        // SAFETY: Neither call has preconditions.
+        unsafe { libc::atexit(join_threads) };
+        std::thread::spawn(|| unsafe { libc::pause() });
         Ok(())
     });
-    let log = registers.storage(Storage::RealDirectory).fault(POWER_FAILURE).log();
-    assert_eq!(log, ["false", "true"]);
+    waits.assert_fails_with("`--sut server:FILE`");
 }

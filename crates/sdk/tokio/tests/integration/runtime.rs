@@ -205,32 +205,29 @@ fn crash_releases_memory_without_letting_destructors_write() {
             self.0.sync_all().unwrap();
         }
     }
-    for storage in [squall_tokio::Storage::Simulated, squall_tokio::Storage::RealDirectory] {
-        let memory = Arc::new(());
-        let shared = Arc::clone(&memory);
-        let flushes = script(move |node, log| {
-            let memory = Arc::clone(&shared);
-            async move {
-                let path = node.data_dir().join("file");
-                log.push(std::fs::read_to_string(&path).ok());
-                std::fs::write(&path, "written")?;
-                let open = || std::fs::File::options().append(true).open(&path);
-                let [task, thread, status] =
-                    [(); 3].map(|()| Flush(open().unwrap(), memory.clone()));
-                let (sender, receiver) = mpsc::channel::<()>();
-                spawn_blocking(move || (receiver.recv(), thread));
-                tokio::spawn(async move { (std::future::pending::<()>().await, sender, task) });
-                let cycle = node.clone();
-                node.set_status_fn(move || {
-                    let _owned = (&status, &cycle);
-                    Default::default()
-                });
-                Ok(())
-            }
-        });
-        assert_eq!(flushes.storage(storage).fault(CRASH).log(), ["None", "Some(written)"]);
-        assert_eq!(Arc::strong_count(&memory), 1);
-    }
+    let memory = Arc::new(());
+    let shared = Arc::clone(&memory);
+    let flushes = script(move |node, log| {
+        let memory = Arc::clone(&shared);
+        async move {
+            let path = node.data_dir().join("file");
+            log.push(std::fs::read_to_string(&path).ok());
+            std::fs::write(&path, "written")?;
+            let open = || std::fs::File::options().append(true).open(&path);
+            let [task, thread, status] = [(); 3].map(|()| Flush(open().unwrap(), memory.clone()));
+            let (sender, receiver) = mpsc::channel::<()>();
+            spawn_blocking(move || (receiver.recv(), thread));
+            tokio::spawn(async move { (std::future::pending::<()>().await, sender, task) });
+            let cycle = node.clone();
+            node.set_status_fn(move || {
+                let _owned = (&status, &cycle);
+                Default::default()
+            });
+            Ok(())
+        }
+    });
+    assert_eq!(flushes.fault(CRASH).log(), ["None", "Some(written)"]);
+    assert_eq!(Arc::strong_count(&memory), 1);
 }
 
 #[test]

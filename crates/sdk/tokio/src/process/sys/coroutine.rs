@@ -12,7 +12,7 @@
 //! Both produce the same execution.
 
 use std::cell::Cell;
-use std::ffi::{c_long, c_void};
+use std::ffi::c_void;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
 
@@ -48,8 +48,6 @@ struct Shared {
     contexts: borrow::Contexts,
     /// An address above all of the body's stack frames.
     stack_top: Cell<usize>,
-    /// The kernel's ID for the thread.
-    thread_id: Cell<c_long>,
 }
 
 impl Coroutine {
@@ -64,7 +62,6 @@ impl Coroutine {
             is_borrowed: *USES_BORROWING,
             contexts: borrow::Contexts::default(),
             stack_top: Cell::new(0),
-            thread_id: Cell::new(0),
         }))
     }
 
@@ -123,11 +120,6 @@ impl Coroutine {
         self.0.is_finished.get()
     }
 
-    /// Returns the kernel's ID for the thread that backs this coroutine.
-    pub(in crate::process) fn thread_id(&self) -> c_long {
-        self.0.thread_id.get()
-    }
-
     /// Returns whether `address` is in one of the body's stack frames. Must be called by the body.
     pub(in crate::process) fn is_on_stack(&self, address: usize) -> bool {
         ((&raw const address).addr()..self.0.stack_top.get()).contains(&address)
@@ -170,7 +162,6 @@ extern "C" fn thread_main(shared: *mut c_void) -> *mut c_void {
     let shared = unsafe { Arc::from_raw(shared.cast_const().cast::<Shared>()) };
     let stack_top = (&raw const shared).addr();
     shared.stack_top.set(stack_top);
-    shared.thread_id.set(super::thread_id());
     if shared.is_borrowed {
         // SAFETY: From here on, this thread only sleeps, which needs little stack and doesn't touch
         // its thread-locals.

@@ -17,7 +17,7 @@ mod overrides;
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_long, c_void};
-use std::os::fd::{AsRawFd, IntoRawFd, RawFd};
+use std::os::fd::{FromRawFd, IntoRawFd, RawFd};
 use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -180,25 +180,6 @@ impl NewThread {
         move || start(argument)
     }
 
-    /// Creates a real, unsimulated thread that runs `main`. `main` receives a callback that runs
-    /// the thread's original start routine, and must call it at most once.
-    pub(super) fn create_wrapped<F>(&self, main: F) -> Result<(), Errno>
-    where
-        F: FnOnce(&mut dyn FnMut()) + Send + 'static,
-    {
-        type Start<F> = (F, StartRoutine, *mut c_void);
-        extern "C" fn run<F: FnOnce(&mut dyn FnMut())>(start: *mut c_void) -> *mut c_void {
-            // SAFETY: The pointer comes from `Box::into_raw` below.
-            let (main, start, argument) = *unsafe { Box::from_raw(start.cast::<Start<F>>()) };
-            let (mut argument, mut result) = (Some(argument), ptr::null_mut());
-            main(&mut || result = start(argument.take().expect("a thread starts only once")));
-            result
-        }
-        let start: Box<Start<F>> = Box::new((main, self.start, self.argument));
-        // SAFETY: The argument has the type that `run` expects.
-        unsafe { self.create(run::<F>, Box::into_raw(start).cast()) }.map(drop)
-    }
-
     /// Calls the real `pthread_create` with these arguments, substituting a different start
     /// routine.
     unsafe fn create(
@@ -245,20 +226,29 @@ pub(super) fn raise_descriptor_limit() {
     }
 }
 
-/// Returns the offset of the next data in `file` at or after `offset`, skipping holes, or `None` if
-/// there is no more data.
-pub(super) fn next_data(file: &std::fs::File, offset: u64) -> Option<u64> {
-    // SAFETY: `lseek` takes no pointers.
-    let found = unsafe { libc::lseek(file.as_raw_fd(), offset as libc::off_t, libc::SEEK_DATA) };
-    let is_at_end = || io::Error::last_os_error().raw_os_error() == Some(libc::ENXIO);
-    // Any other error means that the file system doesn't report holes.
-    u64::try_from(found).ok().or_else(|| (!is_at_end()).then_some(offset))
+/// Makes the executable skip the exit handlers that have been registered so far.
+///
+/// A thread that is abandoned inside a C library still holds its locks. The library's static
+/// destructors would wait for those, or join the thread, and the executable would never exit.
+pub(super) fn skip_exit_handlers() {
+    unsafe extern "C" {
+        fn on_exit(handler: extern "C" fn(c_int, *mut c_void), argument: *mut c_void) -> c_int;
+    }
+    extern "C" fn exit_now(status: c_int, _: *mut c_void) {
+        // SAFETY: `_exit` has no preconditions.
+        unsafe { libc::_exit(status) }
+    }
+    // SAFETY: The handler ignores its argument. Handlers run in reverse order, so it runs first.
+    unsafe { on_exit(exit_now, ptr::null_mut()) };
 }
 
-/// Returns the kernel's ID for the calling thread.
-pub(super) fn thread_id() -> c_long {
-    // SAFETY: `gettid` has no arguments.
-    unsafe { real_syscall(libc::SYS_gettid, [0; 6]) }
+/// Creates a file that exists only in memory.
+pub(super) fn create_memory_file() -> io::Result<std::fs::File> {
+    // SAFETY: The name is null-terminated, and nothing else owns the new descriptor.
+    match unsafe { libc::memfd_create(c"squall".as_ptr(), libc::MFD_CLOEXEC) } {
+        -1 => Err(io::Error::last_os_error()),
+        fd => Ok(unsafe { std::fs::File::from_raw_fd(fd) }),
+    }
 }
 
 /// Opens a real descriptor that stands for a simulated file or directory.

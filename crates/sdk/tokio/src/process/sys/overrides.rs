@@ -20,7 +20,6 @@ use squall_system::Nanos;
 use squall_system::options::SECOND;
 
 use super::{Errno, Futex, NewThread, StartRoutine, real_syscall, with_current};
-use crate::process::background;
 use crate::process::fs::{File, Metadata};
 use crate::process::thread::Thread;
 use crate::process::waker::Waker;
@@ -88,16 +87,13 @@ overrides! {
         Some(Ok(seconds as usize))
     };
     fn nanosleep(time: *const timespec, rest: *mut timespec) -> c_int =
-        |thread| sleep_until(thread, thread.process().clock.after(nanos(time)?)),
-        else real_sleep(time, None, || real!(nanosleep as unsafe extern "C" fn(_, _) -> c_int)(time, rest));
+        |thread| sleep_until(thread, thread.process().clock.after(nanos(time)?));
     fn clock_nanosleep(clock: c_int, flags: c_int, time: *const timespec, rest: *mut timespec)
         -> c_int = |thread| {
         let (time, clocks) = (nanos(time)?, &thread.process().clock);
         let is_absolute = flags & libc::TIMER_ABSTIME != 0;
         sleep_until(thread, if is_absolute { clocks.at(clock, time) } else { clocks.after(time) })
-    }, else real_sleep(time, (flags & libc::TIMER_ABSTIME != 0).then_some(clock), || {
-        real!(clock_nanosleep as unsafe extern "C" fn(_, _, _, _) -> c_int)(clock, flags, time, rest)
-    });
+    };
     fn sleep(seconds: c_uint) -> c_uint =
         |thread| sleep_until(thread, thread.process().clock.after(u64::from(seconds) * SECOND));
     fn usleep(micros: c_uint) -> c_int =
@@ -110,17 +106,17 @@ overrides! {
 overrides! {
     fn pthread_create(id: *mut pthread_t, attributes: *const libc::pthread_attr_t,
         start: StartRoutine, argument: *mut c_void) -> c_int =
-        |thread| Some(Ok(error_number(thread.spawn(&NewThread { id, attributes, start, argument })))),
-        else create_real_thread(&NewThread { id, attributes, start, argument });
+        |thread| Some(Ok(error_number(thread.spawn(&NewThread { id, attributes, start, argument }))));
     fn pthread_join(id: pthread_t, result: *mut *mut c_void) -> c_int = |thread| {
-        thread.join(id, |timeout| {
-            let code = libc::pthread_timedjoin_np(id, result, &real_deadline(timeout));
-            (code != libc::ETIMEDOUT).then_some(Ok(code as usize))
-        })
+        thread.join(id);
+        None
     };
     // The kernel would rename the host's thread.
     fn pthread_setname_np(id: pthread_t, name: *const c_char) -> c_int = |_| Some(Ok(0));
-    fn sched_yield() -> c_int = |thread| thread.yield_now().then_some(Ok(0));
+    fn sched_yield() -> c_int = |thread| {
+        thread.yield_now();
+        Some(Ok(0))
+    };
     fn epoll_create1(flags: c_int) -> c_int = |thread| {
         thread.process().create_epoll();
         None
@@ -164,11 +160,7 @@ overrides! {
             libc::SYS_getrandom => Some(Ok(thread.fill_random(bytes_mut(a as _, b), c as _))),
             _ => None,
         },
-        else if number == libc::SYS_futex && background::is_current() {
-            background_futex([a, b, c, d, e, f])
-        } else {
-            real_syscall(number, [a, b, c, d, e, f])
-        };
+        else real_syscall(number, [a, b, c, d, e, f]);
 }
 
 // Access to the world outside the simulation.
@@ -190,64 +182,63 @@ const CHILD: &str =
 // Files, by path.
 overrides! {
     fn open | open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int =
-        |thread| thread.files()?.open(AT_FDCWD, text(path)?, flags);
+        |thread| thread.files().open(AT_FDCWD, text(path)?, flags);
     fn openat | openat64(dir: c_int, path: *const c_char, flags: c_int, mode: mode_t) -> c_int =
-        |thread| thread.files()?.open(dir, text(path)?, flags);
+        |thread| thread.files().open(dir, text(path)?, flags);
     fn statx(dir: c_int, path: *const c_char, flags: c_int, mask: c_uint, out: *mut libc::statx)
-        -> c_int = |thread| put_with(out, thread.files()?.metadata(dir, text(path)?)?, to_statx);
+        -> c_int = |thread| put_with(out, thread.files().metadata(dir, text(path)?)?, to_statx);
     fn fstatat | fstatat64(dir: c_int, path: *const c_char, out: *mut libc::stat, flags: c_int)
-        -> c_int = |thread| put_with(out, thread.files()?.metadata(dir, text(path)?)?, to_stat),
+        -> c_int = |thread| put_with(out, thread.files().metadata(dir, text(path)?)?, to_stat),
         else real_stat(dir, path, out, flags);
     fn stat | stat64(path: *const c_char, out: *mut libc::stat) -> c_int =
         |_| None, else fstatat(AT_FDCWD, path, out, 0);
     fn lstat | lstat64(path: *const c_char, out: *mut libc::stat) -> c_int =
         |_| None, else fstatat(AT_FDCWD, path, out, libc::AT_SYMLINK_NOFOLLOW);
     fn access(path: *const c_char, mode: c_int) -> c_int =
-        |thread| Some(thread.files()?.metadata(AT_FDCWD, text(path)?)?.map(|_| 0));
+        |thread| Some(thread.files().metadata(AT_FDCWD, text(path)?)?.map(|_| 0));
     fn chmod(path: *const c_char, mode: mode_t) -> c_int =
-        |thread| Some(thread.files()?.metadata(AT_FDCWD, text(path)?)?.map(|_| 0));
+        |thread| Some(thread.files().metadata(AT_FDCWD, text(path)?)?.map(|_| 0));
     fn realpath(path: *const c_char, out: *mut c_char) -> *mut c_char, fails 0 = |thread| {
-        Some(thread.files()?.canonicalize(text(path)?)?.map(|path| match out.is_null() {
+        Some(thread.files().canonicalize(text(path)?)?.map(|path| match out.is_null() {
             true => libc::strdup(path.as_ptr()) as usize,
             false => libc::strncpy(out, path.as_ptr(), libc::PATH_MAX as usize) as usize,
         }))
     };
     fn mkdir(path: *const c_char, mode: mode_t) -> c_int =
-        |thread| thread.files()?.create_dir(AT_FDCWD, text(path)?);
+        |thread| thread.files().create_dir(AT_FDCWD, text(path)?);
     fn mkdirat(dir: c_int, path: *const c_char, mode: mode_t) -> c_int =
-        |thread| thread.files()?.create_dir(dir, text(path)?);
+        |thread| thread.files().create_dir(dir, text(path)?);
     fn rmdir(path: *const c_char) -> c_int =
-        |thread| thread.files()?.remove(AT_FDCWD, text(path)?, true);
+        |thread| thread.files().remove(AT_FDCWD, text(path)?, true);
     fn unlink(path: *const c_char) -> c_int =
-        |thread| thread.files()?.remove(AT_FDCWD, text(path)?, false);
+        |thread| thread.files().remove(AT_FDCWD, text(path)?, false);
     fn unlinkat(dir: c_int, path: *const c_char, flags: c_int) -> c_int =
-        |thread| thread.files()?.remove(dir, text(path)?, flags & libc::AT_REMOVEDIR != 0);
+        |thread| thread.files().remove(dir, text(path)?, flags & libc::AT_REMOVEDIR != 0);
     fn rename(from: *const c_char, to: *const c_char) -> c_int =
-        |thread| thread.files()?.rename((AT_FDCWD, text(from)?), (AT_FDCWD, text(to)?));
+        |thread| thread.files().rename((AT_FDCWD, text(from)?), (AT_FDCWD, text(to)?));
     fn renameat(from_dir: c_int, from: *const c_char, to_dir: c_int, to: *const c_char) -> c_int =
-        |thread| thread.files()?.rename((from_dir, text(from)?), (to_dir, text(to)?));
+        |thread| thread.files().rename((from_dir, text(from)?), (to_dir, text(to)?));
     fn link | symlink(from: *const c_char, to: *const c_char) -> c_int =
-        |thread| thread.files().and_then(|_| refuse(thread, LINK));
+        |thread| refuse_link(thread);
     fn linkat(from_dir: c_int, from: *const c_char, to_dir: c_int, to: *const c_char, flags: c_int)
-        -> c_int = |thread| thread.files().and_then(|_| refuse(thread, LINK));
+        -> c_int = |thread| refuse_link(thread);
     fn opendir(path: *const c_char) -> *mut DIR, fails 0 = |thread| {
-        let opened = thread.files()?.open(AT_FDCWD, text(path)?, libc::O_DIRECTORY)?;
+        let opened = thread.files().open(AT_FDCWD, text(path)?, libc::O_DIRECTORY)?;
         Some(opened.map(|fd| libc::fdopendir(fd as c_int) as usize))
     };
 }
 
-const LINK: &str =
-    "the node created a link (`link` or `symlink`); use `Storage::RealDirectory` instead";
-const MMAP: &str =
-    "the node mapped a simulated file into memory (`mmap`); use `Storage::RealDirectory` instead";
+fn refuse_link(thread: &Thread) -> Outcome {
+    Some(Err(thread.process().unsupported_engine("the node created a link (`link` or `symlink`)")))
+}
 
 // Files, by descriptor.
 overrides! {
-    fn close(fd: c_int) -> c_int = |thread| thread.files()?.close(fd), else {
+    fn close(fd: c_int) -> c_int = |thread| thread.files().close(fd), else {
         Waker::find(fd).into_iter().for_each(Waker::unregister);
         real!(close as unsafe extern "C" fn(c_int) -> c_int)(fd)
     };
-    fn closedir(dir: *mut DIR) -> c_int = |thread| thread.files()?.close(libc::dirfd(dir));
+    fn closedir(dir: *mut DIR) -> c_int = |thread| thread.files().close(libc::dirfd(dir));
     fn readdir | readdir64(dir: *mut DIR) -> *mut dirent64, fails 0 = |thread| {
         let entry = thread.file(libc::dirfd(dir))?.next_entry(mem::zeroed());
         Some(entry.map(|entry| entry.map_or(0, |entry| entry as usize)))
@@ -274,16 +265,7 @@ overrides! {
             waker.wake();
             len.cast_signed()
         } else {
-            let real = real!(write as unsafe extern "C" fn(c_int, *const u8, usize) -> isize);
-            let written = real(fd, data, len);
-            // A runtime on a background thread is woken by writing 8 bytes to its `eventfd`.
-            if written == 8 {
-                if background::is_current() {
-                    background::note_activity();
-                }
-                with_current(Thread::wait_for_woken_threads);
-            }
-            written
+            real!(write as unsafe extern "C" fn(c_int, *const u8, usize) -> isize)(fd, data, len)
         };
     fn pwrite | pwrite64(fd: c_int, data: *const u8, len: usize, at: off_t) -> isize =
         |thread| Some(thread.file(fd)?.write(bytes(data, len), Some(at)));
@@ -298,10 +280,7 @@ overrides! {
         else real_syscall(libc::SYS_fstat, [fd as _, out as _, 0, 0, 0, 0]) as c_int;
     // Real files never suffer a simulated power failure, so syncing them would only waste time.
     fn fsync | fdatasync(fd: c_int) -> c_int =
-        |thread| Some(thread.file(fd).map_or(Ok(0), |file| file.sync())),
-        else if background::is_current() { 0 } else {
-            real_syscall(libc::SYS_fsync, [fd as _, 0, 0, 0, 0, 0]) as c_int
-        };
+        |thread| Some(thread.file(fd).map_or(Ok(0), |file| file.sync()));
     fn ftruncate | ftruncate64(fd: c_int, len: off_t) -> c_int =
         |thread| Some(thread.file(fd)?.set_len(len));
     fn fallocate | fallocate64(fd: c_int, mode: c_int, at: off_t, len: off_t) -> c_int =
@@ -320,13 +299,33 @@ overrides! {
     // `EINVAL` makes `std::io::copy` fall back to reading and writing.
     fn sendfile | sendfile64(to: c_int, from: c_int, at: *mut off_t, len: usize) -> isize =
         |thread| thread.file(to).or(thread.file(from)).map(|_| Err(Errno(libc::EINVAL)));
+    fn flock(fd: c_int, operation: c_int) -> c_int = |thread| Some(thread.file(fd)?.lock(operation));
+}
+
+// Memory maps.
+overrides! {
     fn mmap | mmap64(at: *mut c_void, len: usize, protection: c_int, flags: c_int, fd: c_int,
-        offset: off_t) -> *mut c_void = |thread| thread.file(fd).and_then(|_| refuse(thread, MMAP));
+        offset: off_t) -> *mut c_void = |thread| {
+        let map = |memory| match libc::mmap(at, len, protection, flags, memory, offset) {
+            libc::MAP_FAILED => Err(std::io::Error::last_os_error().into()),
+            address => Ok(address as usize),
+        };
+        (flags & libc::MAP_ANONYMOUS == 0).then(|| thread.file(fd))?.map(|file| file.map(len, protection, flags, map))
+    }, else real_syscall(libc::SYS_mmap, [at as _, len, protection as _, flags as _, fd as _, offset as _]) as _;
+    fn munmap(at: *mut c_void, len: usize) -> c_int = |thread| {
+        thread.unmap(at as usize);
+        None
+    }, else real_syscall(libc::SYS_munmap, [at as _, len, 0, 0, 0, 0]) as _;
+    fn mremap(at: *mut c_void, len: usize, new_len: usize, flags: c_int, to: *mut c_void) -> *mut c_void =
+        |thread| thread.is_mapped(at as usize).then(|| refuse_call(thread, "mremap", "mmap"))?,
+        else real_syscall(libc::SYS_mremap, [at as _, len, new_len, flags as _, to as _, 0]) as _;
+    fn msync(at: *mut c_void, len: usize, flags: c_int) -> c_int =
+        |thread| thread.files().sync_mapping(at as usize, flags & libc::MS_SYNC != 0);
 }
 
 // Calls that the simulated disk doesn't implement. `sync` returns nothing, so its result is ignored.
 overrides! {
-    fn sync() -> c_int = |thread| thread.files().and_then(|_| refuse_call(thread, "sync", "fsync"));
+    fn sync() -> c_int = |thread| refuse_call(thread, "sync", "fsync");
     fn syncfs(fd: c_int) -> c_int =
         |thread| thread.file(fd).and_then(|_| refuse_call(thread, "syncfs", "fsync"));
     fn preadv2 | preadv64v2(fd: c_int, parts: *const iovec, count: c_int, at: off_t, flags: c_int)
@@ -334,19 +333,19 @@ overrides! {
     fn pwritev2 | pwritev64v2(fd: c_int, parts: *const iovec, count: c_int, at: off_t, flags: c_int)
         -> isize = |thread| thread.file(fd).and_then(|_| refuse_call(thread, "pwritev2", "pwritev"));
     fn truncate | truncate64(path: *const c_char, len: off_t) -> c_int =
-        |thread| thread.files().and_then(|_| refuse_call(thread, "truncate", "ftruncate"));
+        |thread| refuse_call(thread, "truncate", "ftruncate");
     fn creat | creat64(path: *const c_char, mode: mode_t) -> c_int =
-        |thread| thread.files().and_then(|_| refuse_call(thread, "creat", "open"));
+        |thread| refuse_call(thread, "creat", "open");
     fn mkstemp | mkstemp64(template: *mut c_char) -> c_int =
-        |thread| thread.files().and_then(|_| refuse_call(thread, "mkstemp", "open"));
+        |thread| refuse_call(thread, "mkstemp", "open");
     fn renameat2(from_dir: c_int, from: *const c_char, to_dir: c_int, to: *const c_char,
         flags: c_uint) -> c_int =
-        |thread| thread.files().and_then(|_| refuse_call(thread, "renameat2", "rename"));
+        |thread| refuse_call(thread, "renameat2", "rename");
 }
 
 fn refuse_call(thread: &Thread, call: &str, alternative: &str) -> Outcome {
-    let what = format!("the node called `{call}`; use `{alternative}` or `Storage::RealDirectory`");
-    refuse(thread, &what)
+    let what = format!("the node called `{call}` instead of `{alternative}`");
+    Some(Err(thread.process().unsupported_engine(&what)))
 }
 
 unsafe fn futex(thread: &Thread, [word, operation, value, time, ..]: [usize; 6]) -> Outcome {
@@ -370,65 +369,6 @@ unsafe fn futex(thread: &Thread, [word, operation, value, time, ..]: [usize; 6])
     Some(result.map(|()| 0))
 }
 
-/// Performs a futex operation of a background thread.
-unsafe fn background_futex(arguments @ [word, operation, value, time, ..]: [usize; 6]) -> c_long {
-    let operation = operation as c_int;
-    let is_realtime = operation & libc::FUTEX_CLOCK_REALTIME != 0;
-    let clock = if is_realtime { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
-    // SAFETY: These are the caller's own arguments, and `errno` is a thread-local integer.
-    unsafe {
-        let timeout = match operation & libc::FUTEX_CMD_MASK {
-            libc::FUTEX_WAIT => real_timeout(time as _, None),
-            libc::FUTEX_WAIT_BITSET => real_timeout(time as _, Some(clock)),
-            _ => {
-                background::note_activity();
-                let result = real_syscall(libc::SYS_futex, arguments);
-                background::note_activity();
-                return result;
-            }
-        };
-        let (futex, mut result, mut errno) =
-            (Futex { word: word as _, expected: value as u32 }, 0, 0);
-        let is_woken_late = background::wait(futex, timeout, || {
-            (result, errno) = (real_syscall(libc::SYS_futex, arguments), *libc::__errno_location());
-            (result, errno) == (-1, libc::ETIMEDOUT)
-        });
-        *libc::__errno_location() = errno;
-        if is_woken_late { 0 } else { result }
-    }
-}
-
-/// Sleeps on a thread outside the simulation. Background threads use [`background::sleep`], and
-/// other threads call `sleep`. See [`real_timeout`] for the other arguments.
-unsafe fn real_sleep(
-    time: *const timespec,
-    clock: Option<c_int>,
-    sleep: impl FnOnce() -> c_int,
-) -> c_int {
-    // SAFETY: `time` is the caller's own argument.
-    match background::is_current().then(|| unsafe { real_timeout(time, clock) }).flatten() {
-        Some(duration) => {
-            background::sleep(duration);
-            0
-        }
-        None => sleep(),
-    }
-}
-
-/// Returns the length of a timeout, or `None` if `time` is null. If `clock` is set, `time` is a
-/// deadline on that clock. The caller must be outside the simulation.
-unsafe fn real_timeout(time: *const timespec, clock: Option<c_int>) -> Option<Duration> {
-    let mut now = timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` is null or valid, and `now` is a local variable.
-    unsafe {
-        let time = nanos(time)?;
-        if let Some(clock) = clock {
-            libc::clock_gettime(clock, &raw mut now);
-        }
-        Some(Duration::from_nanos(time.saturating_sub(nanos(&raw const now)?)))
-    }
-}
-
 /// Returns the real wall-clock time after `timeout`.
 fn real_deadline(timeout: Duration) -> timespec {
     let at = UNIX_EPOCH.elapsed().unwrap_or_default() + timeout;
@@ -446,13 +386,11 @@ unsafe fn lock(thread: &Thread, mutex: *mut libc::pthread_mutex_t) -> Outcome {
         if result != libc::EBUSY {
             return Some(Ok(result as usize));
         }
-        let timeout = &thread.process().timeouts.lock;
+        let timeout = &thread.process().lock_timeout;
         let deadline = real_deadline(timeout.duration(Duration::from_secs(3)));
         match libc::pthread_mutex_timedlock(mutex, &raw const deadline) {
             libc::ETIMEDOUT => {
-                // Record a failure only on the simulated disk. With a real directory, a background
-                // thread may hold the lock, so the call continues to wait.
-                thread.files().inspect(|_| timeout.record_failure());
+                timeout.record_failure();
                 thread.block_in_libc("pthread_mutex_lock")
             }
             result => Some(Ok(result as usize)),
@@ -468,15 +406,6 @@ fn would_block(fd: c_int) -> bool {
         libc::poll(&raw mut request, 1, 0) == 0
             && libc::fcntl(fd, libc::F_GETFL) & libc::O_NONBLOCK == 0
     }
-}
-
-unsafe fn create_real_thread(thread: &NewThread) -> c_int {
-    let result = match background::is_current() {
-        true => background::spawn(thread, None),
-        // SAFETY: These are the caller's own arguments.
-        false => unsafe { thread.create(thread.start, thread.argument) }.map(drop),
-    };
-    error_number(result) as c_int
 }
 
 /// Calls `fstatat`, which glibc only exports since 2.33.
