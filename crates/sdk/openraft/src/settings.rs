@@ -62,6 +62,11 @@ impl Workarounds {
         delay_higher_votes: false,
         retain_majority: false,
     };
+
+    /// Returns the keys of these options in a scenario's `[node]` table.
+    pub fn keys() -> impl Iterator<Item = &'static str> {
+        Self::SPECS.iter().map(|option| option.key)
+    }
 }
 
 /// Returns the declarations of the [`LibraryOptions`] and, if `has_workarounds` is true, of the

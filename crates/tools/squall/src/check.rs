@@ -133,6 +133,10 @@ impl Simulation {
                 }
             }
         }
+        if let keys @ [_, ..] = &report.workarounds()[..] {
+            message +=
+                &format!("  avoided    known bugs in the library, with {}\n", keys.join(", "));
+        }
         message + "  reproduce  " + reproduce
     }
 

@@ -15,6 +15,7 @@ macro_rules! integration {
             $crate::Sut::new::<Node<A>>(name, version, |scenario| {
                 squall_openraft::Settings::new(&scenario.node_settings())
             })
+            .with_workarounds(squall_openraft::Workarounds::keys())
         }
     };
 }

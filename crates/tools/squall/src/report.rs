@@ -105,6 +105,13 @@ impl SimulationReport {
         self.report.exercised.iter().filter(|(_, exercised)| !exercised).map(|(check, _)| *check)
     }
 
+    /// Returns the keys of the active workarounds for known bugs in the system's Raft library. Set
+    /// `node.workarounds` to false to test the library itself.
+    #[must_use]
+    pub fn workarounds(&self) -> Vec<&'static str> {
+        self.sut.active_workarounds(&self.plan.scenario)
+    }
+
     /// Returns the settings and fault kinds that were skipped because the system does not support
     /// them, each with the reason.
     pub fn skipped(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -277,6 +284,9 @@ impl fmt::Display for SimulationReport {
                 write!(f, "passed")?;
                 if !skipped.is_empty() {
                     write!(f, " (skipped as unsupported: {})", skipped.join(", "))?;
+                }
+                if let keys @ [_, ..] = &self.workarounds()[..] {
+                    write!(f, " (workarounds: {})", keys.join(", "))?;
                 }
                 self.liveness_notes().try_for_each(|note| write!(f, "; {note}"))
             }

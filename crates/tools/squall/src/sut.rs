@@ -6,10 +6,14 @@ use std::sync::Arc;
 
 use squall_scenario::{ModelRef, Plan, Scenario};
 use squall_simulator::{RunReport, UnsupportedFeature};
+use squall_system::options::OptionValue;
 use squall_system::{Contract, Model, ModelSupport, System, model};
 use squall_trace::Event;
 
 use crate::{Error, InjectedBug};
+
+/// The option that turns off all of a system's workarounds.
+const WORKAROUNDS_KEY: &str = "workarounds";
 
 type FromScenario<T> = Arc<dyn Fn(&Scenario) -> T + Send + Sync>;
 type Runner = Arc<dyn Fn(&Plan, &mut dyn FnMut(&Event)) -> RunReport + Send + Sync>;
@@ -26,6 +30,7 @@ pub struct Sut {
     command: Option<String>,
     meets_built_in_expectations: bool,
     models: Vec<&'static dyn Model>,
+    workarounds: Vec<&'static str>,
     bugs: Vec<(InjectedBug, Runner)>,
     #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only sweeps use it"))]
     config_text: FromScenario<String>,
@@ -58,6 +63,7 @@ impl Sut {
             command: None,
             meets_built_in_expectations: false,
             models: Vec::new(),
+            workarounds: Vec::new(),
             bugs: Vec::new(),
             config_text: Arc::new(move |scenario| format!("{:?}", for_text(scenario))),
             contract: Arc::new(move |scenario| S::contract(&for_contract(scenario))),
@@ -72,6 +78,16 @@ impl Sut {
     #[must_use]
     pub fn with_command(mut self, command: &str) -> Self {
         self.command = Some(command.to_owned());
+        self
+    }
+
+    /// Marks boolean options as workarounds for known bugs in the system's Raft library. Results
+    /// list the ones that are on.
+    ///
+    /// The system must also declare the option `workarounds`, which turns all of them off.
+    #[must_use]
+    pub fn with_workarounds(mut self, keys: impl IntoIterator<Item = &'static str>) -> Self {
+        self.workarounds.extend(keys.into_iter().filter(|key| *key != WORKAROUNDS_KEY));
         self
     }
 
@@ -206,6 +222,24 @@ impl Sut {
 
     pub(crate) fn contract(&self, scenario: &Scenario) -> Contract {
         (self.contract)(scenario)
+    }
+
+    /// Returns the keys of the workarounds that are on in a scenario.
+    pub(crate) fn active_workarounds(&self, scenario: &Scenario) -> Vec<&'static str> {
+        if self.workarounds.is_empty() {
+            return Vec::new();
+        }
+        let (declared, given) = (self.contract(scenario).settings, scenario.node_settings());
+        let is_on = |key: &str| {
+            let value = |default| given.options.get(key).unwrap_or(default);
+            declared.option(key).map(|option| value(option.default))
+                == Some(OptionValue::Flag(true))
+        };
+        self.workarounds
+            .iter()
+            .copied()
+            .filter(|key| is_on(WORKAROUNDS_KEY) && is_on(key))
+            .collect()
     }
 
     /// Checks that this system provides the model that a scenario uses, and the bug it injects, if

@@ -26,6 +26,9 @@ const MAX_STDERR_BYTES: usize = 256 << 10;
 /// isn't enough, because its child processes may keep its stdout open.
 const EXIT_CHECK_MILLIS: u8 = 50;
 
+/// The variables that tell a program built by Go or LLVM where to save its coverage counters.
+const COVERAGE_VARIABLES: [&str; 2] = ["GOCOVERDIR", "LLVM_PROFILE_FILE"];
+
 /// The command line of a system under test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -66,10 +69,18 @@ pub(crate) enum ExchangeError {
     Crashed(Crash),
 }
 
-/// A child process and its pipes. The process is killed on drop, which simulates a crash.
+/// A child process that is killed on drop, which simulates a crash.
+struct Reaper {
+    child: std::process::Child,
+    /// How long the process may take to exit by itself. A killed process saves no coverage counters.
+    grace: Duration,
+}
+
+/// A child process and its pipes.
 pub(crate) struct ChildProcess {
-    process: std::process::Child,
+    // The process is dropped after its stdin, so that it can exit by itself.
     stdin: ChildStdin,
+    process: Reaper,
     /// The process's output pipes. Each becomes `None` when the process closes it.
     stdout: Option<ChildStdout>,
     stderr: Option<ChildStderr>,
@@ -87,19 +98,22 @@ pub(crate) struct ChildProcess {
 }
 
 impl ChildProcess {
-    /// Starts a process with `PATH` as its only environment variable. Scripts need `PATH` to find
-    /// their interpreter. Other variables, such as `GODEBUG`, could change the run.
+    /// Starts a process with `PATH` as its only environment variable, apart from those for coverage.
+    /// Scripts need `PATH` to find their interpreter. Other variables, such as `GODEBUG`, could change the run.
     pub(crate) fn start(program: &SubprocessCommand) -> Result<ChildProcess, ExchangeError> {
         let mut command = Command::new(&program.path);
         command.args(&program.arguments).env_clear();
-        command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        let inherit = |name| Some((name, std::env::var_os(name)?));
+        let coverage: Vec<_> = COVERAGE_VARIABLES.into_iter().filter_map(inherit).collect();
+        let grace = if coverage.is_empty() { Duration::ZERO } else { program.timeout };
+        command.envs(inherit("PATH")).envs(coverage);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().map_err(ExchangeError::Start)?;
         let child = ChildProcess {
             stdin: process.stdin.take().expect("stdin is piped"),
             stdout: process.stdout.take(),
             stderr: process.stderr.take(),
-            process,
+            process: Reaper { child: process, grace },
             timeout: program.timeout,
             request: Vec::new(),
             output: Vec::new(),
@@ -157,7 +171,7 @@ impl ChildProcess {
                 return Err(ExchangeError::Timeout(self.timeout));
             } else if self.stdout.is_none()
                 || !self.pump(is_writing, EXIT_CHECK_MILLIS)?
-                    && self.process.try_wait()?.is_some()
+                    && self.process.child.try_wait()?.is_some()
                     // The process may have responded just before it exited.
                     && !self.pump(false, 0)?
             {
@@ -203,7 +217,7 @@ impl ChildProcess {
         let mut status: Option<ExitStatus> = None;
         while Instant::now() < deadline {
             let had_exited = status.is_some();
-            status = self.process.try_wait().ok().flatten();
+            status = self.process.child.try_wait().ok().flatten();
             if !self.pump(false, 0).unwrap_or(false) {
                 if had_exited {
                     break;
@@ -226,7 +240,7 @@ impl ChildProcess {
     /// On Linux, this first waits for the process to become idle. Other platforms don't expose that
     /// state.
     pub(crate) fn check_for_surplus_output(&mut self) -> Result<(), ExchangeError> {
-        let (started, stat) = (Instant::now(), format!("/proc/{}/stat", self.process.id()));
+        let (started, stat) = (Instant::now(), format!("/proc/{}/stat", self.process.child.id()));
         let is_running = || {
             let stat = std::fs::read_to_string(&stat).unwrap_or_default();
             stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['R', 'D']))
@@ -259,11 +273,15 @@ fn log_line(level: Level, target: &str, prefix: &str, line: &[u8]) {
     }
 }
 
-impl Drop for ChildProcess {
+impl Drop for Reaper {
     fn drop(&mut self) {
+        let started = Instant::now();
+        while started.elapsed() < self.grace && matches!(self.child.try_wait(), Ok(None)) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
         // The process may already have exited.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 }
 
@@ -325,6 +343,17 @@ mod tests {
     #[test]
     fn large_request_does_not_deadlock_with_the_response() {
         assert!(exchange("exec cat", 1 << 20, PATIENT).unwrap().len() > 1 << 20);
+    }
+
+    #[test]
+    fn process_can_exit_by_itself_during_the_grace_period() {
+        let marker = std::env::temp_dir().join(format!("squall-exited-{}", std::process::id()));
+        let script = format!("read a; sleep 0.1; echo > {}", marker.display());
+        let program = SubprocessCommand::new("sh", vec!["-c".to_owned(), script]);
+        let mut child = ChildProcess::start(&program).unwrap();
+        child.process.grace = Duration::from_millis(PATIENT);
+        drop(child);
+        std::fs::remove_file(marker).unwrap();
     }
 
     #[test]

@@ -42,6 +42,8 @@ pub struct SystemDescription {
     pub bugs: &'static [DeclaredBug],
     /// The program's custom models.
     pub models: &'static [SubprocessModel],
+    /// The keys of the options that work around known bugs in the Raft library.
+    pub workarounds: Vec<&'static str>,
     pub(crate) links: LinkGuarantee,
     pub(crate) directories: Vec<String>,
 }
@@ -196,6 +198,9 @@ struct DeclaredOption {
     /// The reason why swarm testing must not vary the option. By default, it tries values derived
     /// from the type, range and default.
     not_sampled: Option<String>,
+    /// Whether the option works around a known bug in the Raft library. Results list such options if
+    /// they and the option `workarounds` are true.
+    workaround: Option<bool>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -242,8 +247,11 @@ fn parse(program: SubprocessCommand, line: &[u8]) -> Result<SystemDescription, S
     {
         return Err(format!("unknown model `{name}` in `only_model`"));
     }
+    let options = description.options.iter().flatten();
+    let workarounds = options.filter(|option| option.workaround == Some(true));
     Ok(SystemDescription {
         program,
+        workarounds: workarounds.map(|option| &*option.key.clone().leak()).collect(),
         contract: description.take_contract()?,
         name: description.name,
         version: description.version,
@@ -375,7 +383,8 @@ impl JsonDescription {
 
 impl DeclaredOption {
     fn into_spec(self) -> Result<OptionSpec, String> {
-        let DeclaredOption { key, about, kind, default, min, max, per_node, not_sampled } = self;
+        let DeclaredOption { key, about, kind, default, min, max, per_node, not_sampled, .. } =
+            self;
         if !OptionSpec::is_valid_key(&key) {
             return Err(format!(
                 "invalid option key {key:?}; expected ASCII letters, digits, `-` and `_`"

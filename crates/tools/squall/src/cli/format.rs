@@ -156,6 +156,10 @@ pub(crate) fn format_sampled_settings(plan: &squall_scenario::Plan) -> Vec<Strin
     lines
 }
 
+/// The text that introduces a list of active workarounds.
+pub(crate) const AVOIDED_BUGS: &str =
+    "the library's known bugs, unless `node.workarounds` is false, with these workarounds";
+
 /// Formats the faults and operations that the system doesn't support, with one line per reason.
 pub(crate) fn format_skipped(skipped: &BTreeMap<UnsupportedFeature, u64>) -> Vec<String> {
     let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();

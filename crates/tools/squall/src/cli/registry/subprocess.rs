@@ -36,7 +36,7 @@ pub(crate) fn sut_for_command(command: &str) -> Result<&'static Sut, DescribeErr
     let path = words.next().unwrap_or_default();
     let description = SystemDescription::query(SubprocessCommand::new(path, words.collect()));
     let description = Arc::new(description?);
-    let SystemDescription { name, version, bugs, models, .. } = (*description).clone();
+    let SystemDescription { name, version, bugs, models, workarounds, .. } = (*description).clone();
     let config = move |bug, scenario: &Scenario| SubprocessConfig {
         description: Arc::clone(&description),
         settings: scenario.node_settings(),
@@ -45,6 +45,7 @@ pub(crate) fn sut_for_command(command: &str) -> Result<&'static Sut, DescribeErr
     let with_bug = config.clone();
     let bugs = bugs.iter().map(|bug| InjectedBug::new(&bug.id, &bug.about, bug.id.as_str()));
     let sut = Sut::new::<SubprocessNode>(&name, &version, move |scenario| config(None, scenario))
+        .with_workarounds(workarounds)
         .with_models(&models.iter().map(|model| model as &dyn Model).collect::<Vec<_>>())
         .with_injected_bugs::<SubprocessNode, _>(bugs, move |id, scenario| {
             with_bug(Some(*id), scenario)

@@ -244,11 +244,21 @@ impl RunResult<'_> {
 
     /// Lists the faults and operations that were skipped because the system doesn't support them.
     fn format_skipped(&self) -> String {
-        let lines = format::format_skipped(&self.report.unsupported);
+        let mut lines = format::format_skipped(&self.report.unsupported);
+        lines.extend(self.format_workarounds().map(|text| format!("avoided: {text}")));
         lines
             .iter()
             .map(|line| format!("          {}\n", wrap_text(line, TEXT_COLUMN, TEXT_COLUMN + 10)))
             .collect()
+    }
+
+    fn workarounds(&self) -> Vec<&'static str> {
+        registry::sut_for(&self.plan.scenario).active_workarounds(&self.plan.scenario)
+    }
+
+    fn format_workarounds(&self) -> Option<String> {
+        let keys = self.workarounds();
+        (!keys.is_empty()).then(|| format!("{}: {}", format::AVOIDED_BUGS, keys.join(", ")))
     }
 
     /// Lists the skipped settings and faults without the reasons, so that a failure is not blamed on
@@ -326,6 +336,9 @@ impl RunResult<'_> {
             detail("verified", &verified)
                 + &self.format_missed_faults()
                 + &self.format_skipped_briefly()
+                + &self.format_workarounds().map_or(String::new(), |text| {
+                    detail("avoided", &wrap_text(&text, DETAIL_COLUMN, DETAIL_COLUMN))
+                })
                 + &evidence(first)
                 + &longest_outages(&self.report.availability)
                     .map_or(String::new(), |text| detail("outage", &text))
@@ -400,6 +413,7 @@ impl RunResult<'_> {
             "missed": report.missed.iter().map(missed_fault_json).collect::<Vec<_>>(),
             "missed_operations": report.missed_operations.iter().map(missed_operation_json).collect::<Vec<_>>(),
             "skipped": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
+            "workarounds": self.workarounds(),
             "checks": report.exercised.iter().map(check).collect::<BTreeMap<_, _>>(),
             "raft_events": report.raft_events.iter().map(RaftEventKind::name).collect::<Vec<_>>(),
             "undetectable": report.undetectable,

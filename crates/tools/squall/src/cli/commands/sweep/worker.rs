@@ -191,6 +191,8 @@ impl Worker<'_> {
             found.knobs.clone_from(&run.knobs);
         }
         copy_report(&mut run, hash, &report);
+        let workarounds = registry::sut_for(&plan.scenario).active_workarounds(&plan.scenario);
+        run.skipped.extend(workarounds.into_iter().map(|key| (key.into(), format::AVOIDED_BUGS)));
         Ok(run)
     }
 
