@@ -18,7 +18,8 @@ pub use summary::summarize;
 
 use squall_system::{NodeId, PortableSettings};
 
-/// Builds the raft-rs configuration for node `id` from a scenario's settings.
+/// Builds the raft-rs configuration for node `id` from a scenario's settings. The other fields
+/// have the library's defaults.
 ///
 /// The application must also tick the node every [`PortableSettings::tick`], and apply the snapshot
 /// settings itself.
@@ -29,8 +30,6 @@ pub fn config(id: NodeId, settings: &PortableSettings) -> raft::Config {
         heartbeat_tick: settings.heartbeat_ticks as usize,
         pre_vote: settings.pre_vote,
         check_quorum: settings.check_quorum,
-        // The default allows only one entry per message.
-        max_size_per_msg: 1 << 20,
         ..raft::Config::new(id)
     }
 }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft::eraftpb::{ConfState, Entry, EntryType, MessageType};
-use raft::{Raft, RawNode, Ready, StateRole, Storage};
+use raft::{GetEntriesContext, Raft, RawNode, Ready, StateRole, Storage};
 use squall_system::RaftEventKind::{
     Append, Apply, Commit, Compact, Conf, Persisted, Recovered, SnapshotInstalled, SnapshotTaken,
     Truncate, Vote,
@@ -175,7 +175,7 @@ impl Observer {
     ) -> raft::Result<Self> {
         let (raft, log) = (&node.raft, &node.raft.raft_log);
         let (first_index, applied) = (log.first_index(), log.applied);
-        let entries = log.entries(first_index, None, raft::GetEntriesContext::empty(false))?;
+        let entries = log.entries(first_index, None, GetEntriesContext::empty(false))?;
         let status = RaftStatus {
             term: raft.term,
             vote: raft.vote,
@@ -271,8 +271,13 @@ impl Observer {
 
     /// Reports the commit index and the start of the log. Call this after `RawNode::advance` or
     /// `advance_append`, before applying the entries that it returns.
+    ///
+    /// If every `Ready` has been persisted, this also checks that the storage has their entries.
     pub fn on_advanced<S: Storage>(&mut self, node: &RawNode<S>) {
         self.report_commit(&node.raft);
+        if let Some(problem) = self.check_storage(node.store()) {
+            squall_assert::always!(false, "storage-contract", "{problem}");
+        }
         if let Ok(first_index) = node.store().first_index()
             && first_index > self.status().first_index
         {
@@ -349,12 +354,34 @@ impl Observer {
         }
     }
 
+    /// Returns a description of the first method of `storage` that disagrees with the end of the
+    /// persisted log, if there is one.
+    fn check_storage(&self, storage: &impl Storage) -> Option<String> {
+        if !self.unpersisted.is_empty() {
+            return None;
+        }
+        let (last, found) = (self.status().last_index, storage.last_index());
+        if found != Ok(last) {
+            return Some(format!("`Storage::last_index` returned {found:?} instead of {last}"));
+        }
+        // The storage may have been compacted since the last report.
+        let is_retained = storage.first_index().is_ok_and(|first| first <= last);
+        let expected = self.state.entry(last).filter(|_| is_retained)?;
+        let found = storage.term(last);
+        if found != Ok(expected.term) {
+            let term = expected.term;
+            return Some(format!("`Storage::term({last})` returned {found:?} instead of {term}"));
+        }
+        match storage.entries(last, last + 1, None, GetEntriesContext::empty(false)).as_deref() {
+            Ok([entry]) if (entry.index, digest(entry)) == (last, expected.digest) => None,
+            _ => Some(format!("`Storage::entries` did not return entry {last} as it was appended")),
+        }
+    }
+
     fn report_entries(&mut self, entries: &[Entry]) {
         for entry in entries {
-            let digest = Digest::new().add_u64(entry.get_entry_type() as u64);
-            let digest = digest.add_bytes(&entry.data).add_bytes(&entry.context).finish();
             let (index, term, kind) = (entry.index, entry.term, kind(entry));
-            self.report(RaftEvent::Append { index, term, kind, digest });
+            self.report(RaftEvent::Append { index, term, kind, digest: digest(entry) });
         }
     }
 
@@ -394,6 +421,11 @@ fn role(state: StateRole) -> Role {
         StateRole::Candidate => Role::Candidate,
         StateRole::Leader => Role::Leader,
     }
+}
+
+fn digest(entry: &Entry) -> u64 {
+    let digest = Digest::new().add_u64(entry.get_entry_type() as u64);
+    digest.add_bytes(&entry.data).add_bytes(&entry.context).finish()
 }
 
 fn kind(entry: &Entry) -> EntryKind {
@@ -451,6 +483,30 @@ mod tests {
             RaftEvent::Role { role: Role::Follower, term: 2, leader: 0 },
         ];
         assert_eq!(events.try_iter().collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn storage_that_disagrees_with_a_persisted_ready_is_named() {
+        let (mut node, mut observer, _events) = follower();
+        let entry = Entry { index: 1, term: 1, ..Entry::default() };
+        let mut append = message(MessageType::MsgAppend, 2, 1);
+        append.entries.push(entry.clone());
+        node.step(append).unwrap();
+        let ready = node.ready();
+        observer.on_ready(&node, &ready);
+        assert_eq!(observer.check_storage(node.store()), None);
+        observer.on_persisted(ready.number());
+        for (stored, method) in [
+            (vec![], "last_index"),
+            (vec![Entry { term: 2, ..entry.clone() }], "term"),
+            (vec![Entry { data: vec![1].into(), ..entry.clone() }], "entries"),
+        ] {
+            node.store().wl().append(&stored).unwrap();
+            let problem = observer.check_storage(node.store()).unwrap();
+            assert!(problem.starts_with(&format!("`Storage::{method}")), "{problem}");
+        }
+        node.store().wl().append(&[entry]).unwrap();
+        assert_eq!(observer.check_storage(node.store()), None);
     }
 
     #[test]

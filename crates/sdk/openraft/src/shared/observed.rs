@@ -2,6 +2,9 @@
 //!
 //! The `storage` module of each version implements openraft's traits for these wrappers.
 //!
+//! The wrappers also read back each change, so that a storage that breaks its contract fails the run
+//! with the name of the method at fault.
+//!
 //! A simulated node has one runtime thread, so a blocking storage call stops all of its tasks. On a
 //! multi-threaded runtime, the replication tasks would keep running. Two fault points restore
 //! those interleavings by suspending only the caller.
@@ -20,7 +23,7 @@ use super::openraft::storage::{RaftLogStorage, RaftStateMachine};
 use super::openraft::{LogIdOptionExt, RaftLogReader};
 use super::storage::{self, Data, Meta, StorageResult};
 use super::{Application, LogId, Vote, ballot, position};
-use crate::tracker::{MachineState, Recovered, Tracker};
+use crate::tracker::{MachineState, Position, Recovered, Tracker};
 
 /// The time for which a fault point delays a call to the storage.
 const SLOW_CALL: Duration = Duration::from_millis(40);
@@ -76,6 +79,25 @@ impl<A: Application> ObservedLog<A> {
         self.tracker.vote(ballot::<A::Types>(vote));
         self.inner.save_vote(vote).await?;
         self.tracker.vote_saved();
+        let found = storage::read_vote::<A>(&mut self.inner).await?;
+        always!(
+            found.as_ref() == Some(vote),
+            "storage-contract",
+            "after `save_vote({vote:?})`, `read_vote` returned {found:?}"
+        );
+        Ok(())
+    }
+
+    /// Checks that the log ends before the index `end` after a call to `method`.
+    pub(super) async fn check_end(&mut self, method: &str, end: u64) -> StorageResult<()> {
+        let found = self.inner.get_log_state().await?.last_log_id;
+        always!(
+            found.next_index() == end,
+            "storage-contract",
+            "after `{method}`, `get_log_state` returned the last index {:?} instead of {:?}",
+            found.index(),
+            end.checked_sub(1)
+        );
         Ok(())
     }
 
@@ -100,7 +122,14 @@ impl<A: Application> ObservedLog<A> {
         if !self.tracker.purge(last.index + 1).await {
             return Ok(());
         }
+        let index = last.index;
         self.inner.purge(last).await?;
+        let found = self.inner.get_log_state().await?.last_purged_log_id.index();
+        always!(
+            found >= Some(index),
+            "storage-contract",
+            "after `purge` up to index {index}, `get_log_state` returned the last purged index {found:?}"
+        );
         if buggify!("slow-purge") {
             sleep(SLOW_CALL).await;
         }
@@ -119,6 +148,21 @@ impl<A: Application> ObservedStateMachine<A> {
     pub(super) async fn get_snapshot_builder(&mut self) -> Builder<A> {
         let inner = self.inner.get_snapshot_builder().await;
         ObservedSnapshotBuilder { inner, tracker: self.tracker.clone() }
+    }
+
+    /// Reports that a batch of entries has been applied, and checks that the state machine agrees.
+    pub(super) async fn applied(&mut self, batch: &[Position]) -> StorageResult<()> {
+        self.tracker.applied(batch, self.application.digest().await);
+        let Some(last) = batch.last() else { return Ok(()) };
+        let (found, _) = self.inner.applied_state().await?;
+        always!(
+            found.next_index() == last.index,
+            "storage-contract",
+            "after `apply` up to index {}, `applied_state` returned the index {:?}",
+            last.index - 1,
+            found.index()
+        );
+        Ok(())
     }
 
     pub(super) async fn install_snapshot(

@@ -31,6 +31,12 @@ pub(super) async fn prepare<A: Application>(
     {
         machine.install_snapshot(&snapshot.meta, snapshot.snapshot).await?;
     }
+    read_vote::<A>(log).await
+}
+
+pub(super) async fn read_vote<A: Application>(
+    log: &mut A::LogStore,
+) -> io::Result<Option<Vote<A::Types>>> {
     log.get_log_reader().await.read_vote().await
 }
 
@@ -73,6 +79,7 @@ impl<A: Application> RaftLogStorage<A::Types> for ObservedLog<A> {
     {
         let entries: Vec<_> = entries.into_iter().collect();
         let append = self.tracker.append(entries.iter().map(log_entry::<A>));
+        let last = entries.last().map(|entry| entry.log_id.index);
         let (sender, flushed) = A::Types::oneshot();
         self.inner.append(entries, IOFlushed::signal(sender)).await?;
         let tracker = self.tracker.clone();
@@ -87,12 +94,17 @@ impl<A: Application> RaftLogStorage<A::Types> for ObservedLog<A> {
         if forward.as_mut().now_or_never().is_none() {
             tokio::spawn(forward);
         }
+        if let Some(last) = last {
+            self.check_end("append", last + 1).await?;
+        }
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId<A::Types>>) -> io::Result<()> {
-        self.tracker.truncate_after(last.next_index());
-        self.inner.truncate_after(last).await
+        let end = last.next_index();
+        self.tracker.truncate_after(end);
+        self.inner.truncate_after(last).await?;
+        self.check_end("truncate_after", end).await
     }
 
     async fn purge(&mut self, last: LogId<A::Types>) -> io::Result<()> {
@@ -128,8 +140,7 @@ impl<A: Application> RaftStateMachine<A::Types> for ObservedStateMachine<A> {
             batch.push(position);
         });
         self.inner.apply(entries).await?;
-        self.tracker.applied(&batch, self.application.digest().await);
-        Ok(())
+        self.applied(&batch).await
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Self::SnapshotBuilder> {

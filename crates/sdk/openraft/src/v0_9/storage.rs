@@ -31,6 +31,12 @@ pub(super) async fn prepare<A: Application>(
     log: &mut A::LogStore,
     _: &mut A::StateMachine,
 ) -> StorageResult<Option<Vote<NodeId>>> {
+    read_vote::<A>(log).await
+}
+
+pub(super) async fn read_vote<A: Application>(
+    log: &mut A::LogStore,
+) -> StorageResult<Option<Vote<NodeId>>> {
     log.read_vote().await
 }
 
@@ -49,17 +55,23 @@ pub(super) async fn start<A: Application>(
 impl<A: Application> ObservedLog<A> {
     /// Appends entries and waits until they are durable, as openraft 0.9 itself does.
     async fn append(&mut self, entries: Vec<Entry<A::Types>>) -> StorageResult<()> {
-        let _call = self.tracker.begin_log_call();
+        let call = self.tracker.begin_log_call();
         let append = self.tracker.append(entries.iter().map(log_entry::<A>));
+        let last = entries.last().map(|entry| entry.log_id.index);
         self.inner.blocking_append(entries).await?;
         self.tracker.flushed(append);
+        drop(call);
+        if let Some(last) = last {
+            self.check_end("append", last + 1).await?;
+        }
         Ok(())
     }
 
     async fn truncate(&mut self, first: LogId<NodeId>) -> StorageResult<()> {
         // openraft's index of the first removed entry is Squall's index of the last remaining one.
         self.tracker.truncate_after(first.index);
-        self.inner.truncate(first).await
+        self.inner.truncate(first).await?;
+        self.check_end("truncate", first.index).await
     }
 }
 
@@ -69,7 +81,7 @@ impl<A: Application> ObservedStateMachine<A> {
             entries.iter().map(|entry| position::<A::Types>(Some(&entry.log_id))).collect();
         batch.last().inspect(|last| self.tracker.begin_apply(last.index));
         let responses = self.inner.apply(entries).await?;
-        self.tracker.applied(&batch, self.application.digest().await);
+        self.applied(&batch).await?;
         Ok(responses)
     }
 }
