@@ -61,8 +61,10 @@ pub(crate) fn squall(sh: &Shell) -> Result<PathBuf> {
 /// Builds the Go adapters in `target/go`, where their saved cases expect them.
 pub(crate) fn build_go_adapters(sh: &Shell) -> Result<()> {
     require(sh, "go")?;
-    let build = "run squall/cmd/squall-go build -o ../../../target/go/".split(' ');
-    Ok(cmd!(sh, "go -C crates/third-party/go {build...} squall/examples/kv ./etcdraft").run()?)
+    let (build, out) = (["run", "squall/cmd/squall-go", "build"], root().join("target/go"));
+    cmd!(sh, "go -C crates/third-party/go {build...} -o {out}/ squall/examples/kv ./etcdraft")
+        .run()?;
+    Ok(cmd!(sh, "go -C crates/third-party/go/raftwal {build...} -o {out}/raftwal .").run()?)
 }
 
 /// Runs a `squall` command and returns its exit code and stdout. Any verdict, including a

@@ -38,8 +38,13 @@ func find(t *testing.T, program *squalltest.Program, scenario, bug string, flags
 
 func TestHashicorp(t *testing.T) {
 	program := build(t, "./examples/kv")
-	// The flags avoid the pipeline deadlock, and a bug in 1.7.0 that makes followers reject pre-votes.
-	program.Check(t, "chaos", 1, slowClients, "--set=node.max-rpcs-in-flight=1", "--set=node.pre-vote=false")
+	// The bug only shows if a follower installs a snapshot, so the workarounds must not prevent that.
+	find(t, program, "snapshot-storm", "merge-on-restore", slowClients, "--set=limits.duration=3s")
+
+	result := program.Run(t, "steady", 0, "--inject-bug=keep-last-deleted", "--set=node.snapshot-every=60", "--set=limits.duration=1s", "--no-verify")
+	if output := strings.Join(strings.Fields(result.Output), " "); !strings.Contains(output, "after LogStore.DeleteRange(1, ") {
+		t.Errorf("the failure doesn't name the method at fault:\n%s", result.Output)
+	}
 }
 
 func TestCustomModel(t *testing.T) {

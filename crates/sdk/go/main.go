@@ -34,6 +34,8 @@ type scheduler interface {
 	// settle runs all other goroutines until they are blocked, and returns the time until the next timer
 	// fires, or 0 if there is none.
 	settle() time.Duration
+	// onEscape sets the function that is told when the program tries to write a real file or open a socket.
+	onEscape(func(what string))
 }
 
 // A server translates between the protocol and a node's handler.
@@ -165,11 +167,17 @@ func (s *server) describe() ([]byte, error) {
 	for _, event := range s.system.Events {
 		events = append(events, event.kind())
 	}
+	system := s.system
+	if slices.ContainsFunc(system.Options, func(option Option) bool { return option.Workaround }) {
+		all := Workaround(workaroundsKey, "Whether any workaround is active. Turn this off to test the library itself.")
+		all.Workaround = false
+		system.Options = append(slices.Clip(system.Options), all)
+	}
 	return json.Marshal(struct {
 		Protocol int `json:"protocol"`
 		System
 		Events []string `json:"raft_events,omitempty"`
-	}{ProtocolVersion, s.system, events})
+	}{ProtocolVersion, system, events})
 }
 
 func (s *server) model(name string) Model {
@@ -178,15 +186,17 @@ func (s *server) model(name string) Model {
 
 func (s *server) boot(boot *bootJSON) {
 	n := &boot.Node
-	n.options, n.bug = boot.Options, boot.Bug
+	n.options, n.bug, n.isActive = boot.Options, boot.Bug, map[string]bool{}
 	n.encoder = json.NewEncoder(&n.effects)
 	n.submissions, n.deliveries = map[uint64]chan error{}, map[uint64]func(bool){}
 	// A delivery report can be for a message from before a restart, so tokens must be unique across restarts.
 	n.lastToken = n.Incarnation << 32
 	s.node, s.seed, s.wall, s.monotonic = n, boot.Seed, boot.Now, boot.Now
 	s.runtime.begin(s.wall, s.monotonic, s.seed, 0)
+	s.runtime.onEscape(func(what string) { n.Halt(unsupported, what) })
 	go func() {
 		handler, err := s.system.Start(n)
+		n.hasStarted = true
 		if halt, ok := errors.AsType[*Halt](err); ok {
 			n.Halt(halt.Reason, halt.Detail)
 		} else if err != nil {
@@ -227,6 +237,7 @@ func (s *server) deliver(input inputJSON) {
 		done := n.submissions[input.Completed.Token]
 		delete(n.submissions, input.Completed.Token)
 		if failure := input.Completed.Failure; failure != nil {
+			n.hasDiskFailed = true
 			done <- failure
 		}
 		close(done)

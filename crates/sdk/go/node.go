@@ -33,6 +33,9 @@ type Node struct {
 
 	options map[string]json.RawMessage
 	bug     string
+	// isActive caches the results of WorksAround.
+	isActive                  map[string]bool
+	hasStarted, hasDiskFailed bool
 
 	// effects holds the JSON of the current turn's effects, each preceded by a comma.
 	effects     bytes.Buffer
@@ -77,6 +80,16 @@ func (n *Node) Int(key string) int { return option[int](n, key) }
 
 // Duration returns the value of a [DurationOption]. It panics if the system doesn't declare the option.
 func (n *Node) Duration(key string) time.Duration { return option[time.Duration](n, key) }
+
+// WorksAround reports whether a [Workaround] is active. It panics if the system doesn't declare it.
+func (n *Node) WorksAround(key string) bool {
+	isActive, ok := n.isActive[key]
+	if !ok {
+		isActive = n.Bool(key) && n.Bool(workaroundsKey)
+		n.isActive[key] = isActive
+	}
+	return isActive
+}
 
 func option[T any](n *Node, key string) (value T) {
 	if err := json.Unmarshal(n.options[key], &value); err != nil {
@@ -212,7 +225,13 @@ func (n *Node) Write(ops ...FileOp) {
 
 // Submit performs file operations in order, and blocks the calling goroutine until they finish. The rest
 // of the node keeps running. It stops at the first failure, and returns a [*DiskError].
+//
+// Until [System.Start] has returned, Submit behaves like [Node.Write], so that recovery takes one turn.
 func (n *Node) Submit(ops ...FileOp) error {
+	if !n.hasStarted {
+		n.Write(ops...)
+		return nil
+	}
 	n.lastToken++
 	done := make(chan error, 1)
 	n.submissions[n.lastToken] = done
@@ -227,6 +246,9 @@ func (n *Node) Submit(ops ...FileOp) error {
 	return <-done
 }
 
+// HasDiskFailed reports whether [Node.Submit] has returned an error since the node started.
+func (n *Node) HasDiskFailed() bool { return n.hasDiskFailed }
+
 // A HaltReason is the general cause of a node's exit.
 type HaltReason string
 
@@ -239,6 +261,9 @@ const (
 	Inconsistent HaltReason = "inconsistent" // The node's files and configuration contradict each other.
 	Library      HaltReason = "library"      // The Raft library returned a fatal error.
 )
+
+// unsupported ends the run with an error in the test's setup.
+const unsupported HaltReason = "unsupported"
 
 // A Halt explains why a node exits or refuses to start.
 type Halt struct {

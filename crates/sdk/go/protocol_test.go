@@ -75,6 +75,7 @@ func TestCASDistinguishesAbsentFromEmpty(t *testing.T) {
 type idleRuntime struct{}
 
 func (idleRuntime) begin(_, _ int64, _, _ uint64) {}
+func (idleRuntime) onEscape(func(string))         {}
 func (idleRuntime) settle() time.Duration         { return 0 }
 
 func TestDeliveryReportFromBeforeRestartIsIgnored(t *testing.T) {

@@ -34,3 +34,5 @@ func (r *overlayRuntime) begin(wall, monotonic int64, seed, turn uint64) {
 func (*overlayRuntime) settle() time.Duration {
 	return time.Duration(runtime.SquallSettle())
 }
+
+func (*overlayRuntime) onEscape(report func(string)) { runtime.SquallOnEscape = report }

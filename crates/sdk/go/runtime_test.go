@@ -5,6 +5,7 @@ package squall_test
 import (
 	"bufio"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -64,5 +65,23 @@ func TestRuntimeDependsOnlyOnTheSeed(t *testing.T) {
 	// The probe makes one unrelated draw per earlier incarnation.
 	if random(run(1, 3, 1)) != random(first) {
 		t.Error("random numbers depend on the draws of another caller")
+	}
+}
+
+func TestRealFilesAndSocketsEndTheRun(t *testing.T) {
+	probe := filepath.Join(t.TempDir(), "probe")
+	if err := overlay.Build("-o", probe, "./testdata/probe"); err != nil {
+		t.Fatal(err)
+	}
+	for bug, want := range map[string]string{"file": "real file `data`", "directory": "real file `data`", "socket": "real socket"} {
+		process := exec.Command(probe)
+		process.Dir, process.Stdin = t.TempDir(), strings.NewReader(fmt.Sprintf(`{"boot":{"seed":"1","bug":%q}}`+"\n", bug))
+		output, err := process.Output()
+		if err != nil || !strings.Contains(string(output), `"reason":"unsupported"`) || !strings.Contains(string(output), want) {
+			t.Errorf("%s: got %s, %v", bug, output, err)
+		}
+		if files, _ := os.ReadDir(process.Dir); len(files) > 0 {
+			t.Errorf("%s: the program created %v", bug, files)
+		}
 	}
 }

@@ -14,10 +14,10 @@
 //   - One goroutine runs at a time, until it blocks. There is no preemption, so a busy-wait loop hangs
 //     the node, and data races between blocking points are not explored.
 //   - The clock stands still until every goroutine is blocked.
-//   - The environment is empty.
+//   - The environment is empty, except for GOCOVERDIR.
 //
-// Real files, sockets, cgo and signals are outside the simulation, and must not be used. Standard output
-// carries the protocol. Write logs to standard error, which Squall records in the trace.
+// Writing a real file or opening a socket ends the run with an error, and cgo and signals must not be used.
+// Standard output carries the protocol. Write logs to standard error, which Squall records in the trace.
 package squall
 
 import (
@@ -66,8 +66,8 @@ type System struct {
 	OnlyModel string `json:"only_model,omitempty"`
 
 	// Start recovers a node from [Node.Files] and returns its handler. It may start goroutines and wait
-	// for them, but messages and requests are rejected for as long as it waits for the clock or the
-	// disk. If it returns an error, the node halts; use a [*Halt] to give a reason other than [Library].
+	// for them, but messages and requests are rejected for as long as it waits for the clock.
+	// If it returns an error, the node halts; use a [*Halt] to give a reason other than [Library].
 	Start func(*Node) (Handler, error) `json:"-"`
 }
 
@@ -161,7 +161,7 @@ const (
 )
 
 // An Option is a key that scenarios can set in their [node] table. Create one with [BoolOption],
-// [IntOption] or [DurationOption].
+// [IntOption], [DurationOption] or [Workaround].
 type Option struct {
 	Key     string `json:"key"`
 	About   string `json:"about"`
@@ -173,6 +173,8 @@ type Option struct {
 	PerNode bool `json:"per_node,omitempty"`
 	// NotSampled is the reason why swarm testing must not vary the option, if there is one.
 	NotSampled string `json:"not_sampled,omitempty"`
+	// Workaround is set by [Workaround].
+	Workaround bool `json:"workaround,omitempty"`
 }
 
 // BoolOption declares an option that is read with [Node.Bool].
@@ -188,6 +190,18 @@ func IntOption(key string, value, low, high uint64, about string) Option {
 // DurationOption declares an option that is read with [Node.Duration].
 func DurationOption(key string, value time.Duration, about string) Option {
 	return Option{Key: key, About: about, Type: "duration", Default: value}
+}
+
+// workaroundsKey is the option that turns off all of a system's workarounds.
+const workaroundsKey = "workarounds"
+
+// Workaround declares an option that avoids a known bug in the Raft library, and is read with
+// [Node.WorksAround]. It is on unless the scenario sets it, or the option "workarounds", to false. Squall
+// lists the active workarounds in the result of a run.
+func Workaround(key, about string) Option {
+	option := BoolOption(key, true, about)
+	option.NotSampled, option.Workaround = "turning it off exposes a known bug", true
+	return option
 }
 
 // A Bug is a deliberate defect that shows whether a scenario is able to find it.

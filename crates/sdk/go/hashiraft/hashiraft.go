@@ -2,23 +2,22 @@
 
 // Package hashiraft runs an application of github.com/hashicorp/raft in Squall.
 //
-// The library runs unmodified, with its own goroutines and timers. This package supplies its log store,
-// stable store, snapshot store and transport, serves client requests, and reports Raft events. The
-// application supplies its [raft.FSM] and the translation of Squall's operations, in an [App].
+// The library runs with its own goroutines and timers. This package supplies its snapshot store and
+// transport, serves client requests, and reports Raft events. In an [App], the application supplies its
+// [raft.FSM], the translation of Squall's operations and, optionally, its log store and stable store.
 // The program in examples/kv is a complete example.
+//
+// By default, this package works around the library's known bugs, so that a failure points to the
+// application. Set node.workarounds to false in the scenario to test the library itself.
 package hashiraft
 
 import (
-	"cmp"
 	"errors"
-	"math"
-	"os"
 	"runtime/debug"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"squall"
@@ -44,34 +43,49 @@ type App[F raft.FSM] struct {
 	// Digest hashes the whole state; see [squall.Digest]. It is optional, and lets Squall detect diverged
 	// replicas and wrong snapshots at once, before any client has noticed.
 	Digest func(F) uint64
+	// Execute, if set, performs every read and write with the application's own code, and replaces Encode,
+	// Decode and Read. It is called on any node, and may block. An error that wraps [raft.ErrNotLeader],
+	// [raft.ErrEnqueueTimeout] or [raft.ErrLeadershipTransferInProgress] means that the operation had no
+	// effect. After any other error, its outcome is unknown.
+	Execute func(*raft.Raft, F, squall.Op) (squall.Result, error)
+	// OpenStores, if set, opens the application's own stores. They recover from [squall.Node.Files], and
+	// write with [squall.Node.Submit]. Everything that they return must be durable, including data that a
+	// killed process left in the page cache. The default stores behave like raft-boltdb.
+	OpenStores func(*squall.Node) (raft.LogStore, raft.StableStore, error)
 	// Configure, if set, adjusts the library's configuration after the scenario's settings were applied.
+	// Squall reports the settings that it overrides as unsupported.
 	Configure func(*raft.Config)
 }
 
 // System returns the description to pass to [squall.Main]. The caller may add options, bugs and models.
 func (app App[F]) System() squall.System {
-	return squall.System{
-		Name:         app.Name,
-		Version:      libraryVersion(),
-		Links:        squall.Datagrams,
-		Restart:      squall.Durable,
+	system := squall.System{
+		Name:    app.Name,
+		Version: libraryVersion(),
+		Links:   squall.Datagrams,
+		Restart: squall.Durable,
 		Capabilities: append([]squall.Capability{
 			squall.Membership, squall.Learners, squall.CanTransfer, squall.ToleratesDegradedNodes,
 		}, app.Operations...),
-		Events:       squall.AllEvents(),
-		// The library derives its heartbeat interval from the election timeout.
-		Honors: []string{"election_timeout", "pre_vote", "snapshot_every", "catch_up_entries", "read_mode"},
-		Fixed:  map[string]any{"check_quorum": true},
-		Options: []squall.Option{
-			squall.BoolOption("verify-leader", false, "Whether read-index reads use VerifyLeader instead of Barrier."),
+		Events: squall.AllEvents(),
+		Options: append([]squall.Option{
 			squall.IntOption("max-rpcs-in-flight", raft.DefaultMaxRPCsInFlight, 1, 130, "Maximum number of pipelined AppendEntries requests, as in NetworkTransport. 1 disables pipelining."),
 			squall.BoolOption("heartbeat-fast-path", true, "Whether heartbeats bypass the main loop, as they do with NetworkTransport."),
-			squall.BoolOption("monotonic-log", false, "Whether the log store is a MonotonicLogStore, like raft-wal and unlike raft-boltdb."),
-			squall.IntOption("max-append-entries", 64, 1, 1024, "Maximum number of entries in one AppendEntries request."),
-		},
-		Bugs:  slices.Concat(wal.Bugs, storeBugs),
+		}, workarounds...),
 		Start: app.start,
 	}
+	app.declareSettings(&system)
+	if app.Execute == nil {
+		system.Honors = append(system.Honors, "read_mode")
+		system.Options = append(system.Options, barrierReads,
+			squall.BoolOption("verify-leader", false, "Whether read-index reads use VerifyLeader instead of Barrier."))
+	}
+	if app.OpenStores == nil {
+		system.Bugs = slices.Concat(wal.Bugs, storeBugs)
+		system.Options = append(system.Options,
+			squall.BoolOption("monotonic-log", false, "Whether the log store is a MonotonicLogStore, like raft-wal and unlike raft-boltdb."))
+	}
+	return system
 }
 
 func libraryVersion() string {
@@ -88,37 +102,28 @@ func libraryVersion() string {
 // A server is a running node.
 type server[F raft.FSM] struct {
 	*reporter
-	app          App[F]
-	fsm          F
-	transport    *transport
-	verifyLeader bool
+	app       App[F]
+	fsm       F
+	transport *transport
+	// timeout limits the wait for a peer's response, and for the library's main loop to accept a request.
+	timeout time.Duration
 	// barrierTerm is the latest term in which this node has completed a barrier as leader.
 	barrierTerm uint64
 }
 
 func (app App[F]) start(node *squall.Node) (squall.Handler, error) {
-	s := &server[F]{reporter: &reporter{node: node}, app: app, fsm: app.NewFSM(node), verifyLeader: node.Bool("verify-leader")}
+	config := app.config(node)
+	s := &server[F]{reporter: &reporter{node: node}, app: app, fsm: app.NewFSM(node), timeout: 2 * config.ElectionTimeout}
 	s.digest = func() uint64 { return 0 }
 	if app.Digest != nil {
 		s.digest = func() uint64 { return app.Digest(s.fsm) }
 	}
-	var err error
-	if s.logs, err = openLogStore(s.reporter); err != nil {
+	s.transport = newTransport(s.reporter, s.timeout)
+	if err := s.openStores(); err != nil {
 		return nil, err
 	}
-	if s.snapshots, err = openSnapshotStore(s.reporter); err != nil {
-		return nil, err
-	}
-	s.transport = newTransport(s.reporter)
-	config := newConfig(node)
-	if app.Configure != nil {
-		app.Configure(config)
-	}
-	if s.logs.isNew && node.HasPriorState {
-		return nil, &squall.Halt{Reason: squall.Inconsistent, Detail: "the node has lost its log"}
-	}
-	if s.logs.isNew && !node.Join {
-		if err := raft.BootstrapCluster(config, s.logs, s.logs, s.snapshots, s.transport, initialMembers(node)); err != nil {
+	if s.logs.number(initializedKey) == 0 {
+		if err := s.initialize(config); err != nil {
 			return nil, err
 		}
 	}
@@ -128,26 +133,46 @@ func (app App[F]) start(node *squall.Node) (squall.Handler, error) {
 	}
 	// The library's goroutines don't run until this one blocks.
 	s.snapshots.finishRecovery()
-	s.logs.finishRecovery()
+	if store, ok := s.logs.LogStore.(*fileStore); ok {
+		store.finishRecovery()
+	}
 	s.attach(library)
 	return s, nil
 }
 
-func newConfig(node *squall.Node) *raft.Config {
-	config := raft.DefaultConfig()
-	timeout := max(node.ElectionTimeout(), 10*time.Millisecond)
-	config.LocalID = serverID(node.ID)
-	config.HeartbeatTimeout, config.ElectionTimeout, config.LeaderLeaseTimeout = timeout, timeout, timeout
-	config.CommitTimeout = timeout / 3
-	config.SnapshotInterval = timeout / 2
-	config.SnapshotThreshold = cmp.Or(node.SnapshotEvery, math.MaxUint64)
-	config.TrailingLogs = node.CatchUpEntries
-	config.PreVoteDisabled = !node.PreVote
-	config.MaxAppendEntries = node.Int("max-append-entries")
-	// A leader that is demoted or removed keeps running, so that it can be promoted or added again.
-	config.ShutdownOnRemove = false
-	config.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: os.Stderr, DisableTime: true})
-	return config
+func (s *server[F]) openStores() error {
+	open := s.app.OpenStores
+	if open == nil {
+		open = openFileStore
+	}
+	logs, stable, err := open(s.node)
+	if err != nil {
+		return &squall.Halt{Reason: squall.Corrupt, Detail: "cannot open the stores: " + err.Error()}
+	}
+	if s.logs, err = observeStores(s.reporter, logs, stable); err != nil {
+		return &squall.Halt{Reason: squall.Inconsistent, Detail: err.Error()}
+	}
+	if s.snapshots, err = openSnapshotStore(s.reporter); err != nil || !s.node.WorksAround(resetLog.Key) {
+		return err
+	}
+	return s.logs.discardStaleLog(s.snapshots.latestMeta())
+}
+
+// initialize prepares the stores of a new node. It is repeated if a crash interrupts it.
+func (s *server[F]) initialize(config *raft.Config) error {
+	if s.node.HasPriorState {
+		return &squall.Halt{Reason: squall.Inconsistent, Detail: "the node has run before, but its StableStore is empty"}
+	}
+	if !s.node.Join && s.logs.last == 0 {
+		// BootstrapCluster stores the term first, and would refuse to continue after that.
+		if s.logs.term() > 0 {
+			_ = s.logs.SetUint64([]byte(termKey), 0)
+		}
+		if err := raft.BootstrapCluster(config, s.logs, s.logs, s.snapshots, s.transport, initialMembers(s.node)); err != nil {
+			return err
+		}
+	}
+	return s.logs.SetUint64([]byte(initializedKey), 1)
 }
 
 func initialMembers(node *squall.Node) (members raft.Configuration) {
@@ -173,7 +198,11 @@ func nodeID[T ~string | ~[]byte](name T) squall.NodeID {
 
 func (s *server[F]) Receive(from squall.NodeID, body []byte) { s.transport.receive(from, body) }
 
-func (s *server[F]) Flush() { s.poll() }
+func (s *server[F]) Flush() {
+	if s.poll(); s.raft.State() == raft.Shutdown {
+		s.node.Halt(squall.Removed, "the library has shut down (ShutdownOnRemove)")
+	}
+}
 
 func (s *server[F]) Serve(request *squall.Request) {
 	var err error
@@ -182,6 +211,8 @@ func (s *server[F]) Serve(request *squall.Request) {
 		err = s.reconfigure(request)
 	case request.Kind == squall.Transfer:
 		err = s.transfer(request)
+	case s.app.Execute != nil:
+		err = s.execute(request)
 	case request.Read == "" || request.Read == squall.Log || s.app.Read == nil:
 		err = s.propose(request)
 	default:
@@ -200,9 +231,6 @@ func (s *server[F]) Serve(request *squall.Request) {
 	}
 }
 
-// enqueueTimeout returns how long a request waits for the library's main loop to accept it.
-func (s *server[F]) enqueueTimeout() time.Duration { return 2 * s.node.ElectionTimeout() }
-
 // wait waits for a future, and then reports the state changes that led to its result.
 func (s *server[F]) wait(future raft.Future) error {
 	err := future.Error()
@@ -210,12 +238,20 @@ func (s *server[F]) wait(future raft.Future) error {
 	return err
 }
 
-// propose, read, reconfigure and transfer either reply to the request or return an error.
+// execute, propose, read, reconfigure and transfer either reply to the request or return an error.
+func (s *server[F]) execute(request *squall.Request) error {
+	result, err := s.app.Execute(s.raft, s.fsm, request.Op)
+	if s.poll(); err == nil {
+		request.Reply(result, 0)
+	}
+	return err
+}
+
 func (s *server[F]) propose(request *squall.Request) error {
 	if s.raft.State() == raft.Leader {
 		s.node.Emit(squall.Proposed{Request: request.ID})
 	}
-	future := s.raft.Apply(s.app.Encode(request.Op), s.enqueueTimeout())
+	future := s.raft.Apply(s.app.Encode(request.Op), s.timeout)
 	if err := s.wait(future); err != nil {
 		return err
 	}
@@ -233,10 +269,10 @@ func (s *server[F]) read(request *squall.Request) error {
 	path := request.Read
 	switch {
 	case path == squall.Local:
-	case s.verifyLeader:
+	case s.node.Bool("verify-leader") && !s.node.WorksAround(barrierReads.Key):
 		err = s.confirmLeadership()
 	default:
-		path, err = squall.Log, s.wait(s.raft.Barrier(s.enqueueTimeout()))
+		path, err = squall.Log, s.wait(s.raft.Barrier(s.timeout))
 	}
 	if err == nil {
 		request.ReplyRead(s.app.Read(s.fsm, request.Op), s.applied, path)
@@ -249,7 +285,7 @@ func (s *server[F]) confirmLeadership() error {
 	term := s.logs.term()
 	if s.barrierTerm != term {
 		// A new leader doesn't know the commit index until it has committed an entry.
-		if err := s.wait(s.raft.Barrier(s.enqueueTimeout())); err != nil {
+		if err := s.wait(s.raft.Barrier(s.timeout)); err != nil {
 			return err
 		}
 		s.barrierTerm = term
@@ -272,7 +308,7 @@ func (s *server[F]) await(condition func() bool) bool {
 		if s.poll(); condition() {
 			return true
 		}
-		time.Sleep(2 * s.node.ElectionTimeout() / attempts)
+		time.Sleep(s.timeout / attempts)
 	}
 	return false
 }
@@ -283,7 +319,7 @@ func (s *server[F]) reconfigure(request *squall.Request) error {
 		request.Refuse(squall.Unsupported)
 		return nil
 	}
-	id, members, timeout := changed[0], s.members, s.enqueueTimeout()
+	id, members, timeout := changed[0], s.members, s.timeout
 	// The choice of call depends on the current members, so make the change conditional on them.
 	previous := max(members.Index, bootstrapIndex)
 	var future raft.IndexFuture
@@ -296,6 +332,8 @@ func (s *server[F]) reconfigure(request *squall.Request) error {
 		}
 		request.Refuse(squall.InvalidChange)
 		return nil
+	case id == s.node.ID && s.node.WorksAround(transferBeforeExit.Key):
+		return s.handOver()
 	case len(request.Remove) > 0:
 		future = s.raft.RemoveServer(serverID(id), previous, timeout)
 	case slices.Contains(members.Voters, id):
@@ -320,6 +358,9 @@ func (s *server[F]) transfer(request *squall.Request) error {
 		return nil
 	case !slices.Contains(s.members.Voters, request.To):
 		request.Refuse(squall.InvalidChange)
+		return nil
+	case s.node.WorksAround(refuseStuckTarget.Key) && s.isStuck(request.To):
+		request.Refuse(squall.TransferFailed)
 		return nil
 	}
 	s.node.Emit(squall.TransferStarted{To: request.To})

@@ -254,6 +254,9 @@ func (f observedFSM) Restore(source io.ReadCloser) error {
 	meta := r.snapshots.received.Meta
 	r.node.Emit(squall.SnapshotInstalled{Index: meta.Index, Term: meta.Term, Digest: r.digest()})
 	r.commit, r.applied, r.base = max(r.commit, meta.Index), meta.Index, meta.Index
+	if r.node.WorksAround(resetLog.Key) {
+		r.resetLastLog(&meta)
+	}
 	if r.logs.IsMonotonic() {
 		// The library is about to delete the whole log.
 		r.last = r.base

@@ -8,22 +8,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
-	"slices"
-	"sync"
+	"strings"
+	"time"
 
-	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
 
 	"squall"
-	"squall/wal"
 )
-
-var storeBugs = []squall.Bug{
-	{ID: "forget-vote", About: "the stable store doesn't recover the vote"},
-	{ID: "lose-last-entry", About: "the log store doesn't recover its last entry"},
-}
 
 // The keys that the library uses in its stable store.
 const (
@@ -32,50 +23,21 @@ const (
 	candidateKey = "LastVoteCand"
 )
 
-// errNotFound has the text that the library expects for a missing key.
-var errNotFound = errors.New("not found")
+// initializedKey is set in the stable store once the node's first start is complete. It tells a new or
+// partly bootstrapped node from one that has run before.
+const initializedKey = "SquallInitialized"
 
-var (
-	msgpack = &codec.MsgpackHandle{}
-	encoder = codec.NewEncoderBytes(new([]byte), msgpack)
-	decoder = codec.NewDecoderBytes(nil, msgpack)
-)
+// notFound is the only error text that the library accepts for a missing key.
+const notFound = "not found"
 
-func init() {
-	msgpack.StructToArray = true
-}
-
-func encode(value any) []byte {
-	data := make([]byte, 0, 256)
-	encoder.ResetBytes(&data)
-	encoder.MustEncode(value)
-	return data
-}
-
-func decode(data []byte, value any) error {
-	decoder.ResetBytes(data)
-	return decoder.Decode(value)
-}
-
-// A logStore is a [raft.LogStore] and a [raft.StableStore] that behaves like raft-boltdb. Each call is one
-// transaction, which blocks its caller until it is durable and only then becomes visible. The log may have
-// gaps.
-type logStore struct {
-	reporter *reporter
-	file     *wal.File
-	// isNew is set if the node started without a log file.
-	isNew     bool
-	monotonic bool
-	writer    sync.Mutex
-
+// contents is the state of a log store and a stable store.
+type contents struct {
 	entries     map[uint64]*raft.Log
 	first, last uint64
 	values      map[string][]byte
-	// vote is the last complete vote. The library stores its term and candidate in two transactions.
-	vote squall.Voted
 }
 
-// A transaction is a record in the log file. It deletes a range of entries, and then stores the rest.
+// A transaction deletes a range of entries, and then stores entries and values.
 type transaction struct {
 	DeleteFrom, DeleteThrough uint64
 	Entries                   []*raft.Log
@@ -87,123 +49,213 @@ type keyValue struct {
 	Value []byte
 }
 
-func openLogStore(r *reporter) (*logStore, error) {
-	file, records, err := wal.Open(r.node, "wal")
-	if err != nil {
-		return nil, err
+func storing(entries []*raft.Log) *transaction {
+	tx := &transaction{}
+	for _, entry := range entries {
+		tx.Entries = append(tx.Entries, new(*entry))
 	}
-	s := &logStore{
-		reporter: r, file: file, isNew: len(records) == 0, monotonic: r.node.Bool("monotonic-log"),
-		entries: map[uint64]*raft.Log{}, values: map[string][]byte{},
+	return tx
+}
+
+func setting(key, value []byte) *transaction {
+	return &transaction{Values: []keyValue{{string(key), bytes.Clone(value)}}}
+}
+
+func newContents() contents {
+	return contents{entries: map[uint64]*raft.Log{}, values: map[string][]byte{}}
+}
+
+func (c *contents) apply(tx *transaction) {
+	if tx.DeleteThrough > 0 {
+		c.first, c.last = 0, 0
+		for index := range c.entries {
+			if tx.DeleteFrom <= index && index <= tx.DeleteThrough {
+				delete(c.entries, index)
+			} else {
+				c.include(index)
+			}
+		}
 	}
-	for _, record := range records {
-		var tx transaction
-		if err := decode(record, &tx); err != nil {
+	for _, entry := range tx.Entries {
+		c.entries[entry.Index] = entry
+		c.include(entry.Index)
+	}
+	for _, pair := range tx.Values {
+		c.values[pair.Key] = pair.Value
+	}
+}
+
+func (c *contents) include(index uint64) {
+	c.first, c.last = min(cmp.Or(c.first, index), index), max(c.last, index)
+}
+
+// number returns a value that was stored with SetUint64, or 0 if there is none.
+func (c *contents) number(key string) uint64 {
+	if value := c.values[key]; value != nil {
+		return binary.BigEndian.Uint64(value)
+	}
+	return 0
+}
+
+// A logStore wraps the application's log store and stable store, and reports the library's writes as events.
+//
+// It tracks what the stores must contain, and reads each write back. A store that breaks its contract
+// therefore halts the node with the name of the method at fault, before the damage reaches other nodes.
+type logStore struct {
+	raft.LogStore
+	raft.StableStore
+	contents
+	reporter *reporter
+	// vote is the last complete vote. The library stores its term and candidate in two calls.
+	vote squall.Voted
+	// started and finished count the writes.
+	started, finished int
+	// unverified names the calls that have finished since the stores were last verified.
+	unverified []string
+	// progressed is the time at which a write last started or finished.
+	progressed time.Time
+}
+
+// observeStores reads the recovered contents of the stores.
+func observeStores(r *reporter, logs raft.LogStore, stable raft.StableStore) (*logStore, error) {
+	s := &logStore{LogStore: logs, StableStore: stable, contents: newContents(), reporter: r}
+	first, err := logs.FirstIndex()
+	last, lastErr := logs.LastIndex()
+	if err := errors.Join(err, lastErr); err != nil {
+		return nil, fmt.Errorf("LogStore.FirstIndex or LastIndex failed: %w", err)
+	}
+	for index := max(first, 1); index <= last; index++ {
+		entry := &raft.Log{}
+		switch err := logs.GetLog(index, entry); {
+		case err == nil && entry.Index == index:
+			s.apply(&transaction{Entries: []*raft.Log{entry}})
+		// The library leaves a gap when it installs a snapshot.
+		case err != raft.ErrLogNotFound || index == first || index == last:
+			return nil, fmt.Errorf("the log has the indexes %d to %d, but LogStore.GetLog(%d) returned index %d and error %v", first, last, index, entry.Index, err)
+		}
+	}
+	for _, key := range []string{termKey, voteTermKey, candidateKey, initializedKey} {
+		if s.values[key], err = s.read(key); err != nil {
 			return nil, err
 		}
-		s.apply(&tx)
-	}
-	if r.node.HasBug("forget-vote") {
-		delete(s.values, candidateKey)
-	}
-	if r.node.HasBug("lose-last-entry") && s.last > bootstrapIndex {
-		s.apply(&transaction{DeleteFrom: s.last, DeleteThrough: s.last})
 	}
 	s.loadVote()
 	return s, nil
 }
 
-// finishRecovery saves the recovered state, with the changes from bootstrapping, in one atomic write.
-func (s *logStore) finishRecovery() {
-	s.file.Replace(encode(s.contents()))
-	s.file.Background = true
+// read returns a value from the stable store, in the encoding of [contents].
+func (s *logStore) read(key string) (value []byte, err error) {
+	method := "Get"
+	if key == candidateKey {
+		value, err = s.Get([]byte(key))
+	} else {
+		var number uint64
+		number, err = s.GetUint64([]byte(key))
+		method, value = "GetUint64", binary.BigEndian.AppendUint64(nil, number)
+	}
+	if err != nil && err.Error() != notFound {
+		return nil, fmt.Errorf("StableStore.%s(%q) returned the error %q; for a missing key, the library requires nil or %q", method, key, err, notFound)
+	}
+	return value, nil
 }
 
-// contents returns a transaction that recreates the store.
-func (s *logStore) contents() *transaction {
-	tx := &transaction{}
-	for _, index := range slices.Sorted(maps.Keys(s.entries)) {
-		tx.Entries = append(tx.Entries, s.entries[index])
+// update calls write, which performs tx with the given method. Unless the node is still recovering, it calls
+// before when the write starts and after once it is durable. If the write fails, the node halts, because
+// the contents of the store are then unknown.
+func (s *logStore) update(method string, tx *transaction, write func() error, before, after func()) error {
+	r := s.reporter
+	if r.raft != nil {
+		r.poll()
+		before()
 	}
-	for _, key := range slices.Sorted(maps.Keys(s.values)) {
-		tx.Values = append(tx.Values, keyValue{key, s.values[key]})
+	s.started, s.progressed = s.started+1, time.Now()
+	if err := write(); err != nil {
+		s.halt(fmt.Sprintf("%s failed: %v", method, err))
 	}
-	return tx
+	s.finished, s.progressed = s.finished+1, time.Now()
+	if r.raft != nil {
+		r.poll()
+	}
+	s.apply(tx)
+	if r.raft != nil {
+		after()
+	}
+	// A concurrent write may or may not be visible, so a difference only counts if there is none.
+	s.unverified = append(s.unverified, method)
+	if started := s.started; started == s.finished {
+		methods := strings.Join(s.unverified, " and ")
+		s.unverified = nil
+		if err := s.verify(tx); err != nil && s.started == started {
+			s.halt(fmt.Sprintf("after %s, %v", methods, err))
+		}
+	}
+	return nil
 }
 
-func (s *logStore) apply(tx *transaction) {
-	if tx.DeleteThrough > 0 {
-		s.first, s.last = 0, 0
-		for index := range s.entries {
-			if tx.DeleteFrom <= index && index <= tx.DeleteThrough {
-				delete(s.entries, index)
-			} else {
-				s.include(index)
+func (s *logStore) halt(detail string) {
+	node, reason := s.reporter.node, squall.Inconsistent
+	if node.HasDiskFailed() {
+		reason = squall.DiskFailed
+	}
+	node.Halt(reason, detail)
+	select {}
+}
+
+// verify checks that the stores reflect a transaction.
+func (s *logStore) verify(tx *transaction) error {
+	for _, pair := range tx.Values {
+		if value, err := s.read(pair.Key); err != nil {
+			return err
+		} else if !bytes.Equal(value, pair.Value) {
+			return fmt.Errorf("the StableStore returned %x for %q instead of %x", value, pair.Key, pair.Value)
+		}
+	}
+	for _, index := range []uint64{tx.DeleteFrom, tx.DeleteThrough} {
+		// A deleted entry may stay readable. The library compares the error with ==, so it must not be wrapped.
+		if tx.DeleteThrough > 0 {
+			if err := s.GetLog(index, &raft.Log{}); err != nil && err != raft.ErrLogNotFound {
+				return fmt.Errorf("LogStore.GetLog(%d) returned %v instead of raft.ErrLogNotFound", index, err)
 			}
 		}
 	}
-	for _, entry := range tx.Entries {
-		s.entries[entry.Index] = entry
-		s.include(entry.Index)
+	for _, want := range tx.Entries {
+		var got raft.Log
+		if err := s.GetLog(want.Index, &got); err != nil {
+			return fmt.Errorf("LogStore.GetLog(%d) failed: %w", want.Index, err)
+		}
+		if got.Index != want.Index || got.Term != want.Term || got.Type != want.Type || !bytes.Equal(got.Data, want.Data) || !bytes.Equal(got.Extensions, want.Extensions) {
+			return fmt.Errorf("LogStore.GetLog(%d) returned an entry that differs from the stored one", want.Index)
+		}
 	}
-	for _, pair := range tx.Values {
-		s.values[pair.Key] = pair.Value
+	if first, err := s.FirstIndex(); first != s.first || err != nil {
+		return fmt.Errorf("LogStore.FirstIndex returned (%d, %v) instead of %d", first, err, s.first)
 	}
-}
-
-func (s *logStore) include(index uint64) {
-	s.first, s.last = min(cmp.Or(s.first, index), index), max(s.last, index)
-}
-
-// update runs a transaction. Unless the node is still recovering, it calls before when the write starts and
-// after once the transaction is durable and visible.
-func (s *logStore) update(tx *transaction, before, after func()) error {
-	if s.reporter.raft == nil {
-		s.apply(tx)
-		return nil
+	if last, err := s.LastIndex(); last != s.last || err != nil {
+		return fmt.Errorf("LogStore.LastIndex returned (%d, %v) instead of %d", last, err, s.last)
 	}
-	s.writer.Lock()
-	defer s.writer.Unlock()
-	s.reporter.poll()
-	before()
-	if tx.DeleteThrough > 0 && tx.DeleteFrom <= s.first {
-		// Reclaim the space of a deleted prefix.
-		remaining := s.contents()
-		remaining.Entries = slices.DeleteFunc(remaining.Entries, func(entry *raft.Log) bool { return entry.Index <= tx.DeleteThrough })
-		s.file.Replace(encode(remaining))
-	} else {
-		s.file.Append(encode(tx))
-	}
-	s.reporter.poll()
-	s.apply(tx)
-	after()
 	return nil
 }
 
-func (s *logStore) IsMonotonic() bool           { return s.monotonic }
-func (s *logStore) FirstIndex() (uint64, error) { return s.first, nil }
-func (s *logStore) LastIndex() (uint64, error)  { return s.last, nil }
+// IsMonotonic makes the library delete the whole log after it has installed a snapshot.
+func (s *logStore) IsMonotonic() bool {
+	return s.rejectsGaps() || s.reporter.node.WorksAround(resetLog.Key)
+}
 
-func (s *logStore) GetLog(index uint64, out *raft.Log) error {
-	entry := s.entries[index]
-	if entry == nil {
-		return raft.ErrLogNotFound
-	}
-	*out = *entry
-	return nil
+func (s *logStore) rejectsGaps() bool {
+	store, ok := s.LogStore.(raft.MonotonicLogStore)
+	return ok && store.IsMonotonic()
 }
 
 func (s *logStore) StoreLog(entry *raft.Log) error { return s.StoreLogs([]*raft.Log{entry}) }
 
 func (s *logStore) StoreLogs(entries []*raft.Log) error {
-	if s.monotonic && s.last > 0 && entries[0].Index != s.last+1 {
+	// The store would be right to fail here, so this error goes to the library.
+	if s.last > 0 && entries[0].Index != s.last+1 && s.rejectsGaps() {
 		return fmt.Errorf("non-monotonic log entries: index %d follows %d", entries[0].Index, s.last)
 	}
-	r, tx := s.reporter, &transaction{}
-	for _, entry := range entries {
-		tx.Entries = append(tx.Entries, new(*entry))
-	}
-	return s.update(tx, func() {
+	r := s.reporter
+	write := func() error { return s.LogStore.StoreLogs(entries) }
+	return s.update("LogStore.StoreLogs", storing(entries), write, func() {
 		for _, entry := range entries {
 			r.appended(entry)
 		}
@@ -221,7 +273,9 @@ func (s *logStore) DeleteRange(from, through uint64) error {
 	r := s.reporter
 	// The library uses this one method both to truncate a conflicting suffix and to compact a prefix.
 	isSuffix := through > r.snapshots.latestMeta().Index
-	return s.update(&transaction{DeleteFrom: from, DeleteThrough: through}, func() {
+	method := fmt.Sprintf("LogStore.DeleteRange(%d, %d)", from, through)
+	write := func() error { return s.LogStore.DeleteRange(from, through) }
+	return s.update(method, &transaction{DeleteFrom: from, DeleteThrough: through}, write, func() {
 		if isSuffix {
 			r.truncated(from)
 		}
@@ -234,51 +288,30 @@ func (s *logStore) DeleteRange(from, through uint64) error {
 	})
 }
 
-func (s *logStore) Get(key []byte) ([]byte, error) {
-	if value, ok := s.values[string(key)]; ok {
-		return value, nil
-	}
-	return nil, errNotFound
-}
-
-func (s *logStore) GetUint64(key []byte) (uint64, error) {
-	value, err := s.Get(key)
-	if err != nil {
-		return 0, err
-	}
-	return binary.BigEndian.Uint64(value), nil
-}
-
 func (s *logStore) SetUint64(key []byte, value uint64) error {
-	return s.Set(key, binary.BigEndian.AppendUint64(nil, value))
+	tx := setting(key, binary.BigEndian.AppendUint64(nil, value))
+	write := func() error { return s.StableStore.SetUint64(key, value) }
+	return s.update("StableStore.SetUint64", tx, write, func() {}, s.reporter.persisted)
 }
 
+// Set stores the candidate of a vote, which is the library's only value that is not a number.
 func (s *logStore) Set(key, value []byte) error {
-	isVote := string(key) == candidateKey
-	return s.update(&transaction{Values: []keyValue{{string(key), bytes.Clone(value)}}}, func() {
-		if isVote {
-			term, _ := s.GetUint64([]byte(voteTermKey))
-			s.reporter.voted(squall.Voted{Term: term, Candidate: nodeID(value)})
-		}
+	write := func() error { return s.StableStore.Set(key, value) }
+	return s.update("StableStore.Set", setting(key, value), write, func() {
+		s.reporter.voted(squall.Voted{Term: s.number(voteTermKey), Candidate: nodeID(value)})
 	}, func() {
-		if isVote {
-			s.loadVote()
-		}
+		s.loadVote()
 		s.reporter.persisted()
 	})
 }
 
 func (s *logStore) loadVote() {
-	s.vote.Term, _ = s.GetUint64([]byte(voteTermKey))
-	s.vote.Candidate = nodeID(s.values[candidateKey])
+	s.vote = squall.Voted{Term: s.number(voteTermKey), Candidate: nodeID(s.values[candidateKey])}
 }
 
 // term returns the stored term. It is also the library's current term, which the library sets as soon as
 // the write returns.
-func (s *logStore) term() uint64 {
-	term, _ := s.GetUint64([]byte(termKey))
-	return term
-}
+func (s *logStore) term() uint64 { return s.number(termKey) }
 
 // currentVote returns the vote in the stored term, or 0 if there is none.
 func (s *logStore) currentVote() squall.NodeID {
@@ -286,114 +319,4 @@ func (s *logStore) currentVote() squall.NodeID {
 		return 0
 	}
 	return s.vote.Candidate
-}
-
-// A snapshotStore is a [raft.SnapshotStore] that retains the snapshot with the highest term and index.
-type snapshotStore struct {
-	reporter *reporter
-	file     *wal.File
-	writer   sync.Mutex
-	latest   *snapshot
-	// received is the last snapshot that came from a leader. It may be older than latest.
-	received *snapshot
-	// pendingDigest is the digest of the state machine when it last began a snapshot.
-	pendingDigest uint64
-	created       int
-}
-
-type snapshot struct {
-	Meta raft.SnapshotMeta
-	Data []byte
-}
-
-func openSnapshotStore(r *reporter) (*snapshotStore, error) {
-	file, records, err := wal.Open(r.node, "snapshot")
-	if err != nil {
-		return nil, err
-	}
-	s := &snapshotStore{reporter: r, file: file}
-	if len(records) > 0 {
-		err = decode(records[0], &s.latest)
-	}
-	return s, err
-}
-
-// finishRecovery makes the recovered snapshot durable, in case a crash interrupted its directory sync.
-func (s *snapshotStore) finishRecovery() {
-	if s.latest != nil {
-		s.reporter.node.Write(squall.SyncDir(""))
-	}
-	s.file.Background = true
-}
-
-// latestMeta returns the metadata of the retained snapshot, which is all zero if there is none.
-func (s *snapshotStore) latestMeta() *raft.SnapshotMeta {
-	if s.latest == nil {
-		return &raft.SnapshotMeta{}
-	}
-	return new(s.latest.Meta)
-}
-
-func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
-	if s.latest == nil {
-		return nil, nil
-	}
-	return []*raft.SnapshotMeta{s.latestMeta()}, nil
-}
-
-func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	for _, found := range []*snapshot{s.latest, s.received} {
-		if found != nil && found.Meta.ID == id {
-			return new(found.Meta), io.NopCloser(bytes.NewReader(found.Data)), nil
-		}
-	}
-	return nil, nil, fmt.Errorf("snapshot %s doesn't exist", id)
-}
-
-func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration, membersIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
-	s.created++
-	id := fmt.Sprintf("%d-%d-%d.%d", term, index, s.reporter.node.Incarnation, s.created)
-	meta := raft.SnapshotMeta{Version: version, ID: id, Index: index, Term: term, Configuration: members, ConfigurationIndex: membersIndex}
-	return &snapshotSink{store: s, snapshot: snapshot{Meta: meta}}, nil
-}
-
-type snapshotSink struct {
-	store    *snapshotStore
-	snapshot snapshot
-	// isLocal is set if the snapshot comes from the node's own state machine and not from a leader.
-	isLocal, isClosed bool
-}
-
-func (s *snapshotSink) ID() string { return s.snapshot.Meta.ID }
-
-func (s *snapshotSink) Write(data []byte) (int, error) {
-	s.snapshot.Data = append(s.snapshot.Data, data...)
-	return len(data), nil
-}
-
-func (s *snapshotSink) Cancel() error {
-	s.isClosed = true
-	return nil
-}
-
-func (s *snapshotSink) Close() error {
-	if s.isClosed {
-		return nil
-	}
-	s.isClosed = true
-	store, meta := s.store, &s.snapshot.Meta
-	meta.Size = int64(len(s.snapshot.Data))
-	store.writer.Lock()
-	defer store.writer.Unlock()
-	if latest := store.latestMeta(); cmp.Or(cmp.Compare(meta.Term, latest.Term), cmp.Compare(meta.Index, latest.Index)) >= 0 {
-		store.file.Replace(encode(&s.snapshot))
-		store.latest = &s.snapshot
-	}
-	if s.isLocal {
-		store.reporter.poll()
-		store.reporter.node.Emit(squall.SnapshotTaken{Index: meta.Index, Term: meta.Term, Digest: store.pendingDigest})
-	} else {
-		store.received = &s.snapshot
-	}
-	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +32,7 @@ type transport struct {
 	fastPath  bool
 	// maxInFlight has the meaning of NetworkTransportConfig.MaxRPCsInFlight.
 	maxInFlight int
+	submitting  sync.Mutex
 
 	lastConnection uint64
 	// pending holds the calls that are waiting for a response.
@@ -80,13 +82,13 @@ type call struct {
 	response chan *packet
 }
 
-func newTransport(r *reporter) *transport {
+func newTransport(r *reporter, timeout time.Duration) *transport {
 	return &transport{
 		reporter:       r,
 		consumer:       make(chan raft.RPC),
-		timeout:        2 * r.node.ElectionTimeout(),
+		timeout:        timeout,
 		maxInFlight:    r.node.Int("max-rpcs-in-flight"),
-		fastPath:       r.node.Bool("heartbeat-fast-path"),
+		fastPath:       r.node.Bool("heartbeat-fast-path") && !r.node.WorksAround(queueHeartbeats.Key),
 		lastConnection: r.node.Incarnation << 32,
 		pending:        map[callID]*call{},
 		inbound:        map[inboundID]*inbound{},
@@ -101,6 +103,9 @@ func (t *transport) EncodePeer(_ raft.ServerID, peer raft.ServerAddress) []byte 
 func (t *transport) DecodePeer(peer []byte) raft.ServerAddress                  { return raft.ServerAddress(peer) }
 
 func (t *transport) AppendEntries(to raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+	if t.isMuted() {
+		return errTimeout
+	}
 	response, err := t.roundTrip(to, &packet{Append: args})
 	return store(out, response.AppendResponse, err)
 }
@@ -216,8 +221,7 @@ func (t *transport) drain(from squall.NodeID, connection *inbound) {
 }
 
 func (t *transport) handle(from squall.NodeID, request *packet) {
-	results := make(chan raft.RPCResponse, 1)
-	rpc := raft.RPC{RespChan: results}
+	var rpc raft.RPC
 	switch {
 	case request.Append != nil:
 		rpc.Command = request.Append
@@ -232,12 +236,12 @@ func (t *transport) handle(from squall.NodeID, request *packet) {
 	default:
 		return
 	}
+	var result raft.RPCResponse
 	if t.fastPath && isHeartbeat(request.Append) {
-		t.heartbeat(rpc)
+		result = respond(rpc, t.heartbeat)
 	} else {
-		t.consumer <- rpc
+		result = t.submit(rpc)
 	}
-	result := <-results
 	response := &packet{ID: request.ID, IsResponse: true}
 	if result.Error != nil {
 		response.Error = result.Error.Error()
@@ -272,6 +276,16 @@ func (t *transport) handle(from squall.NodeID, request *packet) {
 		message.Index = &request.Snapshot.LastLogIndex
 	}
 	t.send(from, response, message)
+}
+
+func (t *transport) enqueue(rpc raft.RPC) { t.consumer <- rpc }
+
+// respond passes a request to a handler in the library, and waits for the response.
+func respond(rpc raft.RPC, handler func(raft.RPC)) raft.RPCResponse {
+	results := make(chan raft.RPCResponse, 1)
+	rpc.RespChan = results
+	handler(rpc)
+	return <-results
 }
 
 // isHeartbeat reports whether NetworkTransport would treat a request as a heartbeat.
@@ -312,10 +326,13 @@ func (t *transport) AppendEntriesPipeline(to raft.ServerID, _ raft.ServerAddress
 	}
 	t.lastConnection++
 	// One request is with the sender and one with the collector, so the channels hold the rest.
-	buffer := t.maxInFlight - 2
+	requests, responses := t.maxInFlight-2, t.maxInFlight-2
+	if t.reporter.node.WorksAround(bufferPipeline.Key) {
+		responses += pipelineBuffer
+	}
 	p := &pipeline{
 		transport: t, to: to, next: callID{Connection: t.lastConnection},
-		inFlight: make(chan *appendFuture, buffer), done: make(chan raft.AppendFuture, buffer), closed: make(chan struct{}),
+		inFlight: make(chan *appendFuture, requests), done: make(chan raft.AppendFuture, responses), closed: make(chan struct{}),
 	}
 	go p.collect()
 	return p, nil
@@ -342,6 +359,9 @@ func (p *pipeline) Close() error {
 }
 
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if p.transport.isMuted() {
+		return nil, errTimeout
+	}
 	future := &appendFuture{call: p.transport.begin(p.to, &packet{ID: p.next, Append: args}), request: args, response: out, ready: make(chan struct{})}
 	p.next.Seq++
 	select {

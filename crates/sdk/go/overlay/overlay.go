@@ -42,7 +42,16 @@ var patches = []patch{
 	{"runtime/rand.go", "globalRand.state.Init(*seed)", "globalRand.state.Init([32]byte{1})"},
 	{"runtime/alg.go", "cpu.X86.HasAES &&", "false &&"},
 	{"runtime/alg.go", "&& cpu.ARM64.HasAES", "&& false && cpu.ARM64.HasAES"},
-	{"runtime/runtime1.go", "\tenvs = make([]string, n)\n", "\tn = 0; envs = make([]string, n)\n"},
+	{"runtime/runtime1.go", "\tenvs = make([]string, n)\n", "\tenvs, n = squallEnvironment(n), 0\n"},
+	// Refuse calls whose effects would be outside the simulation.
+	{"syscall/syscall_linux.go", "func Open(path string, mode int, perm uint32) (fd int, err error) {", `func Open(path string, mode int, perm uint32) (fd int, err error) {
+	if mode&(O_ACCMODE|O_CREAT) != O_RDONLY && runtime.SquallRefusesWrite(path) { return -1, EPERM }`},
+	{"syscall/syscall_linux.go", "func Mkdir(path string, mode uint32) (err error) {", `func Mkdir(path string, mode uint32) (err error) {
+	if runtime.SquallRefusesWrite(path) { return EPERM }`},
+	{"os/root_unix.go", "func rootOpenFileNolog(root *Root, name string, flag int, perm FileMode) (*File, error) {", `func rootOpenFileNolog(root *Root, name string, flag int, perm FileMode) (*File, error) {
+	if flag&(syscall.O_ACCMODE|O_CREATE) != O_RDONLY && runtime.SquallRefusesWrite(joinPath(root.Name(), name)) { return nil, ErrPermission }`},
+	{"syscall/syscall_unix.go", "func Socket(domain, typ, proto int) (fd int, err error) {", `func Socket(domain, typ, proto int) (fd int, err error) {
+	if runtime.SquallRefusesSocket() { return -1, EPERM }`},
 	// Give each caller of math/rand and crypto/rand its own stream, derived from the run's seed.
 	{"math/rand/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.squallRand"},
 	{"math/rand/v2/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.squallRand"},

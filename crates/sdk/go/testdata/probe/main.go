@@ -1,7 +1,7 @@
 //go:build go1.26
 
 // Command probe reports everything that varies between runs of an ordinary Go program, as the reason for
-// halting.
+// halting. Its bugs try to leave the simulation.
 package main
 
 import (
@@ -11,6 +11,7 @@ import (
 	randv2 "math/rand/v2"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 
 	"squall"
@@ -24,6 +25,14 @@ func unrelatedDraw() { draw() }
 
 func main() {
 	squall.Main(squall.System{Name: "probe", Version: "1", Start: func(node *squall.Node) (squall.Handler, error) {
+		switch {
+		case node.HasBug("file"):
+			os.WriteFile("data", nil, 0o600)
+		case node.HasBug("directory"):
+			os.MkdirAll("data", 0o700)
+		case node.HasBug("socket"):
+			syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+		}
 		start := time.Now()
 		// Allocate enough for a collection between the two turns.
 		for range 20 {

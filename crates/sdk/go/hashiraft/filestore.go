@@ -1,0 +1,268 @@
+//go:build go1.26
+
+package hashiraft
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+	"github.com/hashicorp/raft"
+
+	"squall"
+	"squall/wal"
+)
+
+var storeBugs = []squall.Bug{
+	{ID: "forget-vote", About: "the stable store doesn't recover the vote"},
+	{ID: "lose-last-entry", About: "the log store doesn't recover its last entry"},
+	{ID: "keep-last-deleted", About: "DeleteRange treats its upper bound as exclusive"},
+}
+
+var (
+	msgpack = &codec.MsgpackHandle{}
+	encoder = codec.NewEncoderBytes(new([]byte), msgpack)
+	decoder = codec.NewDecoderBytes(nil, msgpack)
+)
+
+func init() {
+	msgpack.StructToArray = true
+}
+
+func encode(value any) []byte {
+	data := make([]byte, 0, 256)
+	encoder.ResetBytes(&data)
+	encoder.MustEncode(value)
+	return data
+}
+
+func decode(data []byte, value any) error {
+	decoder.ResetBytes(data)
+	return decoder.Decode(value)
+}
+
+// A fileStore is the default [raft.LogStore] and [raft.StableStore], and behaves like raft-boltdb. Each call
+// is one transaction, which blocks its caller until it is durable and only then becomes visible. The log may
+// have gaps.
+type fileStore struct {
+	contents
+	node   *squall.Node
+	file   *wal.File
+	writer sync.Mutex
+}
+
+func openFileStore(node *squall.Node) (raft.LogStore, raft.StableStore, error) {
+	file, records, err := wal.Open(node, "wal")
+	if err != nil {
+		return nil, nil, err
+	}
+	s := &fileStore{contents: newContents(), node: node, file: file}
+	for _, record := range records {
+		var tx transaction
+		if err := decode(record, &tx); err != nil {
+			return nil, nil, err
+		}
+		s.apply(&tx)
+	}
+	if node.HasBug("forget-vote") {
+		delete(s.values, candidateKey)
+	}
+	if node.HasBug("lose-last-entry") && s.last > bootstrapIndex {
+		s.apply(&transaction{DeleteFrom: s.last, DeleteThrough: s.last})
+	}
+	return s, s, nil
+}
+
+// finishRecovery saves the recovered state, with the changes from bootstrapping, in one atomic write.
+func (s *fileStore) finishRecovery() {
+	s.file.Replace(encode(s.after(0)))
+	s.file.Background = true
+}
+
+// after returns a transaction that recreates the store without the entries up to an index.
+func (s *fileStore) after(deleted uint64) *transaction {
+	tx := &transaction{}
+	for _, index := range slices.Sorted(maps.Keys(s.entries)) {
+		if index > deleted {
+			tx.Entries = append(tx.Entries, s.entries[index])
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(s.values)) {
+		tx.Values = append(tx.Values, keyValue{key, s.values[key]})
+	}
+	return tx
+}
+
+func (s *fileStore) update(tx *transaction) error {
+	s.writer.Lock()
+	defer s.writer.Unlock()
+	switch {
+	case !s.file.Background:
+		// finishRecovery saves the change.
+	case tx.DeleteThrough > 0 && tx.DeleteFrom <= s.first:
+		// Reclaim the space of a deleted prefix.
+		s.file.Replace(encode(s.after(tx.DeleteThrough)))
+	default:
+		s.file.Append(encode(tx))
+	}
+	s.apply(tx)
+	return nil
+}
+
+func (s *fileStore) IsMonotonic() bool           { return s.node.Bool("monotonic-log") }
+func (s *fileStore) FirstIndex() (uint64, error) { return s.first, nil }
+func (s *fileStore) LastIndex() (uint64, error)  { return s.last, nil }
+
+func (s *fileStore) GetLog(index uint64, out *raft.Log) error {
+	entry := s.entries[index]
+	if entry == nil {
+		return raft.ErrLogNotFound
+	}
+	*out = *entry
+	return nil
+}
+
+func (s *fileStore) StoreLog(entry *raft.Log) error      { return s.StoreLogs([]*raft.Log{entry}) }
+func (s *fileStore) StoreLogs(entries []*raft.Log) error { return s.update(storing(entries)) }
+
+func (s *fileStore) DeleteRange(from, through uint64) error {
+	if s.node.HasBug("keep-last-deleted") {
+		through--
+	}
+	return s.update(&transaction{DeleteFrom: from, DeleteThrough: through})
+}
+
+func (s *fileStore) Get(key []byte) ([]byte, error) {
+	if value, ok := s.values[string(key)]; ok {
+		return value, nil
+	}
+	return nil, errors.New(notFound)
+}
+
+func (s *fileStore) GetUint64(key []byte) (uint64, error) {
+	_, err := s.Get(key)
+	return s.number(string(key)), err
+}
+
+func (s *fileStore) SetUint64(key []byte, value uint64) error {
+	return s.Set(key, binary.BigEndian.AppendUint64(nil, value))
+}
+
+func (s *fileStore) Set(key, value []byte) error { return s.update(setting(key, value)) }
+
+// A snapshotStore is a [raft.SnapshotStore] that retains the snapshot with the highest term and index.
+type snapshotStore struct {
+	reporter *reporter
+	file     *wal.File
+	writer   sync.Mutex
+	latest   *snapshot
+	// received is the last snapshot that came from a leader. It may be older than latest.
+	received *snapshot
+	// pendingDigest is the digest of the state machine when it last began a snapshot.
+	pendingDigest uint64
+	created       int
+}
+
+type snapshot struct {
+	Meta raft.SnapshotMeta
+	Data []byte
+}
+
+func openSnapshotStore(r *reporter) (*snapshotStore, error) {
+	file, records, err := wal.Open(r.node, "snapshot")
+	if err != nil {
+		return nil, err
+	}
+	s := &snapshotStore{reporter: r, file: file}
+	if len(records) > 0 {
+		err = decode(records[0], &s.latest)
+	}
+	return s, err
+}
+
+// finishRecovery makes the recovered snapshot durable, in case a crash interrupted its directory sync.
+func (s *snapshotStore) finishRecovery() {
+	if s.latest != nil {
+		s.reporter.node.Write(squall.SyncDir(""))
+	}
+	s.file.Background = true
+}
+
+// latestMeta returns the metadata of the retained snapshot, which is all zero if there is none.
+func (s *snapshotStore) latestMeta() *raft.SnapshotMeta {
+	if s.latest == nil {
+		return &raft.SnapshotMeta{}
+	}
+	return new(s.latest.Meta)
+}
+
+func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
+	if s.latest == nil {
+		return nil, nil
+	}
+	return []*raft.SnapshotMeta{s.latestMeta()}, nil
+}
+
+func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	for _, found := range []*snapshot{s.latest, s.received} {
+		if found != nil && found.Meta.ID == id {
+			return new(found.Meta), io.NopCloser(bytes.NewReader(found.Data)), nil
+		}
+	}
+	return nil, nil, fmt.Errorf("snapshot %s doesn't exist", id)
+}
+
+func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration, membersIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+	s.created++
+	id := fmt.Sprintf("%d-%d-%d.%d", term, index, s.reporter.node.Incarnation, s.created)
+	meta := raft.SnapshotMeta{Version: version, ID: id, Index: index, Term: term, Configuration: members, ConfigurationIndex: membersIndex}
+	return &snapshotSink{store: s, snapshot: snapshot{Meta: meta}}, nil
+}
+
+type snapshotSink struct {
+	store    *snapshotStore
+	snapshot snapshot
+	// isLocal is set if the snapshot comes from the node's own state machine and not from a leader.
+	isLocal, isClosed bool
+}
+
+func (s *snapshotSink) ID() string { return s.snapshot.Meta.ID }
+
+func (s *snapshotSink) Write(data []byte) (int, error) {
+	s.snapshot.Data = append(s.snapshot.Data, data...)
+	return len(data), nil
+}
+
+func (s *snapshotSink) Cancel() error {
+	s.isClosed = true
+	return nil
+}
+
+func (s *snapshotSink) Close() error {
+	if s.isClosed {
+		return nil
+	}
+	s.isClosed = true
+	store, meta := s.store, &s.snapshot.Meta
+	meta.Size = int64(len(s.snapshot.Data))
+	store.writer.Lock()
+	defer store.writer.Unlock()
+	if latest := store.latestMeta(); cmp.Or(cmp.Compare(meta.Term, latest.Term), cmp.Compare(meta.Index, latest.Index)) >= 0 {
+		store.file.Replace(encode(&s.snapshot))
+		store.latest = &s.snapshot
+	}
+	if s.isLocal {
+		store.reporter.poll()
+		store.reporter.node.Emit(squall.SnapshotTaken{Index: meta.Index, Term: meta.Term, Digest: store.pendingDigest})
+	} else {
+		store.received = &s.snapshot
+	}
+	return nil
+}
