@@ -49,13 +49,14 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
         let dir = temp.path().join(name);
         cmd!(sh, "{squall} init {dir} {template} --squall {root}").run()?;
         let _dir = sh.push_dir(&dir);
-        // The second build adds the application's command line.
-        for args in [&["test"][..], &["check", "--all-targets", "--all-features"]] {
-            cmd!(sh, "cargo {args...}").env_remove("CARGO_TARGET_DIR").run()?;
-        }
+        cmd!(sh, "cargo test").env_remove("CARGO_TARGET_DIR").run()?;
         sh.remove_path(dir.join("target"))?;
     }
-    Ok(())
+    repo::require(sh, "go")?;
+    let dir = temp.path().join("hashicorp");
+    cmd!(sh, "{squall} init {dir} --hashicorp --squall {root}").run()?;
+    cmd!(sh, "go -C {dir} mod tidy").run()?;
+    Ok(cmd!(sh, "go -C {dir} test").env("SQUALL", &squall).run()?)
 }
 
 /// Tests the ecosystem workspace, which is kept separate because its dependencies are slow to
@@ -160,7 +161,7 @@ pub(crate) fn lints(sh: &Shell) -> Result<()> {
 pub(crate) fn go(sh: &Shell) -> Result<()> {
     repo::require(sh, "go")?;
     sh.set_var("SQUALL", repo::squall(sh)?);
-    for module in ["crates/sdk/go", "crates/third-party/go"] {
+    for module in ["crates/sdk/go", "crates/third-party/go", "crates/third-party/go/raftwal"] {
         cmd!(sh, "go -C {module} test -count=1 -timeout=1h ./...").run()?;
     }
     Ok(())

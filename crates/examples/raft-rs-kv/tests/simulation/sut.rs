@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub fn sut<B: Backend + 'static>() -> squall::Sut {
     squall::Sut::new::<TokioNode<Kv<B>>>("raft-rs-kv", env!("CARGO_PKG_VERSION"), |run| run.node)
-        .with_command("cargo run --release --features cli --example squall --")
+        .with_command("cargo run --profile test --example squall --")
 }
 
 struct Kv<B>(PhantomData<B>);
@@ -66,8 +66,9 @@ fn open<B: Backend>(settings: &PortableSettings, node: &Node) -> Result<Server<B
         }
     };
     let PortableSettings { tick, snapshot_every, catch_up_entries, .. } = *settings;
-    let (raft, tick) = (raft_rs::config(node.id(), settings), Duration::from_nanos(tick));
-    let logger = raft_rs::logger();
+    // The default allows only one entry per message.
+    let raft = raft::Config { max_size_per_msg: 1 << 20, ..raft_rs::config(node.id(), settings) };
+    let (logger, tick) = (raft_rs::logger(), Duration::from_nanos(tick));
     Server::new(Config { raft, logger, tick, snapshot_every, catch_up_entries }, backend, log)
 }
 

@@ -179,6 +179,22 @@ fn application_templates_have_every_file_of_the_tested_example() {
 }
 
 #[test]
+fn go_template_has_every_file_of_the_tested_example() {
+    let tmp = TestDir::empty("init-go");
+    let result = tmp.run(&["init", "--hashicorp", "my-store"]);
+    assert_eq!(result.code, 0, "{result:?}");
+    for file in fs::read_dir(format!("{CHECKOUT}/crates/sdk/go/examples/kv")).unwrap() {
+        let path = file.unwrap().path();
+        let is_generated = tmp.path("my-store").join(path.file_name().unwrap()).is_file();
+        assert!(is_generated || path.is_dir(), "{path:?}");
+    }
+    let manifest = fs::read_to_string(tmp.path("my-store/go.mod")).unwrap();
+    assert!(manifest.starts_with("module my-store") && manifest.contains("crates/sdk/go\""));
+    let result = tmp.run(&["init", "--hashicorp", "--squall", "1.0"]);
+    assert!(result.code == 2 && result.stderr.contains("a local checkout"), "{result:?}");
+}
+
+#[test]
 fn system_workflow_extracts_reproduce_command() {
     let tmp = TestDir::empty("init-again");
     tmp.run(&["init", "--system", "oar", "--squall", CHECKOUT]);

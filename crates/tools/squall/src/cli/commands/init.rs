@@ -1,9 +1,9 @@
 //! The `squall init` command, which sets up a project.
 //!
 //! By default it writes a scenario, the scenario schema, a `.gitignore` entry and
-//! optionally a GitHub workflow. `--openraft` and `--raft-rs` add an example application with
-//! simulation tests, `--system` adds a crate with an adapter template, `--server` writes only a
-//! server description, and
+//! optionally a GitHub workflow. `--openraft`, `--raft-rs` and `--hashicorp` add an example
+//! application with simulation tests, `--system` adds a crate with an adapter template, `--server`
+//! writes only a server description, and
 //! `--histories` writes only a workflow that checks recorded histories. On a terminal, it asks
 //! interactively if none of these flags is given.
 //!
@@ -20,14 +20,15 @@ use clap::{ArgGroup, Args};
 use crate::cli::output::{Color, CommandError, Style};
 use crate::cli::{exit, format, output, registry, saved_runs};
 
-/// The opening question of interactive `squall init`, which offers five numbered choices.
+/// The opening question of interactive `squall init`, which offers six numbered choices.
 const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \
      implementation, in Rust\n  3  histories recorded by your own tests, in any language\n  4  an \
-     application on openraft\n  5  an application on raft-rs";
+     application on openraft\n  5  an application on raft-rs\n  6  an application on \
+     hashicorp/raft, in Go";
 
 /// Arguments of `squall init`.
 #[derive(Clone, Debug, Default, Args)]
-#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "system", "server", "histories"]))]
+#[command(group = ArgGroup::new("template").args(["openraft", "raft_rs", "hashicorp", "system", "server", "histories"]))]
 pub(crate) struct InitArgs {
     /// The project directory. Defaults to the current directory. With --system, defaults to a new
     /// directory named after the crate.
@@ -41,6 +42,9 @@ pub(crate) struct InitArgs {
     /// simulation tests for it.
     #[arg(long)]
     raft_rs: bool,
+    /// Also create a Go application on hashicorp/raft, and simulation tests for it.
+    #[arg(long)]
+    hashicorp: bool,
     /// Also create a crate with this name, containing an adapter template for your Raft library and
     /// a test.
     #[arg(long, value_name = "NAME", value_parser = parse_crate_name)]
@@ -53,8 +57,8 @@ pub(crate) struct InitArgs {
     #[arg(long)]
     histories: bool,
     /// The source of squall: a git URL, which the workflow pins to its current HEAD. A generated
-    /// crate also accepts a local path or a version. With --openraft and --raft-rs, defaults to the
-    /// source directory that this binary was built from.
+    /// crate also accepts a local path or a version. With --openraft, --raft-rs and --hashicorp,
+    /// defaults to the source directory that this binary was built from. --hashicorp needs a path.
     #[arg(long, value_name = "SOURCE")]
     squall: Option<String>,
 }
@@ -103,6 +107,7 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
         Some(name) => system_files(name, &dependency_source(squall, "kit")?),
         None if args.openraft => application_files(OPENRAFT, &directory, squall)?,
         None if args.raft_rs => application_files(RAFT_RS, &directory, squall)?,
+        None if args.hashicorp => go_files(&directory, squall)?,
         None if args.server => {
             let schema = format!("{:#}\n", squall_server::description_schema());
             vec![("server.toml", squall_server::EXAMPLE.to_owned()), ("server.schema.json", schema)]
@@ -139,6 +144,9 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
         }
         None if args.openraft || args.raft_rs => {
             format!("    next  {here}cargo test\n          then read tests/simulation/sut.rs\n")
+        }
+        None if args.hashicorp => {
+            format!("    next  {here}go mod tidy && go test\n          then read main.go\n")
         }
         None if args.server => format!(
             "    next  replace etcd with your server in server.toml, then run\n          \
@@ -254,10 +262,8 @@ fn application_files(
     directory: &Path,
     squall: Option<&str>,
 ) -> Result<Files, CommandError> {
-    let checkout = env!("CARGO_MANIFEST_DIR");
-    let squall = squall.or(Path::new(checkout).join("../../sdk").is_dir().then_some(checkout));
-    let [squall, assert] = dependency_source(squall, "assert")?;
-    let command = "cargo run --release --features cli --example squall --";
+    let [squall, assert] = dependency_source(squall.or(own_checkout()), "assert")?;
+    let command = "cargo run --profile test --example squall --";
     let workflow =
         include_str!("init/system/workflow.yml").replace("cargo run --release --", command);
     let mut files = repository_files(Some(workflow));
@@ -269,6 +275,52 @@ fn application_files(
     let is_free = |name: &String| !manifest.contains(&format!("\n{name} = "));
     let name = package_name(directory).filter(is_free).unwrap_or_else(|| example.to_owned());
     Ok(files.into_iter().map(|(path, text)| (path, rename_crate(&text, example, &name))).collect())
+}
+
+/// Returns the files for `--hashicorp`: the default ones, plus a Go module.
+fn go_files(directory: &Path, squall: Option<&str>) -> Result<Files, CommandError> {
+    let checkout = squall.or(own_checkout()).and_then(find_package).ok_or_else(|| {
+        CommandError::bad_input("--hashicorp needs --squall <PATH>, a local checkout of Squall")
+    })?;
+    let name = package_name(directory).unwrap_or_else(|| "hashicorp-kv".to_owned());
+    let manifest = include_str!("init/hashicorp/manifest.txt")
+        .replace("SDK_SOURCE", &format!("{:?}", sdk_path(&checkout, "go")));
+    let sources = [
+        ("go.mod", &*manifest),
+        ("fsm.go", include_str!("init/hashicorp/fsm.go.txt")),
+        ("main.go", include_str!("init/hashicorp/main.go.txt")),
+        ("main_test.go", include_str!("init/hashicorp/main_test.go.txt")),
+    ];
+    let adapt = |text: &str| {
+        let text = text.trim_start_matches("//go:build go1.26\n\n");
+        text.replace("hashicorp-kv", &name).replace("seeds = 1\n", "seeds = 5\n")
+    };
+    let mut files = repository_files(None);
+    files.extend(sources.map(|(path, text)| (path, adapt(text))));
+    Ok(files)
+}
+
+/// Returns the source directory of this crate, if it is part of a checkout of Squall.
+fn own_checkout() -> Option<&'static str> {
+    let checkout = env!("CARGO_MANIFEST_DIR");
+    Path::new(checkout).join("../../sdk").is_dir().then_some(checkout)
+}
+
+/// Returns the directory of the `squall` crate, given that directory or the root of a checkout.
+fn find_package(path: &str) -> Option<PathBuf> {
+    let path = Path::new(path);
+    let is_package = |directory: &PathBuf| {
+        let manifest = fs::read_to_string(directory.join("Cargo.toml")).unwrap_or_default();
+        manifest.contains("name = \"squall\"")
+    };
+    let candidates = [path.to_owned(), path.join("crates/tools/squall")];
+    candidates.into_iter().find(is_package)?.canonicalize().ok()
+}
+
+/// Returns the path of `crates/sdk/{name}`, given the directory of the `squall` crate.
+fn sdk_path(package: &Path, name: &str) -> String {
+    let sdk = package.join("../../sdk").join(name);
+    sdk.canonicalize().unwrap_or(sdk).display().to_string()
 }
 
 /// Returns the name of `directory` as a crate name, or `None` if it can't be turned into one.
@@ -298,21 +350,14 @@ fn dependency_source(text: Option<&str>, sdk_crate: &str) -> Result<[String; 2],
     if text.starts_with(|c: char| c.is_ascii_digit() || "^=~".contains(c)) {
         return Ok([(); 2].map(|()| format!("version = {text:?}")));
     }
-    let path = Path::new(text);
-    let package =
-        [path.to_owned(), path.join("crates/tools/squall")].into_iter().find(|directory| {
-            let manifest = fs::read_to_string(directory.join("Cargo.toml")).unwrap_or_default();
-            manifest.contains("name = \"squall\"")
-        });
-    let package = package.and_then(|directory| directory.canonicalize().ok()).ok_or_else(|| {
+    let package = find_package(text).ok_or_else(|| {
         CommandError::bad_input(format!(
             "cannot find the squall crate in `{text}`; --squall expects a local path, a git URL \
              or a version"
         ))
     })?;
-    let sdk = package.join("../../sdk").join(sdk_crate);
-    let sdk = sdk.canonicalize().unwrap_or(sdk);
-    Ok([package, sdk].map(|path| format!("path = {:?}", path.display().to_string())))
+    let paths = [package.display().to_string(), sdk_path(&package, sdk_crate)];
+    Ok(paths.map(|path| format!("path = {path:?}")))
 }
 
 /// Validates the name of the new crate.
@@ -356,7 +401,7 @@ fn add_to_gitignore(path: &Path, entry: &str) -> Result<bool, CommandError> {
 /// `args` unchanged.
 fn prompt_if_interactive(args: InitArgs) -> Result<InitArgs, CommandError> {
     let has_template = args.openraft || args.raft_rs || args.system.is_some() || args.histories;
-    let has_flags = has_template || args.server || args.squall.is_some();
+    let has_flags = has_template || args.hashicorp || args.server || args.squall.is_some();
     if has_flags || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(args);
     }
@@ -387,14 +432,14 @@ fn prompt(
         }
     };
     let message_of = |error: CommandError| error.message;
-    let is_subject = |text: &str| match ["1", "2", "3", "4", "5"].contains(&text) {
+    let is_subject = |text: &str| match ["1", "2", "3", "4", "5", "6"].contains(&text) {
         true => Ok(()),
-        false => Err("Enter a number from 1 to 5.".to_owned()),
+        false => Err("Enter a number from 1 to 6.".to_owned()),
     };
     let is_repository = |text: &str| workflow("", text).map(drop).map_err(message_of);
     let is_source = |text: &str| dependency_source(Some(text), "kit").map(drop).map_err(message_of);
     let source_question = "Source of the squall dependency (local path, git URL or version)";
-    match &*ask(&format!("{FIRST_PROMPT}\n1 to 5"), &is_subject)? {
+    match &*ask(&format!("{FIRST_PROMPT}\n1 to 6"), &is_subject)? {
         "2" => {
             let is_name = |text: &str| match text {
                 "" => Ok(()),
@@ -407,6 +452,12 @@ fn prompt(
         choice @ ("4" | "5") => {
             (args.openraft, args.raft_rs) = (choice == "4", choice == "5");
             args.squall = Some(ask(source_question, &is_source)?);
+        }
+        "6" => {
+            args.hashicorp = true;
+            let is_checkout = |text: &str| go_files(Path::new("."), Some(text)).map(drop);
+            let check = |text: &str| is_checkout(text).map_err(message_of);
+            args.squall = Some(ask("Path of a checkout of Squall", &check)?);
         }
         "3" => {
             args.histories = true;
@@ -434,6 +485,7 @@ fn flags(args: &InitArgs) -> String {
     let switches = [
         (args.openraft, " --openraft"),
         (args.raft_rs, " --raft-rs"),
+        (args.hashicorp, " --hashicorp"),
         (args.histories, " --histories"),
     ];
     let switch = switches.into_iter().find(|(is_set, _)| *is_set).map_or("", |(_, flag)| flag);
@@ -461,8 +513,8 @@ mod tests {
         assert_eq!(flags(&args.expect("answered")), " --system oar-raft --squall 1.2");
         assert!(printed.contains("expected a crate name"), "{printed}");
         assert_eq!(flags(&asked("5\n1.2\n").0.expect("answered")), " --raft-rs --squall 1.2");
-        let (args, printed) = asked("6\n3\nnowhere\n");
+        let (args, printed) = asked("7\n3\nnowhere\n");
         assert!(args.is_err_and(|error| error.message.contains("nothing was written")));
-        assert!(printed.contains("from 1 to 5") && printed.contains("not a URL"), "{printed}");
+        assert!(printed.contains("from 1 to 6") && printed.contains("not a URL"), "{printed}");
     }
 }
