@@ -41,6 +41,9 @@ struct Library {
 struct Bug {
     title: String,
     report: String,
+    same_as: Option<String>,
+    #[serde(default)]
+    by_hand: bool,
     severity: Severity,
     kind: Kind,
     affects: String,
@@ -180,7 +183,9 @@ mod tests {
                 Method::Scenario => "Hand-written scenario",
                 Method::Model => "Comparison with a model",
             };
-            let bug = format!("{title} (`{report}`)");
+            let port = self.same_as.as_ref().map(|other| format!("; the same defect as `{other}`"));
+            let bug = format!("{title} (`{report}`{})", port.unwrap_or_default());
+            let severity = &format!("{severity}{}", if self.by_hand { " (by hand)" } else { "" });
             format!(
                 "| {} |\n",
                 [&bug, severity, kind, affects, latest, &upstream, method].join(" | ")
@@ -188,9 +193,13 @@ mod tests {
         }
     }
 
-    /// Counts all bugs, the current ones, and the current ones that have no upstream report.
+    /// Counts all bugs, the current ones, and the current ones that have no upstream report. A
+    /// defect that a port shares with another of the libraries counts once.
     fn counts<'a>(libraries: impl IntoIterator<Item = &'a Library>) -> [usize; 3] {
-        let bugs: Vec<&Bug> = libraries.into_iter().flat_map(|library| &library.bugs).collect();
+        let all: Vec<&Bug> = libraries.into_iter().flat_map(|library| &library.bugs).collect();
+        let is_copy =
+            |bug: &Bug| all.iter().any(|other| bug.same_as.as_ref() == Some(&other.report));
+        let bugs: Vec<&Bug> = all.iter().copied().filter(|bug| !is_copy(bug)).collect();
         let current = bugs.iter().filter(|bug| bug.is_current());
         [bugs.len(), current.clone().count(), current.filter(|bug| bug.is_unreported()).count()]
     }
