@@ -1,7 +1,7 @@
 //! Membership changes never allow two disjoint quorums (Raft §6; thesis §4.1-4.3).
 //!
 //! * All nodes agree on the configuration at each index.
-//! * Each change adds or removes at most one voter, enters a joint configuration from the current
+//! * Each change keeps all quorums overlapping, enters a joint configuration from the current
 //!   voters, or leaves a joint configuration for its incoming voters.
 //! * A leader appends a change only after the previous one is committed.
 //!
@@ -23,7 +23,7 @@ invariant! {
         Diverged = "diverged" from [CONF],
         /// a new configuration appeared at a lower index than the latest one
         OutOfOrder = "out-of-order" from [CONF],
-        /// a change added or removed more than one voter without joint consensus
+        /// a change without joint consensus allowed disjoint old and new quorums
         Jumped = "jumped" from [CONF],
         /// a joint configuration's outgoing voters differ from the previous voters
         JointFromElsewhere = "joint-from-elsewhere" from [CONF],
@@ -154,7 +154,13 @@ fn check_one_change_at_a_time(
 fn unsafe_transition(old: &Configuration, new: &Configuration) -> Option<Kind> {
     let differ = old.voters.difference(new.voters).union(new.voters.difference(old.voters));
     match (old.outgoing.is_empty(), new.outgoing.is_empty()) {
-        (true, true) => (differ.len() > 1).then_some(Kind::Jumped),
+        // A change of one voter always keeps the majorities overlapping, and so do some larger ones,
+        // such as replacing one of four voters.
+        (true, true) => {
+            let majorities = old.voters.len() / 2 + new.voters.len() / 2 + 2;
+            let may_be_disjoint = majorities <= old.voters.union(new.voters).len();
+            may_be_disjoint.then_some(Kind::Jumped)
+        }
         (true, false) => (new.outgoing != old.voters).then_some(Kind::JointFromElsewhere),
         (false, true) => (!differ.is_empty()).then_some(Kind::LeftToElsewhere),
         (false, false) => Some(Kind::JointFromJoint),

@@ -60,7 +60,12 @@ fn snapshot_may_report_its_configuration_at_its_own_index() {
 }
 
 #[test]
-fn simple_change_affects_at_most_one_voter() {
+fn simple_change_keeps_all_quorums_overlapping() {
+    cluster().conf(1, 5, &[1, 2, 3, 4], &[]).conf(1, 6, &[2, 3, 4, 5], &[]).assert_ok();
+    cluster().conf(1, 5, &[1, 2, 3, 4], &[]).conf(1, 6, &[1, 4], &[]).assert_ok();
+    let mut replaces_two = cluster();
+    replaces_two.conf(1, 5, &[1, 2, 3, 4], &[]).conf(1, 6, &[3, 4, 5, 6], &[]);
+    replaces_two.assert_violation("config-safety/jumped");
     cluster().conf(1, 5, &[1, 2, 3, 4], &[]).conf(1, 6, &[1, 2, 4], &[]).assert_ok();
     cluster().conf(1, 5, &[1, 2, 3, 4, 5], &[]).assert_violation("config-safety/jumped");
     cluster().conf(1, 5, &[1, 2, 4], &[]).assert_violation("config-safety/jumped");
