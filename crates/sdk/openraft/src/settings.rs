@@ -21,7 +21,8 @@ system_options! {
 const EXPOSES_A_BUG: Sampling = Sampling::Excluded("turning it off exposes a bug in openraft");
 
 system_options! {
-    /// Workarounds for known bugs in openraft 0.9, which scenarios can turn off.
+    /// Workarounds for known bugs in openraft, which scenarios can turn off. Only the first two
+    /// options apply to 0.10.
     ///
     /// Without them, most scenarios hit a bug in the library before they can find one in the
     /// application. The workarounds apply only in simulation, so the application is still exposed to
@@ -29,13 +30,14 @@ system_options! {
     pub struct Workarounds {
         /// Whether any workaround is active. Turn this off to use openraft exactly as documented.
         pub workarounds: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
+        /// Applies a timeout to client requests, and reports the outcome as unknown if it expires.
+        /// Without this, `client_write` never returns if its node is deposed and then removed, or,
+        /// in 0.9, if a snapshot replaces its log entry.
+        pub time_out_requests: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
         /// Delays purging log entries until the snapshot that replaces them has been installed.
         /// openraft starts both operations at once, so a crash can leave a follower with neither the
         /// entries nor the snapshot.
         pub delay_purge: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
-        /// Applies a timeout to client requests, and reports the outcome as unknown if it expires.
-        /// Without this, `client_write` never returns if a snapshot replaces its log entry.
-        pub time_out_requests: bool = true, OptionKind::Flag, sample EXPOSES_A_BUG;
         /// Allows a restarted leader to serve reads behind the commit index until it has caught up,
         /// because it may have announced a commit index that it had not yet saved when it crashed.
         /// These reads are still checked for linearizability.
@@ -69,9 +71,9 @@ impl Workarounds {
     }
 }
 
-/// Returns the declarations of the [`LibraryOptions`] and, if `has_workarounds` is true, of the
-/// [`Workarounds`].
-pub(crate) fn option_specs(has_workarounds: bool) -> &'static [OptionSpec] {
+/// Returns the declarations of the [`LibraryOptions`] and of the [`Workarounds`] that apply to a
+/// version of openraft.
+pub(crate) fn option_specs(needs_all_workarounds: bool) -> &'static [OptionSpec] {
     const LIBRARY: usize = LibraryOptions::SPECS.len();
     static ALL: [OptionSpec; LIBRARY + Workarounds::SPECS.len()] = {
         let mut all = [LibraryOptions::SPECS[0]; LIBRARY + Workarounds::SPECS.len()];
@@ -80,7 +82,7 @@ pub(crate) fn option_specs(has_workarounds: bool) -> &'static [OptionSpec] {
         workarounds.copy_from_slice(Workarounds::SPECS);
         all
     };
-    if has_workarounds { &ALL } else { LibraryOptions::SPECS }
+    if needs_all_workarounds { &ALL } else { &ALL[..LIBRARY + 2] }
 }
 
 /// The configuration of one node.
@@ -99,10 +101,13 @@ impl Settings {
         Settings { portable: settings.portable, options, workarounds }
     }
 
-    /// Returns the workarounds that are in effect. `has_workarounds` is false for a version of
-    /// openraft that needs none.
-    pub(crate) fn active_workarounds(&self, has_workarounds: bool) -> Workarounds {
-        let is_enabled = has_workarounds && self.workarounds.workarounds;
-        if is_enabled { self.workarounds } else { Workarounds::NONE }
+    /// Returns the workarounds that are in effect for a version of openraft.
+    pub(crate) fn active_workarounds(&self, needs_all_workarounds: bool) -> Workarounds {
+        let Workarounds { workarounds, time_out_requests, .. } = self.workarounds;
+        match (workarounds, needs_all_workarounds) {
+            (false, _) => Workarounds::NONE,
+            (true, false) => Workarounds { workarounds, time_out_requests, ..Workarounds::NONE },
+            (true, true) => self.workarounds,
+        }
     }
 }

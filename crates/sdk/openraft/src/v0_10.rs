@@ -80,8 +80,8 @@ impl<C> SupportedTypes for C where
 
 const SUPPORTS_TRANSFER: bool = true;
 
-/// Whether this version has the bugs that [`crate::Workarounds`] avoids.
-const HAS_WORKAROUNDS: bool = false;
+/// Whether this version has all of the bugs that [`crate::Workarounds`] avoids.
+const NEEDS_ALL_WORKAROUNDS: bool = false;
 
 /// Whether a leader resumes its term after a restart. In this version, it starts an election.
 const RESTORES_LEADER: bool = false;

@@ -72,8 +72,8 @@ impl<C> SupportedTypes for C where
 
 const SUPPORTS_TRANSFER: bool = false;
 
-/// Whether this version has the bugs that [`crate::Workarounds`] avoids.
-const HAS_WORKAROUNDS: bool = true;
+/// Whether this version has all of the bugs that [`crate::Workarounds`] avoids.
+const NEEDS_ALL_WORKAROUNDS: bool = true;
 
 /// Whether a leader resumes its term after a restart.
 const RESTORES_LEADER: bool = true;

@@ -95,7 +95,7 @@ async fn run<A: Application>(
     };
     let recovered = observed::recover(node, &*application, &mut log, &mut machine).await;
     let recovered = recovered.map_err(inconsistent)?;
-    let workarounds = settings.active_workarounds(super::HAS_WORKAROUNDS);
+    let workarounds = settings.active_workarounds(super::NEEDS_ALL_WORKAROUNDS);
     let tracker = Tracker::new(node.clone(), workarounds, recovered, super::RESTORES_LEADER);
     let log = ObservedLog { inner: log, tracker: tracker.clone() };
     let machine = ObservedStateMachine {
@@ -172,7 +172,7 @@ fn settings_support(requested: &PortableSettings, config: &Config) -> SettingsSu
         snapshot_every: support(requested.snapshot_every, snapshot_every),
         catch_up_entries: support(requested.catch_up_entries, config.max_in_snapshot_log_to_keep),
         read_mode: Support::Fixed(ReadMode::ReadIndex),
-        options: option_specs(super::HAS_WORKAROUNDS),
+        options: option_specs(super::NEEDS_ALL_WORKAROUNDS),
         ..SettingsSupport::ALL
     }
 }
