@@ -32,7 +32,7 @@ use squall_system::{
     RaftEventKinds, RaftStatus, RaftVariation,
 };
 use squall_trace::violation::ViolationKind as _;
-use squall_trace::{Event, EventKind, Phase, Verdict, Violation};
+use squall_trace::{Event, EventKind, Phase, SystemContract, Verdict, Violation};
 
 use crate::committed::Committed;
 use crate::configuration::{Configuration, InitialMembers};
@@ -48,7 +48,7 @@ use crate::invariants::event_order::EventOrder;
 use crate::invariants::leader_completeness::LeaderCompleteness;
 use crate::invariants::log_durability::LogKept;
 use crate::invariants::log_matching::LogMatching;
-use crate::invariants::spec::{self, Specification, SystemProfile};
+use crate::invariants::spec::{self, Specification};
 use crate::invariants::sut::HaltCheck;
 use crate::invariants::term_monotonic::TermMonotonic;
 use crate::invariants::vote_durability::VoteKept;
@@ -81,7 +81,7 @@ const INDEX_MARGIN: u64 = 256;
 #[derive(Debug, Default)]
 pub struct Checker {
     violation_log: ViolationLog,
-    replicas: PerNode<Replica>,
+    pub(crate) replicas: PerNode<Replica>,
     membership: MembershipTracker,
     /// One pair for each time an operator forced a new set of voters: the sequence number at which
     /// the change took effect, and the last log index that was certain to survive it.
@@ -130,22 +130,20 @@ impl Checker {
         Checker { membership, config_safety, sut, ..Checker::default() }
     }
 
-    /// Declares that disks can fail outside of `disk` faults, so that any node may halt because of
-    /// a disk error.
-    pub fn allow_disk_errors(&mut self) {
-        self.sut.allow_disk_errors(NodeSet::first_n(NodeSet::MAX));
-    }
-
-    /// Describes the system to the `spec` check. Without this call, the check applies only the
-    /// rules that hold for every Raft implementation.
-    pub fn set_system_profile(&mut self, profile: SystemProfile) {
-        self.has_late_events = profile.allows(RaftVariation::LateEvents);
-        self.spec = Specification::new(profile);
-    }
-
     /// Lets the run pass even if no client operation succeeds.
     pub fn allow_zero_successful_ops(&mut self) {
         self.allows_no_success = true;
+    }
+
+    /// Adapts the checks to a system's contract. Without one, the `spec` check applies only the rules
+    /// that hold for every Raft implementation.
+    fn adopt(&mut self, contract: &SystemContract) {
+        self.has_late_events = contract.variations.contains(&RaftVariation::LateEvents);
+        self.spec = Specification::new(contract);
+
+        if contract.disk_errors {
+            self.sut.allow_disk_errors(NodeSet::first_n(NodeSet::MAX));
+        }
     }
 
     /// Returns the committed membership of the cluster.
@@ -249,6 +247,8 @@ impl Checker {
                 self.has_compared_replicas =
                     convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
             }
+            EventKind::Phase { name: Phase::Finished } => self.stopped = true,
+            EventKind::Contract { contract } => self.adopt(contract),
             EventKind::DiskContents { node, found } => self.durability.observe(seq, *node, found),
             _ => {}
         }
@@ -356,12 +356,6 @@ impl Checker {
     pub fn log_entry(&self, node: NodeId, index: u64) -> Option<EntryFingerprint> {
         let LogEntry { term, digest, .. } = self.replicas[node].log.entry(index)?;
         Some(EntryFingerprint { term, digest })
-    }
-
-    /// Marks the run as stopped early. [`finish`](Self::finish) then skips the durability and
-    /// exactly-once checks.
-    pub fn mark_stopped_early(&mut self) {
-        self.stopped = true;
     }
 
     /// Runs the end-of-run checks on `history` and returns the verdict. `limits` bounds the

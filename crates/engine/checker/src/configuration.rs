@@ -16,13 +16,15 @@ pub struct InitialMembers {
 
 /// A cluster configuration, with the index of the log entry that created it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Configuration {
+pub struct Configuration {
     /// The index of the configuration entry, or 0 for the initial configuration.
-    pub(crate) index: u64,
-    pub(crate) voters: NodeSet,
+    pub index: u64,
+    /// The voters.
+    pub voters: NodeSet,
     /// The voters of the old configuration during joint consensus, and otherwise empty.
-    pub(crate) outgoing: NodeSet,
-    pub(crate) learners: NodeSet,
+    pub outgoing: NodeSet,
+    /// The learners.
+    pub learners: NodeSet,
 }
 
 impl From<InitialMembers> for Configuration {
@@ -39,7 +41,8 @@ impl Configuration {
     }
 
     /// Returns all voters, outgoing voters and learners.
-    pub(crate) fn members(&self) -> NodeSet {
+    #[must_use]
+    pub fn members(&self) -> NodeSet {
         self.all_voters().union(self.learners)
     }
 
@@ -58,7 +61,8 @@ impl Configuration {
 
     /// Returns `true` if `nodes` includes a majority of the voters and, in a joint configuration, a
     /// majority of the outgoing voters.
-    pub(crate) fn has_quorum(&self, nodes: NodeSet) -> bool {
+    #[must_use]
+    pub fn has_quorum(&self, nodes: NodeSet) -> bool {
         self.voters.has_majority_in(nodes) && self.outgoing.has_majority_in(nodes)
     }
 }

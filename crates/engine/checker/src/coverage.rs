@@ -3,8 +3,8 @@
 //! Each hit also records which kinds of fault were active at the time. Coverage doesn't affect the
 //! verdict of a run.
 //!
-//! The tracker sees every event of every seed, so it keeps only a few integers per node. It tells
-//! log files from snapshot files by the name prefixes that the system declares.
+//! The tracker sees every event of every seed, so it reads the state of each node from the
+//! [`Checker`], and adds only a few integers. It tells log files from snapshot files by the name prefixes that the system declares.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,7 @@ use squall_trace::{CoveragePoint, DropReason, Event, EventKind, Phase, fault};
 
 use crate::configuration::{Configuration, InitialMembers};
 use crate::per_node::PerNode;
+use crate::{Checker, Replica};
 
 /// A learner counts as lagging if, when it is promoted to voter, its log ends at least this many
 /// entries before the configuration entry that promotes it.
@@ -65,15 +66,13 @@ pub struct CoverageTracker {
 /// The per-node state that is needed to detect coverage points.
 #[derive(Clone, Copy, Debug, Default)]
 struct NodeCoverage {
-    role: Role,
+    /// The term in which the node last reported its role.
     term: u64,
     /// Whether the node has started but has not reported a role yet.
     is_recovering: bool,
     /// Whether the node has restarted and has not discovered a leader since.
     is_rejoining: bool,
-    /// The index of the last log entry.
-    last: u64,
-    commit: u64,
+
     /// The index of the last entry that the node recovered from disk and has not truncated since.
     recovered: u64,
     /// The index of the first entry that the node appended as leader in its current term, or
@@ -115,9 +114,6 @@ enum SnapshotSave {
 /// The cluster-wide state that is needed to detect coverage points.
 #[derive(Debug, Default)]
 struct ClusterCoverage {
-    live: NodeSet,
-    leaders: NodeSet,
-    candidates: NodeSet,
     /// The highest term that has had a leader.
     leader_term: u64,
     /// The highest term that has had a candidate.
@@ -198,16 +194,19 @@ impl CoverageTracker {
         CoverageTracker { files, ..self }
     }
 
-    /// Processes the next event of the run, in amortized constant time.
+    /// Processes the next event of the run. `checker` must have observed exactly the earlier events.
     ///
     /// # Panics
     ///
     /// Panics if the event has a node ID greater than 63.
     #[inline(always)]
-    pub fn observe(&mut self, event: &Event) {
+    pub fn observe(&mut self, event: &Event, checker: &Checker) {
+        let replicas = &checker.replicas;
         self.counts.reported = self.counts.reported.union(event.kind.reported_raft_events());
         match &event.kind {
-            EventKind::Raft { node, raft_event } => self.observe_raft_event(*node, raft_event),
+            EventKind::Raft { node, raft_event } => {
+                self.observe_raft_event(*node, raft_event, replicas)
+            }
             EventKind::Disk { node, act, path, error, .. } => {
                 self.counts.hit_if(*error == Some(DiskError::Full), CoveragePoint::DiskFull);
                 on_disk_op(&mut self.nodes[*node], *act, path, self.files, &mut self.counts);
@@ -218,7 +217,7 @@ impl CoverageTracker {
                     self.nodes[message.from].snapshots_in_flight.remove(message.to);
                 }
             }
-            other => self.observe_rare(other),
+            _ => self.observe_rare(event, replicas),
         }
     }
 
@@ -257,20 +256,27 @@ impl CoverageTracker {
         &self.application
     }
 
-    fn observe_raft_event(&mut self, id: NodeId, raft_event: &RaftEvent) {
+    #[inline(always)]
+    fn observe_raft_event(
+        &mut self,
+        id: NodeId,
+        raft_event: &RaftEvent,
+        replicas: &PerNode<Replica>,
+    ) {
         let CoverageTracker { nodes, cluster, counts, last_ops, .. } = self;
-        let node = &mut nodes[id];
+        let (node, replica) = (&mut nodes[id], &replicas[id]);
         match *raft_event {
             RaftEvent::Apply { .. }
             | RaftEvent::Compact { .. }
             | RaftEvent::SnapshotTaken { .. } => {}
-            RaftEvent::Append { index, kind, .. } => on_append(node, index, kind),
+            RaftEvent::Append { index, kind, .. } => on_append(node, replica, index, kind),
             RaftEvent::Persisted { .. } => node.has_unpersisted_vote = false,
-            RaftEvent::Commit { index } => on_commit(node, index, counts),
+            RaftEvent::Commit { index } => on_commit(node, replica, index, counts),
             RaftEvent::Truncate { from } => on_truncate(node, from, counts),
             RaftEvent::Proposed { forwarded, .. } => {
-                if !forwarded && cluster.leaders.len() > 1 {
-                    on_proposal(node, cluster, counts);
+                if !forwarded && replica.role == Role::Leader && node.term < cluster.leader_term {
+                    let has_successor = others_in(Role::Leader, id, replicas);
+                    counts.hit_if(has_successor, CoveragePoint::ProposalAtDeposedLeader);
                 }
             }
             RaftEvent::Read { request, path, .. } => {
@@ -278,27 +284,29 @@ impl CoverageTracker {
             }
             RaftEvent::Role { role, term, leader } => {
                 if std::mem::take(&mut node.is_recovering) {
-                    on_recovered(id, node, term, cluster, counts);
+                    node.recovered = replica.log.last_index();
+                    let is_leaderless = node.is_rejoining && term > cluster.leader_term;
+                    counts.hit_if(is_leaderless, CoveragePoint::RestartInElection);
+                    counts.faults.crashed.remove(id);
                 }
                 node.is_rejoining &= leader == 0;
-                on_role(id, node, role, term, cluster, counts);
+                on_role(id, node, (role, term), replicas, cluster, counts);
             }
             RaftEvent::Vote { .. } => node.has_unpersisted_vote = true,
-            RaftEvent::Recovered { commit, first_index, snapshot_index, .. } => {
-                (node.commit, node.last) = (commit, first_index.saturating_sub(1));
+            RaftEvent::Recovered { snapshot_index, .. } => {
                 counts.hit_if(snapshot_index > 0, CoveragePoint::RestartFromSnapshot);
             }
             RaftEvent::TornTail { .. } => counts.hit(CoveragePoint::TornTailDiscarded),
             RaftEvent::Conf { index, voters, outgoing, learners } => {
                 let conf = Configuration { index, voters, outgoing, learners };
-                on_configuration(id, conf, nodes, cluster, counts);
+                on_configuration(id, conf, replicas, cluster, counts);
             }
             RaftEvent::SnapshotSent { to, .. } => {
                 node.snapshots_in_flight.insert(to);
                 counts.hit(CoveragePoint::SnapshotSent);
             }
             RaftEvent::SnapshotInstalled { index, .. } => {
-                on_snapshot_installed(node, index, counts)
+                on_snapshot_installed(node, replica, index, counts)
             }
             RaftEvent::Transfer { .. } => {}
             RaftEvent::TransferEnded { moved: true, .. } => {
@@ -312,12 +320,12 @@ impl CoverageTracker {
     }
 
     /// Handles the less frequent event kinds, which are kept out of the inlined fast path.
-    fn observe_rare(&mut self, kind: &EventKind) {
+    fn observe_rare(&mut self, event: &Event, replicas: &PerNode<Replica>) {
         let CoverageTracker { nodes, cluster, counts, last_ops, .. } = self;
-        match kind {
+        match &event.kind {
             EventKind::Invoke { id, op } => on_invoke(*id, op.is_read(), last_ops),
             EventKind::Request { node, id } => {
-                on_request(*node, &nodes[*node], *id, last_ops, counts)
+                on_request(*node, &nodes[*node], &replicas[*node], *id, last_ops, counts)
             }
             EventKind::Return { outcome, .. } => {
                 let remembered = matches!(**outcome, Outcome::Ok { path: ReadPath::Session, .. });
@@ -336,24 +344,32 @@ impl CoverageTracker {
                 counts.hit_if(*kind == MessageKind::Propose, CoveragePoint::ForwardDuplicated);
             }
             EventKind::Start { node, incarnation, .. } => {
-                on_start(*node, *incarnation, &mut nodes[*node], cluster);
+                let is_rejoining = *incarnation > 0;
+                nodes[*node] =
+                    NodeCoverage { is_recovering: true, is_rejoining, ..NodeCoverage::default() };
             }
             EventKind::Crash { node, during, lost_bytes, torn_writes, .. } => {
                 let loss = CrashLoss { during: *during, bytes: *lost_bytes, torn: *torn_writes };
-                on_crash(*node, loss, nodes, cluster, counts);
+                on_crash(*node, loss, &nodes[*node], replicas, cluster, counts);
             }
             EventKind::Halt { node, reason, .. } => {
-                on_halt(*reason, counts);
-                on_stop(*node, &mut nodes[*node], cluster);
+                counts.hit_if(*reason == HaltReason::DiskFailed, CoveragePoint::HaltedByDisk);
+                counts.hit_if(*reason == HaltReason::Corrupt, CoveragePoint::CorruptionDetected);
+                on_stop(&replicas[*node], cluster);
             }
-            EventKind::Panic { node, .. } => on_stop(*node, &mut nodes[*node], cluster),
+            EventKind::Panic { node, .. } => on_stop(&replicas[*node], cluster),
             EventKind::Sometimes { name, reached, .. } => {
                 *self.application.entry(format!("app/{name}")).or_default() += u32::from(*reached);
             }
             EventKind::Buggify { name, .. } => {
                 *self.application.entry(format!("buggify/{name}")).or_default() += 1;
             }
-            EventKind::FaultStart { name, .. } => counts.faults.begin(name),
+            EventKind::FaultStart { name, .. } => {
+                counts.faults.latest = Some(event.seq);
+                counts.faults.begin(name);
+            }
+            // The effect of an instantaneous fault, such as a clock jump, lasts until healing.
+            EventKind::FaultEnd { .. } if counts.faults.latest == Some(event.cause) => {}
             EventKind::FaultEnd { name, .. } => counts.faults.end(name),
             EventKind::Phase { name: Phase::Settle } => counts.faults.heal(),
             _ => {}
@@ -365,33 +381,41 @@ impl CoverageTracker {
 fn on_role(
     id: NodeId,
     node: &mut NodeCoverage,
-    role: Role,
-    term: u64,
+    (role, term): (Role, u64),
+    replicas: &PerNode<Replica>,
     cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
-    let (old, old_term) = (node.role, node.term);
-    (node.role, node.term) = (role, term);
+    let (old, old_term) = (replicas[id].role, std::mem::replace(&mut node.term, term));
     if old == Role::Leader && role != Role::Leader {
         on_step_down(id, term > old_term, cluster, counts);
     }
     let gave_up = old == Role::PreCandidate && matches!(role, Role::Follower | Role::Learner);
     counts.hit_if(gave_up && term == old_term, CoveragePoint::PreVoteRefused);
-    let is_new = role != old || term != old_term;
-    cluster.candidates.remove(id);
     match role {
+        _ if (role, term) == (old, old_term) => {}
         Role::Candidate => {
-            if is_new {
-                on_campaign(term, cluster, counts);
-            }
-            cluster.candidates.insert(id);
+            let last = cluster.candidate_term;
+            let is_second = term == last && others_in(role, id, replicas);
+            counts.hit_if(is_second, CoveragePoint::TwoCandidatesOneTerm);
+            counts.hit_if(
+                term > last && last > cluster.leader_term,
+                CoveragePoint::TermWithoutLeader,
+            );
+            cluster.candidate_term = last.max(term);
         }
-        Role::Leader if is_new => {
+        Role::Leader => {
             (node.first_of_term, node.last_appended_as_leader) = (NodeCoverage::NOT_YET, 0);
+            counts.hit_if(others_in(role, id, replicas), CoveragePoint::TwoLeadersAtOnce);
             on_elected(id, term, cluster, counts);
         }
         _ => {}
     }
+}
+
+/// Returns `true` if a running node other than `id` has the given role.
+fn others_in(role: Role, id: NodeId, replicas: &PerNode<Replica>) -> bool {
+    replicas.iter().any(|(other, replica)| other != id && replica.live && replica.role == role)
 }
 
 fn on_step_down(
@@ -400,7 +424,6 @@ fn on_step_down(
     cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
-    cluster.leaders.remove(id);
     cluster.lost_leader_while_joint |= !cluster.configuration.outgoing.is_empty();
     let is_voter = cluster.configuration.all_voters().contains(id);
     if is_deposed {
@@ -412,18 +435,7 @@ fn on_step_down(
     }
 }
 
-fn on_campaign(term: u64, cluster: &mut ClusterCoverage, counts: &mut HitCounts) {
-    let last = cluster.candidate_term;
-    let is_second = term == last && !cluster.candidates.is_empty();
-    counts.hit_if(is_second, CoveragePoint::TwoCandidatesOneTerm);
-    counts.hit_if(term > last && last > cluster.leader_term, CoveragePoint::TermWithoutLeader);
-    cluster.candidate_term = last.max(term);
-}
-
 fn on_elected(id: NodeId, term: u64, cluster: &mut ClusterCoverage, counts: &mut HitCounts) {
-    cluster.leaders.remove(id);
-    counts.hit_if(!cluster.leaders.is_empty(), CoveragePoint::TwoLeadersAtOnce);
-    cluster.leaders.insert(id);
     cluster.leader_term = cluster.leader_term.max(term);
     let again = std::mem::take(&mut cluster.crashed_leader) == id;
     counts.hit_if(again, CoveragePoint::CrashedLeaderLeadsAgain);
@@ -434,17 +446,9 @@ fn on_elected(id: NodeId, term: u64, cluster: &mut ClusterCoverage, counts: &mut
     );
 }
 
-/// Records a coverage hit if the node that accepted a proposal is a deposed leader, meaning that a
-/// later term already has a leader.
-fn on_proposal(node: &NodeCoverage, cluster: &ClusterCoverage, counts: &mut HitCounts) {
-    let is_deposed = node.role == Role::Leader && node.term < cluster.leader_term;
-    counts.hit_if(is_deposed, CoveragePoint::ProposalAtDeposedLeader);
-}
-
 #[inline]
-fn on_append(node: &mut NodeCoverage, index: u64, kind: EntryKind) {
-    node.last = index;
-    if node.role == Role::Leader {
+fn on_append(node: &mut NodeCoverage, replica: &Replica, index: u64, kind: EntryKind) {
+    if replica.role == Role::Leader {
         node.last_appended_as_leader = index;
         if node.first_of_term == NodeCoverage::NOT_YET {
             node.first_of_term = index;
@@ -456,13 +460,10 @@ fn on_append(node: &mut NodeCoverage, index: u64, kind: EntryKind) {
 }
 
 #[inline]
-fn on_commit(node: &mut NodeCoverage, index: u64, counts: &mut HitCounts) {
-    if node.role == Role::Leader {
-        let first = node.first_of_term;
-        let is_first = node.commit < first && index >= first;
-        counts.hit_if(is_first && node.commit + 1 < first, CoveragePoint::EarlierTermCommitted);
-    }
-    node.commit = index;
+fn on_commit(node: &NodeCoverage, replica: &Replica, index: u64, counts: &mut HitCounts) {
+    let first = node.first_of_term;
+    let is_first = replica.role == Role::Leader && index >= first && replica.commit + 1 < first;
+    counts.hit_if(is_first, CoveragePoint::EarlierTermCommitted);
 }
 
 fn on_truncate(node: &mut NodeCoverage, from: u64, counts: &mut HitCounts) {
@@ -471,7 +472,7 @@ fn on_truncate(node: &mut NodeCoverage, from: u64, counts: &mut HitCounts) {
     counts.hit_if(from <= node.recovered, CoveragePoint::RestartedTailTruncated);
     counts.hit_if(from <= node.last_appended_as_leader, CoveragePoint::OwnEntriesTruncated);
     counts.hit_if(from <= node.last_config_index, CoveragePoint::ChangeTruncated);
-    (node.last, node.last_appended_as_leader) = (left, 0);
+    node.last_appended_as_leader = 0;
     node.recovered = node.recovered.min(left);
     if from <= node.last_config_index {
         node.last_config_index = 0;
@@ -479,15 +480,21 @@ fn on_truncate(node: &mut NodeCoverage, from: u64, counts: &mut HitCounts) {
 }
 
 /// Handles a node installing a snapshot from the leader.
-fn on_snapshot_installed(node: &mut NodeCoverage, index: u64, counts: &mut HitCounts) {
+fn on_snapshot_installed(
+    node: &mut NodeCoverage,
+    replica: &Replica,
+    index: u64,
+    counts: &mut HitCounts,
+) {
+    let last = replica.log.last_index();
     node.installs += 1;
     counts.hit(CoveragePoint::SnapshotInstalled);
     counts.hit_if(counts.faults.is_partitioned(), CoveragePoint::SnapshotInstalledInPartition);
     counts.hit_if(node.installs > 1, CoveragePoint::SnapshotInstalledTwice);
-    counts.hit_if(node.last > node.commit, CoveragePoint::SnapshotReplacesTail);
-    counts.hit_if(node.last > index, CoveragePoint::SnapshotShortensLog);
-    counts.hit_if(node.last == 0, CoveragePoint::NewcomerInstallsSnapshot);
-    (node.last, node.commit) = (index, index);
+    counts.hit_if(last > replica.commit, CoveragePoint::SnapshotReplacesTail);
+    counts.hit_if(last > index, CoveragePoint::SnapshotShortensLog);
+    counts.hit_if(last == 0, CoveragePoint::NewcomerInstallsSnapshot);
+
     (node.last_appended_as_leader, node.recovered, node.last_config_index) = (0, 0, 0);
 }
 
@@ -499,35 +506,16 @@ struct CrashLoss {
     torn: u32,
 }
 
-fn on_start(id: NodeId, incarnation: u64, node: &mut NodeCoverage, cluster: &mut ClusterCoverage) {
-    let again = incarnation > 0;
-    *node = NodeCoverage { is_recovering: true, is_rejoining: again, ..NodeCoverage::default() };
-    cluster.live.insert(id);
-}
-
-/// Handles the first role that a node reports after starting, which marks the end of recovery.
-fn on_recovered(
-    id: NodeId,
-    node: &mut NodeCoverage,
-    term: u64,
-    cluster: &ClusterCoverage,
-    counts: &mut HitCounts,
-) {
-    node.recovered = node.last;
-    let leaderless = node.is_rejoining && term > cluster.leader_term;
-    counts.hit_if(leaderless, CoveragePoint::RestartInElection);
-    counts.faults.recovered(id);
-}
-
 fn on_crash(
     id: NodeId,
     loss: CrashLoss,
-    nodes: &mut PerNode<NodeCoverage>,
+    node: &NodeCoverage,
+    replicas: &PerNode<Replica>,
     cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
-    counts.faults.crash(id);
-    let node = nodes[id];
+    counts.faults.crashed.insert(id);
+    let replica = &replicas[id];
     counts.hit_if(loss.torn > 0, CoveragePoint::WriteTorn);
     counts.hit_if(loss.bytes > 0, CoveragePoint::UnsyncedLost);
     counts.hit_if(loss.during == Some(EffectKind::Sync), CoveragePoint::CrashInSync);
@@ -536,51 +524,33 @@ fn on_crash(
     counts.hit_if(node.file == SnapshotSave::Written, CoveragePoint::CrashInSnapshotFile);
     counts.hit_if(node.file == SnapshotSave::Unreferenced, CoveragePoint::CrashBeforeSnapshotMark);
     counts.hit_if(node.is_rejoining, CoveragePoint::CrashBeforeRejoining);
-    counts.hit_if(node.role == Role::Candidate, CoveragePoint::CandidateCrashes);
+    counts.hit_if(replica.role == Role::Candidate, CoveragePoint::CandidateCrashes);
     counts.hit_if(node.has_unpersisted_vote, CoveragePoint::CrashBetweenVoteAndSync);
-    if node.role == Role::Leader {
-        on_leader_crash(id, nodes, cluster, counts);
+    if replica.role == Role::Leader {
+        counts.hit_if(node.is_unsynced, CoveragePoint::LeaderCrashesBeforeSync);
+        counts
+            .hit_if(node.last_config_index > replica.commit, CoveragePoint::LeaderCrashesInChange);
+        counts.hit_if(!node.snapshots_in_flight.is_empty(), CoveragePoint::SnapshotSenderCrashes);
+        let is_ahead = replicas.iter().all(|(n, other)| n == id || other.commit < replica.commit);
+        counts.hit_if(is_ahead, CoveragePoint::LeaderCrashesWithCommit);
+        if node.term == cluster.leader_term {
+            cluster.crashed_leader = id;
+        }
     }
-    on_stop(id, &mut nodes[id], cluster);
+    on_stop(replica, cluster);
+    let live: NodeSet =
+        replicas.iter().filter(|(n, other)| *n != id && other.live).map(|(n, _)| n).collect();
     let is_voter = cluster.configuration.all_voters().contains(id);
-    let has_quorum = cluster.configuration.has_quorum(cluster.live);
+    let has_quorum = cluster.configuration.has_quorum(live);
     counts.hit_if(is_voter && !has_quorum, CoveragePoint::QuorumDown);
-    let somebody = !cluster.configuration.all_voters().intersection(cluster.live).is_empty();
+    let somebody = !cluster.configuration.all_voters().intersection(live).is_empty();
     counts.hit_if(is_voter && !somebody, CoveragePoint::AllDown);
 }
 
-fn on_leader_crash(
-    id: NodeId,
-    nodes: &PerNode<NodeCoverage>,
-    cluster: &mut ClusterCoverage,
-    counts: &mut HitCounts,
-) {
-    let node = &nodes[id];
-    counts.hit_if(node.is_unsynced, CoveragePoint::LeaderCrashesBeforeSync);
-    counts.hit_if(node.last_config_index > node.commit, CoveragePoint::LeaderCrashesInChange);
-    counts.hit_if(!node.snapshots_in_flight.is_empty(), CoveragePoint::SnapshotSenderCrashes);
-    let others = nodes.iter().filter(|(other, _)| *other != id);
-    let known = others.map(|(_, other)| other.commit).max().unwrap_or(0);
-    counts.hit_if(node.commit > known, CoveragePoint::LeaderCrashesWithCommit);
-    if node.term == cluster.leader_term {
-        cluster.crashed_leader = id;
-    }
-}
-
-/// Resets the state of a node that has crashed, halted or panicked.
-fn on_stop(id: NodeId, node: &mut NodeCoverage, cluster: &mut ClusterCoverage) {
-    if node.role == Role::Leader {
-        cluster.lost_leader_while_joint |= !cluster.configuration.outgoing.is_empty();
-    }
-    for set in [&mut cluster.live, &mut cluster.leaders, &mut cluster.candidates] {
-        set.remove(id);
-    }
-    *node = NodeCoverage {
-        commit: node.commit,
-        last: node.last,
-        snapshots_in_flight: NodeSet::EMPTY,
-        ..NodeCoverage::default()
-    };
+/// Handles a node that has crashed, halted or panicked.
+fn on_stop(replica: &Replica, cluster: &mut ClusterCoverage) {
+    let is_joint = !cluster.configuration.outgoing.is_empty();
+    cluster.lost_leader_while_joint |= is_joint && replica.role == Role::Leader;
 }
 
 /// Tracks unsynced log writes and the progress of snapshot files as disk operations complete.
@@ -614,11 +584,6 @@ fn on_disk_op(
     }
 }
 
-fn on_halt(reason: HaltReason, counts: &mut HitCounts) {
-    counts.hit_if(reason == HaltReason::DiskFailed, CoveragePoint::HaltedByDisk);
-    counts.hit_if(reason == HaltReason::Corrupt, CoveragePoint::CorruptionDetected);
-}
-
 /// Records a client's new operation.
 fn on_invoke(id: OpId, is_read: bool, last_ops: &mut Vec<LastOperation>) {
     let client = usize::try_from(id.client).expect("client IDs fit in usize");
@@ -632,13 +597,14 @@ fn on_invoke(id: OpId, is_read: bool, last_ops: &mut Vec<LastOperation>) {
 fn on_request(
     id: NodeId,
     node: &NodeCoverage,
+    replica: &Replica,
     op: OpId,
     last_ops: &mut [LastOperation],
     counts: &mut HitCounts,
 ) {
     let Some(last) = current_op(op, last_ops) else { return };
     (last.node, last.term) = (id, node.term);
-    let waits = node.role == Role::Leader && node.commit < node.first_of_term;
+    let waits = replica.role == Role::Leader && replica.commit < node.first_of_term;
     counts.hit_if(last.is_read && waits, CoveragePoint::ReadBeforeFirstCommit);
 }
 
@@ -672,25 +638,25 @@ fn current_op(op: OpId, last_ops: &mut [LastOperation]) -> Option<&mut LastOpera
 fn on_configuration(
     id: NodeId,
     conf: Configuration,
-    nodes: &PerNode<NodeCoverage>,
+    replicas: &PerNode<Replica>,
     cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
     if conf.index == 0 {
         return;
     }
-    let leads = nodes[id].role == Role::Leader;
+    let leads = replicas[id].role == Role::Leader;
     let is_voter = conf.all_voters().contains(id);
     counts.hit_if(leads && !is_voter, CoveragePoint::LeaderRemoved);
     if conf.index > cluster.configuration.index {
-        on_new_configuration(conf, nodes, cluster, counts);
+        on_new_configuration(conf, replicas, cluster, counts);
     }
 }
 
 /// Handles the first report of a configuration by any node.
 fn on_new_configuration(
     conf: Configuration,
-    nodes: &PerNode<NodeCoverage>,
+    replicas: &PerNode<Replica>,
     cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
@@ -708,7 +674,7 @@ fn on_new_configuration(
     }
     for promoted in cluster.configuration.learners.intersection(conf.voters).iter() {
         counts.hit(CoveragePoint::LearnerPromoted);
-        let lags = nodes[promoted].last + MIN_LEARNER_LAG <= conf.index;
+        let lags = replicas[promoted].log.last_index() + MIN_LEARNER_LAG <= conf.index;
         counts.hit_if(lags, CoveragePoint::LaggingLearnerPromoted);
     }
     cluster.configuration = conf;
@@ -724,9 +690,10 @@ struct ActiveFaults {
     active_counts: [u32; MAX_FAULT_KINDS],
     /// A bit mask of the kinds that have at least one active fault.
     active_mask: u32,
-    /// The nodes that have crashed and not yet recovered. A crash has no end event, so it counts as
-    /// active until recovery.
+    /// The nodes that have crashed and not yet recovered. A crash counts as active until then.
     crashed: NodeSet,
+    /// The event that started the most recent fault.
+    latest: Option<u64>,
 }
 
 impl ActiveFaults {
@@ -736,6 +703,7 @@ impl ActiveFaults {
             active_counts: [0; MAX_FAULT_KINDS],
             active_mask: 0,
             crashed: NodeSet::EMPTY,
+            latest: None,
         }
     }
 
@@ -784,6 +752,12 @@ impl ActiveFaults {
         self.active_mask |= 1 << bit;
     }
 
+    /// Marks all faults as ended.
+    fn heal(&mut self) {
+        (self.active_counts, self.active_mask) = ([0; MAX_FAULT_KINDS], 0);
+        self.crashed = NodeSet::EMPTY;
+    }
+
     /// Marks one fault of the kind `name` as ended.
     fn end(&mut self, name: &str) {
         let Some(bit) = self.kinds.iter().position(|kind| kind == name) else { return };
@@ -791,19 +765,5 @@ impl ActiveFaults {
         if self.active_counts[bit] == 0 {
             self.active_mask &= !(1 << bit);
         }
-    }
-
-    fn crash(&mut self, node: NodeId) {
-        self.crashed.insert(node);
-    }
-
-    fn recovered(&mut self, node: NodeId) {
-        self.crashed.remove(node);
-    }
-
-    /// Marks all faults as ended.
-    fn heal(&mut self) {
-        (self.active_counts, self.active_mask, self.crashed) =
-            ([0; MAX_FAULT_KINDS], 0, NodeSet::EMPTY);
     }
 }

@@ -62,10 +62,11 @@ pub fn checks() -> impl Iterator<Item = Check> {
 }
 
 pub use checker::Checker;
-pub use configuration::InitialMembers;
+pub use configuration::{Configuration, InitialMembers};
 pub use coverage::{CoverageTracker, ReachedPoint};
 pub use exercised::{ExercisedChecks, checks_by_raft_event};
 pub use invariants::event_order::RAFT_EVENT_ORDER;
-pub use invariants::spec::{SystemProfile, rules_turned_off_by};
+pub use invariants::spec::rules_turned_off_by;
 pub use membership::Membership;
+pub use replica::{LastChanged, LogView, Replica};
 pub use squall_trace::violation::strip_signature_location;

@@ -1,12 +1,12 @@
-//! The checker's model of a node: its log, term, role and other state, reconstructed from its Raft
-//! events.
+//! The model of a node: its log, term, role and other state, reconstructed from its events.
 //!
-//! All invariants share this model, so that subtle updates, such as a snapshot replacing the whole
-//! log, are implemented only once.
+//! The invariants, coverage, explanations and reports all share this model, so that subtle updates,
+//! such as a snapshot replacing the whole log, are implemented only once.
 
 use std::collections::VecDeque;
 
 use squall_system::{EntryKind, NodeId, RaftEvent, RaftStatus, Role};
+use squall_trace::{Event, EventKind};
 
 use crate::configuration::Configuration;
 use crate::violation_log::NodeEvent;
@@ -16,15 +16,20 @@ use crate::violation_log::NodeEvent;
 ///
 /// Parts that have not been set since the node started refer to its start event.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LastChanged {
-    pub(crate) role: u64,
-    pub(crate) commit: u64,
-    pub(crate) applied: u64,
-    pub(crate) snapshot: u64,
-    pub(crate) configuration: u64,
+pub struct LastChanged {
+    /// The last change of the role, the term or the known leader.
+    pub role: u64,
+    /// The last change of the commit index.
+    pub commit: u64,
+    /// The last change of the state machine.
+    pub applied: u64,
+    /// The last snapshot that the node took, installed or recovered.
+    pub snapshot: u64,
+    /// The last change of the configuration.
+    pub configuration: u64,
     /// The event that last changed the durable part of the log, or `None` if the node has never
     /// started.
-    pub(crate) durable: Option<u64>,
+    pub durable: Option<u64>,
 }
 
 impl LastChanged {
@@ -49,43 +54,58 @@ impl LastChanged {
 
 /// The state of one node, according to its Raft events.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Replica {
+pub struct Replica {
     /// The in-memory log.
-    pub(crate) log: LogView,
+    pub log: LogView,
     /// The log of the node's previous incarnation, which is kept after a restart until recovery is
     /// complete.
     pub(crate) previous_log: LogView,
-    pub(crate) term: u64,
+    /// The highest term that the node has reported in this incarnation.
+    pub term: u64,
     /// The candidate that the node voted for in `term`, or 0.
-    pub(crate) vote: NodeId,
+    pub vote: NodeId,
     /// The leader that the node knows of, or 0.
-    leader: NodeId,
-    pub(crate) role: Role,
+    pub leader: NodeId,
+    /// The role that the node last reported.
+    pub role: Role,
     /// Whether the node is running.
-    pub(crate) live: bool,
+    pub live: bool,
     /// The last index that was applied or restored from a snapshot.
-    pub(crate) applied: u64,
+    pub applied: u64,
     /// The digest of the state machine at `applied`, if it was reported.
     pub(crate) state: Option<u64>,
-    pub(crate) commit: u64,
+    /// The highest commit index that the node has reported in this incarnation.
+    pub commit: u64,
     /// The last index included in the node's latest snapshot.
-    pub(crate) snapshot: u64,
+    pub snapshot: u64,
     /// The node's configuration, or `None` until it reports one in this incarnation.
-    pub(crate) configuration: Option<Configuration>,
+    pub configuration: Option<Configuration>,
     /// The last index of the current log that is durable. Entries that were truncated or replaced
     /// by a snapshot don't count, even if they are still on disk. The value survives a crash.
-    pub(crate) durable: u64,
+    pub durable: u64,
     /// Whether the node is still reporting the entries that it recovered.
-    pub(crate) is_recovering: bool,
+    pub is_recovering: bool,
     /// Whether the node has reported `Recovered` in this incarnation.
     pub(crate) recovered: bool,
     /// Whether the node had any log entries, commits or applied state in an earlier incarnation.
     pub(crate) had_progress: bool,
     /// The sequence numbers of the events that last set each part of the node's state.
-    pub(crate) since: LastChanged,
+    pub since: LastChanged,
 }
 
 impl Replica {
+    /// Updates the model with the next event that occurs at this node.
+    pub fn apply(&mut self, event: &Event) {
+        match &event.kind {
+            EventKind::Raft { node, raft_event } => {
+                self.observe(NodeEvent { seq: event.seq, at: event.at, node: *node, raft_event });
+            }
+            EventKind::Start { .. } => self.start(event.seq),
+            kind if kind.terminates_node() => self.stop(),
+            _ => {}
+        }
+    }
+
     /// Begins a new incarnation at the event `seq`, discarding all volatile state.
     pub(crate) fn start(&mut self, seq: u64) {
         // An interrupted recovery reported only part of the log, so keep the log from before it.
@@ -240,7 +260,7 @@ pub(crate) struct LogEntry {
 /// A node's in-memory log, reconstructed from its Raft events. Entries up to and including
 /// `base_index` have been compacted.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LogView {
+pub struct LogView {
     base_index: u64,
     base_term: u64,
     /// The sequence number of the event that last changed `base_index`.
@@ -259,12 +279,14 @@ impl LogView {
     }
 
     /// Returns the index of the last entry, or the base index if the log is empty.
-    pub(crate) fn last_index(&self) -> u64 {
-        self.base_index + self.entries.len() as u64
+    #[must_use]
+    pub fn last_index(&self) -> u64 {
+        self.base_index.saturating_add(self.entries.len() as u64)
     }
 
     /// Returns the index just before the first entry.
-    pub(crate) fn base_index(&self) -> u64 {
+    #[must_use]
+    pub fn base_index(&self) -> u64 {
         self.base_index
     }
 
@@ -275,13 +297,14 @@ impl LogView {
 
     /// Returns the entry at `index`, if it is in the log.
     pub(crate) fn entry(&self, index: u64) -> Option<LogEntry> {
-        let offset = index.checked_sub(self.base_index + 1)?;
+        let offset = index.checked_sub(self.base_index)?.checked_sub(1)?;
         self.entries.get(usize::try_from(offset).ok()?).copied()
     }
 
     /// Returns the term at `index`, which may be the base index. Returns `None` if the index is
     /// outside the log or its term is unknown.
-    pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
+    #[must_use]
+    pub fn term_at(&self, index: u64) -> Option<u64> {
         if index == self.base_index {
             let known = index == 0 || self.base_term != 0;
             return known.then_some(self.base_term);
@@ -292,8 +315,23 @@ impl LogView {
     /// Returns the sequence number of the event that appended the entry at `index`. An index past
     /// the end is treated as the last index. If there is no such entry, returns the event that last
     /// set the base index.
-    pub(crate) fn seq_at(&self, index: u64) -> u64 {
+    #[must_use]
+    pub fn seq_at(&self, index: u64) -> u64 {
         self.entry(index.min(self.last_index())).map_or(self.base_seq, |entry| entry.seq)
+    }
+
+    /// Returns the first index and the term of each run of entries with the same term, starting at
+    /// the base index. The term at the base index is 0 if it is unknown.
+    #[must_use]
+    pub fn terms(&self) -> Vec<(u64, u64)> {
+        let (mut runs, mut offset) = (vec![(self.base_index, self.base_term)], 0);
+        while let Some(&LogEntry { term, .. }) = self.entries.get(offset) {
+            if runs[runs.len() - 1].1 != term {
+                runs.push((self.base_index + 1 + offset as u64, term));
+            }
+            offset = self.entries.partition_point(|entry| entry.term <= term).max(offset + 1);
+        }
+        runs
     }
 
     /// Returns the index and sequence number of the first configuration entry after `commit`.
@@ -310,7 +348,7 @@ impl LogView {
     }
 
     fn truncate(&mut self, from: u64) {
-        let kept = from.saturating_sub(self.base_index + 1);
+        let kept = from.saturating_sub(self.base_index).saturating_sub(1);
         self.entries.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
         while self.changes.back().is_some_and(|(index, _)| *index >= from) {
             self.changes.pop_back();
@@ -321,7 +359,7 @@ impl LogView {
         if index <= self.base_index {
             return;
         }
-        if index > self.last_index() + 1 {
+        if index - 1 > self.last_index() {
             // The log matching check reports the gap. Continue with a log that starts after it.
             self.restart_at(index - 1, 0, entry.seq);
         }
@@ -330,7 +368,7 @@ impl LogView {
     }
 
     fn compact(&mut self, first_index: u64, seq: u64) {
-        while self.base_index + 1 < first_index {
+        while self.base_index < first_index.saturating_sub(1) {
             let Some(entry) = self.entries.pop_front() else {
                 self.restart_at(first_index - 1, 0, seq);
                 return;

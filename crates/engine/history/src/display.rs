@@ -30,8 +30,10 @@ pub fn strip_value_padding(value: &[u8]) -> Cow<'_, [u8]> {
     let Ok(text) = std::str::from_utf8(value) else { return value.into() };
     let ids = || text.split('_').filter(|id| !id.is_empty());
     let is_number = |digits| parse_canonical_number(digits).is_some();
-    let is_id = |id| str::split_once(id, '.').is_some_and(|(a, b)| is_number(a) && is_number(b));
-    if text.starts_with('_') || !text.ends_with('_') || !ids().all(is_id) {
+    let is_pair = |id| str::split_once(id, '.').is_some_and(|(a, b)| is_number(a) && is_number(b));
+    // A value that ends with a semicolon is not padded.
+    let is_id = |ids| str::split_terminator(ids, ';').all(is_pair);
+    if text.starts_with('_') || !text.contains('_') || !ids().all(is_id) {
         return value.into();
     }
     ids().collect::<Vec<_>>().join("+").into_bytes().into()
@@ -45,7 +47,8 @@ mod tests {
     fn only_workload_padding_is_stripped() {
         assert_eq!(display_bytes(b"4.1___"), "4.1");
         assert_eq!(display_bytes(b"4.1___2.7___"), "4.1+2.7");
-        for other in ["", "___", "key_", "_4.1_", "4.1_2.7"] {
+        assert_eq!(display_bytes(b"4.1___2.7;3.1;"), "4.1+2.7;3.1;");
+        for other in ["", "___", "key_", "_4.1_", "4.1_x"] {
             assert_eq!(display_bytes(other.as_bytes()), other);
         }
     }

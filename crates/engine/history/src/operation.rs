@@ -11,7 +11,7 @@ pub const UNTIMED_FLAG: u64 = 1 << 63;
 
 /// Identifies a client operation. It is displayed as `c2.5`, meaning the fifth operation of client
 /// 2.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OpId {
     /// The client that issued the operation. In a simulation, client 0 is the nemesis.
     pub client: u64,

@@ -67,7 +67,7 @@ faults! { $
         /// The node to crash.
         target: Vec<FaultTarget> => FaultTarget,
         /// Whether the node loses power, is killed or stops gracefully.
-        how: Vec<CrashMode> => CrashMode,
+        how: Vec<CrashMode> => CrashMode = process::How,
         /// Whether the crash happens immediately or is timed to hit one of the node's next actions,
         /// such as a write or a send.
         point: CrashPointDistribution => CrashPoint,
@@ -146,7 +146,7 @@ faults! { $
         /// The node to crash.
         target: Vec<FaultTarget> => FaultTarget,
         /// Whether the node loses power, is killed or stops gracefully.
-        how: Vec<CrashMode> => CrashMode,
+        how: Vec<CrashMode> => CrashMode = process::How,
         /// The range from which each uptime and downtime is sampled, in nanoseconds.
         up: (Nanos, Nanos) => (Nanos, Nanos) = process::UpTime,
     }
@@ -162,7 +162,7 @@ faults! { $
         /// The node to restart.
         target: Vec<FaultTarget> => FaultTarget,
         /// Whether the node loses power, is killed or stops gracefully.
-        how: Vec<CrashMode> => CrashMode,
+        how: Vec<CrashMode> => CrashMode = process::How,
         /// The settings that apply after the restart.
         setup: RestartSettingChoices => ConfigOverrides,
     }
@@ -175,7 +175,7 @@ faults! { $
         rate: (Ppm, Ppm) => (Ppm, Ppm) = clock::Rate,
         /// Whether the clock may run fast, slow or either. Each affected clock picks one of the
         /// listed directions at random.
-        directions: Vec<ClockSkewDirection> => Vec<ClockSkewDirection>,
+        directions: Vec<ClockSkewDirection> => Vec<ClockSkewDirection> = clock::Directions,
     }
 
     /// Moves a node's clock forward or backward.
@@ -186,7 +186,7 @@ faults! { $
         by: (Nanos, Nanos) => (Nanos, Nanos) = clock::Distance,
         /// Whether the clock may jump forward, backward or either. Each affected clock picks one of
         /// the listed directions at random.
-        directions: Vec<ClockSkewDirection> => Vec<ClockSkewDirection>,
+        directions: Vec<ClockSkewDirection> => Vec<ClockSkewDirection> = clock::Directions,
     }
 
     /// Pauses clients, changes their request rate, or directs them to one node.

@@ -1,9 +1,15 @@
-//! The list of all checks and failure signatures.
+//! The list of all checks and failure signatures, and the checking of recorded runs.
 
+use squall_checker::Checker;
 use squall_checker::liveness::{Liveness, Recovery};
+use squall_history::History;
+use squall_history::linearizability::SearchLimits;
+use squall_scenario::Plan;
 use squall_trace::violation::{Check, ViolationKind};
+use squall_trace::{Event, Verdict, Violation};
 
-use crate::assertions::AssertionFailure;
+use crate::assertions::{AssertionFailure, AssertionMonitor};
+use crate::world::initial_members;
 
 /// The determinism check. It compares two runs instead of inspecting one, so it has no violation
 /// kinds.
@@ -33,4 +39,40 @@ pub fn all_signatures() -> impl Iterator<Item = (String, &'static str)> {
         let kinds = check.kinds.iter();
         kinds.map(move |(kind, about)| (format!("{}/{kind}", check.name), *about))
     })
+}
+
+/// Checks the recorded `events` of a run of `plan` again, without simulating it. Returns the same
+/// violations as the run, in the same order. `history` must be the client history of the events.
+///
+/// Liveness and recovery violations are the outcomes of experiments that the simulator conducts on
+/// the running cluster, so they are taken from the events that record them.
+///
+/// # Panics
+///
+/// Panics if an event has a node ID greater than 63.
+pub fn check_events(
+    plan: &Plan,
+    events: &mut dyn Iterator<Item = Event>,
+    history: &History,
+    limits: SearchLimits,
+) -> Vec<Violation> {
+    let (mut checker, mut assertions) =
+        (Checker::new(initial_members(plan)), AssertionMonitor::new(plan));
+    let mut outcomes = Vec::new();
+    for event in events {
+        if let Some(found) = event.kind.violation() {
+            if ![Liveness::CHECK.name, Recovery::CHECK.name].contains(&&*found.check) {
+                continue;
+            }
+            outcomes.push(found.clone());
+        }
+        checker.observe(&event);
+        assertions.observe(&event);
+    }
+    outcomes.sort_by_key(|found| found.check != Liveness::CHECK.name);
+    let found = match checker.finish(history, limits) {
+        Verdict::Fail(found) => found,
+        Verdict::Pass | Verdict::Unknown(_) => Vec::new(),
+    };
+    [found, outcomes, assertions.finish().violations].concat()
 }

@@ -94,6 +94,7 @@ impl Cluster {
         if let Some(OptionValue::Int(bits)) = self[id].setup.get(ConfigOverrides::MEMBERS_KEY) {
             self.abandon_non_members(world, NodeSet::from_bits(bits));
         }
+        world.end_downtime(cause, id);
         let incarnation = self[id].incarnation;
         let reports = world.effective_plan.contract.raft_events;
         let cause = world.record(cause, EventKind::Start { node: id, incarnation, reports });

@@ -14,7 +14,7 @@ use std::rc::Rc;
 
 use squall_system::{
     BootContext, ConfigOverrides, Contract, Effect, Effects, EntryFingerprint, Halt, Input,
-    MemoryUsage, MessageSummary, Nanos, NodeId, NodeStatus, RaftEvent, SharedFiles, System,
+    MemoryUsage, MessageSummary, Nanos, NodeStatus, SharedFiles, System,
 };
 
 /// A system with its configuration, from which nodes are started.
@@ -48,12 +48,6 @@ pub(crate) trait Instance {
 /// The host's end of a node's effect queue. The methods correspond to those of [`Effects`].
 pub(crate) trait EffectQueue: Any {
     fn pop(&self) -> Option<Effect<Message>>;
-
-    /// Removes and returns the next effect if it is a Raft event.
-    fn pop_raft_event(&self) -> Option<RaftEvent>;
-
-    /// Removes the next effect if it is a send, and returns its recipient, message and report token.
-    fn pop_send(&self) -> Option<(NodeId, Message, Option<u64>)>;
 
     fn push_front(&self, effect: Effect<Message>);
     fn halt(&self, halt: Halt);
@@ -147,22 +141,6 @@ struct TypedQueue<S: System>(Effects<S::Message>);
 impl<S: System + 'static> EffectQueue for TypedQueue<S> {
     fn pop(&self) -> Option<Effect<Message>> {
         Some(self.0.pop()?.map_message(TypedMessage::<S>::boxed))
-    }
-
-    fn pop_raft_event(&self) -> Option<RaftEvent> {
-        match self.0.pop_if(|effect| matches!(effect, Effect::RaftEvent(_)))? {
-            Effect::RaftEvent(event) => Some(event),
-            _ => unreachable!("the effect is a Raft event"),
-        }
-    }
-
-    fn pop_send(&self) -> Option<(NodeId, Message, Option<u64>)> {
-        match self.0.pop_if(|effect| matches!(effect, Effect::Send { .. }))? {
-            Effect::Send { to, message, report } => {
-                Some((to, TypedMessage::<S>::boxed(message), report))
-            }
-            _ => unreachable!("the effect is a send"),
-        }
     }
 
     fn push_front(&self, effect: Effect<Message>) {

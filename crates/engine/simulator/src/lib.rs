@@ -43,7 +43,7 @@ pub mod shrink;
 mod workload;
 mod world;
 
-pub use checks::{all_checks, all_signatures};
+pub use checks::{all_checks, all_signatures, check_events};
 pub use contract::{EffectivePlan, UnsupportedFeature};
 pub use counters::Counters;
 pub use links::resolve_links;

@@ -199,12 +199,13 @@ impl<'a> Recorder<'a> {
         self.events.add(&event);
         self.counters.observe(&event);
         self.misses.observe(&event);
+        self.coverage.observe(&event, &self.checker);
         self.checker.observe(&event);
         self.availability.observe(&event);
         if !matches!(event.kind, EventKind::Send { .. } | EventKind::Receive { .. }) {
             self.availability.set_membership(&event, self.checker.membership());
         }
-        self.coverage.observe(&event);
+
         self.exercised.observe(&event);
         self.conditions.observe(&event, &self.coverage);
         self.assertions.observe(&event);

@@ -185,7 +185,7 @@ impl<'a> Simulator<'a> {
     /// fault phase.
     fn begin(&mut self) {
         let world = &mut self.world;
-        world.enter(Phase::Faults);
+        world.begin();
         world.update_health(NodeSet::EMPTY);
         let options = &world.scenario().cluster;
         for id in 1..=options.nodes + options.learners {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use squall_checker::liveness::{Availability, AvailabilityMeter, Liveness};
-use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint, SystemProfile};
+use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint};
 use squall_environment::network::MessageInfo;
 use squall_environment::{EventQueue, KeyedRng, Network, StreamKey};
 use squall_history::linearizability::SearchLimits;
@@ -25,7 +25,8 @@ use squall_system::{
     RaftEventKinds, Reply, Request, RequestId,
 };
 use squall_trace::{
-    DropReason, Event, EventKind, FaultId, MessageId, PanicInfo, Verdict, Violation,
+    DropReason, Event, EventKind, FaultDetail, FaultId, MessageId, PanicInfo, ReplyKind,
+    SystemContract, Verdict, Violation,
 };
 
 use crate::assertions::{AssertionMonitor, AssertionResults};
@@ -68,6 +69,18 @@ const PRUNE_INTERVAL: Nanos = 5_000_000_000;
 const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded or no read did, \
     and no node reported a vote or a log entry; check that `workload.mix` includes writes";
 
+/// A fault whose start has been recorded, but not its end.
+#[derive(Clone, Copy)]
+pub(crate) struct ActiveFault {
+    pub(crate) id: FaultId,
+    pub(crate) name: &'static str,
+    /// The event that started the fault.
+    pub(crate) start: u64,
+    pub(crate) nodes: NodeSet,
+    /// The nodes that the fault takes down. It ends when the last of them restarts.
+    pub(crate) awaited: NodeSet,
+}
+
 /// The shared environment of a simulation.
 pub(crate) struct World<'a> {
     /// The plan, without the faults and settings that the system doesn't support.
@@ -77,6 +90,7 @@ pub(crate) struct World<'a> {
     queue: EventQueue<ScheduledEvent>,
     recorder: Recorder<'a>,
     pub(crate) phases: PhaseState,
+    pub(crate) active_faults: Vec<ActiveFault>,
     /// The total size of the snapshot messages sent to healed nodes, in bytes.
     pub(crate) snapshot_bytes: u64,
     pub(crate) failures: Failures,
@@ -118,8 +132,7 @@ impl<'a> World<'a> {
     ) -> Self {
         let (plan, contract) = (&*effective_plan.plan, &effective_plan.contract);
         let rng = KeyedRng::new(plan.seed);
-        let members =
-            InitialMembers { voters: initial_voters(plan), learners: initial_learners(plan) };
+        let members = initial_members(plan);
         let cluster = &plan.scenario.cluster;
         let election_timeout = effective_plan.election_timeout();
         let meter = AvailabilityMeter::new(
@@ -129,16 +142,9 @@ impl<'a> World<'a> {
             plan.scenario.recovery.max,
         );
         let mut recorder = Recorder::new(members, contract.files, meter, observer);
-        let profile = SystemProfile::new(contract, &plan.scenario.node)
-            .with_cpu_bandwidth(plan.scenario.cluster.cpu_bandwidth);
-        recorder.checker.set_system_profile(profile);
+
         if plan.scenario.exempt.contains_key("linearizable") {
             recorder.checker.allow_zero_successful_ops();
-        }
-        let disk @ DiskOptions { write, sync, sector_bytes, survive, tear, .. } =
-            plan.scenario.disk;
-        if disk != DiskOptions::fault_free(write, sync, sector_bytes, survive, tear) {
-            recorder.checker.allow_disk_errors();
         }
         recorder.misses = MissTracker::new(effective_plan);
         recorder.assertions = AssertionMonitor::new(plan);
@@ -151,6 +157,7 @@ impl<'a> World<'a> {
             snapshot_bytes: 0,
             failures: Failures::default(),
             phases: PhaseState::START,
+            active_faults: Vec::new(),
             transport: Transport::new(&plan.scenario, contract.link, &rng),
             has_client_link_faults: plan
                 .faults
@@ -172,6 +179,20 @@ impl<'a> World<'a> {
             backtrace: None,
             rng,
         }
+    }
+
+    /// Records the assumptions that the checks may make, and starts the fault phase.
+    pub(crate) fn begin(&mut self) {
+        let scenario = self.scenario();
+        let disk @ DiskOptions { write, sync, sector_bytes, survive, tear, .. } = scenario.disk;
+        let contract = Box::new(SystemContract {
+            cpu_bandwidth: scenario.cluster.cpu_bandwidth,
+            disk_errors: disk != DiskOptions::fault_free(write, sync, sector_bytes, survive, tear),
+
+            ..SystemContract::new(&self.effective_plan.contract, &scenario.node)
+        });
+        self.record(Event::NO_CAUSE, EventKind::Contract { contract });
+        self.enter(Phase::Faults);
     }
 
     /// Removes the next scheduled event from the queue and advances the clock to its time.
@@ -325,12 +346,53 @@ impl<'a> World<'a> {
         self.recorder.conditions.triggering_event(action)
     }
 
-    /// Records the end of a planned fault, and returns the event's sequence number.
-    pub(crate) fn record_fault_end(&mut self, fault: FaultId, name: &'static str) -> u64 {
+    /// Records the start of a fault, and returns the event's sequence number.
+    pub(crate) fn record_fault_start(
+        &mut self,
+        cause: u64,
+        fault: FaultId,
+        name: &'static str,
+        detail: FaultDetail,
+    ) -> u64 {
+        let (nodes, detail) = (detail.nodes, Box::new(detail));
+        let start = self.record(cause, EventKind::FaultStart { fault, name: name.into(), detail });
+        self.active_faults.push(ActiveFault {
+            id: fault,
+            name,
+            start,
+            nodes,
+            awaited: NodeSet::EMPTY,
+        });
+        start
+    }
+
+    /// Records the end of a fault, if it is active. Returns the last event recorded, or `cause`.
+    pub(crate) fn record_fault_end(&mut self, cause: u64, fault: FaultId) -> u64 {
+        let Some(at) = self.active_faults.iter().position(|active| active.id == fault) else {
+            return cause;
+        };
+        let name = self.active_faults.remove(at).name.into();
+        self.record(cause, EventKind::FaultEnd { fault, name })
+    }
+
+    /// Records that a fault's time is up or its `until` condition is met. Returns the event's
+    /// sequence number.
+    pub(crate) fn expire_fault(&mut self, fault: FaultId) -> u64 {
         let is_timeout = self.recorder.conditions.cancel(Action::EndFault(fault)).is_some();
         self.recorder.misses.end(fault, is_timeout);
-        let cause = self.cause_of(Action::EndFault(fault));
-        self.record(cause, EventKind::FaultEnd { fault, name: name.into() })
+        self.record_fault_end(self.cause_of(Action::EndFault(fault)), fault)
+    }
+
+    /// Ends the faults that were only waiting for `node` to restart.
+    pub(crate) fn end_downtime(&mut self, cause: u64, node: NodeId) {
+        while let Some(fault) =
+            self.active_faults.iter_mut().find(|fault| fault.awaited.contains(node))
+        {
+            fault.awaited.remove(node);
+            if let Some(fault) = fault.awaited.is_empty().then_some(fault.id) {
+                self.record_fault_end(cause, fault);
+            }
+        }
     }
 
     /// Records the faults and operations whose conditions were never met as having had no effect.
@@ -523,6 +585,12 @@ impl<'a> World<'a> {
 
     /// Sends a node's reply to the client that made the request.
     pub(crate) fn reply(&mut self, from: NodeId, id: RequestId, reply: Reply, cause: u64) {
+        let (result, error) = match &reply {
+            Reply::Ok { .. } => (ReplyKind::Ok, None),
+            Reply::Failed(refusal) => (ReplyKind::Refused, Some(refusal.name().into())),
+            Reply::Unknown(reason) => (ReplyKind::Unknown, Some((*reason).into())),
+        };
+        let cause = self.record(cause, EventKind::Reply { node: from, request: id, result, error });
         if let Some(at) = self.send_client_message(from, requester_endpoint(id)) {
             self.queue.push(at, ScheduledEvent::Reply { id, from, reply: Box::new(reply), cause });
         }
@@ -607,8 +675,7 @@ impl<'a> World<'a> {
     /// Ends the run early. Always returns `false`, so that callers can return the result directly.
     pub(crate) fn cut_off(&mut self, reason: Option<String>) -> bool {
         self.cut_off = reason;
-        self.recorder.checker.mark_stopped_early();
-        self.phases.enter(Phase::Finished);
+        self.enter(Phase::Finished);
         false
     }
 
@@ -813,6 +880,10 @@ impl<'a> World<'a> {
         };
         (report, self.recorder.events.abandoned)
     }
+}
+
+pub(crate) fn initial_members(plan: &Plan) -> InitialMembers {
+    InitialMembers { voters: initial_voters(plan), learners: initial_learners(plan) }
 }
 
 /// Returns the initial voters.

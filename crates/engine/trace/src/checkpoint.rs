@@ -5,16 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use squall_history::json::JsonFields;
 use squall_system::diagnostics::{Level, LogRecord};
 use squall_system::{MessageKind, Nanos, NodeId};
 
 use crate::codec::{
-    Counts, Flatten, Hex, KindTable as _, MaybeText, Name, Node, NonEmptyText, Number, ParseError,
-    Text, fields,
+    Codec, Counts, Flatten, Hex, KindTable as _, MaybeText, Name, Node, NonEmptyText, Number, Text,
+    fields, first,
 };
 use crate::event::{Event, EventKind};
-use crate::json::{FieldSink as _, JsonObjectWriter};
+use crate::json::Line;
 use crate::kinds::events;
 
 events! {
@@ -60,20 +59,10 @@ impl Checkpoint {
 
     /// Appends this checkpoint to `out` as JSON, without a trailing newline.
     pub fn write_line(&self, out: &mut String) {
-        let mut line = JsonObjectWriter::open(out);
-        line.text("k", self.kind());
-        self.write(&mut line);
-        line.close();
-    }
-
-    /// Parses a JSON line as a checkpoint. Returns `None` if the line is not a checkpoint.
-    pub(crate) fn parse_fields(line: JsonFields<'_>) -> Result<Option<Checkpoint>, String> {
-        let name = line.string("k")?;
-        match Checkpoint::parse(name, line) {
-            Ok(checkpoint) => Ok(Some(checkpoint)),
-            Err(ParseError::UnknownKind) => Ok(None),
-            Err(ParseError::BadField(error)) => Err(format!("{name}: {error}")),
-        }
+        Line::write(out, |line| {
+            line.field("k", &self.kind());
+            self.write(line);
+        });
     }
 }
 

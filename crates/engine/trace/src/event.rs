@@ -10,15 +10,17 @@
 
 use squall_history::{CowStr, OpId, Outcome};
 use squall_system::{
-    AdminRequest, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind, MessageName,
-    MessageSummary, Nanos, NodeId, NodeSet, Op, RaftEvent, RaftEventKinds,
+    AdminRequest, Contract, DiskError, DiskFault, EffectKind, FilePath, HaltReason, MessageKind,
+    MessageName, MessageSummary, Nanos, NodeId, NodeSet, Op, PortableSettings, RaftEvent,
+    RaftEventKinds, RaftVariation, RequestId, RestartContract,
 };
 
 use crate::codec::{
-    AdminFields, Annotation, ClientOp, DeclaredKinds, ErrorText, Fault, Flag, Flatten, KindTable,
-    LogEntries, MaybeErrorText, MaybeName, MaybePeer, MessageType, Name, NativeName, Nested, Node,
-    NonEmptyNodes, Number, OpFields, OpRef, Peer, Received, ReportedHex, ReportedTerm, Sent,
-    SentTo, SummaryFields, Text, ViolationFields, fields,
+    AdminFields, Annotation, ClientOp, Codec, DeclaredKinds, ErrorText, Fault, Flag, Flatten,
+    KindTable, LogEntries, MaybeErrorText, MaybeFlag, MaybeName, MaybeNumber, MaybePeer, MaybeText,
+    MessageType, Name, NativeName, Nested, Node, NonEmptyNodes, Number, OpFields, OpRef, Peer,
+    Received, ReportedHex, ReportedTerm, Request, Sent, SentTo, SummaryFields, Text, Texts,
+    Variations, ViolationFields, fields, first,
 };
 use crate::fault::FaultDetail;
 use crate::kinds::events;
@@ -42,6 +44,14 @@ pub struct Event {
 impl Event {
     /// The value of `cause` for an event that was not caused by another event.
     pub const NO_CAUSE: u64 = u64::MAX;
+
+    /// Returns the event's line in a trace, without the newline.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let mut line = String::new();
+        crate::write_line(self, &mut line);
+        line
+    }
 }
 
 impl EventKind {
@@ -53,10 +63,10 @@ impl EventKind {
 
     /// Returns the name and a one-sentence description of every event kind.
     pub fn all() -> impl Iterator<Item = (&'static str, String)> {
-        EventKind::kinds().into_iter().map(|kind| {
-            let about = kind.about.trim().replace(['[', ']', '`'], "");
+        EventKind::kinds().into_iter().map(|(name, about)| {
+            let about = about.trim().replace(['[', ']', '`'], "");
             let sentence = about.split_inclusive(". ").next().unwrap_or_default().trim();
-            (kind.name, sentence.to_owned())
+            (name, sentence.to_owned())
         })
     }
 
@@ -121,6 +131,11 @@ events! {
     #[derive(Clone, Debug, PartialEq, Eq)]
     #[non_exhaustive]
     EventKind {
+        /// The run begins. The event declares what the checks may assume about the system.
+        Contract "run.contract" {
+            /// The assumptions.
+            contract: Box<SystemContract> = Flatten,
+        },
         /// A node starts or restarts from the contents of its disk.
         Start "node.start" {
             /// The node that starts.
@@ -297,7 +312,7 @@ events! {
             /// The targets and parameters of the fault.
             detail: Box<FaultDetail> = Flatten,
         },
-        /// A planned fault ends.
+        /// A fault ends. A crash ends when its nodes restart.
         FaultEnd "fault.end" {
             /// The fault ID. `f1` is the first fault in the run's fault schedule.
             fault: FaultId = Fault,
@@ -327,6 +342,17 @@ events! {
             node: NodeId = Node,
             /// The operation that the request belongs to.
             id: OpId = OpRef("op"),
+        },
+        /// A node replies to one attempt of an operation. The reply may still be lost or ignored.
+        Reply "op.reply" {
+            /// The node that replies.
+            node: NodeId = Node,
+            /// The request that the node replies to.
+            request: RequestId = Request("req"),
+            /// Whether the node carried out the request, refused it, or doesn't know its outcome.
+            result: ReplyKind = Name,
+            /// The reason the request did not succeed.
+            error: Option<CowStr> = MaybeText("err"),
         },
         /// A client learns the outcome of its operation, or stops waiting for it.
         Return (outcome: Box<Outcome>) {
@@ -448,7 +474,7 @@ squall_system::named! {
         /// The final durability check: power is cut, and each node's state is recovered from its
         /// disk.
         DurabilityCheck = "durability-check",
-        /// The run has finished. This phase never appears in an event.
+        /// The run has finished. This phase only appears in an event if the run is stopped early.
         Finished = "over",
     }
 }
@@ -479,5 +505,69 @@ squall_system::named! {
         Corrupt = "corrupt",
         /// The message exceeded the transport's size limit.
         Size = "size",
+    }
+}
+
+squall_system::named! {
+    /// The result of a request, according to the node that replies to it.
+    pub enum ReplyKind {
+        /// The request succeeded.
+        Ok = "ok",
+        /// The request had no effect.
+        Refused = "refused",
+        /// The request may or may not take effect.
+        Unknown = "unknown",
+    }
+}
+
+fields! {
+    /// The parts of a system's contract and of the scenario that determine which behavior is a
+    /// violation. Settings whose values are unknown are absent.
+    #[derive(Clone, Debug, Default, PartialEq, Eq)]
+    SystemContract {
+        /// The ways in which the system deviates from the Raft paper.
+        variations: Vec<RaftVariation> = Variations,
+        /// The signatures of the `spec` rules that the system turns off.
+        disabled_rules: Vec<String> = Texts,
+        /// Whether nodes keep no state across restarts.
+        is_volatile: bool = Flag("volatile"),
+        /// Whether nodes keep their state on the simulated disk.
+        uses_simulated_disk: bool = Flag("disk"),
+        /// Whether the system supports lease reads.
+        lease_reads: bool = Flag,
+        /// Whether nodes use pre-vote.
+        pre_vote: Option<bool> = MaybeFlag,
+        /// Whether a leader steps down when it loses contact with a quorum.
+        check_quorum: Option<bool> = MaybeFlag,
+        /// The minimum election timeout, in nanoseconds.
+        election_timeout: Option<u64> = MaybeNumber,
+        /// The length of a tick, in nanoseconds.
+        tick: Nanos = Number,
+        /// The number of bytes that a node can process per second, if that is limited.
+        cpu_bandwidth: Option<u64> = MaybeNumber,
+        /// Whether disks can fail outside of `disk` faults.
+        disk_errors: bool = Flag,
+    }
+}
+
+impl SystemContract {
+    /// Describes a system whose nodes start with the `requested` settings.
+    #[must_use]
+    pub fn new(contract: &Contract, requested: &PortableSettings) -> Self {
+        let support = &contract.settings;
+        SystemContract {
+            variations: contract.variations.to_vec(),
+            disabled_rules: contract.disabled_rules.iter().map(ToString::to_string).collect(),
+            is_volatile: contract.restart == RestartContract::Volatile,
+            uses_simulated_disk: contract.uses_simulated_disk,
+            lease_reads: contract.capabilities.lease_reads,
+            pre_vote: support.pre_vote.effective_value(requested.pre_vote),
+            check_quorum: support.check_quorum.effective_value(requested.check_quorum),
+            election_timeout: support
+                .election_timeout
+                .effective_value(requested.election_timeout()),
+            tick: requested.tick,
+            ..SystemContract::default()
+        }
     }
 }

@@ -1,16 +1,15 @@
 //! Structured descriptions of injected faults: their targets and parameters.
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use squall_history::CowStr;
-use squall_history::json::JsonFields;
-use squall_history::line::parse_prefixed_number;
 use squall_system::options::OptionValue;
 use squall_system::{AdminRequest, ConfigOverrides, NodeId, NodeSet};
 
 use crate::codec::{
-    Codec, Groups, Links, NonDefault, NonEmptyNodes, NonEmptyText, ParseError, action_name, fields,
-    list_codecs,
+    Groups, Links, NonDefault, NonEmptyNodes, NonEmptyText, action_name, codecs, fields,
 };
-use crate::json::FieldSink;
+use crate::json::{Line, NodeList};
 
 /// The name of the fault kind that crashes nodes.
 pub const CRASH_KIND: &str = "crash";
@@ -52,32 +51,27 @@ fields! {
 }
 
 /// The value of a fault parameter.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged)]
 pub enum FaultParameter {
     /// A numeric value. The parameter's name ends in the unit, as in `every_ns`.
     Number(i64),
     /// A text value, such as a keyword or a node name.
     Text(CowStr),
+    /// A setting that is on or off.
+    Flag(bool),
+    /// A set of nodes.
+    Nodes(
+        #[serde(with = "crate::json::node_list")]
+        #[schemars(with = "NodeList")]
+        NodeSet,
+    ),
 }
 
-list_codecs! {
-    /// Encodes fault parameters as `[name, value]` pairs.
-    SettingList: (CowStr, FaultParameter) = "settings", "a list of [name, value] pairs",
-        |list, setting| list.list("", [true, false].into_iter(), |pair, is_name| {
-            match &setting.1 {
-                _ if is_name => pair.text("", &setting.0),
-                FaultParameter::Number(number) => pair.value("", number, [number.cast_unsigned()]),
-                FaultParameter::Text(word) => pair.text("", word),
-            }
-        }),
-        |value| {
-            let [name, value] = value.as_array()?.as_slice() else { return None };
-            let setting = match value.as_str() {
-                Some(word) => FaultParameter::Text(word.to_owned().into()),
-                None => FaultParameter::Number(value.as_i64()?),
-            };
-            Some((name.as_str()?.to_owned().into(), setting))
-        };
+pub(crate) struct SettingList;
+
+codecs! {
+    for SettingList: Vec<(CowStr, FaultParameter)> => Vec<(CowStr, FaultParameter)> { |list| list, |wire| wire }
 }
 
 /// Encodes fault parameters, omitting them if there are none.
@@ -116,10 +110,7 @@ impl FaultDetail {
     #[must_use]
     pub fn forced_members(&self) -> Option<NodeSet> {
         let setting = self.settings.iter().find(|(name, _)| name == ConfigOverrides::MEMBERS_KEY);
-        let (_, FaultParameter::Text(nodes)) = setting? else { return None };
-        let node =
-            |name| parse_prefixed_number(name, 'n').filter(|id| (1..=NodeSet::MAX).contains(id));
-        nodes.trim_matches(['{', '}']).split(' ').map(node).collect()
+        if let (_, FaultParameter::Nodes(nodes)) = setting? { Some(*nodes) } else { None }
     }
 
     /// Returns the integer and boolean settings that a `restart` fault overrides on its target
@@ -129,11 +120,46 @@ impl FaultDetail {
         let overrides = self.settings.iter().filter_map(|(name, value)| {
             let value = match value {
                 FaultParameter::Number(number) => OptionValue::Int((*number).try_into().ok()?),
-                FaultParameter::Text(text) => OptionValue::Flag(text.parse().ok()?),
+                FaultParameter::Flag(flag) => OptionValue::Flag(*flag),
+                FaultParameter::Text(_) | FaultParameter::Nodes(_) => return None,
             };
             Some((name.clone(), value))
         });
         ConfigOverrides(overrides.collect())
+    }
+
+    /// Adds the settings that a `restart` fault overrides.
+    #[must_use]
+    pub fn with_overrides(mut self, overrides: &ConfigOverrides) -> Self {
+        self.settings.extend(overrides.0.iter().filter_map(|(name, value)| {
+            let value = match *value {
+                OptionValue::Int(bits) if *name == ConfigOverrides::MEMBERS_KEY => {
+                    FaultParameter::Nodes(NodeSet::from_bits(bits))
+                }
+                OptionValue::Int(number) | OptionValue::Duration(number) => {
+                    FaultParameter::Number(number.try_into().unwrap_or(i64::MAX))
+                }
+                OptionValue::Flag(flag) => FaultParameter::Flag(flag),
+                _ => return None,
+            };
+            Some((name.clone(), value))
+        }));
+        self
+    }
+
+    /// Appends a JSON line that describes this fault as active at the time `at`.
+    pub fn write_state(&self, at: u64, fault: crate::FaultId, name: &str, out: &mut String) {
+        Line::write(out, |line| {
+            line.field("k", &"fault.state");
+            line.field("t", &at);
+            line.field("fault", &crate::json::FaultText(fault));
+            line.field("kind", &name);
+            <crate::codec::Flatten as crate::codec::Codec<_>>::write(
+                &Box::new(self.clone()),
+                "",
+                line,
+            );
+        });
     }
 
     /// Adds a numeric parameter. If the value has a unit, `name` must end in it, as in `every_ns`.

@@ -7,42 +7,42 @@
 //! not as formatted text. The event kind is represented by a hash of its name, which means that
 //! adding or reordering kinds doesn't change existing run hashes.
 
-use std::fmt;
+use std::hash::Hasher;
 
 use squall_system::Digest;
 
 use crate::codec::KindTable;
 use crate::event::Event;
-use crate::json::FieldSink;
 
 /// A rolling hash over the events of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct RunHash(Digest);
+pub struct RunHash(u64);
 
 impl RunHash {
     /// Creates the hash of an empty run.
     #[must_use]
     pub const fn new() -> Self {
-        RunHash(Digest::new())
+        RunHash(0)
     }
 
     /// Feeds the next event into the hash.
     #[inline(always)]
     pub fn update(&mut self, event: &Event) {
-        let mut words = WordHasher { digest: self.0.add_pair(event.seq, event.at), pending: None };
+        // Mixing a copy keeps the state in a register.
+        let mut hash = *self;
+        hash.write_u64(event.at ^ event.seq.rotate_left(40));
         // The kind and the cause share one word. They can't cancel out, because causes are small
         // and kind hashes differ in their upper 32 bits.
-        words.add(KindTable::name(&event.kind).hash ^ event.cause);
-        event.kind.write(&mut words);
-        words.flush();
-        self.0 = words.digest;
+        hash.write_u64(KindTable::name(&event.kind).hash ^ event.cause);
+        event.kind.hash(&mut hash);
+        *self = hash;
     }
 
     /// Returns the hash of the events so far.
     #[inline]
     #[must_use]
     pub fn value(&self) -> u64 {
-        self.0.finish()
+        Digest::new().add_u64(self.0).finish()
     }
 }
 
@@ -52,77 +52,36 @@ pub fn format_hash(value: u64) -> String {
     format!("{:012x}", value >> 16)
 }
 
-/// A [`FieldSink`] that hashes the fields of one event. It buffers words in pairs, because mixing two
-/// words costs the same as mixing one.
-struct WordHasher {
-    digest: Digest,
-    /// A 64-bit word that is waiting to be hashed together with the next one.
-    pending: Option<u64>,
-}
-
-/// The value that is hashed in place of an omitted field. It spells "absent" in ASCII.
-const ABSENT: u64 = 0x6162_7365_6e74;
-
-impl WordHasher {
-    #[inline]
-    fn add(&mut self, word: u64) {
-        match self.pending.take() {
-            Some(first) => self.digest = self.digest.add_pair(first, word),
-            None => self.pending = Some(word),
-        }
+/// Mixes in each integer as one word, so that the hash is the same on all platforms. Every step is a
+/// bijection, so runs that differ in a single word always have different hashes.
+impl Hasher for RunHash {
+    #[inline(always)]
+    fn write_u64(&mut self, word: u64) {
+        self.0 = (self.0 ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
     }
 
-    /// Hashes the buffered word, if there is one, without waiting for a second word.
-    #[inline]
-    fn flush(&mut self) {
-        if let Some(last) = self.pending.take() {
-            self.digest = self.digest.add_u64(last);
-        }
+    #[inline(always)]
+    fn write_u8(&mut self, word: u8) {
+        self.write_u64(word.into());
     }
-}
 
-impl FieldSink for WordHasher {
-    #[inline]
-    fn value<const N: usize>(&mut self, _key: &str, _text: impl fmt::Display, words: [u64; N]) {
-        words.into_iter().for_each(|word| self.add(word));
+    #[inline(always)]
+    fn write_u32(&mut self, word: u32) {
+        self.write_u64(word.into());
+    }
+
+    #[inline(always)]
+    fn write_usize(&mut self, word: usize) {
+        self.write_u64(word as u64);
     }
 
     #[inline]
-    fn text(&mut self, key: &str, value: &str) {
-        self.bytes(key, value.as_bytes());
+    fn write(&mut self, bytes: &[u8]) {
+        self.write_u64(Digest::new().add_bytes(bytes).finish());
     }
 
-    #[inline]
-    fn bytes(&mut self, _key: &str, value: &[u8]) {
-        self.flush();
-        self.digest = self.digest.add_bytes(value);
-    }
-
-    #[inline]
-    fn absent(&mut self) {
-        self.add(ABSENT);
-    }
-
-    #[inline]
-    fn is_hash(&self) -> bool {
-        true
-    }
-
-    #[inline]
-    fn object(&mut self, _key: &str, fields: impl FnOnce(&mut Self)) {
-        fields(self);
-    }
-
-    #[inline]
-    fn list<T>(
-        &mut self,
-        _key: &str,
-        items: impl ExactSizeIterator<Item = T>,
-        mut item: impl FnMut(&mut Self, T),
-    ) {
-        self.add(items.len() as u64);
-        items.for_each(|each| item(self, each));
-        self.flush();
+    fn finish(&self) -> u64 {
+        self.value()
     }
 }
 

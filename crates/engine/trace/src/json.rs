@@ -1,331 +1,248 @@
-//! The JSON encoding of the values in a trace.
+//! Trace lines as flat JSON objects, and the scalar types that occur in them.
 //!
-//! Code that serializes an event writes to a [`FieldSink`], so the same code can produce JSON text
-//! with a [`JsonObjectWriter`] or feed the trace hash. [`JsonFields`] and [`TraceFields`] read the
-//! values back.
+//! A line is assembled from fields. serde encodes and decodes each field, and schemars describes it.
+//! A struct that is stored under the key [`FLAT`] contributes its own fields to the line.
 
-use std::fmt::{self, Write as _};
+use std::borrow::Cow;
+use std::hash::{Hash, Hasher};
 
-use serde_json::Value;
-use squall_history::json::{JsonFields, invalid_field_message};
-use squall_history::line::parse_prefixed_number;
-use squall_history::{OpId, Outcome};
-use squall_system::{NodeSet, Op, Output, ReadPath};
+use bytes::Bytes;
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::{Value, json};
+use squall_history::OpId;
+use squall_history::line::{parse_op_id, parse_prefixed_number};
+use squall_system::{Named, NodeId, NodeSet};
 
-/// A consumer of an object's fields, such as a JSON writer or a hasher.
-///
-/// Inside a list, pass an empty string as the key.
-pub(crate) trait FieldSink: Sized {
-    /// Writes a field in two representations: a JSON writer uses `text`, and a hasher uses the
-    /// integers in `words`. Pass an empty `words` for a field that is derived from other fields and
-    /// needs no hashing.
-    fn value<const N: usize>(&mut self, key: &str, text: impl fmt::Display, words: [u64; N]);
+use crate::subject::{FaultId, MessageId};
 
-    /// Writes a string.
-    fn text(&mut self, key: &str, value: &str);
+/// The key of a struct whose fields are stored directly in the line.
+pub(crate) const FLAT: &str = "";
 
-    /// Writes bytes as a string if they are valid UTF-8, and as `{"hex":"..."}` otherwise.
-    fn bytes(&mut self, key: &str, value: &[u8]);
+/// A line that is being written.
+pub(crate) struct Line(Vec<u8>);
 
-    /// Records that an optional field is omitted. This produces no JSON, but lets a hasher tell
-    /// which field is missing.
-    fn absent(&mut self);
-
-    /// Returns `true` if the fields are hashed instead of written.
-    #[inline]
-    fn is_hash(&self) -> bool {
-        false
+impl Line {
+    /// Appends a line to `out`, without a newline. `fields` must add at least one field.
+    pub(crate) fn write(out: &mut String, fields: impl FnOnce(&mut Line)) {
+        let mut line = Line(Vec::with_capacity(256));
+        fields(&mut line);
+        // Every field starts with a comma.
+        line.0[0] = b'{';
+        line.0.push(b'}');
+        out.push_str(str::from_utf8(&line.0).expect("JSON is UTF-8"));
     }
 
-    /// Writes a nested object, whose fields are written by `fields`.
-    fn object(&mut self, key: &str, fields: impl FnOnce(&mut Self));
-
-    /// Writes an array, calling `item` for each element.
-    fn list<T>(
-        &mut self,
-        key: &str,
-        items: impl ExactSizeIterator<Item = T>,
-        item: impl FnMut(&mut Self, T),
-    );
-
-    /// Writes an unsigned integer.
-    #[inline]
-    fn number(&mut self, key: &str, value: u64) {
-        self.value(key, value, [value]);
-    }
-
-    /// Writes an unsigned integer, or omits the field if it is zero.
-    #[inline]
-    fn nonzero(&mut self, key: &str, value: u64) {
-        if value == 0 { self.absent() } else { self.number(key, value) }
-    }
-
-    /// Writes a boolean.
-    #[inline]
-    fn flag(&mut self, key: &str, value: bool) {
-        self.value(key, value, [value.into()]);
-    }
-
-    /// Writes `name` as a string without escaping it. A hasher uses the integers in `words` instead
-    /// of the text, so they must identify the name.
-    #[inline]
-    fn name<const N: usize>(&mut self, key: &str, name: impl fmt::Display, words: [u64; N]) {
-        self.value(key, format_args!("\"{name}\""), words);
-    }
-
-    /// Writes a node ID, such as `"n1"`.
-    #[inline]
-    fn node(&mut self, key: &str, node: u64) {
-        self.name(key, format_args!("n{node}"), [node]);
-    }
-
-    /// Writes a fault ID, such as `"f1"`.
-    #[inline]
-    fn fault(&mut self, key: &str, fault: u32) {
-        self.name(key, format_args!("f{fault}"), [fault.into()]);
-    }
-
-    /// Writes a set of nodes as an array, such as `["n1","n3"]`.
-    #[inline]
-    fn nodes(&mut self, key: &str, nodes: NodeSet) {
-        self.value(key, NodeList(nodes), [nodes.bits()]);
-    }
-
-    /// Writes a number as a string of 16 hex digits.
-    #[inline]
-    fn hex(&mut self, key: &str, value: u64) {
-        self.name(key, format_args!("{value:016x}"), [value]);
-    }
-
-    /// Writes bytes, or `null` if `value` is `None`.
-    fn optional_bytes(&mut self, key: &str, value: Option<&squall_system::Value>) {
-        match value {
-            Some(value) => self.bytes(key, value),
-            None => self.null(key),
+    pub(crate) fn field(&mut self, key: &str, value: &impl Serialize) {
+        let start = self.0.len();
+        if key != FLAT {
+            [",\"", key, "\":"].iter().for_each(|part| self.0.extend_from_slice(part.as_bytes()));
         }
-    }
-
-    /// Writes `null`.
-    fn null(&mut self, key: &str) {
-        self.value(key, "null", [u64::MAX]);
+        serde_json::to_writer(&mut self.0, value).expect("trace fields are plain data");
+        if key == FLAT {
+            self.0[start] = b',';
+            self.0.pop();
+        }
     }
 }
 
-/// Displays a set of nodes as a JSON array.
-struct NodeList(NodeSet);
+/// Decodes the field `key` of a line.
+pub(crate) fn read<T: DeserializeOwned>(key: &str, line: &Value) -> Result<T, String> {
+    if key == FLAT {
+        return T::deserialize(line).map_err(|error| error.to_string());
+    }
+    let value = line.get(key).ok_or_else(|| format!("field `{key}` is missing"))?;
+    T::deserialize(value).map_err(|error| format!("field `{key}`: {error}"))
+}
 
-impl fmt::Display for NodeList {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("[")?;
-        for (position, id) in self.0.iter().enumerate() {
-            write!(f, "{}\"n{id}\"", if position == 0 { "" } else { "," })?;
+/// The schema of one kind of line, while its fields are being added.
+pub(crate) struct LineSchema<'a> {
+    pub(crate) generator: &'a mut SchemaGenerator,
+    /// The name of the kind of line.
+    pub(crate) kind: &'static str,
+    pub(crate) properties: serde_json::Map<String, Value>,
+    pub(crate) required: Vec<Value>,
+}
+
+impl LineSchema<'_> {
+    pub(crate) fn field<T: JsonSchema>(&mut self, key: &str, about: &str) {
+        if key == FLAT {
+            let schema = T::json_schema(self.generator).to_value();
+            self.properties.extend(schema["properties"].as_object().cloned().unwrap_or_default());
+            self.required.extend(schema["required"].as_array().cloned().unwrap_or_default());
+        } else {
+            let mut schema = self.generator.subschema_for::<T>().to_value();
+            schema["description"] = description(about);
+            self.properties.insert(key.to_owned(), schema);
+            self.required.push(key.into());
         }
-        f.write_str("]")
     }
 }
 
-/// Appends a JSON object to a string, one field at a time.
-pub(crate) struct JsonObjectWriter<'a> {
-    out: &'a mut String,
-    empty: bool,
+/// Converts a doc comment to a description in a schema.
+pub(crate) fn description(about: &str) -> Value {
+    about.trim().replace("[`", "`").replace("`]", "`").into()
 }
 
-impl<'a> JsonObjectWriter<'a> {
-    /// Starts an object at the end of `out`.
-    pub(crate) fn open(out: &'a mut String) -> Self {
-        out.push('{');
-        JsonObjectWriter { out, empty: true }
-    }
+/// Declares types that are stored as strings. Each has a pattern for the schema, a description for
+/// error messages, a format and a parser.
+macro_rules! strings {
+    ($($Name:ident($Type:ty): $pattern:literal, $expected:literal,
+        |$value:pat_param| $format:literal, |$text:ident| $parse:expr;)*) => {$(
+        #[derive(Clone, Copy, Debug, Hash)]
+        pub(crate) struct $Name(pub(crate) $Type);
 
-    /// Writes the closing brace.
-    pub(crate) fn close(self) {
-        self.out.push('}');
-    }
-
-    /// Starts a field and returns the buffer, to which the caller must append the value. An empty
-    /// `key` starts an array element.
-    pub(crate) fn write_key(&mut self, key: &str) -> &mut String {
-        if !self.empty {
-            self.out.push(',');
-        }
-        self.empty = false;
-        if !key.is_empty() {
-            write_quoted(self.out, key);
-            self.out.push(':');
-        }
-        self.out
-    }
-
-    /// Writes a nested object or array, whose contents are written by `fields`.
-    fn write_nested(
-        &mut self,
-        key: &str,
-        [open, close]: [char; 2],
-        fields: impl FnOnce(&mut Self),
-    ) {
-        self.write_key(key).push(open);
-        self.empty = true;
-        fields(self);
-        self.out.push(close);
-        self.empty = false;
-    }
-}
-
-impl FieldSink for JsonObjectWriter<'_> {
-    fn value<const N: usize>(&mut self, key: &str, text: impl fmt::Display, _words: [u64; N]) {
-        write!(self.write_key(key), "{text}").expect("writing to a String cannot fail");
-    }
-
-    fn text(&mut self, key: &str, value: &str) {
-        write_quoted(self.write_key(key), value);
-    }
-
-    fn bytes(&mut self, key: &str, value: &[u8]) {
-        if let Ok(text) = std::str::from_utf8(value) {
-            return self.text(key, text);
-        }
-        let out = self.write_key(key);
-        out.push_str("{\"hex\":\"");
-        for byte in value {
-            write!(out, "{byte:02x}").expect("writing to a String cannot fail");
-        }
-        out.push_str("\"}");
-    }
-
-    fn absent(&mut self) {}
-
-    fn object(&mut self, key: &str, fields: impl FnOnce(&mut Self)) {
-        self.write_nested(key, ['{', '}'], fields);
-    }
-
-    fn list<T>(
-        &mut self,
-        key: &str,
-        items: impl ExactSizeIterator<Item = T>,
-        mut item: impl FnMut(&mut Self, T),
-    ) {
-        self.write_nested(key, ['[', ']'], |list| items.for_each(|each| item(list, each)));
-    }
-}
-
-/// Appends `text` to `out` as a quoted and escaped JSON string.
-fn write_quoted(out: &mut String, text: &str) {
-    out.push('"');
-    for c in text.chars() {
-        match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            c if c < ' ' || c == '\u{7f}' => {
-                write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail");
+        impl Serialize for $Name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                let $value = self.0;
+                serializer.collect_str(&format_args!($format))
             }
-            c => out.push(c),
         }
-    }
-    out.push('"');
-}
 
-/// Parses a number that consists of exactly `digits` lowercase hex digits.
-pub(crate) fn parse_hex(text: &str, digits: usize) -> Option<u64> {
-    let plain = text.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
-    if text.len() != digits || !plain {
-        return None;
-    }
-    u64::from_str_radix(text, 16).ok()
-}
-
-/// Reads the kinds of value that only traces contain.
-pub(crate) trait TraceFields {
-    /// Reads a node ID, such as `"n1"`.
-    fn node(self, key: &str) -> Result<u64, String>;
-
-    /// Reads a fault ID, such as `"f1"`.
-    fn fault(self, key: &str) -> Result<u32, String>;
-
-    /// Reads an array of node IDs.
-    fn nodes(self, key: &str) -> Result<NodeSet, String>;
-
-    /// Reads a string of 16 hex digits as a number.
-    fn hex(self, key: &str) -> Result<u64, String>;
-}
-
-impl TraceFields for JsonFields<'_> {
-    fn node(self, key: &str) -> Result<u64, String> {
-        self.parse_field(key, "a node like \"n1\"", |text| parse_prefixed_number(text, 'n'))
-    }
-
-    fn fault(self, key: &str) -> Result<u32, String> {
-        self.parse_field(key, "a fault like \"f1\"", |text| {
-            parse_prefixed_number(text, 'f').and_then(|number| u32::try_from(number).ok())
-        })
-    }
-
-    fn nodes(self, key: &str) -> Result<NodeSet, String> {
-        let value = self.require(key)?;
-        parse_nodes(value).ok_or_else(|| {
-            invalid_field_message(key, "an array of node IDs from \"n1\" to \"n63\"", value)
-        })
-    }
-
-    fn hex(self, key: &str) -> Result<u64, String> {
-        self.parse_field(key, "16 hex digits", |text| parse_hex(text, 16))
-    }
-}
-
-/// Parses a set of nodes in the encoding of [`FieldSink::nodes`].
-pub(crate) fn parse_nodes(value: &Value) -> Option<NodeSet> {
-    let node = |value: &Value| parse_prefixed_number(value.as_str()?, 'n');
-    let ids = value.as_array()?.iter();
-    ids.map(|id| node(id).filter(|id| (1..=NodeSet::MAX).contains(id))).collect()
-}
-
-/// Writes an operation ID as the `op` field.
-pub(crate) fn write_op_id(line: &mut impl FieldSink, id: OpId) {
-    line.name("op", id, [id.client, id.number]);
-}
-
-/// Writes a request as the fields `f` and `key`, plus `expect` and `in` where they apply.
-pub(crate) fn write_op(line: &mut impl FieldSink, op: &Op) {
-    line.text("f", op.name());
-    line.bytes("key", op.key());
-    if let Some(expect) = op.expected_value() {
-        line.optional_bytes("expect", expect);
-    }
-    if let Some(value) = op.value() {
-        line.bytes("in", value);
-    }
-}
-
-/// Writes an outcome: `out`, `serve` and `index` for a success, or `err` otherwise. `out` is
-/// omitted if the operation returns no value.
-pub(crate) fn write_outcome(line: &mut impl FieldSink, outcome: &Outcome) {
-    match outcome {
-        Outcome::Ok { output, path, index } => {
-            match output {
-                Output::Value(value) => line.optional_bytes("out", value.as_ref()),
-                Output::Done => line.absent(),
-                Output::Swapped(swapped) => line.flag("out", *swapped),
+        impl<'de> Deserialize<'de> for $Name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                parse_string(deserializer, || $expected.to_owned(), |$text| $parse).map($Name)
             }
-            line.name("serve", path.name(), [*path as u64]);
-            line.nonzero("index", *index);
         }
-        Outcome::Failed(why) | Outcome::Unknown(why) => line.text("err", why),
+
+        impl JsonSchema for $Name {
+            fn schema_name() -> Cow<'static, str> {
+                stringify!($Name).trim_end_matches("Text").to_lowercase().into()
+            }
+
+            fn json_schema(_: &mut SchemaGenerator) -> Schema {
+                json_schema!({"type": "string", "pattern": $pattern})
+            }
+        }
+    )*};
+}
+
+strings! {
+    NodeText(NodeId): "^n[0-9]+$", "a node like \"n1\"",
+        |id| "n{id}", |text| parse_prefixed_number(text, 'n');
+    ClientText(u64): "^c[0-9]+$", "a client like \"c1\"",
+        |id| "c{id}", |text| parse_prefixed_number(text, 'c');
+    FaultText(FaultId): "^f[0-9]+$", "a fault like \"f1\"",
+        |id| "f{id}", |text| parse_prefixed_number(text, 'f')?.try_into().ok();
+    OpText(OpId): "^c[0-9]+\\.[0-9]+$", "an operation ID like \"c2.5\"",
+        |id| "{id}", |text| parse_op_id(text);
+    MessageText(MessageId): "^n[0-9]+>n[0-9]+#[0-9]+$", "a message ID like \"n1>n3#88\"",
+        |id| "{id}", |text| MessageId::parse(text);
+    LinkText((NodeId, NodeId)): "^n[0-9]+>n[0-9]+$", "a link like \"n1>n3\"",
+        |(from, to)| "n{from}>n{to}", |text| MessageId::parse_link(text);
+    DigestText(u64): "^[0-9a-f]{16}$", "16 hex digits",
+        |digest| "{digest:016x}", |text| u64::from_str_radix(text, 16).ok();
+}
+
+fn parse_string<'de, D: Deserializer<'de>, T>(
+    deserializer: D,
+    expected: impl FnOnce() -> String,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Result<T, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let error = || D::Error::custom(format!("expected {}, found {text:.60?}", expected()));
+    parse(&text).ok_or_else(error)
+}
+
+/// An enum that is stored as the name of its variant.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Word<T>(pub(crate) T);
+
+impl<T: Named> Word<T> {
+    fn names() -> Vec<&'static str> {
+        T::VALUES.iter().map(|value| value.value_name()).collect()
     }
 }
 
-/// Reads the outcome of an `op.ok`, `op.fail` or `op.info` event. `name` is the part after `op.`.
-pub(crate) fn parse_outcome(name: &str, line: JsonFields<'_>) -> Result<Outcome, String> {
-    if name != "ok" {
-        let why = line.string("err")?.to_owned().into();
-        return Ok(if name == "fail" { Outcome::Failed(why) } else { Outcome::Unknown(why) });
+impl<T: Named> Hash for Word<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u64(self.0.position());
     }
-    let output = match line.get("out") {
-        None => Output::Done,
-        Some(Value::Bool(swapped)) => Output::Swapped(*swapped),
-        Some(_) => Output::Value(line.optional_bytes("out")?),
-    };
-    let path = line.parse_field("serve", "the name of a read path", ReadPath::named)?;
-    Ok(Outcome::Ok { output, path, index: line.number_or_zero("index")? })
+}
+
+impl<T: Named> Serialize for Word<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.0.value_name())
+    }
+}
+
+impl<'de, T: Named> Deserialize<'de> for Word<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let named = |text: &str| T::VALUES.iter().copied().find(|value| value.value_name() == text);
+        parse_string(deserializer, || format!("one of {}", Self::names().join(", ")), named)
+            .map(Word)
+    }
+}
+
+impl<T: Named> JsonSchema for Word<T> {
+    fn schema_name() -> Cow<'static, str> {
+        std::any::type_name::<T>().rsplit(':').next().unwrap_or_default().into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({"type": "string", "enum": Self::names()})
+    }
+}
+
+/// A set of nodes.
+#[derive(Clone, Copy, Debug, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(into = "Vec<NodeText>", try_from = "Vec<NodeText>")]
+pub(crate) struct NodeList(pub(crate) NodeSet);
+
+impl From<NodeList> for Vec<NodeText> {
+    fn from(nodes: NodeList) -> Self {
+        nodes.0.iter().map(NodeText).collect()
+    }
+}
+
+impl TryFrom<Vec<NodeText>> for NodeList {
+    type Error = &'static str;
+
+    fn try_from(nodes: Vec<NodeText>) -> Result<Self, Self::Error> {
+        let ids = nodes.iter().map(|node| (1..=NodeSet::MAX).contains(&node.0).then_some(node.0));
+        ids.collect::<Option<_>>().map(NodeList).ok_or("expected nodes from \"n1\" to \"n63\"")
+    }
+}
+
+/// Stores a plain [`NodeSet`] as a [`NodeList`].
+pub(crate) mod node_list {
+    use super::{Deserialize, Deserializer, NodeList, NodeSet, Serialize, Serializer};
+
+    pub(crate) fn serialize<S: Serializer>(nodes: &NodeSet, to: S) -> Result<S::Ok, S::Error> {
+        NodeList(*nodes).serialize(to)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<NodeSet, D::Error> {
+        NodeList::deserialize(from).map(|list| list.0)
+    }
+}
+
+/// A key or a value: a string, or `{"hex": "00ff"}` if the bytes are not valid UTF-8.
+#[derive(Clone, Debug, Hash, Serialize, Deserialize, JsonSchema)]
+#[serde(into = "Value", try_from = "Value")]
+#[schemars(extend("type" = ["string", "object"]))]
+pub(crate) struct Data(pub(crate) Bytes);
+
+impl From<Data> for Value {
+    fn from(Data(bytes): Data) -> Value {
+        let hex = || bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        str::from_utf8(&bytes).map_or_else(|_| json!({"hex": hex()}), Value::from)
+    }
+}
+
+impl TryFrom<Value> for Data {
+    type Error = &'static str;
+
+    fn try_from(value: Value) -> Result<Self, Self::Error> {
+        let bytes = squall_history::json::parse_bytes(&value);
+        bytes.map(|bytes| Data(bytes.into())).ok_or("expected a string or {\"hex\":\"...\"}")
+    }
+}
+
+/// Decodes a field that is present as `Some`, even if it is null.
+pub(crate) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
 }

@@ -4,8 +4,8 @@
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, ReadPath, RequestId, Role};
 
 use crate::codec::{
-    Flag, Hex, Index, MaybePeer, Name, Nodes, Number, Peer, ReportedHex, ReportedTerm, Request,
-    Term,
+    Codec, Flag, Hex, Index, MaybePeer, Name, Nodes, Number, Peer, ReportedHex, ReportedTerm,
+    Request, Term, first,
 };
 
 /// Implements `KindTable` for an enum declared with [`squall_system::kinds!`], given the same
@@ -25,42 +25,49 @@ macro_rules! lines {
                 }
             }
 
-            #[inline(always)]
-            fn write(&self, line: &mut impl $crate::json::FieldSink) {
-                match self { $($Type::$Kind { $($field),* } => {
-                    $(<$Codec as $crate::codec::Codec<$Value>>::write($field, $crate::codec::key!($field $($key)?), line);)*
-                })* }
+            fn kinds() -> Vec<(&'static str, &'static str)> {
+                [$($crate::kinds::name!(all $name, concat!($($doc),*))),*].concat()
             }
 
             fn has_kind(kind: &str) -> bool {
                 $($crate::kinds::name!(is $name, kind))||*
             }
 
-            fn parse(kind: &str, line: squall_history::json::JsonFields<'_>) -> Result<Self, $crate::codec::ParseError> {
+            fn parse(kind: &str, line: &serde_json::Value) -> Result<Self, String> {
                 $(if $crate::kinds::name!(is $name, kind) {
                     return Ok($Type::$Kind {
-                        $($field: <$Codec as $crate::codec::Codec<$Value>>::parse($crate::codec::key!($field $($key)?), line)?,)*
+                        $($field: $Codec::parse(first!($($key,)? stringify!($field)), line)?,)*
                     });
                 })*
-                Err($crate::codec::ParseError::UnknownKind)
+                Err("unknown kind".to_owned())
+            }
+
+            fn write(&self, line: &mut $crate::json::Line) {
+                match self {
+                    $($Type::$Kind { $($field),* } => {
+                        $($Codec::write($field, first!($($key,)? stringify!($field)), line);)*
+                    })*
+                }
+            }
+
+            #[inline(always)]
+            fn hash(&self, hash: &mut $crate::hash::RunHash) {
+                match self {
+                    $($Type::$Kind { $($field),* } => { $($Codec::hash($field, hash);)* })*
+                }
             }
 
             fn add_subject(&self, subject: &mut $crate::subject::EventSubject) {
-                match self { $($Type::$Kind { $($field),* } => {
-                    $(<$Codec as $crate::codec::Codec<$Value>>::add_subject($field, subject);)*
-                })* }
+                match self {
+                    $($Type::$Kind { $($field),* } => { $($Codec::add_subject($field, subject);)* })*
+                }
             }
 
-            fn kinds() -> Vec<$crate::codec::KindSchema> {
-                let mut kinds = Vec::new();
-                $(for (name, about) in $crate::kinds::name!(all $name, concat!($($doc),*)) {
-                    let mut fields = Vec::new();
-                    $(<$Codec as $crate::codec::Codec<$Value>>::add_schema(
-                        name, $crate::codec::key!($field $($key)?), concat!($($part),*), &mut fields,
-                    );)*
-                    kinds.push($crate::codec::KindSchema::new(name, about, fields));
+            fn add_schema(schema: &mut $crate::json::LineSchema<'_>) {
+                $(if $crate::kinds::name!(is $name, schema.kind) {
+                    $(let key = first!($($key,)? stringify!($field));
+                    <$Codec as Codec<$Value>>::add_schema(key, concat!($($part),*), schema);)*
                 })*
-                kinds
             }
         }
 
@@ -94,11 +101,9 @@ macro_rules! name {
     };
     (all ($field:ident: $Value:ty), $about:expr) => {
         <$Value as $crate::codec::KindTable>::kinds()
-            .into_iter()
-            .map(|kind| (kind.name, kind.about))
     };
     (all $name:literal, $about:expr) => {
-        [($name, $about)]
+        vec![($name, $about)]
     };
 }
 

@@ -11,9 +11,8 @@
 //!   one line per event, periodic [`Checkpoint`]s, and a [`TraceFooter`] with the verdict.
 //!   [`TraceWriter`] writes it, [`TraceReader`] reads and verifies it, and [`trace_schema()`]
 //!   describes it for programs in other languages.
-//! * **Inspection.** [`text`] formats events for display, a [`Query`] filters them, and a
-//!   [`StateTable`] reconstructs the state of each node at any point. [`client_history`] extracts
-//!   the client operations.
+//! * **Inspection.** [`text`] formats events for display, a [`Query`] filters them, and
+//!   [`client_history`] extracts the client operations.
 //! * **Results.** A run ends with a [`Verdict`], which lists any [`Violation`]s, and the set of
 //!   [`CoveragePoint`]s that it reached. A [`Histogram`] aggregates durations across runs.
 //!
@@ -49,7 +48,7 @@ pub mod line;
 pub mod logs;
 pub mod query;
 pub mod read;
-pub mod state;
+
 mod subject;
 mod suggest;
 pub mod text;
@@ -61,7 +60,8 @@ pub mod write;
 pub use checkpoint::{Checkpoint, TraceFooter, increment_event_count};
 pub use coverage::{CoveragePoint, Precondition};
 pub use event::{
-    CrashKind, DiskContents, DropReason, Event, EventKind, PanicInfo, Phase, reported_raft_events,
+    CrashKind, DiskContents, DropReason, Event, EventKind, PanicInfo, Phase, ReplyKind,
+    SystemContract, reported_raft_events,
 };
 pub use fault::{FaultDetail, FaultParameter};
 pub use hash::{RunHash, format_hash};
@@ -70,7 +70,7 @@ pub use histogram::Histogram;
 pub use line::{parse_line, write_line};
 pub use query::{Query, QueryError};
 pub use read::{LoadedTrace, MAX_LINE_BYTES, TraceError, TraceLine, TraceReader, open_trace};
-pub use state::{NodeState, StateTable};
+
 pub use subject::{EventSubject, FaultId, MessageId};
 pub use suggest::closest_match;
 pub use trace_schema::trace_schema;

@@ -9,23 +9,22 @@
 //! and `squall_system`.
 
 use serde_json::Value;
-use squall_history::json::JsonFields;
 
-use crate::codec::{KindTable, ParseError};
-use crate::event::{Event, EventKind};
-use crate::json::{FieldSink, JsonObjectWriter};
+use crate::codec::KindTable;
+use crate::event::Event;
+use crate::json::{Line, read};
 
 /// Appends `event` to `out` as JSON, without a trailing newline.
 pub fn write_line(event: &Event, out: &mut String) {
-    let mut line = JsonObjectWriter::open(out);
-    line.number("seq", event.seq);
-    line.number("t", event.at);
-    line.text("k", event.kind.name());
-    KindTable::write(&event.kind, &mut line);
-    if event.cause != Event::NO_CAUSE {
-        line.number("cause", event.cause);
-    }
-    line.close();
+    Line::write(out, |line| {
+        line.field("seq", &event.seq);
+        line.field("t", &event.at);
+        line.field("k", &event.kind.name());
+        event.kind.write(line);
+        if event.cause != Event::NO_CAUSE {
+            line.field("cause", &event.cause);
+        }
+    });
 }
 
 /// Parses one line of a trace as an event. Returns `None` if the line is a checkpoint or has an
@@ -38,20 +37,21 @@ pub fn write_line(event: &Event, out: &mut String) {
 pub fn parse_line(text: &str) -> Result<Option<Event>, String> {
     let value: Value =
         serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
-    let Value::Object(fields) = value else { return Err("expected a JSON object".into()) };
-    parse_fields(JsonFields(&fields))
+    parse_fields(&value)
 }
 
 /// Parses an event from a JSON object, or returns `None` if its kind is unknown.
-pub(crate) fn parse_fields(line: JsonFields<'_>) -> Result<Option<Event>, String> {
-    let name = line.string("k")?;
-    let kind = match EventKind::parse(name, line) {
-        Ok(kind) => kind,
-        Err(ParseError::UnknownKind) => return Ok(None),
-        Err(ParseError::BadField(error)) => return Err(format!("{name}: {error}")),
-    };
-    let cause = if line.get("cause").is_some() { line.number("cause")? } else { Event::NO_CAUSE };
-    Ok(Some(Event { seq: line.number("seq")?, at: line.number("t")?, cause, kind }))
+pub(crate) fn parse_fields(line: &Value) -> Result<Option<Event>, String> {
+    let Some(kind) = parse_kind(line)? else { return Ok(None) };
+    let cause = if line.get("cause").is_some() { read("cause", line)? } else { Event::NO_CAUSE };
+    Ok(Some(Event { seq: read("seq", line)?, at: read("t", line)?, cause, kind }))
+}
+
+/// Parses the fields that depend on the kind of a line. Returns `None` if `T` has no such kind.
+pub(crate) fn parse_kind<T: KindTable>(line: &Value) -> Result<Option<T>, String> {
+    let name: String = read("k", line)?;
+    let parse = || T::parse(&name, line).map_err(|error| format!("{name}: {error}"));
+    T::has_kind(&name).then(parse).transpose()
 }
 
 #[cfg(test)]
@@ -188,7 +188,7 @@ mod tests {
     fn parse_error_names_field_and_expected_value() {
         let line = r#"{"seq":1,"t":2,"k":"timer.fire","node":"node1","timer":"tick"}"#;
         let error = parse_line(line).expect_err("`node1` is not a valid node name");
-        assert_eq!(error, r#"timer.fire: field `node` should be a node like "n1", found "node1""#);
+        assert_eq!(error, r#"timer.fire: field `node`: expected a node like "n1", found "node1""#);
         assert!(parse_line(r#"{"seq":1"#).expect_err("cut").starts_with("invalid JSON"));
     }
 }

@@ -390,7 +390,7 @@ fn involves_node(kind: &EventKind, id: u64) -> bool {
 /// The names of all event kinds. They are cached because collecting them requires building the
 /// schema, which takes about as long as a short simulation.
 static KIND_NAMES: LazyLock<Vec<&str>> =
-    LazyLock::new(|| EventKind::kinds().iter().map(|kind| kind.name).collect());
+    LazyLock::new(|| EventKind::kinds().iter().map(|(name, _)| *name).collect());
 
 /// Returns `true` if `kind` equals `family` or belongs to it, as `raft.role` belongs to `raft`.
 fn is_in_family(kind: &str, family: &str) -> bool {

@@ -17,14 +17,14 @@ use std::io::{BufRead, BufReader, Cursor, Read};
 use std::{fmt, io};
 
 use serde_json::{Map, Value};
-use squall_history::json::JsonFields;
+
 use squall_system::diagnostics::{LogRecord, Turn};
 
 use crate::checkpoint::{Checkpoint, TraceFooter};
 use crate::event::Event;
 use crate::hash::{RunHash, format_hash};
 use crate::header::{TRACE_VERSION, TraceHeader};
-use crate::line::{parse_fields, write_line};
+use crate::line::{parse_fields, parse_kind, write_line};
 
 /// The maximum length of a line in a trace, in bytes.
 pub const MAX_LINE_BYTES: u64 = 16 * 1024 * 1024;
@@ -150,8 +150,8 @@ impl<R: BufRead> TraceReader<R> {
             let message = format!("expected a JSON object: {}", json_error_message(&error));
             self.error(Some(error.column() as u64), message)
         })?;
-        let line = JsonFields(&fields);
-        let event = match Checkpoint::parse_fields(line) {
+        let line = &Value::Object(fields);
+        let event = match parse_kind(line) {
             Ok(Some(checkpoint)) => self.checkpoint(checkpoint, &text).map(|()| None),
             Ok(None) => self.event(line, &text).map(Some),
             Err(problem) => Err(problem),
@@ -162,10 +162,10 @@ impl<R: BufRead> TraceReader<R> {
         }
     }
 
-    fn event(&mut self, line: JsonFields<'_>, text: &str) -> Result<Event, String> {
+    fn event(&mut self, line: &Value, text: &str) -> Result<Event, String> {
         self.events += 1;
         let Some(event) = parse_fields(line)? else {
-            return Err(format!("unknown event kind `{}`", line.string("k")?));
+            return Err(format!("unknown event kind `{}`", line["k"].as_str().unwrap_or_default()));
         };
         let mut expected = String::with_capacity(text.len());
         write_line(&event, &mut expected);
@@ -349,8 +349,8 @@ fn parse_header(bytes: &[u8]) -> Result<TraceHeader, TraceError> {
     if fields.get("squall").and_then(Value::as_str) != Some("trace") {
         return Err(error_at(1, NOT_A_TRACE));
     }
-    let line = JsonFields(&fields);
-    let version = line.string("v").map_err(|message| error_at(1, message))?;
+    let line = &Value::Object(fields);
+    let version: String = crate::json::read("v", line).map_err(|message| error_at(1, message))?;
     if version != TRACE_VERSION {
         let message = format!(
             "unsupported trace version {}; this build reads version {TRACE_VERSION}. To record it \
@@ -505,7 +505,7 @@ mod tests {
         assert_eq!(recording.footer, Some(footer(&events)));
         let text = String::from_utf8(bytes).expect("traces are UTF-8");
         assert_eq!(text.lines().count(), 1 + 2500 + 2 + 1);
-        assert!(text.starts_with(r#"{"squall":"trace","v":"5.0","run":""#));
+        assert!(text.starts_with(r#"{"squall":"trace","v":"6.0","run":""#));
     }
 
     #[test]
@@ -586,10 +586,10 @@ mod tests {
     #[test]
     fn non_trace_files_get_specific_errors() {
         let bytes = written(&ticks(1));
-        let other = change(&bytes, r#""v":"5.0""#, r#""v":"2.0""#);
+        let other = change(&bytes, r#""v":"6.0""#, r#""v":"2.0""#);
         assert_eq!(
             single_error(&other),
-            "line 1: unsupported trace version 2.0; this build reads version 5.0. To record it \
+            "line 1: unsupported trace version 2.0; this build reads version 6.0. To record it \
              again, use `squall run` with the scenario and seed from its first line"
         );
         let cases: [(&[u8], &str); 7] = [

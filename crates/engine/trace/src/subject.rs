@@ -14,7 +14,7 @@ pub type FaultId = u32;
 ///
 /// It is displayed as `n1>n3#88`, the 88th message from n1 to n3. Numbering each link separately
 /// keeps IDs stable when the shrinker removes a fault that affects other links.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId {
     /// The node that sent the message.
     pub from: NodeId,
@@ -31,12 +31,17 @@ impl fmt::Display for MessageId {
 }
 
 impl MessageId {
+    /// Parses a directed link such as `n1>n3`.
+    pub(crate) fn parse_link(text: &str) -> Option<(NodeId, NodeId)> {
+        let (from, to) = text.split_once('>')?;
+        Some((parse_prefixed_number(from, 'n')?, parse_prefixed_number(to, 'n')?))
+    }
+
     /// Parses an ID such as `n1>n3#88`, or returns `None` if `text` is malformed.
     #[must_use]
     pub fn parse(text: &str) -> Option<MessageId> {
         let (link, number) = text.split_once('#')?;
-        let (from, to) = link.split_once('>')?;
-        let [from, to] = [parse_prefixed_number(from, 'n')?, parse_prefixed_number(to, 'n')?];
+        let (from, to) = MessageId::parse_link(link)?;
         Some(MessageId { from, to, number: parse_canonical_number(number)? })
     }
 }

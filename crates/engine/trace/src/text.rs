@@ -110,6 +110,11 @@ pub fn actor_name(kind: &EventKind) -> String {
 #[must_use]
 pub fn describe_event(kind: &EventKind) -> String {
     match kind {
+        EventKind::Contract { contract } => deviations(contract),
+        EventKind::Reply { request, result, error, .. } => {
+            let reason = error.as_ref().map_or(String::new(), |error| format!(" ({error})"));
+            format!("replies to op {}: {}{reason}", OpId::from_request_id(*request), result.name())
+        }
         EventKind::Start { incarnation: 0, .. } => "starts".into(),
         EventKind::Start { incarnation, .. } => format!("restarts (incarnation {incarnation})"),
         EventKind::Crash { how, fault, during, lost_bytes, torn_writes, .. } => {
@@ -186,13 +191,20 @@ pub fn describe_event(kind: &EventKind) -> String {
     }
 }
 
+fn deviations(contract: &crate::SystemContract) -> String {
+    let names: Vec<&str> = contract.variations.iter().map(|one| one.name()).collect();
+    let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+    format!("the system declares its deviations from Raft: {names}")
+}
+
 /// Formats a number with its noun, as in `1 entry` or `3 entries`.
 fn quantity(number: u64, singular: &str, plural: &str) -> String {
     format!("{number} {}", if number == 1 { singular } else { plural })
 }
 
-/// Formats a fault as `fault f1 (partition): {n1 n2}|{n3}`.
-pub(crate) fn active_fault(id: FaultId, name: &str, detail: &FaultDetail) -> String {
+/// Describes a fault with its targets and parameters.
+#[must_use]
+pub fn active_fault(id: FaultId, name: &str, detail: &FaultDetail) -> String {
     let detail = detail.to_string();
     let separator = if detail.is_empty() { "" } else { ": " };
     format!("{}{separator}{detail}", fault_label(id, name))
@@ -496,6 +508,8 @@ fn format_parameter(name: &str, value: &FaultParameter) -> String {
         }
         (Some((name, "ppm")), FaultParameter::Number(rate)) => format!("{name} {rate:+}ppm"),
         (_, FaultParameter::Number(number)) => format!("{name} {number}"),
+        (_, FaultParameter::Flag(flag)) => format!("{name} {flag}"),
+        (_, FaultParameter::Nodes(nodes)) => format!("{name} {nodes}"),
         (_, FaultParameter::Text(word)) => format!("{name} {word}"),
     }
 }

@@ -1,165 +1,49 @@
 //! The JSON Schema of trace files, for tools written in other languages.
 
+use schemars::SchemaGenerator;
 use serde_json::{Map, Value, json};
-use squall_system::{MessageKind, ReadPath};
 
 use crate::checkpoint::Checkpoint;
-use crate::codec::{FieldSchema, KindSchema, KindTable as _, field};
+use crate::codec::KindTable;
 use crate::event::EventKind;
-use crate::header::TRACE_VERSION;
+use crate::header::{HeaderWire, TRACE_VERSION};
+use crate::json::{LineSchema, description};
 
-/// Returns the JSON Schema for one line of a trace: the header, an event, a checkpoint or the
-/// footer.
+/// Returns the JSON Schema (draft 2020-12) that every line of a trace satisfies.
 #[must_use]
 pub fn trace_schema() -> Value {
-    let mut lines = vec![json!({"$ref": "#/$defs/header"})];
-    lines.extend(Checkpoint::kinds().into_iter().map(|kind| line(kind, Vec::new())));
-    lines.extend(EventKind::kinds().into_iter().map(event));
+    let generator = &mut SchemaGenerator::default();
+    let mut all = vec![generator.subschema_for::<HeaderWire>().to_value()];
+    all.extend(lines::<Checkpoint>(generator, |_| {}));
+    all.extend(lines::<EventKind>(generator, |line| {
+        line.field::<u64>("cause", "The `seq` number of the event that caused this event.");
+        line.required.pop();
+        line.field::<u64>("seq", "The zero-based position of the event in the run.");
+        line.field::<u64>("t", "The virtual time since the start of the run, in nanoseconds.");
+    }));
     json!({
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": format!("A line of a Squall trace, format version {TRACE_VERSION}"),
-        "oneOf": lines,
-        "$defs": definitions(),
+        "oneOf": all,
+        "$defs": generator.take_definitions(true),
     })
 }
 
-/// Returns the schema for an event kind, including the fields that all events share.
-fn event(kind: KindSchema) -> Value {
-    let common = vec![
-        field("seq", "number", "The zero-based position of the event in the run."),
-        field("t", "number", "The virtual time since the start of the run, in nanoseconds."),
-        field("cause", "number?", "The `seq` number of the event that caused this event."),
-    ];
-    line(kind, common)
-}
-
-fn line(kind: KindSchema, mut fields: Vec<FieldSchema>) -> Value {
-    let schema = json!({"const": kind.name});
-    let name = FieldSchema {
-        key: "k",
-        about: "The type of this line: an event kind or a checkpoint kind.",
-        schema,
-        is_required: true,
+/// Returns the schema of each kind of line in `T`. `common` adds the fields that they share.
+fn lines<T: KindTable>(
+    generator: &mut SchemaGenerator,
+    common: fn(&mut LineSchema<'_>),
+) -> Vec<Value> {
+    let line = |(kind, about)| {
+        let name = json!({"const": kind, "description": "The kind of event or checkpoint."});
+        let (properties, required) = (Map::from_iter([("k".into(), name)]), vec!["k".into()]);
+        let mut line = LineSchema { generator, kind, properties, required };
+        common(&mut line);
+        T::add_schema(&mut line);
+        let (LineSchema { properties, required, .. }, about) = (line, description(about));
+        json!({"type": "object", "properties": properties, "required": required, "description": about})
     };
-    fields.insert(0, name);
-    fields.extend(kind.fields);
-    let mut line = object(fields);
-    line["description"] = description(kind.about);
-    line
-}
-
-fn object(fields: Vec<FieldSchema>) -> Value {
-    let (mut properties, mut required) = (Map::new(), Vec::new());
-    for FieldSchema { key, about, mut schema, is_required } in fields {
-        schema["description"] = description(about);
-        properties.insert(key.into(), schema);
-        if is_required {
-            required.push(key);
-        }
-    }
-    json!({"type": "object", "properties": properties, "required": required})
-}
-
-/// Converts a doc comment to a schema description by removing its intra-doc link brackets.
-fn description(about: &str) -> Value {
-    about.trim().replace("[`", "`").replace("`]", "`").into()
-}
-
-fn definitions() -> Value {
-    let pattern = |pattern: &str| json!({"type": "string", "pattern": pattern});
-    let names = |names: &[&str]| json!({"type": "string", "enum": names});
-    let list = |of: &str| json!({"type": "array", "items": {"$ref": format!("#/$defs/{of}")}});
-    let pairs = || json!({"type": "array", "items": {"type": "array"}});
-    let hex = json!({
-        "type": "object",
-        "properties": {
-            "hex": {"type": "string", "pattern": "^([0-9a-f]{2})*$", "description": "The bytes, hex-encoded."},
-        },
-        "required": ["hex"],
-    });
-    json!({
-        "number": {"type": "integer", "minimum": 0},
-        "flag": {"type": "boolean"},
-        "text": {"type": "string"},
-        "object": {"type": "object"},
-        "counts": {"type": "object", "additionalProperties": {"$ref": "#/$defs/number"}},
-        "node": pattern("^n[0-9]+$"),
-        "client": pattern("^c[0-9]+$"),
-        "op": pattern("^c[0-9]+\\.[0-9]+$"),
-        "fault": pattern("^f[0-9]+$"),
-        "link": pattern("^n[0-9]+>n[0-9]+$"),
-        "message": pattern("^n[0-9]+>n[0-9]+#[0-9]+$"),
-        "digest": pattern("^[0-9a-f]{16}$"),
-        "version": pattern("^[0-9]+\\.[0-9]+$"),
-        "run": pattern("^[0-9a-f]{12}$"),
-        "numbers": list("number"),
-        "nodes": list("node"),
-        "clients": list("client"),
-        "ops": list("op"),
-        "links": list("link"),
-        "groups": list("nodes"),
-        "entries": pairs(),
-        "changes": pairs(),
-        "settings": pairs(),
-        "type": names(&MessageKind::ALL.map(MessageKind::name)),
-        "serve": names(&ReadPath::ALL.map(ReadPath::name)),
-        "bytes": {"anyOf": [{"type": "string"}, hex]},
-        "answer": {"anyOf": [{"type": "null"}, {"type": "boolean"}, {"$ref": "#/$defs/bytes"}]},
-        "texts": {"type": "array", "items": {"type": "string"}},
-        "summary": object(vec![
-            field("entries", "number?", "The number of log entries in the message."),
-            field("index", "number?", "The log index that the message refers to."),
-            field("log_term", "number?", "The term of the log entry at `index`."),
-            field("commit", "number?", "The commit index that the sender advertises."),
-            field("reject", "flag?", "Whether the message rejects a request. Absent if the system does not report \
-                 this."),
-        ]),
-        "header": header(),
-        "plan": object(vec![
-            field("faults", "plans", "All planned faults, both scripted and random. The first one has the ID `f1`."),
-            field("knobs", "counts?", "The parameters, such as fault rates, that were chosen at random for this seed."),
-        ]),
-        "plans": {"type": "array", "items": {"type": "object"}},
-        "system": object(vec![
-            field("name", "text", "The name of the system under test."),
-            field("version", "text", "The version of the system under test."),
-        ]),
-        "build": object(vec![
-            field("squall", "text", "The version of Squall."),
-            field("profile", "text", "The Cargo profile of the build."),
-            field("target", "text?", "The target triple of the build."),
-            field("rustc", "text?", "The Rust compiler version."),
-            field("lock", "text?", "A prefix of the git hash of the Cargo.lock file used for the build."),
-        ]),
-        "cluster": object(vec![
-            field("nodes", "nodes", "All nodes, including those that may join later."),
-            field("clients", "clients", "All clients."),
-        ]),
-    })
-}
-
-fn header() -> Value {
-    let schema = json!({"const": "trace"});
-    let about = "Identifies the file as a Squall trace.";
-    let mut fields = vec![FieldSchema { key: "squall", about, schema, is_required: true }];
-    fields.extend([
-        field("v", "version", "The format version."),
-        field("run", "run", "The input hash, which is a hash of the run's inputs."),
-        field("name", "text", "The name of the scenario."),
-        field("scenario", "object", "The scenario, with any command-line overrides applied."),
-        field("seed", "number", "The seed from which all random choices are derived."),
-        field("plan", "plan", "The fault schedule and the randomly chosen parameters of this run."),
-        field(
-            "overrides",
-            "changes",
-            "The scenario keys that were overridden on the command line, as [key, value] pairs.",
-        ),
-        field("inject-bug", "text?", "The name of the bug that was injected into the nodes."),
-        field("system", "system", "The system under test."),
-        field("build", "build", "The build that wrote the trace."),
-        field("cluster", "cluster", "The nodes and clients in the run."),
-    ]);
-    object(fields)
+    T::kinds().into_iter().map(line).collect()
 }
 
 #[cfg(test)]
@@ -264,7 +148,7 @@ mod tests {
     fn kind_names_and_hashes_are_unique() {
         let mut kinds = EventKind::kinds();
         kinds.extend(Checkpoint::kinds());
-        let names: BTreeSet<&str> = kinds.iter().map(|kind| kind.name).collect();
+        let names: BTreeSet<&str> = kinds.iter().map(|kind| kind.0).collect();
         assert_eq!(names.len(), kinds.len(), "two kinds have the same name");
         // Compare only the upper bits, because the run hash XORs the cause into the lower ones.
         let hashes: BTreeSet<u64> =

@@ -25,12 +25,15 @@ impl Verdict {
         }
     }
 
+    /// Returns the violations, of which there are none unless the run failed.
+    #[must_use]
+    pub fn violations(&self) -> &[Violation] {
+        if let Verdict::Fail(violations) = self { violations } else { &[] }
+    }
+
     /// Returns the signature of the first violation, or `None` if the run didn't fail.
     #[must_use]
     pub fn signature(&self) -> Option<String> {
-        match self {
-            Verdict::Fail(violations) => violations.first().map(Violation::signature),
-            _ => None,
-        }
+        self.violations().first().map(Violation::signature)
     }
 }

@@ -30,6 +30,8 @@ struct Session {
     index: u64,
     /// The result of the session's last executed request.
     output: Output,
+    /// The digest of the other fields and the session's ID.
+    digest: u64,
 }
 
 /// The session table's decision on whether to execute a request.
@@ -62,11 +64,14 @@ impl Sessions {
             let oldest = self.table.iter().min_by_key(|(_, session)| session.last_used);
             let id = *oldest.expect("a full table is not empty").0;
             let expired = self.table.remove(&id).expect("the session was just found");
-            self.digest = self.digest.wrapping_sub(session_digest(id, &expired));
+            self.digest = self.digest.wrapping_sub(expired.digest);
         }
         let is_consistent = !self.table.is_empty() || self.digest == 0;
         assert!(is_consistent, "the session table is empty but has digest {:x}", self.digest);
-        self.insert(index, Session { last_used: index, seq: 0, index: 0, output: Output::Done });
+        self.insert(
+            index,
+            Session { last_used: index, seq: 0, index: 0, output: Output::Done, digest: 0 },
+        );
         // A snapshot from a node with a higher limit may already have exceeded ours.
         let (open, max_sessions) = (self.table.len() as u64, self.max_sessions.max(before));
         assert!(open <= max_sessions, "{open} open sessions exceed the limit of {max_sessions}");
@@ -82,14 +87,15 @@ impl Sessions {
         if request.seq < session.seq || request.seq == 0 {
             return DedupDecision::Refused(Refusal::Superseded);
         }
-        let (old, used) = (session_digest(id, session), session.last_used);
+        let (old, used) = (session.digest, session.last_used);
         assert!(
             used <= index,
             "session {id} was used at index {index}, which precedes its previous use at \
                  index {used}"
         );
         session.last_used = index;
-        self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(id, session));
+        session.digest = session_digest(id, session);
+        self.digest = self.digest.wrapping_sub(old).wrapping_add(session.digest);
         if request.seq == session.seq {
             return DedupDecision::Duplicate {
                 index: session.index,
@@ -110,14 +116,15 @@ impl Sessions {
         let session = self.table.get_mut(&id).expect("the request was admitted");
         let (seq, last) = (request.seq, session.seq);
         assert!(seq > last, "session {id} executed request {seq} after request {last}");
-        let (old, used) = (session_digest(id, session), session.last_used);
+        let (old, used) = (session.digest, session.last_used);
         assert!(
             used <= index,
             "session {id} recorded a result at index {index}, which precedes its previous \
                  use at index {used}"
         );
-        *session = Session { last_used: index, seq: request.seq, index, output: answer };
-        self.digest = self.digest.wrapping_sub(old).wrapping_add(session_digest(id, session));
+        *session = Session { last_used: index, seq: request.seq, index, output: answer, digest: 0 };
+        session.digest = session_digest(id, session);
+        self.digest = self.digest.wrapping_sub(old).wrapping_add(session.digest);
     }
 
     /// Returns a digest of the table.
@@ -140,13 +147,14 @@ impl Sessions {
         for _ in 0..reader.read_u64()? {
             let [id, used, seq, index] = reader.read::<[u64; 4]>()?;
             let answer = decode_output(reader)?;
-            sessions.insert(id, Session { last_used: used, seq, index, output: answer });
+            sessions.insert(id, Session { last_used: used, seq, index, output: answer, digest: 0 });
         }
         Some(sessions)
     }
 
-    fn insert(&mut self, id: u64, session: Session) {
-        self.digest = self.digest.wrapping_add(session_digest(id, &session));
+    fn insert(&mut self, id: u64, mut session: Session) {
+        session.digest = session_digest(id, &session);
+        self.digest = self.digest.wrapping_add(session.digest);
         let before = self.table.insert(id, session);
         assert!(before.is_none(), "session {id} already exists");
     }

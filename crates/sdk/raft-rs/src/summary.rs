@@ -19,13 +19,13 @@ pub fn summarize(message: &Message) -> MessageSummary {
         Some(metadata) => (metadata.index, metadata.term),
         None => (message.index, message.log_term),
     };
-    let (kind, name) = message_type(message.get_msg_type());
+    let (kind, name) = message_type(message.msg_type);
     let is_response = matches!(kind, AppendResponse | VoteResponse | PreVoteResponse);
     let has_position = matches!(kind, Append | Vote | PreVote | Snapshot);
     let used = |value: u64, is_always_used: bool| (is_always_used || value != 0).then_some(value);
     MessageSummary {
         kind,
-        name: MessageName::new(name),
+        name,
         reject: (is_response || message.reject).then_some(message.reject),
         entries: used(message.entries.len() as u64, kind == Append).map(|count| count as u32),
         bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
@@ -38,10 +38,12 @@ pub fn summarize(message: &Message) -> MessageSummary {
 
 /// Returns the `MessageKind` that corresponds to a raft-rs message type, along with the type's
 /// raft-rs name.
-fn message_type(of: MessageType) -> (MessageKind, &'static str) {
+fn message_type(of: MessageType) -> (MessageKind, Option<MessageName>) {
     macro_rules! types {
         ($($Type:ident => $Kind:ident,)*) => {
-            match of { $(MessageType::$Type => (MessageKind::$Kind, stringify!($Type)),)* }
+            match of { $(MessageType::$Type => {
+                const { (MessageKind::$Kind, MessageName::new(stringify!($Type))) }
+            })* }
         };
     }
     types! {

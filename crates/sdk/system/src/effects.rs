@@ -235,11 +235,11 @@ impl<M> Effects<M> {
     #[must_use]
     #[inline]
     pub fn pop(&self) -> Option<Effect<M>> {
-        if self.is_empty() {
+        let effect = self.shared.pending.borrow_mut().pop_front();
+        if effect.is_none() {
             self.discard_resolved();
-            return None;
         }
-        self.shared.pending.borrow_mut().pop_front()
+        effect
     }
 
     /// Removes and returns the next effect if it satisfies `predicate`. In hot loops, this is

@@ -57,11 +57,15 @@ impl MessageName {
     /// if `name` is empty.
     #[inline]
     #[must_use]
-    pub fn new(name: &str) -> Option<Self> {
-        let name = crate::diagnostics::truncate(name, Self::MAX_BYTES);
+    pub const fn new(name: &str) -> Option<Self> {
+        let mut len = if name.len() < Self::MAX_BYTES { name.len() } else { Self::MAX_BYTES };
+        while !name.is_char_boundary(len) {
+            len -= 1;
+        }
         let mut bytes = [0; Self::MAX_BYTES];
-        bytes[..name.len()].copy_from_slice(name.as_bytes());
-        Some(MessageName { bytes, len: NonZeroU8::new(name.len() as u8)? })
+        bytes.split_at_mut(len).0.copy_from_slice(name.as_bytes().split_at(len).0);
+        let Some(len) = NonZeroU8::new(len as u8) else { return None };
+        Some(MessageName { bytes, len })
     }
 
     /// Returns the name as a string.

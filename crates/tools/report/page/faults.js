@@ -14,7 +14,7 @@ function rowsOfFaults(pen, limit) {
   const rows = [];
   const placed = [];
   const inView = pen.axis.run.faults.filter((fault) =>
-    pen.xOf(fault.last) >= pen.left && pen.xOf(fault.begin) <= pen.right);
+    !fault.isUnused && pen.xOf(fault.last) >= pen.left && pen.xOf(fault.begin) <= pen.right);
   const { run } = pen.axis;
   for (const fault of inView) {
     const from = Math.max(pen.xOf(fault.begin), pen.left);

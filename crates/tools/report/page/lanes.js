@@ -1,5 +1,6 @@
 // Draws one lane per node. The shape of the bar shows the node's role and its color shows the term.
-// Dashes below the bar mean that the node has unsynced log entries.
+// Dashes below the bar mean that the node has unsynced log entries. Its disk operations are in a
+// thin lane above the bar.
 
 /** Half the height of the bar for each role, in pixels. */
 const HALF_HEIGHT = { leader: 8, candidate: 6, 'pre-candidate': 5, follower: 3, learner: 3 };
@@ -98,4 +99,33 @@ function drawPending(pen, states, y) {
     if (!isPending(state) || to - from < 6) continue;
     pen.line(pen.ink.soft, 2, [3, 2], [Math.max(from, pen.left), y + 11], [Math.min(to, pen.right), y + 11]);
   }
+}
+
+/** The symbol for each kind of disk operation. */
+const DISK_MARKS = { 'disk.append': '▫', 'disk.write': '▫', 'disk.truncate': '◃', 'disk.sync': '▪', 'disk.sync-dir': '◆', 'disk.rename': '→', 'disk.remove': '×' };
+
+/** The number of visible disk operations per node above which the disk lane is left out. */
+const DISK_MARKS_MAX = 400;
+
+/** Draws the disk lane of a node, naming the operations where there is room. Returns their number. */
+function drawDiskLane(pen, id, y) {
+  const { run } = pen.axis;
+  const visible = run.diskOperations.filter((pos) => run.events[pos].node === id && pen.xOf(pos) >= pen.left && pen.xOf(pos) <= pen.right);
+  if (!visible.length || visible.length > DISK_MARKS_MAX) return 0;
+  pen.line(pen.ink.line, 1, [], [pen.left, y], [pen.right, y]);
+  pen.c.font = `12px ${SANS}`;
+  pen.c.textBaseline = 'middle';
+  let reach = -Infinity;
+  visible.forEach((pos, at) => {
+    const { k, file, err } = run.events[pos];
+    // Operations at nearly the same time are spread out, because their order matters.
+    const x = Math.min(Math.max(pen.xOf(pos), reach + 7), pen.xOf(pos) + 28);
+    reach = x;
+    pen.c.fillStyle = err ? pen.ink.fault : pen.ink.ink;
+    pen.c.fillText(DISK_MARKS[k], x - 3, y);
+    const room = (at + 1 < visible.length ? pen.xOf(visible[at + 1]) : pen.right) - x;
+    const text = `${k.slice(5)} ${file}`;
+    if (room > 6 * text.length + 14) pen.label(text, x + 8, y, { color: pen.ink.soft, size: 10, rank: 5 });
+  });
+  return visible.length;
 }

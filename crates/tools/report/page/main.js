@@ -35,10 +35,10 @@ function exposeApi(page) {
     /** Draws the report, and returns a summary of what was drawn. */
     draw() {
       page.draw();
-      const { pen, points } = page.drawn;
+      const { pen, points, disk } = page.drawn;
       const ticks = page.axis.marks(page.from, page.to, pen.right - pen.left).map(([at, text]) => [pen.x(at), text]);
       const { latency, throughput } = page.overview ?? {};
-      return { labels: pen.placed, ticks, points, latency, throughput, shaded: faultPeriods(page.run), lanes: [...pen.clients.keys()] };
+      return { labels: pen.placed, ticks, points, disk, latency, throughput, shaded: faultPeriods(page.run), lanes: [...pen.clients.keys()] };
     },
     xOf: (seq) => page.drawn.pen.xOf(posOfSeq(page.run, seq)),
     show: (from, to) => page.show(page.axis.ofTime(from), page.axis.ofTime(to)),

@@ -53,7 +53,7 @@ function drawOverviewFrame(pen, run) {
 function faultPeriods(run) {
   const crashes = positionsWhere(run.events, ({ k }) => k === 'node.crash').map((begin) =>
     [begin, run.nodes.get(run.events[begin].node)?.find(({ pos, up }) => up && pos > begin)?.pos ?? run.count - 1]);
-  return [...run.faults.map(({ begin, last }) => [begin, last]), ...crashes];
+  return [...run.faults.filter(({ isUnused }) => !isUnused).map(({ begin, last }) => [begin, last]), ...crashes];
 }
 
 /** Draws a dot for each operation, at its invocation and its latency. Returns the number of dots. */

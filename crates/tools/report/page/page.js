@@ -110,16 +110,19 @@ class Page {
     this.moveTo(pos);
   }
 
-  /** Zooms to fit all steps of the violation. */
+  /** Zooms to fit the violation's steps and the timeline that leads from its cause to them. */
   toViolation() {
     const { steps, about } = this.run;
     if (!about.violation) return;
     // A check may cite the initial configuration, which is no reason to zoom out to the start.
     const isInitial = ({ k, index }) => k === 'raft.conf' && !index;
     const ends = steps.filter(({ pos }) => !isInitial(this.run.events[pos])).flatMap(({ pos, operation }) => [pos, operation?.end ?? pos]).filter((at) => at >= 0);
+    const rows = about.why?.sections.find(({ title }) => title === 'Timeline')?.facts ?? [];
+    const causes = rows.filter(({ kind }) => kind === 'Happened').map(({ seq }) => posOfSeq(this.run, seq));
+    ends.push(...causes.filter((pos) => pos >= 0 && !isInitial(this.run.events[pos])));
     const coordinates = [...ends.map((pos) => this.axis.at[pos]), this.axis.ofTime(about.violation.at)];
     const [from, to] = [Math.min(...coordinates), Math.max(...coordinates)];
-    const room = Math.max((to - from) * 0.2, this.axis.isOrder ? 10 : 1e7);
+    const room = Math.max((to - from) * 0.2, this.axis.isOrder ? 10 : about.history ? 1e7 : 2e6);
     if (about.history) this.showAround(this.moment);
     if (!about.history || from < this.from) this.show(from - room, to + room * 1.2);
     this.moveTo(this.moment);

@@ -62,8 +62,8 @@ function renderWhy(page) {
   if (!why) return;
   const findings = why.findings.flatMap((fact) =>
     [paragraph(collapsePadding(fact.text)), eventList(page, fact.evidence, fact.seq)]);
-  find('#cause').replaceChildren(...(findings.length ? findings
-    : [element('p', 'No cause was identified beyond the violation itself.')]));
+  find('#cause').replaceChildren(...(findings.length || !why.needs_cause ? findings
+    : [element('p', 'No earlier cause was found.')]));
   if (run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
   const property = why.property ? [element('p', `Violated property: ${why.property}.`)] : [];
   // A section that only repeats the numbered steps adds nothing.
@@ -71,14 +71,11 @@ function renderWhy(page) {
   const sections = why.sections.filter(({ facts }) => !facts.every(isStep));
   find('#reasons').append(...property, ...sections.map(({ title, facts }) => {
     const section = element('details');
-    section.open = why.findings.every(({ kind }) => kind === 'FirstSign') || facts.length <= MAX_OPEN_ROWS;
+    section.open = title === 'Timeline';
     section.append(element('summary', title), eventList(page, facts.map(factRow)));
     return section;
   }));
 }
-
-/** The number of rows above which a section of an explanation starts out collapsed. */
-const MAX_OPEN_ROWS = 8;
 
 /** Converts a fact to a row for `eventList`. The state of a node has no time. */
 function factRow({ kind, node, seq, text, evidence }) {
@@ -155,7 +152,7 @@ function renderClients({ run }) {
 /** Hides the entries of the legend that can't occur in this report. */
 function renderLegend({ run }) {
   const has = { nodes: run.about.nodes.length, messages: run.messages.from.length, operations: run.operations.size,
-    faults: run.faults.length, disk: run.diskFaults.length, violation: run.about.violation };
+    files: run.diskOperations.length, faults: run.faults.length, disk: run.diskFaults.length, violation: run.about.violation };
   for (const item of document.querySelectorAll('[data-needs]')) item.hidden = !has[item.dataset.needs];
 }
 
@@ -164,8 +161,8 @@ function operationSummary(run, operation) {
   const outcome = { ok: 'ok', fail: 'failed', info: 'unknown', open: '' }[status];
   const [before, after] = [begin, end].map(pos => node && stateAfter(run, node, pos));
   // If the node's role changed during the operation, it could have served it in either one.
-  const isSteady = after && before?.role === after.role && before.term === after.term;
-  const by = after ? `, served by ${node}${isSteady ? ` (${after.role} in term ${after.term})` : ''}` : '';
+  const isSteady = after?.role && before?.role === after.role && before.term === after.term;
+  const by = after ? `, served by ${node}${isSteady ? ` (${after.role}${after.term ? ` in term ${after.term}` : ''})` : ''}` : '';
   const times = end < 0 ? `${shortTime(run.time[begin])}, never returned`
     : `${shortTime(run.time[begin])} to ${shortTime(run.time[end])}, ${outcome}${by}`;
   return [element('strong', `${id} ${formatCall(operation)}${formatResult(operation)}`), element('br'), element('time', times)];
@@ -174,6 +171,26 @@ function operationSummary(run, operation) {
 function eventSummary(run, pos) {
   return [element('strong', `${actor(run, pos)} ${describe(run, pos)}`.replace(/^-- /, '')), element('br'),
     element('time', shortTime(run.time[pos]))];
+}
+
+/** For a power failure, returns a field for each file that had been written since its last sync. */
+function unsyncedFields({ events, about }, pos) {
+  const isPowerFailure = ({ k, how }) => k === 'node.crash' && how === 'power';
+  if (!isPowerFailure(events[pos]) || about.elided) return [];
+  const files = new Map();
+  for (const event of events.slice(0, pos).filter(({ node, err }) => node === events[pos].node && !err)) {
+    const { k, file, len, t } = event;
+    const writes = files.get(file) ?? [];
+    if (isPowerFailure(event)) files.clear();
+    if (k === 'disk.append' || k === 'disk.write') {
+      writes.push(`${len} bytes at ${shortTime(t)}`);
+      files.set(file, writes);
+    }
+    // A rename's event has only the destination, so the source's writes stay under the old name.
+    if (['disk.sync', 'disk.remove', 'disk.rename'].includes(k)) files.delete(file);
+  }
+  const list = (writes) => (writes.length > 4 ? [`${writes.length - 4} earlier writes`, ...writes.slice(-4)] : writes).join(', ');
+  return [...files].filter(([, writes]) => writes.length).map(([file, writes]) => ['unsynced', `${file}: ${list(writes)}`]);
 }
 
 /** Renders the selected event, or the one at the cursor if there is no selection. */
@@ -197,7 +214,7 @@ function renderSelected(page) {
   if (operation && selected !== operation.begin) step('← invocation', operation.begin);
   if (operation?.end > selected) step('completion →', operation.end);
   const fields = element('dl');
-  for (const [name, value] of [...(operation ? operationFields(run, operation) : []), ...eventFields(run, event)]) {
+  for (const [name, value] of [...(operation ? operationFields(run, operation) : []), ...eventFields(run, event), ...unsyncedFields(run, selected)]) {
     const field = element('div');
     field.append(element('dt', name), element('dd', collapsePadding(typeof value === 'string' ? value : JSON.stringify(value))));
     fields.append(field);
@@ -223,7 +240,7 @@ function renderFaults(page) {
   find('#faults').hidden = !run.faults.length;
   const rows = run.faults.map((fault) => {
     const row = element('tr', undefined, { class: page.relatedFaults.has(fault.id) ? 'related' : 'unrelated' });
-    const text = faultText(run, fault).replace(/fault f\d+ \((.*?)\)/, '$1');
+    const text = faultText(run, fault).replace(/fault f\d+ \((.*?)\)/, '$1') + (fault.isUnused ? ' (armed, but never triggered)' : '');
     const end = fault.end >= 0 ? shortTime(run.time[fault.end]) : '';
     for (const cell of [fault.id, text, shortTime(run.time[fault.begin]), end]) row.append(element('td', cell));
     row.addEventListener('click', () => page.select(fault.begin));

@@ -29,13 +29,14 @@ function readRun({ about, events, texts, states }) {
   run.lanes = assignLanes(run);
   run.points = readPoints(run);
   run.messages = readMessages(events, about.nodes);
-  run.faults = readFaults(events, Boolean(about.history));
+  run.faults = readFaults(events);
   const { violation } = about;
   // If the violation lists no nodes, use the ones that its message mentions.
   if (violation && !violation.nodes.length) violation.nodes = violation.msg.match(/\bn\d+\b/g) ?? [];
   run.steps = readSteps(run);
   run.core = new Set((violation?.core ?? []).map((seq) => posOfSeq(run, seq)));
   run.diskFaults = positionsWhere(events, isDiskFault);
+  run.diskOperations = positionsWhere(events, ({ k }) => k in DISK_MARKS);
   // Map the `seq` of each event to the position of the first event that it caused.
   run.effects = new Map();
   events.forEach(({ cause }, pos) => {
@@ -170,28 +171,26 @@ function readMessages(events, nodes) {
   return messages;
 }
 
-/** The fault kinds that have a duration. All others are instantaneous. */
-const LASTING = /^(partition|links|disk|clog|flap|pause|crash-loop|drift|tick-stall)$/;
-
 /**
  * Returns the injected faults, with the positions at which each one starts and ends. With
  * `areLasting`, every fault that doesn't end is active until the last event.
  */
-function readFaults(events, areLasting) {
+function readFaults(events) {
   const faults = new Map();
   events.forEach((event, pos) => {
     if (event.k === 'fault.start') {
       faults.set(event.fault, { id: event.fault, kind: event.kind, begin: pos, end: -1 });
     } else if (event.k === 'fault.end' && faults.has(event.fault)) {
       faults.get(event.fault).end = pos;
-    } else if (event.k === 'phase' && ['heal', 'settle'].includes(event.name)) {
-      for (const fault of faults.values()) if (fault.end < 0 && LASTING.test(fault.kind)) fault.end = pos;
     }
   });
   const all = [...faults.values()];
+  const crashes = new Set(events.filter(({ k }) => k === 'node.crash').map(({ fault }) => fault));
   for (const fault of all) {
-    fault.lasts = fault.end >= 0 || areLasting || LASTING.test(fault.kind);
-    fault.last = fault.end >= 0 ? fault.end : fault.lasts ? events.length - 1 : fault.begin;
+    // A crash can wait for a disk operation or a message that never comes.
+    fault.isUnused = fault.kind === 'crash' && !crashes.has(fault.id);
+    fault.last = fault.end >= 0 ? fault.end : events.length - 1;
+    fault.lasts = fault.end < 0 || events[fault.end].t > events[fault.begin].t;
   }
   return all;
 }

@@ -14,12 +14,11 @@ use squall_history::linearizability::{
 use squall_history::{History, HistoryBuilder, OpId};
 use squall_system::{Nanos, NodeId};
 use squall_trace::logs::{EventOrLog, interleave};
-use squall_trace::{
-    Event, EventKind, NodeState, StateTable, Violation, format_hash, text, write_line,
-};
+use squall_trace::{Event, EventKind, Violation, format_hash, text, write_line};
 
 use crate::elide::{MAX_REPORT_EVENTS, elide_events};
 use crate::input::ReportInput;
+use crate::state::{NodeState, StateTable};
 use crate::why::{ExplainTarget, explain_failure};
 
 /// The work limit for the linearizability search that finds a counterexample to draw. The verdict
@@ -240,7 +239,7 @@ pub(crate) struct StateChanges {
     table: StateTable,
     /// The log index of the violation.
     focus: Option<u64>,
-    last: BTreeMap<NodeId, Fields>,
+    last: BTreeMap<NodeId, (NodeState, Fields)>,
     changes: BTreeMap<NodeId, Vec<Value>>,
 }
 
@@ -249,27 +248,31 @@ impl StateChanges {
     /// report. For an event that the report omits, it is the position of the preceding included
     /// event.
     pub(crate) fn observe(&mut self, event: &Event, index: usize) {
-        self.table.observe(event);
-        let Some(node) = event.kind.subject().node else { return };
-        self.record(node, index);
+        let Some(node) = self.table.observe(event) else { return };
         // One node's event can remove another node, which may never have an event again.
-        let is_stale =
-            |(id, fields): &(&NodeId, &Fields)| fields["removed"] != self.table.is_removed(**id);
-        let stale: Vec<NodeId> = self.last.iter().filter(is_stale).map(|(id, _)| *id).collect();
-        stale.into_iter().for_each(|id| self.record(id, index));
+        let stale = self
+            .last
+            .iter()
+            .filter(|(id, (state, _))| state.removed != self.table.is_removed(**id));
+        let changed: Vec<NodeId> = stale.map(|(id, _)| *id).chain([node]).collect();
+        changed.into_iter().for_each(|id| self.record(id, index));
     }
 
     fn record(&mut self, node: NodeId, index: usize) {
-        let Some(state) = self.table.node(node) else { return };
-        let now = fields(state, self.table.is_removed(node), self.focus);
-        let before = self.last.entry(node).or_default();
-        let is_new = |(key, value): &(&String, &Value)| before.get(*key) != Some(*value);
+        let before = self.last.get(&node);
+        let Some(state) =
+            self.table.node(node).filter(|now| before.is_none_or(|(old, _)| old != now))
+        else {
+            return;
+        };
+        let Ok(Value::Object(mut now)) = serde_json::to_value(&state) else { return };
+        now["terms"] = json!(visible_terms(&state, self.focus));
+        let is_new =
+            |(key, value): &(&String, &Value)| before.is_none_or(|(_, old)| old[*key] != **value);
         let change: Fields =
             now.iter().filter(is_new).map(|(key, value)| (key.clone(), value.clone())).collect();
-        if !change.is_empty() {
-            self.changes.entry(node).or_default().push(json!([index, change]));
-            *before = now;
-        }
+        self.changes.entry(node).or_default().push(json!([index, change]));
+        self.last.insert(node, (state, now));
     }
 
     /// Returns a list for each node, in which each item is an event index and the fields that
@@ -283,7 +286,7 @@ impl StateChanges {
 /// Returns the parts of a node's log that are near its end or near the index `focus`. Consecutive
 /// entries with the same term are grouped as `[first index, last index, term]`.
 fn visible_terms(state: &NodeState, focus: Option<u64>) -> Vec<[u64; 3]> {
-    let last = state.last_index.unwrap_or(0);
+    let last = state.last.map_or(0, |(index, _)| index);
     let ends = state.terms.iter().skip(1).map(|(next, _)| next.saturating_sub(1)).chain([last]);
     let runs = state.terms.iter().zip(ends).map(|(&(first, term), end)| [first, end, term]);
     let is_near = |[first, end, _]: &[u64; 3], index: u64| {
@@ -291,27 +294,4 @@ fn visible_terms(state: &NodeState, focus: Option<u64>) -> Vec<[u64; 3]> {
     };
     runs.filter(|run| is_near(run, last) || focus.is_some_and(|index| is_near(run, index)))
         .collect()
-}
-
-fn fields(state: &NodeState, is_removed: bool, focus: Option<u64>) -> Fields {
-    let fields = json!({
-        "up": state.up,
-        "removed": is_removed,
-        "inc": state.incarnation,
-        "down": state.down,
-        "role": state.role.map(|role| role.name()),
-        "term": state.term,
-        "leader": state.leader,
-        "commit": state.commit,
-        "applied": state.applied,
-        "last": state.last_entry(),
-        "terms": visible_terms(state, focus),
-        "synced": state.synced,
-        "snapshot": state.snapshot_index,
-        "error": state.disk_error.map(|error| error.name()),
-    });
-    match fields {
-        Value::Object(fields) => fields,
-        _ => unreachable!("`json!` was given an object"),
-    }
 }

@@ -4,6 +4,7 @@
 //!   single self-contained HTML file. The file embeds the events and a script that draws them, and
 //!   makes no network requests.
 //! * [`why`] explains a violation with facts that cite the events that prove them.
+//! * [`StateTable`] reconstructs the state of each node at any point.
 //! * [`lanes`] draws a timeline in the terminal, with one column per node.
 //! * [`write_perfetto`] exports a run for Perfetto.
 //!
@@ -17,6 +18,7 @@ mod imported;
 pub mod input;
 pub mod lanes;
 mod perfetto;
+mod state;
 pub mod why;
 
 pub use elide::MAX_REPORT_EVENTS;
@@ -24,3 +26,4 @@ pub use html::write_report;
 pub use imported::HistoryDetails;
 pub use input::{ReportInput, SuggestedCommands};
 pub use perfetto::write_perfetto;
+pub use state::{NodeState, StateTable};

@@ -1,19 +1,19 @@
 //! Runs a simulation as a `cargo test` test, and turns a failure into a panic message.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Write as _};
+
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
-use std::path::Path;
 
 use squall_report::SuggestedCommands;
-use squall_scenario::{Case, SweepExpectation, signature_matches};
+use squall_scenario::SweepExpectation;
 use squall_trace::text::format_log_line;
 
-use crate::recording::{self, MAX_BUFFERED_EVENTS, REPORT_FILE, TRACE_FILE};
+use crate::expectation::Requirement;
+use crate::recording::{self, REPORT_FILE, TRACE_FILE};
 use crate::scenario::ScenarioSource;
-use crate::trace::CoveragePoint;
+
 use crate::{Scenario, Simulation, SimulationReport, Sut, Verdict, Violation, logging, seed};
 
 /// Explains the abbreviations in failure messages.
@@ -95,7 +95,7 @@ impl Simulation {
                 let message = self.failure_message(&report, &selection.command(seed));
                 return Err(note.unwrap_or_default() + &message);
             }
-            unmet.retain(|requirement| !requirement.is_met_by(&report));
+            unmet.retain(|requirement| !requirement.is_met_by(&report.report));
             untested.add(&report);
         }
         untested.report(&scenario, self.sut.name())?;
@@ -108,119 +108,60 @@ impl Simulation {
     }
 
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
-        let mut message = format!("{report}\n\n");
         print_diagnostics(report);
-        let directory = self.artifact_dir.join(recording::run_id(report.hash()));
-        if !report.replay(|_| {}) {
-            message += &describe_nondeterminism(report);
-            let path = directory.join(format!("{TRACE_FILE}.zst"));
-            if let Ok(Some(trace)) = report.similar_trace()
-                && fs::create_dir_all(&directory).and_then(|()| fs::write(&path, trace)).is_ok()
-            {
-                let path = std::path::absolute(&path).unwrap_or(path);
-                message += &format!("  trace      {}\n", shell_quote(&path.to_string_lossy()));
-            }
-        } else if let Some(explanation) = report.explain() {
-            for line in explanation.lines() {
-                let _ = writeln!(message, "{}", format!("  {line}").trim_end());
-            }
-            let _ = write!(message, "\n  notation   {NOTATION}");
-            match self.save(report, &directory, reproduce) {
-                Ok(paths) => message += &format!("\n{paths}"),
-                Err(error) => {
-                    let directory = directory.display();
-                    message += &format!("\n  cannot save the trace in {directory}: {error}\n");
-                }
-            }
-        }
+        let mut details = self.save(report, reproduce).unwrap_or_else(|error| {
+            format!("  cannot save the trace in {}: {error}\n", self.artifact_dir.display())
+        });
         if let keys @ [_, ..] = &report.workarounds()[..] {
-            message +=
+            details +=
                 &format!("  avoided    known bugs in the library, with {}\n", keys.join(", "));
         }
-        message + "  reproduce  " + reproduce
+        format!("{report}\n\n{details}  reproduce  {reproduce}")
     }
 
-    /// Saves the trace and the HTML report, and returns the message lines that refer to them.
-    fn save(
-        &self,
-        report: &SimulationReport,
-        directory: &Path,
-        reproduce: &str,
-    ) -> io::Result<String> {
-        // Cargo runs tests in the package directory, which may not be the user's working directory.
-        let directory = std::path::absolute(directory)?;
-        fs::create_dir_all(&directory)?;
-        let path = directory.join(format!("{TRACE_FILE}.zst"));
-        let mut encoder = squall_trace::zstd_encoder(File::create(&path)?)?;
-        report.write_trace(&mut encoder).inspect_err(|_| drop(fs::remove_file(&path)))?;
-        encoder.finish()?;
-
-        let trace = shell_quote(&path.to_string_lossy());
-        // Any Squall binary can inspect a trace, but shrinking needs one that contains the system.
-        let inspect = format!("{} inspect {trace}", self.sut.command().unwrap_or("squall"));
-        let mut lines = format!("  trace      {trace}\n");
-        if report.event_count() <= MAX_BUFFERED_EVENTS {
-            let path = directory.join(REPORT_FILE);
-            let commands =
-                SuggestedCommands { reproduce: reproduce.to_owned(), inspect: inspect.clone() };
-            report.write_html_with_commands(commands, File::create(&path)?)?;
-            lines += &format!("  report     {}\n", shell_quote(&path.to_string_lossy()));
+    /// Saves the trace and the HTML report of a failure. Returns its explanation, followed by the
+    /// paths of the files and the commands that examine them.
+    fn save(&self, report: &SimulationReport, reproduce: &str) -> io::Result<String> {
+        if report.violations().is_empty() {
+            return Ok(String::new());
         }
-        lines += &format!("  inspect    {inspect} --why\n");
-        if let Some(command) = self.sut.command() {
-            lines += &format!("  shrink     {command} shrink {trace}\n");
-        }
-        Ok(lines)
-    }
-}
-
-/// A condition that at least one seed of a test must meet.
-enum Requirement<'a> {
-    /// A failure whose signature matches the pattern.
-    Failure(&'a str),
-    Coverage(CoveragePoint),
-    /// A run in which the named check has something to examine.
-    Check(&'a str),
-}
-
-impl<'a> Requirement<'a> {
-    fn all(scenario: &'a Scenario, case: Option<&'a Case>) -> Vec<Self> {
-        let failures = match &scenario.expect {
-            SweepExpectation::Fail { signatures, .. } => &signatures[..],
-            SweepExpectation::Pass => &[],
+        let Some((recording, bytes)) = report.record_failure()? else {
+            return Ok(describe_nondeterminism(report));
         };
-        let failures = failures.iter().map(|pattern| Requirement::Failure(pattern));
-        let points = scenario.required_coverage.iter().copied().map(Requirement::Coverage);
-        let checks = case.into_iter().flat_map(|case| &case.required_checks);
-        failures.chain(points).chain(checks.map(|check| Requirement::Check(check))).collect()
-    }
-
-    fn is_met_by(&self, report: &SimulationReport) -> bool {
-        match *self {
-            Requirement::Failure(pattern) => report
-                .violations()
-                .iter()
-                .any(|found| signature_matches(pattern, &found.signature())),
-            Requirement::Coverage(point) => report.reached(point),
-            Requirement::Check(name) => {
-                squall_simulator::all_checks().any(|(check, _)| check == name)
-                    && report.unexercised_checks().all(|check| check != name)
-            }
+        let directory =
+            std::path::absolute(&self.artifact_dir)?.join(recording::run_id(report.hash()));
+        let (path, page) =
+            (directory.join(format!("{TRACE_FILE}.zst")), directory.join(REPORT_FILE));
+        let trace = shell_quote(&path.to_string_lossy());
+        let saved = fs::create_dir_all(&directory).and_then(|()| fs::write(&path, bytes));
+        let mut text = if recording.has_diverged {
+            describe_nondeterminism(report)
+        } else {
+            let indent = |line: &String| format!("  {line}").trim_end().to_owned() + "\n";
+            String::from_iter(recording.explanation().iter().map(indent))
+                + "\n  notation   "
+                + NOTATION
+                + "\n"
+        };
+        if let Err(error) = saved {
+            return Ok(format!(
+                "{text}  cannot save the trace in {}: {error}\n",
+                directory.display()
+            ));
         }
-    }
-}
-
-impl fmt::Display for Requirement<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Requirement::Failure(pattern) => write!(f, "expects a failure with {pattern}"),
-            Requirement::Coverage(point) => {
-                write!(f, "requires the coverage point `{}`", point.name())
-            }
-            Requirement::Check(name) => {
-                write!(f, "requires activity for the check `{name}` to examine")
-            }
+        text += &format!("  trace      {trace}\n");
+        let inspect = format!("{} inspect {trace}", self.sut.command().unwrap_or("squall"));
+        let commands =
+            SuggestedCommands { reproduce: reproduce.to_owned(), inspect: inspect.clone() };
+        if let Some(input) = recording.into_report(commands) {
+            squall_report::write_report(&input, &mut File::create(&page)?)?;
+            text += &format!("  report     {}\n", shell_quote(&page.to_string_lossy()));
         }
+        text += &format!("  inspect    {inspect} --why\n");
+        text.extend(
+            self.sut.command().map(|command| format!("  shrink     {command} shrink {trace}\n")),
+        );
+        Ok(text)
     }
 }
 
@@ -304,12 +245,8 @@ fn describe_nondeterminism(report: &SimulationReport) -> String {
     if let Some((first, second)) =
         first.iter().zip(&second).find(|(a, b)| !recording::is_same_event(a, b))
     {
-        let [first, second] = [first, second].map(|event| {
-            let mut line = String::new();
-            squall_trace::write_line(event, &mut line);
-            line
-        });
-        let [first, second] = crate::explanation::differing_parts([&first, &second]);
+        let [first, second] = [first.to_json(), second.to_json()];
+        let [first, second] = recording::differing_parts([&first, &second]);
         text += &format!("\n  one run    {first}\n  another    {second}\n");
     }
     text

@@ -19,6 +19,7 @@ mod commands;
 mod destination;
 mod dry_run;
 mod exit;
+mod failures;
 mod find;
 mod format;
 mod history;

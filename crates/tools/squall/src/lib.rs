@@ -182,7 +182,7 @@ mod check;
 pub mod cli;
 pub mod demo;
 mod error;
-mod explanation;
+mod expectation;
 mod logging;
 mod lookup;
 #[cfg(any(feature = "openraft-storage-v1", feature = "openraft-0-10"))]

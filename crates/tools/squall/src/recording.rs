@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use squall_report::why::{ExplainTarget, explain_failure};
+use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_system::diagnostics::LogFilter;
-use squall_trace::{BuildInfo, Event, TraceFooter, TraceHeader, TraceWriter, Verdict};
+use squall_trace::{BuildInfo, Event, LoadedTrace, TraceFooter, TraceHeader, TraceWriter, Verdict};
 
 use crate::{Sut, logging};
 
@@ -47,48 +49,125 @@ pub(crate) fn trace_header(sut: &Sut, plan: &Plan, overrides: &[(String, String)
     sut.with_minimum_voters(plan).to_trace_header(overrides, build_info(sut))
 }
 
-/// Calls `run` and writes each of its events to `out`, followed by the trace footer. The trace
-/// includes log records that match the `logs` filter.
-///
-/// If a write fails, the run still finishes, and the error is returned afterwards.
-pub(crate) fn write_trace<W: Write>(
-    header: &TraceHeader,
-    logs: Option<&LogFilter>,
-    out: W,
-    run: impl FnOnce(&mut dyn FnMut(&Event)) -> RunReport,
-) -> io::Result<(RunReport, W)> {
-    let mut writer = TraceWriter::new(out, header)?;
-    let mut counts = BTreeMap::new();
-    let mut written = Ok(());
-    let (session, records) = logging::collecting(logs);
-    let report = session.with_message_contents().scope(|| {
-        run(&mut |event| {
-            squall_trace::increment_event_count(&mut counts, event);
-            if written.is_ok() {
-                written = records
-                    .try_iter()
-                    .try_for_each(|record| writer.write_log(record))
-                    .and_then(|()| writer.write_event(event));
+/// A function that simulates one plan, and passes every event to its argument.
+pub(crate) type Run<'a> = &'a dyn Fn(&mut dyn FnMut(&Event)) -> RunReport;
+
+/// A run whose trace has been written.
+pub(crate) struct Recording {
+    /// Whether a rerun of a failure had different events.
+    pub(crate) has_diverged: bool,
+    pub(crate) report: RunReport,
+    /// The trace, without its events and log records beyond [`MAX_BUFFERED_EVENTS`].
+    trace: LoadedTrace,
+}
+
+impl Recording {
+    /// Performs `run` and writes its trace to `out`, including the log records that match `logs`.
+    pub(crate) fn new(
+        header: &TraceHeader,
+        logs: Option<&LogFilter>,
+        out: impl Write,
+        run: Run<'_>,
+    ) -> io::Result<Recording> {
+        let mut writer = TraceWriter::new(out, header)?;
+        let mut trace = LoadedTrace {
+            header: header.clone(),
+            events: Vec::new(),
+            logs: Vec::new(),
+            footer: None,
+        };
+        let (mut counts, mut written) = (BTreeMap::new(), Ok(()));
+        let (session, records) = logging::collecting(logs);
+        let mut write = |event: Option<&Event>| {
+            for record in records.try_iter() {
+                trace
+                    .logs
+                    .extend((record.turn.events <= MAX_BUFFERED_EVENTS).then(|| record.clone()));
+                writer.write_log(record)?;
             }
-        })
-    });
-    written?;
-    records.try_iter().try_for_each(|record| writer.write_log(record))?;
-    let reason = match &report.verdict {
-        Verdict::Pass => String::new(),
-        Verdict::Fail(violations) => violations.first().map_or("", |v| &v.message).to_owned(),
-        Verdict::Unknown(reason) => reason.clone(),
-    };
-    let footer = TraceFooter {
-        events: report.events,
-        hash: report.hash,
-        verdict: report.verdict.name().to_owned(),
-        reason,
-        signature: report.verdict.signature(),
-        counts,
-    };
-    let out = writer.finish(&footer)?;
-    Ok((report, out))
+            trace.events.extend(event.filter(|event| event.seq < MAX_BUFFERED_EVENTS).cloned());
+            event.map_or(Ok(()), |event| writer.write_event(event))
+        };
+        let report = session.with_message_contents().scope(|| {
+            run(&mut |event| {
+                squall_trace::increment_event_count(&mut counts, event);
+                if written.is_ok() {
+                    written = write(Some(event));
+                }
+            })
+        });
+        written.and_then(|()| write(None))?;
+        let reason = match &report.verdict {
+            Verdict::Pass => String::new(),
+            Verdict::Fail(violations) => violations.first().map_or("", |v| &v.message).to_owned(),
+            Verdict::Unknown(reason) => reason.clone(),
+        };
+        let (verdict, signature) = (report.verdict.name().to_owned(), report.verdict.signature());
+        let footer = TraceFooter {
+            events: report.events,
+            hash: report.hash,
+            verdict,
+            reason,
+            signature,
+            counts,
+        };
+        writer.finish(&footer)?;
+        trace.footer = Some(footer);
+        Ok(Recording { has_diverged: false, report, trace })
+    }
+
+    /// Reruns a failure to record it, and returns the recording with its compressed trace.
+    ///
+    /// If the system is nondeterministic, this makes several attempts to get the same `signature`.
+    /// Returns `None` if no attempt has the signature.
+    pub(crate) fn of_failure(
+        header: &TraceHeader,
+        logs: Option<&LogFilter>,
+        (hash, signature): (u64, &str),
+        run: Run<'_>,
+    ) -> io::Result<Option<(Recording, Vec<u8>)>> {
+        const MAX_ATTEMPTS: usize = 10;
+        for attempt in 0..MAX_ATTEMPTS {
+            let mut encoder = squall_trace::zstd_encoder(Vec::new())?;
+            let recording = Recording::new(header, logs, &mut encoder, run)?;
+            let RunReport { hash: found, verdict, .. } = &recording.report;
+            if *found == hash || verdict.violations().iter().any(|one| one.signature() == signature)
+            {
+                let has_diverged = attempt > 0 || *found != hash;
+                return Ok(Some((Recording { has_diverged, ..recording }, encoder.finish()?)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the lines that explain the run's first violation.
+    pub(crate) fn explanation(&self) -> Vec<String> {
+        explain(&self.trace.events, &self.report)
+    }
+
+    /// Returns the input for an HTML report, or `None` if the run has too many events.
+    pub(crate) fn into_report(self, commands: SuggestedCommands) -> Option<ReportInput> {
+        (self.report.events <= MAX_BUFFERED_EVENTS)
+            .then(|| ReportInput::from_trace(self.trace, commands))
+    }
+}
+
+/// Performs `run`, and returns its report and the lines that explain its first violation.
+pub(crate) fn run_and_explain(run: Run<'_>) -> (RunReport, Vec<String>) {
+    let mut events = Vec::new();
+    let report =
+        run(&mut |event| events.extend((event.seq < MAX_BUFFERED_EVENTS).then(|| event.clone())));
+    let lines = explain(&events, &report);
+    (report, lines)
+}
+
+fn explain(events: &[Event], report: &RunReport) -> Vec<String> {
+    const COLUMNS: usize = 78;
+    let Some(signature) = report.verdict.signature() else { return Vec::new() };
+    match explain_failure(events, &ExplainTarget::Violation(Some(signature))) {
+        Ok(why) => why.summary(COLUMNS).lines().map(str::to_owned).collect(),
+        Err(_) => vec!["The run is too long to explain here; use `inspect --why`.".to_owned()],
+    }
 }
 
 /// Returns whether two events are equal apart from the text that the run hash ignores.
@@ -101,22 +180,32 @@ pub(crate) fn is_same_event(a: &Event, b: &Event) -> bool {
     a == b
 }
 
-/// Reruns a nondeterministic failure until a run has a violation with the given signature, and
-/// returns that run's compressed trace. Returns `None` if several attempts don't have one.
-pub(crate) fn record_unrepeatable(
-    header: &TraceHeader,
-    signature: &str,
-    run: impl Fn(&mut dyn FnMut(&Event)) -> RunReport,
-) -> io::Result<Option<Vec<u8>>> {
-    const MAX_ATTEMPTS: usize = 10;
-    for _ in 0..MAX_ATTEMPTS {
-        let (report, encoder) =
-            write_trace(header, None, squall_trace::zstd_encoder(Vec::new())?, &run)?;
-        if let Verdict::Fail(violations) = &report.verdict
-            && violations.iter().any(|found| found.signature() == signature)
-        {
-            return encoder.finish().map(Some);
+/// Shortens two lines of text so that each shows its start and the place where they first differ.
+pub(crate) fn differing_parts(lines: [&str; 2]) -> [String; 2] {
+    const START: usize = 80;
+    const CONTEXT: usize = 60;
+    let common = lines[0].chars().zip(lines[1].chars()).take_while(|(a, b)| a == b).count();
+    let resume = common.saturating_sub(CONTEXT).max(START);
+    lines.map(|line| {
+        let start = line.chars().take(START).chain(if resume > START { ".." } else { "" }.chars());
+        let mut rest = line.chars().skip(resume);
+        let text: String = start.chain(rest.by_ref().take(2 * CONTEXT)).collect();
+        if rest.next().is_some() { text + ".." } else { text }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn difference_is_shown_wherever_it_is() {
+        assert_eq!(differing_parts(["a1", "a2"]), ["a1", "a2"]);
+        for length in [0, 79, 139, 140, 141, 5_000] {
+            let line = |word| format!("start{}{word}{}", "é".repeat(length), "z".repeat(999));
+            let [first, second] = differing_parts([&line("one"), &line("two")]);
+            assert!(first.starts_with("start") && first.contains("one") && second.contains("two"));
+            assert!(first.chars().count() < 210, "{first}");
         }
     }
-    Ok(None)
 }

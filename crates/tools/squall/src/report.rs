@@ -10,8 +10,9 @@ use squall_scenario::Plan;
 use squall_simulator::{LivenessNote, RunReport};
 use squall_system::diagnostics::{LogFilter, LogRecord};
 
+use crate::recording::Recording;
 use crate::trace::{Counters, CoveragePoint, Event, History};
-use crate::{Scenario, Sut, Verdict, Violation, explanation, logging, recording};
+use crate::{Scenario, Sut, Verdict, Violation, logging, recording};
 
 /// The result of running one seed of a [`Simulation`](crate::Simulation).
 ///
@@ -23,7 +24,7 @@ pub struct SimulationReport {
     sut: Sut,
     plan: Plan,
     overrides: Vec<(String, String)>,
-    report: RunReport,
+    pub(crate) report: RunReport,
     events: OnceLock<Vec<Event>>,
 }
 
@@ -65,10 +66,7 @@ impl SimulationReport {
     /// Returns the violations that the checks found. The slice is empty unless the run failed.
     #[must_use]
     pub fn violations(&self) -> &[Violation] {
-        match &self.report.verdict {
-            Verdict::Fail(violations) => violations,
-            Verdict::Pass | Verdict::Unknown(_) => &[],
-        }
+        self.report.verdict.violations()
     }
 
     /// Returns the client operations and their results.
@@ -214,7 +212,7 @@ impl SimulationReport {
     pub fn explain(&self) -> Option<String> {
         self.violations().first()?;
         let (rerun, lines) =
-            explanation::run_and_explain(|observer| self.sut.run(&self.plan, observer));
+            recording::run_and_explain(&|observer| self.sut.run(&self.plan, observer));
         let is_same = rerun.hash == self.report.hash;
         Some(if is_same { lines.join("\n") } else { self.nondeterminism_message() })
     }
@@ -233,21 +231,22 @@ impl SimulationReport {
     pub fn write_trace(&self, out: impl Write) -> io::Result<()> {
         let header = recording::trace_header(&self.sut, &self.plan, &self.overrides);
         let logs = logging::filter_from_env().ok().flatten();
-        let (rerun, _) = recording::write_trace(&header, logs.as_ref(), out, |observer| {
+        let rerun = Recording::new(&header, logs.as_ref(), out, &|observer| {
             self.sut.run(&self.plan, observer)
         })?;
-        match rerun.hash == self.report.hash {
+        match rerun.report.hash == self.report.hash {
             true => Ok(()),
             false => Err(io::Error::other(self.nondeterminism_message())),
         }
     }
 
-    /// Returns the compressed trace of another run of this seed that has the same first violation,
-    /// if one can be found. This is the best available trace of a nondeterministic system.
-    pub(crate) fn similar_trace(&self) -> io::Result<Option<Vec<u8>>> {
-        let Some(signature) = self.report.verdict.signature() else { return Ok(None) };
+    /// Reruns a failure to record it; see [`Recording::of_failure`].
+    pub(crate) fn record_failure(&self) -> io::Result<Option<(Recording, Vec<u8>)>> {
         let header = recording::trace_header(&self.sut, &self.plan, &self.overrides);
-        recording::record_unrepeatable(&header, &signature, |observer| {
+        let (logs, signature) =
+            (logging::filter_from_env().ok().flatten(), self.report.verdict.signature());
+        let expected = (self.report.hash, signature.as_deref().unwrap_or_default());
+        Recording::of_failure(&header, logs.as_ref(), expected, &|observer| {
             self.sut.run(&self.plan, observer)
         })
     }
@@ -257,21 +256,16 @@ impl SimulationReport {
     /// # Errors
     ///
     /// Returns any error from writing to `out`.
-    pub fn write_html(&self, out: impl Write) -> io::Result<()> {
-        self.write_html_with_commands(SuggestedCommands::default(), out)
-    }
-
-    pub(crate) fn write_html_with_commands(
-        &self,
-        commands: SuggestedCommands,
-        mut out: impl Write,
-    ) -> io::Result<()> {
+    pub fn write_html(&self, mut out: impl Write) -> io::Result<()> {
         let mut trace = Vec::new();
         self.write_trace(&mut trace)?;
         let recording = squall_trace::open_trace(&*trace)
             .and_then(|reader| reader.read_all())
             .map_err(|problem| io::Error::other(problem.to_string()))?;
-        squall_report::write_report(&ReportInput::from_trace(recording, commands), &mut out)
+        squall_report::write_report(
+            &ReportInput::from_trace(recording, SuggestedCommands::default()),
+            &mut out,
+        )
     }
 }
 

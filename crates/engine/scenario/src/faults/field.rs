@@ -1,12 +1,14 @@
 //! The traits that define how the fields of a fault are parsed, serialized and sampled.
 
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 use squall_environment::RngStream;
-use squall_system::NodeId;
+use squall_system::options::Ppm;
+use squall_system::{Named, NodeId};
 
 use super::FaultTarget;
+use crate::parse::codec::ValueCodec;
 use crate::parse::reader::{Reader, Table};
-use crate::parse::source::Node;
+
 use crate::schema::build::property;
 
 /// The fault parameters that were sampled once per seed for one `[[swarm]]` table, as
@@ -107,57 +109,180 @@ macro_rules! never_drawn {
 }
 pub(super) use never_drawn;
 
-/// A fault field that remains a range even in a concrete fault, such as a clock drift rate. Each
-/// affected node samples its own value from the range.
-///
-/// For random faults, each seed first samples a new upper bound from the range.
-pub(crate) trait PerNodeRange {
-    type Value: Copy + Into<u64> + TryFrom<u64>;
-    const KEY: &'static str;
-    const ABOUT: &'static str;
+/// The form of a [`Parameter`] in a `[[swarm]]` table, from which values of type `T` are sampled: a
+/// fixed value, a probability, a choice or a range.
+pub(crate) trait Distribution<T> {
+    /// Samples the value for one generated fault.
+    fn draw(&self, stream: &mut RngStream) -> T;
 
-    fn schema() -> Json;
-    fn read(reader: &mut Reader, node: &Node) -> Option<(Self::Value, Self::Value)>;
-    fn write(value: Self::Value) -> String;
+    /// Returns the bounds of a range. Each seed lowers the upper bound to a random value.
+    fn bounds(&self) -> Option<(u64, u64)> {
+        None
+    }
+
+    /// Lowers the upper bound of a range.
+    fn narrow(&mut self, _max: u64) {}
+
+    /// Returns the name of `value` if this is a choice, or all names if `value` is `None`.
+    fn variants(_value: Option<&T>) -> Vec<&'static str> {
+        Vec::new()
+    }
 }
 
-impl<T: PerNodeRange> FaultField for T {
-    type Range = (T::Value, T::Value);
-    type One = (T::Value, T::Value);
-    const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&[T::KEY], &[T::KEY]];
+impl Distribution<bool> for bool {
+    fn draw(&self, _: &mut RngStream) -> bool {
+        *self
+    }
+}
 
-    fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        vec![property(T::KEY, T::schema(), T::ABOUT)]
+impl Distribution<bool> for Ppm {
+    fn draw(&self, stream: &mut RngStream) -> bool {
+        *self > 0 && stream.with_probability(*self)
+    }
+}
+
+impl<T: Named> Distribution<T> for Vec<T> {
+    fn draw(&self, stream: &mut RngStream) -> T {
+        *stream.choose(self)
     }
 
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Self::Range> {
-        reader.required(table, T::KEY, <T as PerNodeRange>::read)
+    fn variants(value: Option<&T>) -> Vec<&'static str> {
+        value.map_or(T::VALUES, std::slice::from_ref).iter().map(|one| one.value_name()).collect()
+    }
+}
+
+/// A choice that each affected node makes when the fault starts.
+impl<T: Clone> Distribution<Vec<T>> for Vec<T> {
+    fn draw(&self, _: &mut RngStream) -> Vec<T> {
+        self.clone()
+    }
+}
+
+impl Distribution<u64> for (u64, u64) {
+    fn draw(&self, stream: &mut RngStream) -> u64 {
+        stream.uniform_between(self.0, self.1)
     }
 
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Self::One> {
-        Self::read_range(reader, table)
+    fn bounds(&self) -> Option<(u64, u64)> {
+        Some(*self)
     }
 
-    fn write_range(range: &Self::Range, table: &mut Json) {
-        table[T::KEY] =
-            json!([<T as PerNodeRange>::write(range.0), <T as PerNodeRange>::write(range.1)]);
+    fn narrow(&mut self, max: u64) {
+        self.1 = max;
+    }
+}
+
+/// A range from which each affected node samples its own value.
+impl<T: Copy + Into<u64> + TryFrom<u64>> Distribution<(T, T)> for (T, T) {
+    fn draw(&self, _: &mut RngStream) -> (T, T) {
+        *self
     }
 
-    fn write(one: &Self::One, table: &mut Json) {
-        Self::write_range(one, table);
+    fn bounds(&self) -> Option<(u64, u64)> {
+        Some((self.0.into(), self.1.into()))
     }
 
-    fn knob_ranges(range: &Self::Range) -> Vec<(&'static str, (u64, u64))> {
-        vec![(T::KEY, (range.0.into(), range.1.into()))]
+    fn narrow(&mut self, max: u64) {
+        self.1 = T::try_from(max).unwrap_or(self.1);
+    }
+}
+
+/// A fault field that consists of a single key. Use [`parameters!`] to declare one.
+pub(crate) trait Parameter {
+    type Range: Distribution<Self::One> + 'static;
+    type One: 'static;
+    const KEY: &'static str;
+    const ABOUT: &'static str;
+    const RANGE: &'static dyn ValueCodec<Self::Range>;
+    const ONE: &'static dyn ValueCodec<Self::One>;
+    /// The values to use if the key is missing, or `None` if it is required.
+    const DEFAULT: Option<Defaults<Self::Range, Self::One>> = None;
+}
+
+/// Returns the default of a [`Parameter`] in both of its forms.
+pub(crate) type Defaults<Range, One> = fn() -> (Range, One);
+
+/// Declares [`Parameter`]s, each as `Name("key"): RangeType = codec => ValueType = codec`, optionally
+/// followed by `, or (range, value)` for the default. The doc comment is shown in the schema.
+macro_rules! parameters {
+    ($(
+        $(#[doc = $about:literal])+
+        $name:ident($key:literal): $range:ty = $range_codec:expr => $one:ty = $codec:expr
+        $(, or $default:expr)?;
+    )+) => {$(
+        $(#[doc = $about])+
+        pub(crate) struct $name;
+
+        impl super::field::Parameter for $name {
+            type Range = $range;
+            type One = $one;
+            const KEY: &'static str = $key;
+            const ABOUT: &'static str = concat!($($about),+).trim_ascii();
+            const RANGE: &'static dyn crate::parse::codec::ValueCodec<$range> = &$range_codec;
+            const ONE: &'static dyn crate::parse::codec::ValueCodec<$one> = &$codec;
+            $(const DEFAULT: Option<super::field::Defaults<$range, $one>> = Some(|| $default);)?
+        }
+    )+};
+}
+pub(super) use parameters;
+
+impl<P: Parameter> FaultField for P {
+    type Range = P::Range;
+    type One = P::One;
+    const REQUIRED_KEYS: [&'static [&'static str]; 2] =
+        [if P::DEFAULT.is_some() { &[] } else { &[P::KEY] }; 2];
+
+    fn variants() -> Vec<&'static str> {
+        P::Range::variants(None)
     }
 
-    fn sample_knobs(range: &mut Self::Range, knobs: &mut RngStream, values: &mut KnobValues) {
-        let max = knobs.uniform_between(range.0.into(), range.1.into());
-        values.push((T::KEY, max));
-        range.1 = T::Value::try_from(max).ok().expect("the sampled value is within the range");
+    fn variants_of(one: &P::One) -> Vec<&'static str> {
+        P::Range::variants(Some(one))
     }
 
-    fn draw(range: &Self::Range, _: &mut RngStream) -> Self::One {
-        *range
+    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
+        vec![property(P::KEY, if is_swarm { P::RANGE.schema() } else { P::ONE.schema() }, P::ABOUT)]
+    }
+
+    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<P::Range> {
+        match P::DEFAULT.filter(|_| table.get(P::KEY).is_none()) {
+            Some(default) => Some(default().0),
+            None => reader.required(table, P::KEY, |reader, node| P::RANGE.read(reader, node)),
+        }
+    }
+
+    fn read(reader: &mut Reader, table: Table<'_>) -> Option<P::One> {
+        match P::DEFAULT.filter(|_| table.get(P::KEY).is_none()) {
+            Some(default) => Some(default().1),
+            None => reader.required(table, P::KEY, |reader, node| P::ONE.read(reader, node)),
+        }
+    }
+
+    fn write_range(range: &P::Range, table: &mut Json) {
+        table[P::KEY] = P::RANGE.write(range).unwrap_or_default();
+    }
+
+    /// Omits a flag that has its default value.
+    fn write(one: &P::One, table: &mut Json) {
+        let default =
+            P::DEFAULT.and_then(|default| P::ONE.write(&default().1)).filter(Json::is_boolean);
+        if let Some(value) = P::ONE.write(one).filter(|value| Some(value) != default.as_ref()) {
+            table[P::KEY] = value;
+        }
+    }
+
+    fn knob_ranges(range: &P::Range) -> Vec<(&'static str, (u64, u64))> {
+        Vec::from_iter(range.bounds().map(|bounds| (P::KEY, bounds)))
+    }
+
+    fn sample_knobs(range: &mut P::Range, knobs: &mut RngStream, values: &mut KnobValues) {
+        if let Some(max) = range.bounds().map(|(min, max)| knobs.uniform_between(min, max)) {
+            values.push((P::KEY, max));
+            range.narrow(max);
+        }
+    }
+
+    fn draw(range: &P::Range, stream: &mut RngStream) -> P::One {
+        range.draw(stream)
     }
 }

@@ -11,12 +11,12 @@ use super::shape::{
     ENDPOINT_KEYS, Shapes, endpoint_schemas, exclusive_selector_key, read_endpoints,
 };
 use super::{FaultTarget, LinkSelector};
-use crate::faults::field::{FaultField, KnobValues};
-use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{format_duration, format_ppm, write_delay};
+use crate::faults::field::{FaultField, KnobValues, parameters};
+use crate::parse::codec::{Between, Choice, ValueCodec};
+use crate::parse::quantity::{format_ppm, write_delay};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
-use crate::schema::build::{flag, one_or_more, one_or_range, property, reference, table, text};
+use crate::schema::build::{flag, one_or_more, one_or_range, property, table, text};
 
 const KIND: Choice<MessageKind> = Choice::new("message type");
 
@@ -207,94 +207,17 @@ impl FaultField for LinkConditions {
     }
 }
 
-/// The `period` field of a `flap` fault.
-pub(crate) struct Period;
+const PERIOD: OptionKind = OptionKind::Duration(MILLISECOND);
 
-impl FaultField for Period {
-    type Range = (Nanos, Nanos);
-    type One = Nanos;
-    const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&["period"], &["period"]];
-
-    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
-        let kind = if is_swarm { "durations" } else { "duration" };
-        vec![property(
-            "period",
-            reference(kind),
-            "The length of each half of a cycle: the links are down for this long, and then \
-                 up for this long.",
-        )]
-    }
-
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<(Nanos, Nanos)> {
-        reader.required(table, "period", |r, n| {
-            r.range(n, |r, n| r.duration_at_least(n, MILLISECOND))
-        })
-    }
-
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<Nanos> {
-        reader.required(table, "period", |r, n| r.duration_at_least(n, MILLISECOND))
-    }
-
-    fn write_range(period: &(Nanos, Nanos), table: &mut Json) {
-        table["period"] = json!([format_duration(period.0), format_duration(period.1)]);
-    }
-
-    fn write(period: &Nanos, table: &mut Json) {
-        table["period"] = format_duration(*period).into();
-    }
-
-    fn knob_ranges(period: &(Nanos, Nanos)) -> Vec<(&'static str, (u64, u64))> {
-        vec![("period", *period)]
-    }
-
-    fn sample_knobs(
-        period: &mut (Nanos, Nanos),
-        knobs: &mut RngStream,
-        knob_values: &mut KnobValues,
-    ) {
-        period.1 = knobs.uniform_between(period.0, period.1);
-        knob_values.push(("period", period.1));
-    }
-
-    fn draw(period: &(Nanos, Nanos), stream: &mut RngStream) -> Nanos {
-        stream.uniform_between(period.0, period.1)
-    }
-}
-
-/// The `in-flight` field of a `clog` fault.
-pub(crate) struct InFlight;
-
-impl FaultField for InFlight {
-    type Range = bool;
-    type One = bool;
-
-    fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        let about = "Whether messages that are already in flight when the clog starts are held too. \
-            If false, only messages that are sent during the clog are held. Default: true.";
-        vec![property("in-flight", flag(), about)]
-    }
-
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<bool> {
-        Some(reader.optional(table, "in-flight", Reader::flag).unwrap_or(true))
-    }
-
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<bool> {
-        Self::read_range(reader, table)
-    }
-
-    fn write_range(in_flight: &bool, table: &mut Json) {
-        if !in_flight {
-            table["in-flight"] = false.into();
-        }
-    }
-
-    fn write(in_flight: &bool, table: &mut Json) {
-        Self::write_range(in_flight, table);
-    }
-
-    fn draw(in_flight: &bool, _: &mut RngStream) -> bool {
-        *in_flight
-    }
+parameters! {
+    /// The length of each half of a cycle: the links are down for this long, and then up for this
+    /// long.
+    Period("period"): (Nanos, Nanos) = Between(PERIOD, Nanos::MAX) => Nanos = PERIOD;
+    /// Whether messages that are already in flight when the clog starts are held too. If false, only
+    /// messages that are sent during the clog are held. Default: true.
+    InFlight("in-flight"): bool = OptionKind::Flag => bool = OptionKind::Flag, or (true, true);
+    /// Whether the message is delivered on time and a duplicate is held instead. Default: false.
+    HoldsCopy("copy"): bool = OptionKind::Flag => bool = OptionKind::Flag, or (false, false);
 }
 
 /// The optional field that selects the links affected by a `links` fault. If it is omitted, the
@@ -349,42 +272,6 @@ impl FaultField for OptionalShape {
 
     fn targets_mut(shape: &mut Option<LinkSelector>) -> Vec<&mut FaultTarget> {
         shape.as_mut().map(LinkSelector::targets_mut).unwrap_or_default()
-    }
-}
-
-/// The `copy` field of a `hold` fault.
-pub(crate) struct HoldsCopy;
-
-impl FaultField for HoldsCopy {
-    type Range = bool;
-    type One = bool;
-
-    fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        let about = "Whether the message is delivered on time and a duplicate is held instead. \
-            Default: false.";
-        vec![property("copy", flag(), about)]
-    }
-
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<bool> {
-        Some(reader.optional(table, "copy", Reader::flag).unwrap_or(false))
-    }
-
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<bool> {
-        Self::read_range(reader, table)
-    }
-
-    fn write_range(copy: &bool, table: &mut Json) {
-        if *copy {
-            table["copy"] = true.into();
-        }
-    }
-
-    fn write(copy: &bool, table: &mut Json) {
-        Self::write_range(copy, table);
-    }
-
-    fn draw(copy: &bool, _: &mut RngStream) -> bool {
-        *copy
     }
 }
 

@@ -3,14 +3,14 @@
 use serde_json::Value as Json;
 use squall_environment::RngStream;
 use squall_system::Nanos;
-use squall_system::options::MILLISECOND;
+use squall_system::options::{MILLISECOND, OptionKind, Ppm};
 
-use super::field::{FaultField, PerNodeRange};
-use crate::parse::codec::{Choice, ValueCodec};
-use crate::parse::quantity::{format_duration, format_ppm};
+use super::field::{FaultField, parameters};
+use crate::parse::codec::{Between, Choice, OneOrMore, ValueCodec};
+use crate::parse::quantity::format_ppm;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, flag, int, one_or_more, property, reference};
+use crate::schema::build::{described, int, one_or_more, property, reference};
 
 /// The number of upcoming effects (writes, syncs, sends and so on) from which a randomly timed
 /// crash picks the one to interrupt.
@@ -39,47 +39,20 @@ squall_system::named! {
 
 const HOW: Choice<CrashMode> = Choice::new("crash");
 
-impl FaultField for CrashMode {
-    type Range = Vec<CrashMode>;
-    type One = CrashMode;
+const UP: Between<Nanos> = Between(OptionKind::Duration(MILLISECOND), Nanos::MAX);
 
-    fn variants() -> Vec<&'static str> {
-        CrashMode::ALL.map(CrashMode::name).to_vec()
-    }
-
-    fn variants_of(how: &CrashMode) -> Vec<&'static str> {
-        vec![how.name()]
-    }
-
-    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
-        let schema = if is_swarm { one_or_more(HOW.schema()) } else { HOW.schema() };
-        let description = "How the node terminates: `power` (a power failure, which can lose unsynced \
-             data), `kill` (SIGKILL; written data survives) or `stop` (a graceful shutdown, like \
-             SIGTERM). Default: power.";
-        vec![property("how", schema, description)]
-    }
-
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<CrashMode>> {
-        let how = HOW.read_list(reader, table, "how");
-        Some(how.unwrap_or_else(|| vec![CrashMode::Power]))
-    }
-
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<CrashMode> {
-        let how = reader.optional(table, "how", |r, n| HOW.read(r, n));
-        Some(how.unwrap_or(CrashMode::Power))
-    }
-
-    fn write_range(how: &Vec<CrashMode>, table: &mut Json) {
-        table["how"] = how.iter().map(|how| how.name()).collect();
-    }
-
-    fn write(how: &CrashMode, table: &mut Json) {
-        table["how"] = how.name().into();
-    }
-
-    fn draw(how: &Vec<CrashMode>, stream: &mut RngStream) -> CrashMode {
-        *stream.choose(how)
-    }
+parameters! {
+    /// How the node terminates: `power` (a power failure, which can lose unsynced data), `kill`
+    /// (SIGKILL; written data survives) or `stop` (a graceful shutdown, like SIGTERM). Default:
+    /// power.
+    How("how"): Vec<CrashMode> = OneOrMore(HOW) => CrashMode = HOW,
+        or (vec![CrashMode::Power], CrashMode::Power);
+    /// How long the node stays up, and then down, in each cycle. Each duration is sampled from this
+    /// range.
+    UpTime("up"): (Nanos, Nanos) = UP => (Nanos, Nanos) = UP;
+    /// Whether the node then receives its backlog one input at a time, with the senders in random
+    /// order, instead of all at once. In a `swarm` entry, this is a probability. Default: false.
+    Gradual("gradual"): Ppm = OptionKind::Probability => bool = OptionKind::Flag, or (0, false);
 }
 
 /// The point in a node's execution at which it crashes.
@@ -109,7 +82,7 @@ pub enum CrashPoint {
 pub struct CrashPointDistribution {
     /// The probability that a crash is timed to hit a write, sync or other effect instead of
     /// happening immediately. Ignored for graceful stops.
-    pub chance: squall_system::options::Ppm,
+    pub chance: Ppm,
     /// The classes of effect that a crash can be timed to hit. Each generated crash picks one
     /// class; an empty list allows any effect.
     pub classes: Vec<EffectClass>,
@@ -275,69 +248,5 @@ impl FaultField for CrashPoint {
         let stage = *stream.choose(&EffectStage::ALL);
         let class = if classes.is_empty() { EffectClass::Any } else { *stream.choose(classes) };
         CrashPoint::Effect { n, class, stage, outcome: None }
-    }
-}
-
-/// The `gradual` field of a `pause` fault.
-pub(crate) struct Gradual;
-
-impl FaultField for Gradual {
-    type Range = squall_system::options::Ppm;
-    type One = bool;
-
-    fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
-        let about = "Whether the node then receives its backlog one input at a time, with the \
-            senders in random order, instead of all at once. Default: false.";
-        let chance = "The probability that the node then receives its backlog gradually.";
-        vec![match is_swarm {
-            true => ("gradual", described(reference("chance"), chance)),
-            false => property("gradual", flag(), about),
-        }]
-    }
-
-    fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Self::Range> {
-        Some(reader.optional(table, "gradual", Reader::ppm).unwrap_or(0))
-    }
-
-    fn read(reader: &mut Reader, table: Table<'_>) -> Option<bool> {
-        Some(reader.optional(table, "gradual", Reader::flag).unwrap_or(false))
-    }
-
-    fn write_range(chance: &Self::Range, table: &mut Json) {
-        if *chance > 0 {
-            table["gradual"] = format_ppm(*chance).into();
-        }
-    }
-
-    fn write(is_gradual: &bool, table: &mut Json) {
-        if *is_gradual {
-            table["gradual"] = true.into();
-        }
-    }
-
-    fn draw(chance: &Self::Range, stream: &mut RngStream) -> bool {
-        *chance > 0 && stream.with_probability(*chance)
-    }
-}
-
-/// The `up` field of a `crash-loop` fault.
-pub(crate) struct UpTime;
-
-impl PerNodeRange for UpTime {
-    type Value = Nanos;
-    const KEY: &'static str = "up";
-    const ABOUT: &'static str = "How long the node stays up, and then down, in each cycle. Each duration is sampled \
-         from this range.";
-
-    fn schema() -> Json {
-        reference("durations")
-    }
-
-    fn read(reader: &mut Reader, node: &Node) -> Option<(Nanos, Nanos)> {
-        reader.range(node, |r, n| r.duration_at_least(n, MILLISECOND))
-    }
-
-    fn write(nanos: Nanos) -> String {
-        format_duration(nanos)
     }
 }

@@ -15,7 +15,9 @@ use squall_system::options::{
 use super::quantity::{format_duration, format_ppm, write_delay};
 use super::reader::{Reader, Table};
 use super::source::Node;
-use crate::schema::build::{described, object, one_of, reference, table};
+use crate::schema::build::{
+    described, object, one_of, one_or_more, one_or_range, reference, table,
+};
 
 /// The parser, serializer and schema of one type of value. Serialized values must parse back
 /// unchanged and satisfy the schema.
@@ -99,6 +101,53 @@ impl<T: Named> ValueCodec<T> for Choice<T> {
 
     fn schema(&self) -> Json {
         one_of(&T::VALUES.iter().map(|value| value.value_name()).collect::<Vec<_>>())
+    }
+}
+
+/// The codec for one value or a non-empty list of values.
+pub(crate) struct OneOrMore<C>(pub(crate) C);
+
+impl<T, C: ValueCodec<T>> ValueCodec<Vec<T>> for OneOrMore<C> {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Vec<T>> {
+        reader.nonempty_list(node, |reader, node| self.0.read(reader, node))
+    }
+
+    fn write(&self, values: &Vec<T>) -> Option<Json> {
+        values.iter().map(|value| self.0.write(value)).collect()
+    }
+
+    fn schema(&self) -> Json {
+        one_or_more(self.0.schema())
+    }
+}
+
+/// The codec for one value or a range `[min, max]`. The second field is the largest value allowed.
+pub(crate) struct Between<T>(pub(crate) OptionKind, pub(crate) T);
+
+impl<T: OptionType + Copy + PartialOrd> ValueCodec<(T, T)> for Between<T> {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<(T, T)> {
+        let range = reader.range(node, |reader, node| self.0.read(reader, node))?;
+        if range.1 > self.1 {
+            let message = format!("{} is too large", self.0.write(&range.1)?);
+            return reader.reject(
+                "S018",
+                message,
+                node.span,
+                format!("expected at most {}", self.0.write(&self.1)?),
+            );
+        }
+        Some(range)
+    }
+
+    fn write(&self, (min, max): &(T, T)) -> Option<Json> {
+        [min, max].into_iter().map(|value| self.0.write(value)).collect()
+    }
+
+    fn schema(&self) -> Json {
+        match self.0 {
+            OptionKind::Duration(_) => reference("durations"),
+            kind => one_or_range(ValueCodec::<T>::schema(&kind)),
+        }
     }
 }
 

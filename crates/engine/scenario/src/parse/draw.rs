@@ -3,18 +3,20 @@
 //! An entry maps one or more keys to value lists of equal length. A seed picks one index per entry
 //! and uses the value at that index for all of the entry's keys.
 //!
-//! The parser checks that each choice yields a valid scenario on its own. If a seed's choices in
-//! two entries conflict, the later choice is skipped.
+//! The parser checks that each choice yields a valid scenario on its own, and that the smallest
+//! cluster that can be drawn has every node that the scenario names. If a seed's choices in two
+//! entries conflict in another way, the later choice is skipped.
 
 use serde_json::{Map, Number, Value as Json};
-use squall_system::SettingsSupport;
 use squall_system::options::OptionValue;
+use squall_system::{NodeSet, SettingsSupport};
 
-use super::reader::{Reader, quoted};
-use super::sections::{TOP_KEYS, entries, scenario};
-use super::settings::write_option;
+use super::codec::Section;
+use super::overrides;
+use super::reader::{Reader, Table, quoted};
+use super::sections::{TOP_KEYS, check_setups, entries, scenario};
+use super::settings::{read_option, write_option};
 use super::source::{Field, Node, Span, Value};
-use super::{overrides, parse_scenario};
 use crate::faults::FaultDistribution;
 use crate::scenario::{SampledOptions, Scenario, key_paths_overlap};
 
@@ -81,7 +83,7 @@ pub(super) fn draws(
     flags: &[(String, String)],
 ) -> Vec<SampledOptions> {
     let top = reader.table(root, "the scenario", TOP_KEYS);
-    entries(reader, top, "draw", |reader, entry, _| {
+    let draws = entries(reader, top, "draw", |reader, entry, _| {
         let lines = value_lists(reader, entry)?;
         let keys = lines.iter().map(|(key, _)| key.name.clone()).collect();
         let choices: Vec<_> =
@@ -92,7 +94,30 @@ pub(super) fn draws(
         }
         validate_choices(reader, root, stem, &lines);
         Some(draw)
-    })
+    });
+    if reader.diagnostics.is_empty() {
+        let tables = root.get("draw").map_or(&[][..], Node::items).iter();
+        let mut smallest: ValueLists<'_> = tables.flat_map(smallest_cluster).collect();
+        smallest.retain(|(key, _)| draws.iter().any(|draw| draw.keys.contains(&key.name)));
+        if smallest.len() > 1 {
+            validate_choices(reader, root, stem, &smallest);
+        }
+    }
+    draws
+}
+
+/// Returns the choice in a valid `[[draw]]` table that makes the cluster smallest, restricted to the
+/// keys that set its size.
+fn smallest_cluster(entry: &Node) -> ValueLists<'_> {
+    let is_size = |key: &&Field| {
+        ["cluster.nodes", "cluster.learners", "cluster.spares"].contains(&&*key.name)
+    };
+    let keys = entry.fields().iter().filter(is_size);
+    let size = |nth: &usize| {
+        keys.clone().filter_map(|key| json(&key.node.items()[*nth].value)?.as_u64()).sum::<u64>()
+    };
+    let nth = (0..entry.fields()[0].node.items().len()).min_by_key(size).unwrap_or(0);
+    keys.map(|key| (key, &key.node.items()[nth..=nth])).collect()
 }
 
 /// Checks that a `[[draw]]` table has valid keys and value lists of equal length, and returns the
@@ -106,6 +131,7 @@ fn value_lists<'a>(reader: &mut Reader, entry: &'a Node) -> Option<ValueLists<'a
         let section = field.name.split_once('.').map(|(section, _)| section);
         if !section.is_some_and(|section| DRAW_SECTIONS.contains(&section))
             || field.name.ends_with('.')
+            || key_paths_overlap(&field.name, "net.link")
         {
             let message = format!("`{}` cannot be used in [[draw]]", field.name);
             let help = format!(
@@ -272,18 +298,19 @@ impl Scenario {
         let picked: Vec<(&SampledOptions, usize)> = (self.draws.iter().enumerate())
             .map(|(entry, draw)| (draw, pick(entry, draw.choices.len())))
             .collect();
-        let bare = Scenario { draws: Vec::new(), ..self.clone() };
-        let document = bare.to_json_document();
         let with = |picked: &[(&SampledOptions, usize)]| {
-            let mut document = document.clone();
+            let mut scenario = Scenario { draws: Vec::new(), ..self.clone() };
             for (draw, choice) in picked {
                 for (key, value) in draw.keys.iter().zip(&draw.choices[*choice]) {
-                    let value_at =
-                        key.split('.').fold(&mut document, |value_at, key| &mut value_at[key]);
-                    *value_at = value.clone();
+                    scenario.set_option(key, value)?;
                 }
             }
-            parse_scenario(&self.name, &document.to_string(), &[]).ok()
+            let mut reader = Reader::new();
+            check_setups(&mut reader, Table::absent("the scenario"), &scenario);
+            let is_valid = reader.diagnostics.is_empty()
+                && scenario.cluster.total_nodes() <= NodeSet::MAX
+                && scenario.node.heartbeat_ticks < scenario.node.election_ticks;
+            is_valid.then_some(scenario)
         };
         if let Some(scenario) = with(&picked) {
             return (
@@ -301,6 +328,54 @@ impl Scenario {
         let scenario = with(&applied).expect("only valid choices were applied");
         (scenario, applied.iter().flat_map(|(draw, n)| draw.describe_choice(*n)).collect())
     }
+
+    /// Sets the option at `path`, such as `net.loss`. Returns `None` if the value is invalid.
+    fn set_option(&mut self, path: &str, value: &Json) -> Option<()> {
+        match path.split_once('.')? {
+            ("cluster", key) => set_key(&mut self.cluster, key, value),
+            ("workload", key) => set_key(&mut self.workload, key, value),
+            ("net", key) => set_key(&mut self.net, key, value),
+            ("disk", key) => set_key(&mut self.disk, key, value),
+            ("budget", key) => set_key(&mut self.budget, key, value),
+            ("limits", key) => set_key(&mut self.limits, key, value),
+            (_, key) => set_key(&mut self.node, key, value).or_else(|| {
+                let value = read_option(&mut Reader::new(), &node(value))?;
+                self.system_options.set(key, value);
+                Some(())
+            }),
+        }
+    }
+}
+
+/// Sets the key of `section` at `path`, or a part of that key's value if the path continues.
+fn set_key<S: Section>(section: &mut S, path: &str, value: &Json) -> Option<()> {
+    let mut keys = path.split('.');
+    let key = keys.next()?;
+    let entry = S::entries().into_iter().find(|entry| entry.key() == key)?;
+    let mut whole = if key == path { Json::Null } else { entry.write(section).unwrap_or_default() };
+    *keys.try_fold(&mut whole, |part, key| {
+        (part.is_object() || part.is_null()).then(|| &mut part[key])
+    })? = value.clone();
+    let mut reader = Reader::new();
+    entry.read(&mut reader, &node(&whole), section);
+    reader.diagnostics.is_empty().then_some(())
+}
+
+/// The inverse of [`json`]. The result has no location.
+fn node(value: &Json) -> Node {
+    let span = Span { source: 0, start: 0, end: 0 };
+    let field = |(name, value): (&String, _)| Field { name: name.clone(), span, node: node(value) };
+    let value = match value {
+        Json::Null => Value::Other("null"),
+        Json::Bool(flag) => Value::Bool(*flag),
+        Json::Number(number) => {
+            number.as_i128().map_or_else(|| Value::Decimal(number.to_string()), Value::Int)
+        }
+        Json::String(text) => Value::String(text.clone()),
+        Json::Array(items) => Value::List(items.iter().map(node).collect()),
+        Json::Object(fields) => Value::Table(fields.iter().map(field).collect()),
+    };
+    Node { span, value }
 }
 
 /// Serializes the `[[draw]]` entries.
@@ -316,6 +391,7 @@ pub(super) fn document(draws: &[SampledOptions]) -> Json {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::parse_scenario;
 
     const TEXT: &str = r#"
 about = "a test"
@@ -357,6 +433,26 @@ unavailable = 2
         let (scenario, labels) = settled(&[0, 0, 2, 1]);
         assert_eq!((scenario.node.election_ticks, scenario.node.heartbeat_ticks), (6, 5));
         assert!(labels.iter().all(|word| !word.contains("heartbeat")), "{labels:?}");
+    }
+
+    #[test]
+    fn smallest_cluster_must_have_every_named_node() {
+        let text = r#"
+            about = "a test"
+            cluster = { nodes = 5, spares = 2 }
+            draw = [{ "cluster.nodes" = [5, 3] }, { "cluster.spares" = [2, 0] }]
+            fault = [{ crash = { at = "1s", for = "1s", node = "n5" } }]
+        "#;
+        assert!(read(text, &[]).unwrap_err().contains("node `n5` does not exist"));
+        assert!(read(text, &[("cluster.nodes", "5")]).is_ok());
+    }
+
+    #[test]
+    fn choice_can_set_part_of_a_value() {
+        let text = "about = 'a test'\nworkload.large-values = { chance = 0.5, bytes = 1 }\n\
+                    draw = [{ 'workload.large-values.bytes' = [9] }]";
+        let drawn = read(text, &[]).unwrap().resolve_sampled_options(|_, _| 0).0;
+        assert_eq!(Ok(drawn), read(text, &[("workload.large-values.bytes", "9")]));
     }
 
     #[test]

@@ -115,7 +115,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
 }
 
 /// Checks that every `restart` fault leaves its node with valid settings.
-fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scenario) {
+pub(super) fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scenario) {
     let span_of = |key, entry| match top.get(key).map(|node| &node.value) {
         Some(Value::List(items)) => items.get(entry).map_or(top.span(), |item: &Node| item.span),
         _ => top.span(),

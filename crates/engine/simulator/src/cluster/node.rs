@@ -608,8 +608,21 @@ impl SimNode {
             if !self.is_up() || self.busy {
                 return false;
             }
-            while self.crash.is_none() && self.perform_fast_path(world) {}
-            let Some(effect) = self.effects.pop() else { return true };
+            let effect = match self.effects.pop() {
+                None => return true,
+                // Most effects are Raft events, or messages that can be sent without delay.
+                Some(Effect::RaftEvent(raft_event)) if self.crash.is_none() => {
+                    self.record_raft_event(world, raft_event);
+                    continue;
+                }
+                Some(Effect::Send { to, message, report })
+                    if self.crash.is_none() && self.pending_latency == 0 =>
+                {
+                    self.send(world, to, message, report);
+                    continue;
+                }
+                Some(effect) => effect,
+            };
             if self.submissions.is_busy() && effect.is_disk_effect() {
                 self.effects.push_front(effect);
                 self.await_submissions();
@@ -663,22 +676,6 @@ impl SimNode {
             }
             effect => protocol::check_file_effect(effect),
         }
-    }
-
-    /// Performs the next effect if it is one of the two most common kinds: a Raft event, or a
-    /// message that can be sent without delay. Returns `true` if it performed the effect.
-    #[inline(always)]
-    fn perform_fast_path(&mut self, world: &mut World<'_>) -> bool {
-        if let Some(raft_event) = self.effects.pop_raft_event() {
-            self.record_raft_event(world, raft_event);
-            return true;
-        }
-        if self.pending_latency > 0 {
-            return false;
-        }
-        let Some((to, message, report)) = self.effects.pop_send() else { return false };
-        self.send(world, to, message, report);
-        true
     }
 
     /// Performs one effect. Returns `Break` if the node must wait for the effect to complete, or if

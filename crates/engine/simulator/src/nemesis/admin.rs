@@ -21,6 +21,9 @@ use crate::phase::Phase;
 use crate::plan;
 use crate::world::{ScheduledEvent, request_id};
 
+/// The name that traces use for these faults.
+pub(super) const NAME: &str = "admin";
+
 /// The interval between attempts.
 const RETRY: Nanos = 100_000_000;
 
@@ -183,7 +186,7 @@ impl Injector<'_, '_> {
         } else {
             self.world.misses_mut().record(fault, MissReason::Incomplete(last_refusal));
         }
-        self.world.record(cause, EventKind::FaultEnd { fault, name: "admin".into() });
+        self.world.record_fault_end(cause, fault);
     }
 
     /// Returns `true`, once for each request, if a required request will time out by the time `at`.
@@ -282,7 +285,7 @@ impl Injector<'_, '_> {
         kind: &'static str,
     ) {
         let detail = FaultDetail::for_admin_ops(kind, &steps);
-        let cause = self.fault_started(injection.number, "admin", detail);
+        let cause = self.fault_started(injection.number, NAME, detail);
         // All steps share one deadline.
         let deadline = self.world.now() + injection.duration.max(RETRY);
         let voters = members::voters_after_each(&steps, self.members());

@@ -21,10 +21,11 @@ use squall_environment::partition::DirectedLink;
 use squall_environment::{RngStream, StreamKey};
 use squall_scenario::{Fault, FaultTarget, for_fault};
 use squall_system::{Nanos, NodeId, NodeSet};
-use squall_trace::{EventKind, FaultDetail, FaultId};
+use squall_trace::{Event, FaultDetail, FaultId};
 
 use crate::client::Client;
 use crate::cluster::{Cluster, NodeLifecycle, SimNode};
+use crate::phase::Phase;
 use crate::plan;
 use crate::world::{ScheduledEvent, World};
 use admin::AdminRequests;
@@ -117,6 +118,8 @@ impl Injector<'_, '_> {
         }
         if fault.has_duration() || planned.until.is_some() {
             self.world.schedule(self.world.now() + duration, ScheduledEvent::FaultEnd(number));
+        } else {
+            self.await_restarts(number);
         }
         if let Some(until) = &planned.until {
             self.nemesis.open_ended.push(number);
@@ -162,9 +165,52 @@ impl Injector<'_, '_> {
     }
 
     fn fault_started(&mut self, fault: FaultId, name: &'static str, detail: FaultDetail) -> u64 {
-        let detail = Box::new(detail);
         let cause = self.world.cause_of(Action::StartFault(fault));
-        self.world.record(cause, EventKind::FaultStart { fault, name: name.into(), detail })
+        self.world.record_fault_start(cause, fault, name, detail)
+    }
+
+    /// Ends a fault that has no duration, or arranges for it to end when its victims restart.
+    fn await_restarts(&mut self, number: FaultId) {
+        let going_down = self.cluster.ids(|node| {
+            node.lifecycle == NodeLifecycle::Down
+                || node.is_stopping()
+                || node.crash.is_some_and(|armed| armed.fault == number)
+        });
+        let mut faults = self.world.active_faults.iter_mut();
+        if let Some(fault) = faults.find(|fault| fault.id == number && fault.name != admin::NAME) {
+            fault.awaited = fault.nodes.intersection(going_down);
+            if let Some(start) = fault.awaited.is_empty().then_some(fault.start) {
+                self.world.record_fault_end(start, number);
+            }
+        }
+    }
+
+    /// Records the end of the faults that healing has undone. A probe leaves network faults in place
+    /// unless it heals all nodes.
+    pub(crate) fn record_healed_faults(&mut self) {
+        let (healed, down) = (
+            self.world.phases.healed,
+            self.cluster.ids(|node| node.lifecycle == NodeLifecycle::Down),
+        );
+        let is_partial =
+            self.world.phases.phase() == Phase::Probe && healed.len() < self.cluster.iter().len();
+        for active in self.world.active_faults.clone().into_iter().filter(|active| active.id > 0) {
+            let is_over = match &plan::fault(self.world.plan, active.id).fault {
+                _ if active.name == admin::NAME
+                    || !active.awaited.intersection(down).is_empty() =>
+                {
+                    false
+                }
+                Fault::Hold(_) | Fault::Load(_) => true,
+                fault if matches!(fault, Fault::Links(_)) || fault.link_selector().is_some() => {
+                    !is_partial
+                }
+                _ => !is_partial || active.nodes.difference(healed).is_empty(),
+            };
+            if is_over {
+                self.world.record_fault_end(Event::NO_CAUSE, active.id);
+            }
+        }
     }
 
     /// Ends a fault. Does nothing after the fault phase, because only healing ends faults
@@ -184,7 +230,7 @@ impl Injector<'_, '_> {
         self.nemesis.cuts.end(number);
         let fault = &planned.fault;
         for_fault!(fault, one => one.end(self, number));
-        let cause = self.world.record_fault_end(number, fault.kind());
+        let cause = self.world.expire_fault(number);
         // Resume only now, so that the nodes' events follow the end of the fault in the trace.
         match fault {
             Fault::Pause(pause) => {

@@ -6,7 +6,7 @@ use squall_scenario::{
     Crash, CrashLoop, CrashMode, CrashPoint, Destroy, EffectClass, FaultTarget, Load, Pacing,
     PacingOverride, Pause, Restart,
 };
-use squall_system::options::OptionValue;
+
 use squall_system::{ConfigOverrides, NodeId, NodeSet};
 use squall_trace::{Event, FaultDetail, FaultId};
 
@@ -85,7 +85,7 @@ impl Inject for Restart {
             target => injector.victims(target, Some(self.how), &mut injection.stream)?,
         };
         let detail =
-            with_setup(FaultDetail::for_nodes(crash_label(self.how), victims), &self.setup);
+            FaultDetail::for_nodes(crash_label(self.how), victims).with_overrides(&self.setup);
         let (fault, downtime) = (injection.number, injection.duration);
         let cause = injector.fault_started(fault, "restart", detail);
         injector.track_downtime(injection, victims);
@@ -184,20 +184,6 @@ fn crash_label(how: CrashMode) -> &'static str {
         CrashMode::Kill => "kill",
         CrashMode::Stop => "stop",
     }
-}
-
-/// Adds the overridden settings to a fault's description.
-fn with_setup(detail: FaultDetail, setup: &ConfigOverrides) -> FaultDetail {
-    setup.0.iter().fold(detail, |detail, (name, value)| match value {
-        OptionValue::Int(bits) if *name == ConfigOverrides::MEMBERS_KEY => {
-            detail.with_text(name.clone(), NodeSet::from_bits(*bits).to_string())
-        }
-        OptionValue::Int(number) | OptionValue::Duration(number) => {
-            detail.with_number(name.clone(), *number)
-        }
-        OptionValue::Flag(flag) => detail.with_text(name.clone(), flag.to_string()),
-        _ => detail,
-    })
 }
 
 impl Inject for Load {

@@ -313,6 +313,7 @@ impl Simulator<'_> {
         let now = self.world.now();
         self.world.phases.healed = self.world.phases.healed.union(nodes);
         self.probe.isolated = self.probe.isolated.difference(nodes);
+        self.injector().record_healed_faults();
         self.apply_partitions();
         for id in nodes.iter() {
             self.cluster[id].clear_faults(now);
@@ -341,10 +342,10 @@ impl Simulator<'_> {
     /// the healed nodes.
     fn apply_partitions(&mut self) {
         let (healed, isolated) = (self.world.phases.healed, self.probe.isolated);
+        self.world.record_fault_end(Event::NO_CAUSE, UNHEALED);
         if !isolated.is_empty() {
-            let detail = Box::new(FaultDetail::for_nodes("", isolated));
-            let kind = EventKind::FaultStart { fault: UNHEALED, name: "unhealed".into(), detail };
-            self.world.record(Event::NO_CAUSE, kind);
+            let detail = FaultDetail::for_nodes("", isolated);
+            self.world.record_fault_start(Event::NO_CAUSE, UNHEALED, "unhealed", detail);
         }
         let is_probing = self.world.phases.phase() == Phase::Probe;
         let network = self.world.network_mut();

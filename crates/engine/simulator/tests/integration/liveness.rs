@@ -371,8 +371,8 @@ fn detects_snapshot_transfer_that_never_ends() {
 
     // The explanation can be verified, although no node installs a snapshot in this run.
     let explanation = squall_verifier::verify_violations(&events).unwrap().remove(0);
-    let is_ignored = explanation.facts().any(|fact| fact.claim.name() == "SnapshotIgnored");
-    assert!(is_ignored, "{}", explanation.render(8));
+    let is_found = explanation.facts().any(|fact| fact.claim.name() == "SnapshotLoop");
+    assert!(is_found, "{}", explanation.render(None));
 }
 
 #[test]

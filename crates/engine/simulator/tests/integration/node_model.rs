@@ -1,18 +1,20 @@
 //! Tests that the checker's model of each node matches the node's real state whenever no effects
-//! are pending. The model is built only from events.
+//! are pending. The model is built only from events, and so is the state that `inspect` and reports display.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::forward::forward_to_node;
 use squall_checker::{Checker, InitialMembers};
 use squall_node::{Config, RaftNode};
+use squall_report::StateTable;
 use squall_scenario::{Plan, Scenario};
 use squall_system::{
-    BootContext, ConfigOverrides, Contract, EntryFingerprint, Halt, MessageSummary, Nanos, NodeId,
-    NodeSet, NodeStatus, RaftEvent, System,
+    BootContext, ConfigOverrides, Contract, DiskFault, EntryFingerprint, Halt, MessageSummary,
+    Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, System,
 };
-use squall_trace::{Event, EventKind};
+use squall_trace::{Event, EventKind, Phase};
 
 type Message = <RaftNode as System>::Message;
 type Effects = squall_system::Effects<Message>;
@@ -24,6 +26,7 @@ const TAIL: u64 = 8;
 /// A checker and the results of comparing its model with the real nodes.
 struct ModelComparison {
     checker: Checker,
+    table: StateTable,
     /// The nodes whose logs were changed by something other than an append, and must therefore be
     /// compared in full.
     changed: NodeSet,
@@ -42,11 +45,19 @@ impl ModelComparison {
         let initial_nodes = NodeSet::first_n(nodes);
         let initial_members = InitialMembers { voters, learners: initial_nodes.difference(voters) };
         let checker = Checker::new(initial_members);
-        ModelComparison { checker, changed: NodeSet::EMPTY, compared: 0, seen: [0; 5], wrong: None }
+        ModelComparison {
+            checker,
+            table: StateTable::default(),
+            changed: NodeSet::EMPTY,
+            compared: 0,
+            seen: [0; 5],
+            wrong: None,
+        }
     }
 
     fn observe(&mut self, event: &Event) {
         self.checker.observe(event);
+        self.table.observe(event);
         let EventKind::Raft { node, raft_event } = &event.kind else { return };
         let index = match raft_event {
             RaftEvent::SnapshotInstalled { .. } => 0,
@@ -72,6 +83,18 @@ impl ModelComparison {
         if modeled != view {
             self.wrong =
                 Some(format!("n{id} has the state {view:?}, but the model has {modeled:?}"));
+            return;
+        }
+        let shown = self.table.node(id).expect("the node has started");
+        let real = [view.term, view.commit, view.applied, view.last_index].map(Some);
+        let is_true = (shown.up, shown.role, shown.leader)
+            == (true, Some(view.role.name()), view.leader)
+            && [shown.term, shown.commit, shown.applied, shown.last.map(|last| last.0)] == real
+            && shown
+                .members
+                .is_none_or(|used| (used.voters, used.learners) == (view.voters, view.learners));
+        if !is_true {
+            self.wrong = Some(format!("n{id} has the state {view:?}, but {shown:?} is displayed"));
             return;
         }
         let mut first = view.first_index;
@@ -209,4 +232,63 @@ fn snapshot_clears_pending_conf_change() {
     let case = case.unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let [installed, ..] = mirror(&case.scenario, [case.seed]);
     assert!(installed > 0);
+}
+
+/// Panics if the faults that `table` displays contradict the `event` that it has just observed.
+fn check_displayed_faults(table: &StateTable, event: &Event, started: &BTreeMap<u32, Event>) {
+    let is_up = |node| table.node(node).is_some_and(|state| state.up);
+    match &event.kind {
+        EventKind::Crash { fault: fault @ 1.., node, .. }
+        | EventKind::DiskFault { fault: fault @ 1.., node, what: DiskFault::Wipe, .. } => {
+            assert!(table.faults().any(|active| active == *fault) && !is_up(*node), "{event:?}");
+        }
+        EventKind::Start { node, .. } => {
+            // A crash of this node alone is over.
+            for start in table.faults().map(|fault| &started[&fault]) {
+                let EventKind::FaultStart { name, detail, .. } = &start.kind else {
+                    unreachable!()
+                };
+                assert!(
+                    name != "crash" || !detail.nodes.iter().eq([*node]),
+                    "{start:?} at {event:?}"
+                );
+            }
+        }
+        EventKind::Phase { name: Phase::FinalReads } => {
+            for start in table.faults().map(|fault| &started[&fault]) {
+                let EventKind::FaultStart { name, detail, .. } = &start.kind else {
+                    unreachable!()
+                };
+                let remains =
+                    ["unhealed", "admin"].contains(&&**name) || !detail.nodes.iter().all(is_up);
+                assert!(remains, "{start:?} is still displayed after healing");
+            }
+        }
+        _ => {}
+    }
+}
+
+#[test]
+fn displayed_faults_are_those_in_effect() {
+    for name in ["swarm", "chaos", "crashes", "disk-storm"] {
+        let mut scenario = built_in(name);
+        scenario.add_declared_options(&Config::SUPPORT);
+        // With an `until` condition, a crash fault can outlast a restart for another reason.
+        scenario.swarm.iter_mut().for_each(|generator| generator.aimed = 0);
+        scenario.swarm.retain(|generator| generator.fault.kind() != "hold");
+        for seed in 0..crate::scaled(6) {
+            let (mut table, mut started) = (StateTable::default(), BTreeMap::new());
+            squall_bugs::run(&squall_simulator::build_plan(&scenario, seed), &mut |event| {
+                match event.kind {
+                    EventKind::FaultStart { fault, .. } => {
+                        assert!(started.insert(fault, event.clone()).is_none())
+                    }
+                    EventKind::FaultEnd { fault, .. } => assert!(started.remove(&fault).is_some()),
+                    _ => {}
+                }
+                table.observe(event);
+                check_displayed_faults(&table, event, &started);
+            });
+        }
+    }
 }

@@ -123,8 +123,9 @@ fn correct_run_passes_with_any_subset_of_raft_events() {
 fn declaring_a_kind_without_reporting_it_enables_its_checks() {
     let recording = Recording::new(&plan("chaos", 1));
     let kinds = RaftEventKinds::ALL.difference(RaftEventKinds::of(&[RaftEventKind::Commit]));
-    let signature = recording.check(kinds, RaftEventKinds::ALL).signature();
-    assert_eq!(signature.as_deref(), Some("apply-order/uncommitted"));
+    let verdict = recording.check(kinds, RaftEventKinds::ALL);
+    let mut signatures = verdict.violations().iter().map(|found| found.signature());
+    assert!(signatures.any(|signature| signature == "apply-order/uncommitted"), "{verdict:?}");
 }
 
 /// A wrapper around the reference node that reports only some kinds of Raft event, without their

@@ -12,11 +12,11 @@ use squall_history::{CowStr, OpId, Outcome};
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskError, DiskFault, EffectKind, EntryKind,
     HaltReason, MessageKind, MessageName, MessageSummary, NodeSet, Op, OpKind, Output, RaftEvent,
-    RaftEventKind, RaftEventKinds, ReadPath, Role,
+    RaftEventKind, RaftEventKinds, RaftVariation, ReadPath, Role,
 };
 
 use crate::codec::DISK_KINDS;
-use crate::event::{CrashKind, DropReason, Event, EventKind, Phase};
+use crate::event::{CrashKind, DropReason, Event, EventKind, Phase, ReplyKind};
 use crate::fault::FaultParameter;
 use crate::subject::MessageId;
 use crate::violation::Violation;
@@ -36,7 +36,22 @@ macro_rules! all {
     };
 }
 
-pub(crate) use all;
+/// Implements [`AnyValue`] for a boxed struct with the given fields.
+macro_rules! any_fields {
+    ($Type:ident { $($field:ident: $Value:ty,)* }) => {
+        impl $crate::line::arbitrary::AnyValue for Box<$Type> {
+            fn any() -> proptest::strategy::BoxedStrategy<Self> {
+                use proptest::strategy::Strategy;
+                $(let $field = <$Value as $crate::line::arbitrary::AnyValue>::any();)*
+                let fields = $crate::line::arbitrary::all!($($field),*);
+                let build = |$crate::line::arbitrary::all!($($field),*)| Box::new($Type { $($field),* });
+                fields.prop_map(build).boxed()
+            }
+        }
+    };
+}
+
+pub(crate) use {all, any_fields};
 
 macro_rules! any {
     ($($Type:ty: $values:expr;)*) => {
@@ -51,7 +66,11 @@ macro_rules! any {
 any! {
     u64: prop_oneof![1..64_u64, any::<u64>()];
     Option<u64>: option::of(u64::any());
-    Option<Role>: option::of(Role::any());
+    Option<bool>: any::<Option<bool>>();
+    Option<CowStr>: option::of(CowStr::any());
+    Vec<String>: vec(String::any(), 0..3);
+    Vec<RaftVariation>: vec(select(RaftVariation::ALL.to_vec()), 0..3);
+    ReplyKind: select(ReplyKind::ALL.to_vec());
     Option<Box<str>>: option::of(Box::<str>::any());
     Option<MessageName>: String::any().prop_map(|name| MessageName::new(&name));
     RaftEventKinds: vec(select(RaftEventKind::ALL.to_vec()), 0..4).prop_map(RaftEventKinds::from_iter);
@@ -73,6 +92,8 @@ any! {
     FaultParameter: prop_oneof![
         any::<i64>().prop_map(FaultParameter::Number),
         CowStr::any().prop_map(FaultParameter::Text),
+        any::<bool>().prop_map(FaultParameter::Flag),
+        NodeSet::any().prop_map(FaultParameter::Nodes),
     ];
     BTreeMap<String, u64>: proptest::collection::btree_map("[a-z.]{1,8}", any::<u64>(), 0..3);
     squall_system::diagnostics::Level: select(squall_system::diagnostics::Level::ALL.to_vec());
@@ -83,7 +104,7 @@ any! {
     HaltReason: select(HaltReason::ALL.to_vec());
     Option<DiskError>: option::of(select(DiskError::ALL.to_vec()));
     DiskFault: select(DiskFault::ALL.to_vec());
-    EffectKind: select(DISK_KINDS.map(|(_, act)| act).to_vec());
+    EffectKind: select(DISK_KINDS.map(|(_, act, _)| act).to_vec());
     Option<EffectKind>: option::of(select(EffectKind::ALL.to_vec()));
     CrashKind: select(CrashKind::ALL.to_vec());
     DropReason: select(DropReason::ALL.to_vec());

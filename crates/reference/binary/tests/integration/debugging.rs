@@ -134,7 +134,7 @@ fn break_at_needs_an_event_of_a_node_and_a_debugger() {
     keeper(&tmp, &[], "run s.toml --seed 1 --trace t.jsonl");
     for (seq, expected) in [
         (seq(&tmp, "k:msg.recv", 0), "rust-gdb --args"),
-        (seq(&tmp, "k:phase", 0), "no node handles or produces event 0"),
+        (seq(&tmp, "k:phase", 0), "no node handles or produces event 1"),
         (1_000_000, "there is no event 1000000"),
     ] {
         let result = keeper(&tmp, &[], &format!("replay t.jsonl --break-at {seq}"));

@@ -111,7 +111,7 @@ fn failure_output_is_short_and_ends_with_a_reproduction_command() {
     let lines: Vec<&str> = result.stdout.lines().collect();
     assert!(lines.len() <= 40, "{} lines:\n{}", lines.len(), result.stdout);
     assert!(lines[0].starts_with("    FAIL  "), "{}", result.stdout);
-    for word in ["the scenario expects this failure", "same hash", "trace ", " served op "] {
+    for word in ["the scenario expects this failure", "same hash", "trace ", " acknowledged op "] {
         assert!(result.stdout.contains(word), "{word}: {}", result.stdout);
     }
     let command = lines.last().expect("the output is not empty").trim();
@@ -260,10 +260,9 @@ fn failure_output_includes_the_cause_from_inspect() {
     assert!(result.stdout.contains("spec/candidacy-not-durable"), "{result:?}");
     let reason = tmp.run(&["inspect", "latest", "--why", "--format", "json"]).json();
     let output = result.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(
-        output.contains(reason["findings"][0]["text"].as_str().expect("a finding")),
-        "{result:?}"
-    );
+    let timeline = reason["sections"][0]["facts"].as_array().expect("a timeline");
+    let step = timeline.iter().find(|fact| fact["seq"] == reason["marked"]).expect("a marked step");
+    assert!(output.contains(step["text"].as_str().expect("a text")), "{result:?}");
 }
 
 #[test]

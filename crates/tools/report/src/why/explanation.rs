@@ -8,25 +8,24 @@ use squall_trace::{Event, EventKind, text};
 
 use super::fact::{Claim, Fact};
 
-/// The default limit on the number of rows in each part of a rendered explanation.
-pub const DEFAULT_MAX_ROWS: usize = 8;
-
 /// The text to show when an explanation has no findings.
-const NO_FINDINGS: &str = "No cause was identified beyond the violation itself.";
+const NO_FINDINGS: &str = "No earlier cause was found.";
 
 /// An explanation of a violation, or of another item in a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Explanation {
     /// A description of the violation or item.
     pub about: String,
-    /// Whether a violation is being explained.
-    pub is_violation: bool,
+    /// Whether a cause was sought. A broken protocol rule is its own cause.
+    pub needs_cause: bool,
     /// The violated property, or `None` if the check that failed is unknown.
     pub property: Option<&'static str>,
     /// The steps in which a node misbehaved, starting with the most likely cause.
     pub findings: Vec<Fact>,
-    /// Sections that give context, such as related events and node states.
+    /// The timeline, followed by sections that give more context, such as node states.
     pub sections: Vec<ExplanationSection>,
+    /// The event that the timeline marks as the most important one.
+    pub(super) marked: Option<u64>,
     /// The events that the facts cite, by sequence number.
     pub(super) events: BTreeMap<u64, Event>,
     /// The cited events in which a restarting node reports an entry from its disk.
@@ -43,14 +42,7 @@ pub struct ExplanationSection {
 }
 
 impl ExplanationSection {
-    pub(super) const CITED: &'static str = "Events involved";
-    pub(super) const OPERATIONS: &'static str = "Operations that contradict each other";
-    pub(super) const CHAIN: &'static str = "Causal chain";
-    pub(super) const CHANGES: &'static str = "Last notable events at the node";
-    pub(super) const DISK: &'static str = "Storage events (at most two appends or syncs are shown)";
-    pub(super) const OTHER: &'static str = "Irregularities that may be unrelated";
-    pub(super) const STATES: &'static str = "Last reported states";
-    pub(super) const REPEATS: &'static str = "Repeating events";
+    pub(super) const TIMELINE: &'static str = "Timeline";
 }
 
 /// One line of a table: an event, or the state of a node.
@@ -67,48 +59,36 @@ impl Explanation {
         self.findings.iter().chain(self.sections.iter().flat_map(|section| &section.facts))
     }
 
-    /// Formats the whole explanation for an 80-column terminal, with at most `max_rows` rows for
-    /// each finding and section.
+    /// Formats the explanation for an 80-column terminal: the violation, the findings and the
+    /// timeline. `max_rows` adds all other sections, with at most that many rows each.
     #[must_use]
-    pub fn render(&self, max_rows: usize) -> String {
+    pub fn render(&self, max_rows: Option<usize>) -> String {
         const COLUMNS: usize = 80;
         let mut blocks = vec![wrap(&self.about, "", "    ", COLUMNS)];
         blocks.extend(
             self.property.map(|text| wrap(&format!("Property: {text}."), "", "    ", COLUMNS)),
         );
-        blocks.extend(self.finding_blocks(usize::MAX, max_rows, COLUMNS));
-        blocks.extend(self.sections.iter().map(|section| self.section(section, max_rows, COLUMNS)));
+        blocks.push(self.summary(COLUMNS));
+        let others =
+            self.sections.iter().filter(|section| section.title != ExplanationSection::TIMELINE);
+        blocks.extend(others.filter_map(|section| Some(self.section(section, max_rows?, COLUMNS))));
         blocks.join("\n\n") + "\n"
     }
 
-    /// Formats the main findings and the step that triggered the violation, in lines of at most
-    /// `columns` characters.
+    /// Formats the findings and the timeline, in lines of at most `columns` characters.
     #[must_use]
     pub fn summary(&self, columns: usize) -> String {
-        let mut blocks = self.finding_blocks(2, 5, columns);
-        let section = |title| self.sections.iter().find(|section| section.title == title);
-        let titles: &[(&str, usize)] = match self.findings.first().map(|fact| &fact.claim) {
-            Some(Claim::FirstSign {}) => {
-                &[(ExplanationSection::CHANGES, 3), (ExplanationSection::OTHER, 2)]
-            }
-            None => &[
-                (ExplanationSection::OPERATIONS, 0),
-                (ExplanationSection::CITED, 4),
-                (ExplanationSection::CHAIN, 5),
-                (ExplanationSection::CHANGES, 3),
-                (ExplanationSection::REPEATS, 4),
-                (ExplanationSection::OTHER, 2),
-                (ExplanationSection::STATES, 0),
-            ],
-            _ if section(ExplanationSection::DISK).is_some() => &[(ExplanationSection::DISK, 6)],
-            _ if section(ExplanationSection::CITED).is_some() => &[(ExplanationSection::CHAIN, 3)],
-            _ if section(ExplanationSection::OPERATIONS).is_some() => {
-                &[(ExplanationSection::CHAIN, 3)]
-            }
-            _ => &[(ExplanationSection::STATES, 0)],
-        };
-        let shown = titles.iter().filter_map(|(title, rows)| Some((section(title)?, *rows)));
-        blocks.extend(shown.map(|(section, rows)| self.section(section, rows, columns)));
+        let mut blocks: Vec<String> = self
+            .findings
+            .iter()
+            .map(|fact| wrap(&abbreviate(&fact.to_string()), "", "", columns))
+            .collect();
+        if blocks.is_empty() && self.needs_cause {
+            blocks.push(NO_FINDINGS.to_owned());
+        }
+        let timeline =
+            self.sections.iter().find(|section| section.title == ExplanationSection::TIMELINE);
+        blocks.extend(timeline.map(|section| self.section(section, usize::MAX, columns)));
         blocks.join("\n\n")
     }
 
@@ -133,6 +113,8 @@ impl Explanation {
         let section = |section: &ExplanationSection| json!({ "title": section.title, "facts": facts(&section.facts) });
         json!({
             "type": "why",
+        "marked": self.marked,
+        "needs_cause": self.needs_cause,
             "about": self.about,
             "property": self.property,
             "findings": facts(&self.findings),
@@ -140,35 +122,27 @@ impl Explanation {
         })
     }
 
-    fn finding_blocks(&self, max_findings: usize, max_rows: usize, columns: usize) -> Vec<String> {
-        if self.findings.is_empty() && self.is_violation {
-            return vec![wrap(NO_FINDINGS, "", "", columns)];
-        }
-        let findings = self.findings.iter().take(max_findings);
-        findings.map(|fact| self.finding(fact, max_rows, columns)).collect()
-    }
-
-    /// Formats a fact as a sentence, followed by the events that prove it. The event that the fact
-    /// refers to is marked.
-    fn finding(&self, fact: &Fact, max_rows: usize, columns: usize) -> String {
-        let rows = fact.evidence.iter().filter_map(|seq| self.event_row(*seq)).collect();
-        wrap(&fact.to_string(), "", "", columns)
-            + &self.table(rows, Some(fact.step), max_rows, columns)
-    }
-
+    /// Formats a section's title and its last `max_rows` rows.
     fn section(&self, section: &ExplanationSection, max_rows: usize, columns: usize) -> String {
-        let rows: Vec<Row> = section.facts.iter().filter_map(|fact| self.row(fact)).collect();
-        let is_indivisible =
-            [ExplanationSection::STATES, ExplanationSection::OPERATIONS].contains(&section.title);
-        let max_rows = if is_indivisible { usize::MAX } else { max_rows };
-        let mut text = format!("{}:{}", section.title, self.table(rows, None, max_rows, columns));
-        for fact in section.facts.iter().filter(|fact| self.row(fact).is_none()) {
-            text = format!(
-                "{text}\n{}",
-                wrap(&format!("seq {}: {fact}", fact.step), "  ", "    ", columns)
-            );
+        let last = self.events.values().next_back();
+        let seq_width = last.map_or(0, |event| event.seq.to_string().len());
+        let time_width = last.map_or(0, |event| text::format_time(event.at).len());
+        let hidden = section.facts.len().saturating_sub(max_rows);
+        let mut lines = vec![format!("{}:", section.title)];
+        lines.extend((hidden > 0).then(|| format!("  ({hidden} more not shown)")));
+        for Row { seq, time, actor, text } in
+            section.facts[hidden..].iter().filter_map(|fact| self.row(fact))
+        {
+            let mark = if seq == self.marked { '>' } else { ' ' };
+            let head = match seq {
+                Some(seq) => {
+                    format!("{mark} seq {seq:<seq_width$} {time:>time_width$} {actor:<2}  ")
+                }
+                None => format!("  {actor}  "),
+            };
+            lines.push(wrap(&text, &head, &" ".repeat(head.len() + 2), columns));
         }
-        text
+        lines.join("\n")
     }
 
     fn event_row(&self, seq: u64) -> Option<Row> {
@@ -201,38 +175,6 @@ impl Explanation {
                 Some(Row { seq: None, time: String::new(), actor, text: state.to_string() })
             }
             _ => None,
-        }
-    }
-
-    /// Formats the last `max_rows` rows of a table, and also the `marked` row. Each row is preceded
-    /// by a newline.
-    fn table(
-        &self,
-        rows: Vec<Row>,
-        marked: Option<u64>,
-        max_rows: usize,
-        columns: usize,
-    ) -> String {
-        let last = self.events.values().next_back();
-        let seq_width = last.map_or(0, |event| event.seq.to_string().len());
-        let time_width = last.map_or(0, |event| text::format_time(event.at).len());
-        let is_marked = |row: &Row| marked.is_some() && row.seq == marked;
-        let (count, first) = (rows.len(), rows.len().saturating_sub(max_rows));
-        let rows = rows.into_iter().enumerate().filter(|(at, row)| *at >= first || is_marked(row));
-        let lines = rows.map(|(_, row)| {
-            let (mark, Row { time, actor, .. }) = (if is_marked(&row) { '>' } else { ' ' }, &row);
-            let head = match row.seq {
-                Some(seq) => {
-                    format!("{mark} seq {seq:<seq_width$} {time:>time_width$} {actor:<2}  ")
-                }
-                None => format!("  {actor}  "),
-            };
-            format!("\n{}", wrap(&row.text, &head, &" ".repeat(head.len() + 2), columns))
-        });
-        let lines: Vec<String> = lines.collect();
-        match count - lines.len() {
-            0 => lines.concat(),
-            hidden => format!("\n  ({hidden} more not shown){}", lines.concat()),
         }
     }
 }

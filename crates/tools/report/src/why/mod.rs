@@ -4,13 +4,11 @@
 //! message, log entry or operation. An explanation consists of [`Fact`]s. Each fact has a typed
 //! [`Claim`], from which its text is rendered, and cites the events that prove it.
 //!
-//! The analysis depends on the kinds of event that a violation cites, not on the check that
-//! reported it, so a new check needs no support here. It follows each cited event back to the
-//! events that justify it: from a commit to the acknowledgments, from an election to the votes, and
-//! from a log entry to the message that carried it. The result is a *backward slice* (Weiser,
-//! *Program Slicing*, 1981). Every step in the slice is checked against Raft's rules for a single
-//! node, and a step that breaks a rule becomes a *finding*. For example, a commit without a durable
-//! quorum leads back to an acknowledgment, which the follower may have sent before its fsync.
+//! Raft's rules are not repeated here. A step that breaks one is a violation of the `spec` check,
+//! which carries its own claim and evidence. An explanation adds the history that led to the
+//! violation: the recorded causes of the last cited event, and the restarts in between. It names a
+//! cause only for the symptoms that appear long after it: diverged states, lost data, wrong
+//! responses and stalls.
 //!
 //! An explanation claims that something didn't happen only if the system under test reports that
 //! kind of event. The analysis always terminates, even if the trace is corrupt.
@@ -20,42 +18,33 @@ mod explanation;
 mod fact;
 mod index;
 mod operations;
-mod rules;
 mod stall;
 mod storage;
 mod target;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use squall_history::OpId;
-use squall_history::linearizability::AnomalyKind;
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent};
 use squall_trace::violation::{ViolationKind, strip_signature_location};
-use squall_trace::{Event, EventKind, Phase, Violation, text};
+use squall_trace::{Event, EventKind, Phase, ReplyKind, Violation, text};
 
-pub use explanation::{DEFAULT_MAX_ROWS, Explanation, ExplanationSection};
-pub use fact::{Claim, DisplayTime, EntryPosition, Fact, NodeView, ReportedConfiguration};
-use index::{SentMessage, Topic, TraceIndex, actor_of, node_of, node_set, raft};
+pub use explanation::{Explanation, ExplanationSection};
+pub use fact::{Claim, DisplayTime, Fact};
+use index::{Trace, actor_of, is_process_event, node_of, node_set, raft};
 use stall::Stall;
 pub use target::ExplainTarget;
-
-/// The maximum number of events to collect when tracing dependencies backward from a violation.
-const MAX_SLICE: usize = 200;
-
-/// The maximum number of dependency links to follow backward from the events being explained.
-const MAX_DEPTH: usize = 5;
 
 /// The maximum number of events in a section of an explanation. The same limit applies to the
 /// number of operations examined.
 const MAX_EVENTS: usize = 40;
 
-/// The maximum number of findings in an explanation. The same limit applies to the number of faults
-/// listed.
-const MAX_FINDINGS: usize = 4;
+/// The number of events up to which the timeline is filled with context. It always has room for the
+/// evidence.
+const TIMELINE_ROWS: usize = 10;
 
-/// The number of events before a violation to check for broken Raft rules, if tracing its
-/// dependencies finds no cause.
-const RECENT_EVENTS: usize = 2_000;
+/// The maximum number of findings in an explanation.
+const MAX_FINDINGS: usize = 2;
 
 /// Explains `target` using the events of a run.
 ///
@@ -63,8 +52,7 @@ const RECENT_EVENTS: usize = 2_000;
 ///
 /// Returns an error message if `target` doesn't occur in `events`.
 pub fn explain_failure(events: &[Event], target: &ExplainTarget) -> Result<Explanation, String> {
-    let trace = TraceIndex::new(events);
-    let mut builder = Builder { trace: &trace, explanation: Explanation::default() };
+    let mut builder = Builder { trace: Trace(events), explanation: Explanation::default() };
     match target {
         ExplainTarget::Violation(signature) => {
             let (event, violation) = find_violation(events, signature.as_deref())?;
@@ -108,55 +96,45 @@ fn is_stall(violation: &Violation) -> bool {
 }
 
 /// Assembles an [`Explanation`] section by section.
-struct Builder<'t, 'a> {
-    trace: &'t TraceIndex<'a>,
+struct Builder<'a> {
+    trace: Trace<'a>,
     explanation: Explanation,
 }
 
-impl<'a> Builder<'_, 'a> {
+impl<'a> Builder<'a> {
     /// Explains `violation`, which was reported in `event`.
     fn explain_violation(&mut self, event: &'a Event, violation: &Violation) {
         let (trace, liveness) = (self.trace, squall_checker::liveness::Liveness::CHECK);
         let check =
             squall_checker::checks().chain([liveness]).find(|check| check.name == violation.check);
         self.explanation.about = text::describe_event(&event.kind);
-        self.explanation.is_violation = true;
+        self.explanation.needs_cause = violation.check != "spec";
         self.explanation.property = check.map(|check| check.about);
         let cited: Vec<&Event> =
             violation.core.iter().filter_map(|seq| trace.event(*seq)).collect();
         let ops = &violation.ops[violation.ops.len().saturating_sub(MAX_EVENTS)..];
+        let nodes = node_set(violation.nodes.iter().copied());
         // Treat a violation of an unknown check as a stall if time passed after its last cited
         // event, because the check was then waiting for something to happen.
         let is_overdue = check.is_none() && cited.last().is_none_or(|last| last.at < violation.at);
-        if (&*violation.check, &*violation.kind) == ("liveness", "backlog") {
+        let mut findings = Vec::from_iter(earlier_violation(trace, violation, &cited));
+        if violation.signature() == "liveness/backlog" {
             // The trace doesn't record a node's internal queues and tables, so no event can explain
             // why one of them exceeded its limit.
-            self.conclude(Vec::new(), node_set(violation.nodes.iter().copied()), event);
+            self.conclude(findings, Vec::new(), nodes, event);
         } else if is_overdue || is_stall(violation) {
-            let reached = trace.until(event.seq).iter().find(|later| later.at > violation.at);
-            self.explain_stall(
-                &cited,
-                ops,
-                node_set(violation.nodes.iter().copied()),
-                reached.unwrap_or(event),
-            );
-        } else if violation.check == AnomalyKind::CHECK.name {
-            let facts = cited.iter().copied().map(Fact::event).collect();
-            self.section(ExplanationSection::OPERATIONS, facts);
-            // Later events only reveal that the operation at fault was wrong.
-            let blamed =
-                cited.iter().rposition(|event| event.kind.subject().op.as_ref() == ops.last());
-            self.explain_steps(blamed.map_or(&cited[..], |blamed| &cited[..=blamed]), ops);
-        } else {
-            self.list(ExplanationSection::CITED, cited.iter().copied());
-            // A missing response is noticed only in a later step, which is not at fault.
-            let request = cited.iter().position(|event| event.kind.name() == "msg.recv");
-            let cited = match request.filter(|_| violation.kind == "request-ignored") {
-                Some(request) => &cited[..=request],
-                None => &cited[..],
-            };
-            let served = cited.last().and_then(|last| last.kind.subject().op);
-            self.explain_steps(cited, if ops.is_empty() { served.as_slice() } else { ops });
+            let reached = trace.between(0..event.seq).iter().find(|later| later.at > violation.at);
+            let start = cited.first().map_or(0, |event| event.at);
+            self.explain_stall(findings, start, ops.first(), nodes, reached.unwrap_or(event));
+        } else if let Some(last) = last_step(&cited, violation) {
+            if self.explanation.needs_cause {
+                findings.extend(
+                    divergence::explain_state_divergence(trace, last.seq).into_iter().flatten(),
+                );
+                findings.extend(operations::examine(trace, ops));
+                findings.extend(self.explain_recovery(&cited, violation));
+            }
+            self.explain_steps(findings, &cited, ops, last);
         }
     }
 
@@ -164,11 +142,10 @@ impl<'a> Builder<'_, 'a> {
     fn explain_item(&mut self, target: &ExplainTarget) -> Option<()> {
         let trace = self.trace;
         let matching = |is_wanted: &dyn Fn(&Event) -> bool| -> Vec<&'a Event> {
-            trace.events.iter().filter(|event| is_wanted(event)).collect()
+            trace.0.iter().filter(|event| is_wanted(event)).collect()
         };
         self.explanation.about = format!("The events that involve {target}");
-        let mut ops = Vec::new();
-        let events = match *target {
+        let mut events = match *target {
             ExplainTarget::Violation(_) => return None,
             ExplainTarget::Event(seq) => {
                 let event = trace.event(seq)?;
@@ -177,278 +154,196 @@ impl<'a> Builder<'_, 'a> {
                     return Some(());
                 }
                 self.explanation.about = text::format_event_line(event);
-                self.list("Effects", matching(&|effect| effect.cause == seq));
-                self.explain_steps(&[event], &[]);
-                return Some(());
+                vec![event]
             }
             ExplainTarget::Fault(fault) => {
                 let effects = matching(&|event| event.kind.subject().fault == Some(fault));
                 let groups = stall::group(effects.iter().copied());
-                self.section(
-                    "Effects",
-                    groups.iter().filter_map(|events| stall::repeated(events)).collect(),
-                );
+                let facts = groups.iter().filter_map(|events| stall::repeated(events)).collect();
+                self.section(ExplanationSection::TIMELINE, facts);
                 return effects.first().map(drop);
             }
             ExplainTarget::Node(node) => {
-                let events = [Topic::Process, Topic::Role]
-                    .map(|topic| trace.history(node, topic, 0..u64::MAX));
-                sorted(events.into_iter().flatten())
+                Vec::from_iter(trace.at(node, 0..u64::MAX).filter(|event| {
+                    is_process_event(event) || matches!(raft(event), Some(RaftEvent::Role { .. }))
+                }))
             }
             ExplainTarget::Message(id) => {
                 matching(&|event| event.kind.subject().message == Some(id))
             }
             ExplainTarget::Entry(node, index) => entry_events(trace, node, index),
-            ExplainTarget::Operation(op) => {
-                ops.push(op);
-                operations::events(trace, op)
-            }
+            ExplainTarget::Operation(op) => trace.of_operation(op),
         };
         let last = *events.last()?;
-        self.list("History", events);
-        if let ExplainTarget::Message(_) = target {
-            self.list("Effects", matching(&|event| event.cause == last.seq));
-        }
-        self.explain_steps(&[last], &ops);
+        events.extend(matching(&|effect| effect.cause == last.seq).iter().take(TIMELINE_ROWS));
+        self.explain_steps(Vec::new(), &events, &[], last);
         Some(())
     }
 
-    /// Explains what led to the events in `cited` and the operations in `ops`.
-    fn explain_steps(&mut self, cited: &[&'a Event], ops: &[OpId]) {
-        let trace = self.trace;
-        let has_actor =
-            |event: &&&Event| node_of(event).is_some() || event.kind.subject().op.is_some();
-        let Some(&last) = cited.iter().rfind(has_actor).or(cited.last()) else { return };
-        let chain = causal_chain(trace, last);
-        let responders = cited.iter().copied().filter_map(actor_of);
-        let nodes =
-            node_set(responders.chain(chain.iter().rev().take(4).copied().filter_map(node_of)));
-        let recoveries = nodes.iter().filter_map(|node| {
-            let first = trace.current(node, Topic::Other, last.seq.saturating_add(1));
-            first.take(2).find(|event| matches!(raft(event), Some(RaftEvent::Recovered { .. })))
-        });
-        let recoveries: Vec<&Event> = recoveries.collect();
-        let mut facts: Vec<Fact> =
-            divergence::explain_log_divergence(trace, cited).into_iter().collect();
-        facts.extend(divergence::explain_configuration_divergence(trace, cited));
-        facts.extend(divergence::explain_state_divergence(trace, last.seq).into_iter().flatten());
-        // If the final power failure lost several writes, examine only the first.
-        let ops = if matches!(last.kind, EventKind::DiskContents { .. }) {
-            &ops[..ops.len().min(1)]
-        } else {
-            ops
-        };
-        facts.extend(operations::examine(trace, ops));
-        facts.extend(operations::unfinished_change(trace, last));
-        facts.extend(rules::not_retransmitted(trace, cited[0], last));
-        // A recovery is relevant if it breaks a rule, for example by losing data, or if it lies
-        // between two cited events of the same node.
-        let is_spanned = |recovery: &Event| {
-            let own = || cited.iter().filter(|event| node_of(event) == node_of(recovery));
-            own().any(|event| event.seq < recovery.seq)
-                && own().any(|event| event.seq >= recovery.seq)
-        };
-        let is_relevant =
-            |recovery: &&Event| is_spanned(recovery) || rules::check(trace, recovery).is_some();
-        let recoveries: Vec<&Event> = recoveries.into_iter().filter(is_relevant).collect();
-        let steps = facts.iter().filter_map(|fact| trace.event(fact.step));
-        let roots =
-            cited.iter().chain(chain.iter().rev().take(3)).chain(&recoveries).copied().chain(steps);
-        let mut broken: Vec<Fact> =
-            backward_slice(trace, roots).filter_map(|event| rules::check(trace, event)).collect();
-        deduplicate(&mut broken);
-        broken.sort_by_key(|fact| fact.step);
-        facts.splice(0..0, broken);
-        if chain.len() > 1 {
-            self.list(ExplanationSection::CHAIN, chain.iter().copied());
-        }
-        let related = cited
-            .iter()
-            .rev()
-            .take(MAX_FINDINGS)
-            .flat_map(|event| rules::dependencies(trace, event));
-        let is_new = |event: &&Event| !cited.contains(event) && !chain.contains(event);
-        self.list("Related earlier events", sorted(related.filter(is_new)));
-        self.explain_recovery(&mut facts, cited, &recoveries, last);
-        if facts.is_empty() {
-            facts.extend(storage::ignored_error(trace, last));
-        }
-        let blamed = facts.first().filter(|fact| fact.step != last.seq);
-        self.list_preceding(blamed.and_then(|fact| trace.event(fact.step)).unwrap_or(last));
-        if self.explanation.is_violation {
-            let retried = ops.iter().filter_map(|op| operations::proposed_repeatedly(trace, *op));
-            let before = facts.is_empty().then_some(last.seq);
-            self.list_irregularities(retried.take(2).collect(), before);
-            facts.extend(first_sign(trace, cited, last).filter(|_| before.is_some()));
-        }
-        self.conclude(facts, nodes, last);
-    }
-
-    /// Adds sections that list the last inputs and state changes at a node before its event `last`.
-    fn list_preceding(&mut self, last: &'a Event) {
-        let (trace, Some(node)) = (self.trace, actor_of(last)) else { return };
-        let own =
-            || trace.until(last.seq).iter().rev().filter(|event| node_of(event) == Some(node));
-        let recent = own().filter(|event| {
-            raft(event).is_some()
-                || matches!(event.kind, EventKind::Receive { .. } | EventKind::Request { .. })
-        });
-        self.list("Preceding events at the same node", sorted(recent.take(DEFAULT_MAX_ROWS)));
-        let term = trace.term(node, last.seq).map(|(term, _)| term);
-        let changes = own().filter_map(|event| match raft(event) {
-            Some(RaftEvent::Append { kind, .. }) => (kind == EntryKind::Conf).then_some(event),
-            Some(RaftEvent::Role { .. } | RaftEvent::Conf { .. }) => Some(event),
-            Some(RaftEvent::Transfer { .. } | RaftEvent::TransferEnded { .. }) => Some(event),
-            _ if storage::is_storage_milestone(event) => Some(event),
-            _ if matches!(event.kind, EventKind::Disk { error: Some(_), .. }) => Some(event),
-            _ if matches!(event.kind, EventKind::Receive { .. }) => {
-                let message = SentMessage::of(trace.cause(event)?)?;
-                (message.fields.term? > term? && message.fields.reject == Some(true))
-                    .then_some(message.sent)
-            }
-            _ => None,
-        });
-        self.list(ExplanationSection::CHANGES, sorted(changes.take(MAX_FINDINGS)));
-    }
-
-    /// Looks for a node that failed to recover or recovered incompletely. Adds the storage bugs
-    /// that may explain this to `facts`, and adds a section with the node's last disk operations.
-    fn explain_recovery(
+    /// Completes the explanation of the events in `cited`, of which `last` is the decisive one.
+    fn explain_steps(
         &mut self,
-        facts: &mut Vec<Fact>,
+        mut findings: Vec<Fact>,
         cited: &[&'a Event],
-        recoveries: &[&'a Event],
+        ops: &[OpId],
         last: &'a Event,
     ) {
         let trace = self.trace;
-        let failed = cited.iter().copied().filter(|event| match &event.kind {
-            EventKind::DiskContents { found, .. } => found.refused.is_some(),
-            EventKind::Halt { node, .. } | EventKind::Panic { node, .. } => {
-                let input = trace.cause(event).map(|input| &input.kind);
-                matches!(input, Some(EventKind::Start { incarnation: 1.., .. }))
-                    && trace.current(*node, Topic::Sent, event.seq).next().is_none()
-            }
-            _ => false,
+        findings.truncate(MAX_FINDINGS);
+        let evidence =
+            findings.iter().flat_map(|fact| &fact.evidence).filter_map(|seq| trace.event(*seq));
+        let mut shown = sorted(cited.iter().rev().take(MAX_EVENTS).copied().chain(evidence));
+        let nodes = node_set(shown.iter().copied().filter_map(actor_of));
+        let span = trace.between(shown.first().map_or(last.seq, |first| first.seq)..last.seq);
+        let restarts = span.iter().rev().filter(|event| {
+            is_process_event(event) && node_of(event).is_some_and(|node| nodes.contains(node))
         });
-        let mut suspects: Vec<&Event> = failed.collect();
-        let failure = suspects.first().map(|failure| Fact::new(failure, Claim::FailedToRecover {}));
-        let is_log_incomplete = |event: &&Event| {
-            let EventKind::DiskContents { node, found } = &event.kind else { return false };
-            let end =
-                found.first_index.saturating_add(found.entries.len() as u64).saturating_sub(1);
-            let last = trace.last_entry(*node, event.seq);
-            found.refused.is_none()
-                && last.is_some_and(|(last, _)| last.index > end.max(found.snapshot_index))
-        };
-        suspects.extend(
-            recoveries.iter().copied().chain(cited.iter().copied().filter(is_log_incomplete)),
+        let own = trace.at(actor_of(last).unwrap_or(0), 0..last.seq).rev();
+        let changes: Vec<&Event> =
+            own.clone().filter(|event| is_notable(event)).take(MAX_EVENTS).collect();
+        let causes =
+            trace.causes(last).filter(|event| !matches!(event.kind, EventKind::Attempt { .. }));
+        // The context, in order of importance.
+        let context = (ops.iter().rev().take(3).flat_map(|op| retries(trace, *op)))
+            .chain(restarts.take(2))
+            .chain(causes.take(3))
+            .chain(changes.iter().copied().take(if findings.is_empty() { 3 } else { 0 }));
+        for event in context {
+            if shown.len() < TIMELINE_ROWS.max(cited.len() + 2) && !shown.contains(&event) {
+                shown.push(event);
+            }
+        }
+        self.list("Causal chain", sorted(trace.causes(last).take(MAX_EVENTS)));
+        self.list("Preceding events at the same node", sorted(own.take(TIMELINE_ROWS)));
+        self.list("Last notable events at the node", sorted(changes.into_iter()));
+        self.conclude(
+            findings,
+            sorted(shown.into_iter()).into_iter().map(Fact::event).collect(),
+            nodes,
+            last,
         );
-        let restarts =
-            facts.iter().filter(|fact| matches!(fact.claim, Claim::RestartedAfterWrite { .. }));
-        suspects.extend(restarts.filter_map(|fact| trace.start(fact.node?, fact.step)));
-        if let Some((node, recovery)) =
-            suspects.first().and_then(|event| Some((node_of(event)?, *event)))
-        {
-            // List the storage bug before the failed recovery that it caused.
-            let at = facts.iter().position(|fact| fact.step >= recovery.seq).unwrap_or(facts.len());
-            facts.splice(at..at, storage::explain_data_loss(trace, node, recovery));
-            self.list(ExplanationSection::DISK, storage::storage_events(trace, node, recovery.seq));
-        }
-        facts.extend(failure);
-        let phase = trace
-            .until(last.seq)
-            .iter()
-            .rfind(|event| matches!(event.kind, EventKind::Phase { .. }));
-        let phase =
-            phase.filter(|event| event.kind == EventKind::Phase { name: Phase::DurabilityCheck });
-        if let Some(phase) = phase.filter(|_| self.explanation.is_violation) {
-            deduplicate(facts);
-            facts.truncate(MAX_FINDINGS - 1);
-            facts.push(Fact::new(phase, Claim::FinalPowerFailure { at: DisplayTime(phase.at) }));
-        }
     }
 
-    /// Explains why the nodes made no progress between the first `cited` event and `end`.
+    /// Looks for a cited node that failed to recover or recovered incompletely. Returns the storage
+    /// bugs that explain this, and adds a section with the node's last disk operations.
+    fn explain_recovery(&mut self, cited: &[&'a Event], violation: &Violation) -> Vec<Fact> {
+        let trace = self.trace;
+        let last = cited.last().map_or(0, |last| last.seq);
+        let is_about_loss = ["durability", "linearizable", "term-monotonic"]
+            .contains(&&*violation.check)
+            || violation.check.ends_with("-persistence");
+        let recovery = cited.iter().rev().copied().find_map(|event| {
+            let node = actor_of(event)?;
+            let mut earlier = trace.at(node, 0..event.seq);
+            let start = earlier.clone().rfind(|own| matches!(own.kind, EventKind::Start { .. }))?;
+            let has_failed = match &event.kind {
+                EventKind::DiskContents { found, .. } => {
+                    let end = found
+                        .first_index
+                        .saturating_add(found.entries.len() as u64)
+                        .saturating_sub(1);
+                    let synced = trace.state_before(event.seq).node(node)?.synced;
+                    found.refused.is_some() || synced > Some(end.max(found.snapshot_index))
+                }
+                kind => {
+                    let has_sent =
+                        earlier.any(|own| own.seq > start.seq && index::sent(own).is_some());
+                    kind.terminates_node() && !has_sent
+                }
+            };
+            let has_restarted = is_about_loss && start.seq > cited[0].seq;
+            has_failed.then_some((node, event)).or(has_restarted.then_some((node, start)))
+        });
+        let mut facts = Vec::new();
+        if let Some((node, recovery)) = recovery {
+            facts = storage::explain_data_loss(trace, node, recovery);
+            let title = "Storage events (at most two appends or syncs are shown)";
+            self.list(title, storage::storage_events(trace, node, recovery.seq));
+        }
+        let is_final =
+            |event: &&Event| event.kind == EventKind::Phase { name: Phase::DurabilityCheck };
+        let phase = trace.between(0..last).iter().rfind(is_final);
+        facts.extend(
+            phase.map(|phase| {
+                Fact::new(phase, Claim::FinalPowerFailure { at: DisplayTime(phase.at) })
+            }),
+        );
+        facts
+    }
+
+    /// Explains why the nodes made no progress from the time `start` until the event `end`.
     fn explain_stall(
         &mut self,
-        cited: &[&'a Event],
-        ops: &[OpId],
+        mut findings: Vec<Fact>,
+        start: u64,
+        op: Option<&OpId>,
         affected: NodeSet,
         end: &'a Event,
     ) {
         let trace = self.trace;
-        let stall = Stall::new(trace, cited.first().map_or(0, |event| event.at), end);
-        let mut facts = stall.findings(affected);
-        for op in ops.iter().take(1) {
-            facts.splice(
-                0..0,
-                affected.iter().find_map(|node| operations::interrupted(trace, node, *op)),
-            );
-            if facts.is_empty()
-                && let Some((_, leader)) = stall.leader()
-            {
-                facts.extend(operations::not_serving(trace, leader, *op, end.seq));
-            }
-            self.list("The waiting operation", operations::events(trace, *op));
+        let stall = Stall::new(trace, start, end);
+        findings.extend(stall.findings(affected));
+        // Several nodes often show the same symptom.
+        let mut seen = BTreeSet::new();
+        findings.retain(|fact| seen.insert(fact.claim.name()));
+        findings.truncate(MAX_FINDINGS);
+        let evidence =
+            findings.iter().flat_map(|fact| &fact.evidence).filter_map(|seq| trace.event(*seq));
+        let waiting = op.map(|op| trace.of_operation(*op)).unwrap_or_default();
+        // Show what happened to a node after it had accepted a request that it never answered.
+        let accepted = waiting.iter().copied().rfind(|event| {
+            event.kind.name() == "op.request"
+                && node_of(event).is_some_and(|node| affected.contains(node))
+        });
+        let changes = accepted.into_iter().flat_map(|event| {
+            let later = trace.at(node_of(event).unwrap_or(0), event.seq..end.seq);
+            later.filter(|event| is_notable(event)).take(3).chain([event])
+        });
+        let mut timeline: Vec<Fact> =
+            sorted(evidence.chain(changes)).into_iter().map(Fact::event).collect();
+        let repeats = stall.repeats(affected);
+        if timeline.is_empty() {
+            timeline.extend(repeats.iter().rev().take(TIMELINE_ROWS / 2).cloned());
+            timeline.sort_by_key(|fact| fact.step);
         }
-        self.section(ExplanationSection::REPEATS, stall.repeats(affected));
-        let successes = trace.until(end.seq).iter().rev().filter(|event| {
+        timeline.extend(states(trace, end));
+        self.section("Repeating events", repeats);
+        self.list("The waiting operation", waiting);
+        let changes = trace.between(0..end.seq).iter().filter(|event| {
             matches!(raft(event), Some(RaftEvent::Commit { .. } | RaftEvent::Role { .. }))
         });
-        self.list("Last changes of role or commit index", sorted(successes.take(MAX_FINDINGS)));
-        let began = cited.first().map_or(end.seq, |event| event.seq);
-        self.list_irregularities(Vec::new(), facts.is_empty().then_some(began));
-        let nodes = affected.union(node_set(facts.iter().filter_map(|fact| fact.node)));
-        self.conclude(facts, if nodes.is_empty() { trace.nodes } else { nodes }, end);
-    }
-
-    /// Adds a section of irregularities that may be unrelated to the violation. It lists the steps
-    /// that break a Raft rule shortly before the event `before`, if one is given, followed by
-    /// `facts`.
-    fn list_irregularities(&mut self, facts: Vec<Fact>, before: Option<u64>) {
-        let recent = self.trace.until(before.unwrap_or(0)).iter().rev().take(RECENT_EVENTS);
-        let mut broken: Vec<Fact> =
-            recent.filter_map(|event| rules::check(self.trace, event)).collect();
-        deduplicate(&mut broken);
-        self.section(
-            ExplanationSection::OTHER,
-            broken.into_iter().take(MAX_FINDINGS).chain(facts).collect(),
+        self.list(
+            "Last changes of role or commit index",
+            sorted(changes.rev().take(TIMELINE_ROWS)),
         );
+        let nodes = if affected.is_empty() { NodeSet::first_n(NodeSet::MAX) } else { affected };
+        self.conclude(findings, timeline, nodes, end);
     }
 
-    /// Completes the explanation by adding `findings`, the faults that involve `nodes`, and the
-    /// node states at the event `last`.
-    fn conclude(&mut self, mut findings: Vec<Fact>, nodes: NodeSet, last: &Event) {
-        let trace = self.trace;
-        deduplicate(&mut findings);
-        findings.truncate(MAX_FINDINGS);
-        let nodes = nodes.union(node_set(findings.iter().filter_map(|fact| fact.node)));
+    /// Completes the explanation by adding the `findings`, the `timeline`, the faults that involve
+    /// `nodes`, and the node states at the event `last`.
+    fn conclude(&mut self, findings: Vec<Fact>, timeline: Vec<Fact>, nodes: NodeSet, last: &Event) {
+        let step =
+            findings.iter().find(|fact| !matches!(fact.claim, Claim::FinalPowerFailure { .. }));
+        self.explanation.marked = Some(step.map_or(last.seq, |fact| fact.step));
         self.explanation.findings = findings;
-        let shown = self.explanation.facts().flat_map(|fact| &fact.evidence);
-        let fault_of = |event: &Event| event.kind.subject().fault;
-        let named: BTreeSet<_> = shown.filter_map(|seq| fault_of(trace.event(*seq)?)).collect();
-        let is_related = |event: &&Event| {
-            let EventKind::FaultStart { fault, detail, .. } = &event.kind else { return false };
-            let is_near = detail.nodes.is_empty() || !detail.nodes.intersection(nodes).is_empty();
-            // A fault on the leader affects every node.
-            let hit_leader = detail.nodes.iter().any(|node| trace.leads(node, event.seq).is_some());
-            is_near || hit_leader || named.contains(fault)
-        };
-        let mut faults = Vec::from_iter(trace.until(last.seq).iter().rev().filter(is_related));
-        faults.sort_by_key(|start| !fault_of(start).is_some_and(|fault| named.contains(&fault)));
-        faults.truncate(MAX_FINDINGS);
-        let ids: BTreeSet<_> = faults.iter().copied().filter_map(fault_of).collect();
-        let ends = trace.until(last.seq).iter().filter(
-            |event| matches!(event.kind, EventKind::FaultEnd { fault, .. } if ids.contains(&fault)),
-        );
-        let damage = nodes
-            .iter()
-            .filter_map(|node| Some(storage::last_data_loss_fault(trace, node, last.seq)?.1));
-        self.list("Recent faults", sorted(faults.into_iter().chain(ends).chain(damage)));
-        self.section(
-            ExplanationSection::STATES,
-            trace.nodes.iter().filter_map(|node| trace.state(node, last.seq)).collect(),
-        );
+        if !timeline.is_empty() {
+            let timeline =
+                ExplanationSection { title: ExplanationSection::TIMELINE, facts: timeline };
+            self.explanation.sections.insert(0, timeline);
+        }
+        let earlier = self.trace.between(0..last.seq).iter().rev();
+        let starts = earlier.clone().filter(|event| {
+            let EventKind::FaultStart { detail, .. } = &event.kind else { return false };
+            detail.nodes.is_empty() || !detail.nodes.intersection(nodes).is_empty()
+        });
+        let starts: Vec<&Event> = starts.take(TIMELINE_ROWS / 2).collect();
+        let ends = earlier.filter(|event| {
+            let EventKind::FaultEnd { fault, .. } = event.kind else { return false };
+            starts.iter().any(|start| start.kind.subject().fault == Some(fault))
+        });
+        self.list("Recent faults", sorted(ends.chain(starts.iter().copied())));
+        self.section("Last reported states", states(self.trace, last));
     }
 
     /// Adds a section that lists the last [`MAX_EVENTS`] of `events`.
@@ -476,90 +371,94 @@ impl<'a> Builder<'_, 'a> {
     }
 }
 
-/// Returns a fallback finding for a violation with no known cause. It points to the step `last` and
-/// the input that triggered it.
-///
-/// Returns `None` if the violation is a conflict between several nodes, because either could be to
-/// blame.
-fn first_sign<'a>(trace: &TraceIndex<'a>, cited: &[&'a Event], last: &'a Event) -> Option<Fact> {
-    let node = node_of(last)?;
-    let is_local =
-        |event: &&Event| node_of(event) == Some(node) || SentMessage::of(event).is_some();
-    let input = rules::direct_cause(trace, last);
-    let sent = input.and_then(|input| {
-        let sent = trace.cause(input).filter(|sent| SentMessage::of(sent).is_some());
-        sent.or_else(|| rules::triggering_message(trace, input))
-    });
-    let role = trace.role(node, last.seq).map(|(_, event)| event);
-    let fact = Fact::new(last, Claim::FirstSign {}).citing(cited.iter().copied());
-    let fact = fact.citing(rules::dependencies(trace, last));
-    (cited.iter().all(is_local) || SentMessage::of(last).is_some())
-        .then(|| fact.citing([input, sent, role].into_iter().flatten()))
-}
-
-/// Returns the causal chain that ends in `last`, oldest first. Also includes the network events,
-/// such as duplications, that affected messages in the chain.
-fn causal_chain<'a>(trace: &TraceIndex<'a>, last: &'a Event) -> Vec<&'a Event> {
-    let causes = std::iter::successors(Some(last), |event| rules::direct_cause(trace, event))
-        .take(MAX_EVENTS);
-    // Collapse a client's consecutive attempts into the last one, which reached the node.
-    let is_attempt = |event: &Event| matches!(event.kind, EventKind::Attempt { .. });
-    let mut causes: Vec<&Event> = causes.collect();
-    causes.dedup_by(|earlier, later| is_attempt(earlier) && is_attempt(later));
-    sorted(causes.into_iter().flat_map(|event| {
-        let tampering = trace.transit(event).filter(|later| {
-            matches!(later.kind, EventKind::Duplicate { .. } | EventKind::Corrupt { .. })
-                && later.seq < last.seq
-        });
-        tampering.chain([event])
-    }))
-}
-
-/// Returns the backward slice of `roots`: those events and their transitive dependencies, in
-/// breadth-first order.
-fn backward_slice<'a>(
-    trace: &TraceIndex<'a>,
-    roots: impl Iterator<Item = &'a Event>,
-) -> impl Iterator<Item = &'a Event> {
-    let (mut queue, mut seen): (VecDeque<_>, _) =
-        (roots.map(|root| (root, 0)).collect(), BTreeSet::new());
-    let next = move || loop {
-        let (event, depth) = queue.pop_front()?;
-        if depth <= MAX_DEPTH && seen.insert(event.seq) {
-            queue.extend(
-                rules::dependencies(trace, event).into_iter().map(|next| (next, depth + 1)),
-            );
-            return Some(event);
+/// Returns the cited event at which a violation happened.
+fn last_step<'a>(cited: &[&'a Event], violation: &Violation) -> Option<&'a Event> {
+    let mut events = cited.iter().copied();
+    let found = match &*violation.check {
+        // Later events only reveal that the operation at fault was wrong.
+        "linearizable" => {
+            events.rfind(|event| event.kind.subject().op.as_ref() == violation.ops.last())
         }
+        // A missing response is noticed only in a later step, which is not at fault.
+        "spec" if violation.kind == "request-ignored" => {
+            events.find(|event| event.kind.name() == "msg.recv")
+        }
+        _ => events.rfind(|event| actor_of(event).is_some()),
     };
-    std::iter::from_fn(next).take(MAX_SLICE)
+    found.or(cited.last().copied())
+}
+
+/// Returns a fact about the run's first violation, if it preceded `violation`.
+fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) -> Option<Fact> {
+    let (_, first) = find_violation(trace.0, None).ok().filter(|(_, first)| !is_stall(first))?;
+    let step = trace.event(*first.core.last()?)?;
+    let claim =
+        Claim::EarlierViolation { signature: first.signature(), message: first.message.clone() };
+    let is_earlier = step.seq < cited.last()?.seq || is_stall(violation) && step.at < violation.at;
+    is_earlier.then(|| Fact { node: None, ..Fact::new(step, claim) })
+}
+
+/// Returns `true` for a change of a node's role, configuration or storage that is not routine.
+fn is_notable(event: &Event) -> bool {
+    match raft(event) {
+        Some(RaftEvent::Append { kind, .. }) => kind == EntryKind::Conf,
+        Some(RaftEvent::Conf { index, .. }) => index > 0,
+        Some(
+            RaftEvent::Role { .. } | RaftEvent::Transfer { .. } | RaftEvent::TransferEnded { .. },
+        ) => true,
+        Some(_) => storage::is_storage_milestone(event),
+        None => {
+            event.kind.terminates_node()
+                || matches!(
+                    event.kind,
+                    EventKind::Disk { error: Some(_), .. }
+                        | EventKind::DiskFault { .. }
+                        | EventKind::Role { .. }
+                )
+        }
+    }
+}
+
+/// Returns the proposals and unsuccessful replies of an operation that was proposed more than once,
+/// or that was proposed and then refused.
+fn retries(trace: Trace<'_>, op: OpId) -> Vec<&Event> {
+    let is_proposal = |event: &&Event| matches!(raft(event), Some(RaftEvent::Proposed { .. }));
+    let events = trace.of_operation(op).into_iter().skip_while(|event| !is_proposal(event));
+    let events: Vec<&Event> = events
+        .filter(|event| {
+            is_proposal(event)
+                || matches!(event.kind, EventKind::Reply { result, .. } if result != ReplyKind::Ok)
+        })
+        .collect();
+    if events.len() > 1 { events } else { Vec::new() }
+}
+
+/// Returns the state of each node after the event `last`.
+fn states(trace: Trace<'_>, last: &Event) -> Vec<Fact> {
+    let table = trace.state_before(last.seq.saturating_add(1));
+    let fact = |(node, state)| {
+        let claim = Claim::State { state: Box::new(state) };
+        Fact { node: Some(node), ..Fact::new(last, claim) }
+    };
+    table.nodes().map(fact).collect()
 }
 
 /// Returns the events that appended, removed and applied the entries at `index` in a node's log.
-fn entry_events<'a>(trace: &TraceIndex<'a>, node: NodeId, index: u64) -> Vec<&'a Event> {
-    let events = [Topic::Log, Topic::Applied].map(|topic| trace.history(node, topic, 0..u64::MAX));
-    sorted(events.into_iter().flatten().filter(|event| match raft(event) {
+fn entry_events(trace: Trace<'_>, node: NodeId, index: u64) -> Vec<&Event> {
+    let mut is_held = false;
+    let involves = |event: &&Event| match raft(event) {
         Some(RaftEvent::Append { index: at, .. } | RaftEvent::Apply { index: at, .. }) => {
+            is_held |= at == index;
             at == index
         }
-        Some(RaftEvent::Truncate { from }) => {
-            from <= index && trace.entry(node, index, event.seq).is_some()
-        }
-        Some(RaftEvent::SnapshotInstalled { index: end, .. }) => {
-            end >= index
-                && trace.applied(node, event.seq).is_none_or(|(applied, _)| applied < index)
-        }
+        Some(RaftEvent::Truncate { from }) => from <= index && std::mem::take(&mut is_held),
+        Some(RaftEvent::SnapshotInstalled { index: end, .. }) => end >= index,
         _ => false,
-    }))
+    };
+    trace.at(node, 0..u64::MAX).filter(involves).collect()
 }
 
 /// Returns `events` sorted by sequence number, without duplicates.
 fn sorted<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<&'a Event> {
     events.map(|event| (event.seq, event)).collect::<BTreeMap<_, _>>().into_values().collect()
-}
-
-/// Removes duplicate facts, keeping only the first one for each kind of claim.
-fn deduplicate(facts: &mut Vec<Fact>) {
-    let mut seen = BTreeSet::new();
-    facts.retain(|fact| seen.insert(fact.claim.name()));
 }

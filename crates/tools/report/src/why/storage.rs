@@ -12,17 +12,17 @@ use squall_system::{DiskFault, EffectKind, NodeId, RaftEvent, RaftEventKind};
 use squall_trace::{CrashKind, Event, EventKind, PanicInfo};
 
 use super::fact::{Claim, Fact};
-use super::index::{ReportedValue, Topic, TraceIndex, node_of, raft};
+use super::index::{Trace, is_process_event, node_of, raft};
 
 /// Returns the name and event of the last disk fault before `before` that may have destroyed data
 /// that the node had synced.
 pub(super) fn last_data_loss_fault<'a>(
-    trace: &TraceIndex<'a>,
+    trace: Trace<'a>,
     node: NodeId,
     before: u64,
-) -> ReportedValue<'a, &'static str> {
+) -> Option<(&'static str, &'a Event)> {
     use DiskFault::{BitRot, LyingSync, Misdirect, Restore, Unreadable, Wipe};
-    trace.history(node, Topic::Disk, 0..before).rev().find_map(|event| match event.kind {
+    trace.at(node, 0..before).rev().find_map(|event| match event.kind {
         EventKind::DiskFault {
             what: what @ (BitRot | LyingSync | Misdirect | Restore | Unreadable | Wipe),
             ..
@@ -125,16 +125,18 @@ impl<'a> UnsyncedChanges<'a> {
 /// If `needs_ordering` is set, the change must reach the disk before later ones do, so a snapshot,
 /// a compaction, a recovery or a change to another file also counts.
 fn first_dependent_step<'a>(
-    trace: &TraceIndex<'a>,
+    trace: Trace<'a>,
     (path, change): (&str, &Event),
     stop: &Event,
     needs_ordering: bool,
 ) -> Option<&'a Event> {
-    let mut later = trace.until(stop.seq).iter().skip(trace.until(change.seq).len() + 1);
+    let reports_persistence =
+        squall_trace::reported_raft_events(trace.0).contains(RaftEventKind::Persisted);
+    let mut later = trace.between(change.seq.saturating_add(1)..stop.seq).iter();
     later.find(|event| match (&event.kind, raft(event), disk_operation(event)) {
         (EventKind::Return { node, outcome, .. }, ..) => {
             let is_success = matches!(**outcome, Outcome::Ok { .. });
-            is_success && Some(*node) == node_of(change) && !trace.reports(Topic::Persisted)
+            is_success && Some(*node) == node_of(change) && !reports_persistence
         }
         _ if node_of(event) != node_of(change) => false,
         (_, Some(RaftEvent::Persisted { .. }), _) => true,
@@ -150,14 +152,9 @@ fn first_dependent_step<'a>(
 /// Returns facts that explain why data may be missing from a node's disk at the event `recovery`.
 ///
 /// If an injected disk fault accounts for the loss, it is the only fact. Otherwise, the facts
-/// describe ignored I/O errors, unsynced writes, unsynced directory changes, and state that the
-/// node reported as persisted without writing it.
-pub(super) fn explain_data_loss(
-    trace: &TraceIndex<'_>,
-    node: NodeId,
-    recovery: &Event,
-) -> Vec<Fact> {
-    let mut process = trace.history(node, Topic::Process, 0..recovery.seq);
+/// describe ignored I/O errors, unsynced writes and unsynced directory changes.
+pub(super) fn explain_data_loss(trace: Trace<'_>, node: NodeId, recovery: &Event) -> Vec<Fact> {
+    let mut process = trace.at(node, 0..recovery.seq);
     let stop = Some(recovery).filter(|event| is_power_failure(event));
     let Some(stop) = stop.or_else(|| process.rfind(|event| event.kind.terminates_node())) else {
         return Vec::new();
@@ -165,7 +162,7 @@ pub(super) fn explain_data_loss(
     if repeats_earlier_panic(trace, recovery) {
         return Vec::new();
     }
-    let node_events = trace.until(stop.seq).iter().filter(|event| node_of(event) == Some(node));
+    let node_events = trace.at(node, 0..stop.seq);
     let mut unsynced = UnsyncedChanges::default();
     node_events.clone().for_each(|event| unsynced.observe(event));
     let error_message = match &recovery.kind {
@@ -180,7 +177,10 @@ pub(super) fn explain_data_loss(
     let is_relevant =
         |path: &str| named_files.is_empty() || path.is_empty() || named_files.contains(path);
 
-    let started = trace.start(node, stop.seq).map_or(0, |start| start.seq);
+    let started = node_events
+        .clone()
+        .rfind(|event| matches!(event.kind, EventKind::Start { .. }))
+        .map_or(0, |start| start.seq);
     // A lying sync during the recovery can't explain what the preceding crash lost.
     let fault = last_data_loss_fault(trace, node, recovery.seq)
         .filter(|(fault, event)| event.seq < stop.seq || *fault != DiskFault::LyingSync.name());
@@ -228,25 +228,25 @@ pub(super) fn explain_data_loss(
         let is_sibling = is_removal
             && named_files.iter().any(|file| parent_directory(file) == parent_directory(path));
         let step = first_dependent_step(trace, (path, change), stop, true)
-            .filter(|_| is_sibling || is_relevant(path));
+            .filter(|_| if is_removal { is_sibling } else { is_relevant(path) });
         let path = path.to_owned();
         let claim =
             if is_removal { Claim::UnsyncedRemoval { path } } else { Claim::UnsyncedName { path } };
         facts.extend(step.map(|step| Fact::new(step, claim).citing([change, stop])));
     }
-    facts.extend(persisted_without_write(trace, stop, recovery).filter(|_| named_files.is_empty()));
-    facts
+    // A step can be a client's event, which belongs to no node.
+    facts.into_iter().map(|fact| Fact { node: Some(node), ..fact }).collect()
 }
 
 /// Returns `true` if `recovery` failed with the same message as an earlier panic during normal
 /// operation. Replaying the log then repeats a bug that has nothing to do with storage.
-fn repeats_earlier_panic(trace: &TraceIndex<'_>, recovery: &Event) -> bool {
+fn repeats_earlier_panic(trace: Trace<'_>, recovery: &Event) -> bool {
     let is_repeated = |earlier: &PanicInfo| match &recovery.kind {
         EventKind::DiskContents { found, .. } => found.refused.as_ref() == Some(&earlier.message),
         EventKind::Panic { panic, .. } => **panic == *earlier,
         _ => false,
     };
-    trace.until(recovery.seq).iter().any(|event| {
+    trace.between(0..recovery.seq).iter().any(|event| {
         matches!(&event.kind, EventKind::Panic { panic, .. } if is_repeated(panic))
             && !trace
                 .cause(event)
@@ -254,55 +254,26 @@ fn repeats_earlier_panic(trace: &TraceIndex<'_>, recovery: &Event) -> bool {
     })
 }
 
-/// Returns a fact if `event` reports state as persisted right after a disk operation failed.
-pub(super) fn ignored_error(trace: &TraceIndex<'_>, event: &Event) -> Option<Fact> {
-    let failed = trace.current(node_of(event)?, Topic::Disk, event.seq).next_back()?;
-    let EventKind::Disk { path, error: Some(_), .. } = &failed.kind else { return None };
-    persisted_after_error(trace, path, failed, event.seq.saturating_add(1))
-        .filter(|fact| fact.step == event.seq)
-}
-
 /// Returns a fact if a disk operation on `path` failed, and the node then reported its state as
 /// persisted without rewriting that file.
-fn persisted_after_error(
-    trace: &TraceIndex<'_>,
-    path: &str,
-    failed: &Event,
-    stop: u64,
-) -> Option<Fact> {
+fn persisted_after_error(trace: Trace<'_>, path: &str, failed: &Event, stop: u64) -> Option<Fact> {
     let node = node_of(failed)?;
-    let persisted = trace.history(node, Topic::Persisted, failed.seq..stop).next()?;
-    let between = |topic| trace.history(node, topic, failed.seq..persisted.seq);
-    let is_repaired = between(Topic::Disk).filter_map(disk_operation).any(|(act, file)| {
+    let persisted = trace
+        .at(node, failed.seq..stop)
+        .find(|event| matches!(raft(event), Some(RaftEvent::Persisted { .. })))?;
+    let between = trace.at(node, failed.seq..persisted.seq);
+    let is_repaired = between.clone().filter_map(disk_operation).any(|(act, file)| {
         file == path && [EffectKind::Write, EffectKind::Truncate, EffectKind::Rename].contains(&act)
     });
     let fact = Fact::new(persisted, Claim::PersistedAfterError { path: path.to_owned() });
-    (!is_repaired).then(|| fact.citing([failed]).citing(between(Topic::Process).take(2)))
-}
-
-/// Returns a fact if a node reported a new term or vote as persisted without any disk I/O, and then
-/// didn't restore it in the event `recovery`.
-fn persisted_without_write(trace: &TraceIndex<'_>, stop: &Event, recovery: &Event) -> Option<Fact> {
-    let state = |event: &Event| match raft(event)? {
-        RaftEvent::Persisted { term, vote, .. }
-        | RaftEvent::Recovered { term: Some(term), vote, .. } => Some((term, vote)),
-        _ => None,
-    };
-    let node = node_of(stop).filter(|_| trace.reports(Topic::Disk))?;
-    let reports: Vec<&Event> = trace.current(node, Topic::Persisted, stop.seq).collect();
-    reports.windows(2).rev().find_map(|pair| {
-        let mut disk = trace.history(node, Topic::Disk, pair[0].seq..pair[1].seq);
-        // One sync may be followed by several reports, so ignore reports made at the same time.
-        let is_new =
-            state(pair[1]) > state(pair[0]).max(state(recovery)) && pair[0].at < pair[1].at;
-        (is_new && disk.next().is_none())
-            .then(|| Fact::new(pair[1], Claim::PersistedWithoutWrite {}).citing([pair[0]]))
+    (!is_repaired).then(|| {
+        fact.citing([failed]).citing(between.filter(|event| is_process_event(event)).take(2))
     })
 }
 
 /// Returns the events before `end` that changed a node's storage or stopped the node, oldest first.
 /// Includes only the last two appends or syncs, because they are routine.
-pub(super) fn storage_events<'a>(trace: &TraceIndex<'a>, node: NodeId, end: u64) -> Vec<&'a Event> {
+pub(super) fn storage_events<'a>(trace: Trace<'a>, node: NodeId, end: u64) -> Vec<&'a Event> {
     let mut routine_budget = 0..2;
     let is_shown = |event: &&Event| match (&event.kind, disk_operation(event)) {
         _ if node_of(event) != Some(node) => false,
@@ -310,7 +281,7 @@ pub(super) fn storage_events<'a>(trace: &TraceIndex<'a>, node: NodeId, end: u64)
         (EventKind::Disk { .. } | EventKind::DiskFault { .. }, _) => true,
         (kind, _) => kind.terminates_node() || is_storage_milestone(event),
     };
-    super::sorted(trace.until(end).iter().rev().filter(is_shown))
+    super::sorted(trace.between(0..end).iter().rev().filter(is_shown))
 }
 
 /// Returns `true` if `event` is a recovery, a snapshot, a compaction or a truncation.

@@ -15,9 +15,9 @@ use driver::Browser;
 use serde_json::json;
 use squall_history::formats::{self, FormatHints};
 use squall_history::linearizability::{SearchLimits, explain, linearizations};
-use squall_report::{ReportInput, SuggestedCommands, write_report};
+use squall_report::{ReportInput, StateTable, SuggestedCommands, write_report};
 use squall_system::Op;
-use squall_trace::{Event, EventKind, LoadedTrace, Query, StateTable};
+use squall_trace::{Event, EventKind, LoadedTrace, Query};
 
 /// Loads one of the repository's golden traces.
 pub(crate) fn golden(name: &str) -> LoadedTrace {
@@ -63,7 +63,7 @@ fn script_agrees_with_rust_implementation() {
 
 /// Checks that the report's node states match [`StateTable`] at 50 points in the run.
 fn states_agree(browser: &mut Browser, events: &[Event]) {
-    let mut table = StateTable::new();
+    let mut table = StateTable::default();
     let mut rest = events.iter().peekable();
     for moment in 1..=50 {
         let at = events[events.len() * moment / 50 - 1].at;
@@ -75,15 +75,17 @@ fn states_agree(browser: &mut Browser, events: &[Event]) {
             let shown = &shown[format!("n{id}")];
             let expected = json!([
                 state.up,
-                state.role.map(|role| role.name()),
+                state.role,
                 state.term,
                 state.commit,
                 state.applied,
                 state.synced,
-                state.last_entry(),
+                state.last,
             ]);
             let keys = ["up", "role", "term", "commit", "applied", "synced", "last"];
-            let found = json!(keys.map(|key| &shown[key]));
+            let mut found = json!(keys.map(|key| &shown[key]));
+            // The report has no state for a node that hasn't started yet.
+            found[0] = json!(found[0] == true);
             assert_eq!(found, expected, "n{id} at {at}");
         }
     }
@@ -396,4 +398,53 @@ fn long_run(events: &[Event], count: usize) -> Vec<Event> {
         long.push(Event { seq, at, cause, kind: event.kind.clone() });
     }
     long
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn disk_lane_shows_operations_even_without_raft_events() {
+    let mut input =
+        ReportInput::from_trace(golden("chaos.jsonl.zst"), SuggestedCommands::default());
+    for event in &mut input.events {
+        if let EventKind::Raft { node, .. } = event.kind {
+            event.kind = EventKind::Timer { node, timer: "hidden".into() };
+        }
+    }
+    let script = "const { t, node } = squall.events.findLast(({ k }) => k === 'disk.sync');
+        squall.show(t - 5e6, t + 5e6);
+        squall.draw().disk[+node.slice(1) - 1] > 0";
+    assert_eq!(evaluate("disk", &input, script), true);
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn power_failure_lists_the_unsynced_writes() {
+    let mut input = ReportInput::from_trace(
+        golden("raftexample-stale-read.jsonl.zst"),
+        SuggestedCommands::default(),
+    );
+    let script = "squall.select(squall.events.find(({ k, how }) => k === 'node.crash' && how === 'power').seq);
+        /unsynced.*wal: .*bytes at/.test(document.querySelector('#selected').textContent)";
+    for event in &mut input.events {
+        if let EventKind::Disk { node, act: squall_system::EffectKind::Sync, .. } = event.kind {
+            event.kind = EventKind::Timer { node, timer: "hidden".into() };
+        }
+    }
+    assert_eq!(evaluate("unsynced", &input, script), true);
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn report_opens_on_the_span_from_cause_to_symptom() {
+    let input = failing();
+    let why = squall_report::why::explain_failure(
+        &input.events,
+        &squall_report::why::ExplainTarget::Violation(None),
+    );
+    let (cause, symptom) =
+        (why.unwrap().findings[0].step, input.violations[0].core.last().unwrap());
+    let script = format!(
+        "[{cause}, {symptom}].map((seq) => squall.xOf(seq)).every((x) => x > 0 && x < innerWidth)"
+    );
+    assert_eq!(evaluate("span", &input, &script), true);
 }

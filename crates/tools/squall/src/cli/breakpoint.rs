@@ -10,11 +10,11 @@ use std::sync::mpsc;
 use serde::{Deserialize, Serialize};
 use squall_scenario::Plan;
 use squall_system::diagnostics::DiagnosticsContext;
+use squall_trace::EventKind;
 use squall_trace::text::format_event_line;
-use squall_trace::{EventKind, TraceHeader};
 
 use crate::cli::output::{self, CommandError};
-use crate::cli::{registry, rerun, supervisor};
+use crate::cli::{registry, supervisor};
 
 /// The point at which to stop in the debugger: the call into a node that handles or produces a
 /// given event.
@@ -73,14 +73,9 @@ impl Breakpoint {
     ///
     /// # Errors
     ///
-    /// Fails if no node handles or produces the event, or if no debugger is attached.
-    pub(crate) fn session(
-        header: &TraceHeader,
-        seq: u64,
-    ) -> Result<DiagnosticsContext, CommandError> {
-        let found: Result<Breakpoint, String> =
-            rerun::ask_child(header, &["--locate", &seq.to_string()])?;
-        let Breakpoint { turn, event } = found.map_err(CommandError::bad_input)?;
+    /// Fails if no debugger is attached.
+    pub(crate) fn session(self, seq: u64) -> Result<DiagnosticsContext, CommandError> {
+        let Breakpoint { turn, event } = self;
         if cfg!(target_os = "linux") && !supervisor::is_being_debugged() {
             let arguments: Vec<String> = std::env::args().collect();
             return Err(CommandError::bad_input(format!(

@@ -8,6 +8,7 @@ use squall_trace::{Verdict, Violation};
 
 use crate::cli::output::CommandError;
 use crate::cli::{exit, format, record, registry, rerun};
+use crate::expectation::Requirement;
 
 /// The result of comparing a saved test case's actual verdict with its expected verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,11 +77,15 @@ pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, RunReport), CommandError>
 /// Returns the coverage points and checks that the case requires but its run did not reach. The
 /// names are in the form that `squall explain` accepts.
 pub(crate) fn unreached_guards(case: &Case, report: &RunReport) -> Vec<String> {
-    let points = case.scenario.required_coverage.iter();
-    let points = points.filter(|point| report.coverage.iter().all(|hit| hit.point != **point));
-    let checks = case.required_checks.iter().filter(|check| !is_exercised(report, check));
-    let points = points.map(|point| format!("coverage/{}", point.name()));
-    points.chain(checks.map(|check| format!("check/{check}"))).collect()
+    let unmet = Requirement::all(&case.scenario, Some(case))
+        .into_iter()
+        .filter(|one| !one.is_met_by(report));
+    let name = |requirement| match requirement {
+        Requirement::Coverage(point) => Some(format!("coverage/{}", point.name())),
+        Requirement::Check(check) => Some(format!("check/{check}")),
+        Requirement::Failure(_) => None,
+    };
+    unmet.filter_map(name).collect()
 }
 
 /// Returns `true` if the case requires its run to reach any coverage point or to exercise any
@@ -99,12 +104,9 @@ pub(crate) fn add_guard(case: &mut Case, report: &RunReport) {
     }
     case.scenario.required_coverage = report.coverage.iter().map(|hit| hit.point).collect();
     let check = case.expect.signature().and_then(|signature| signature.split('/').next());
-    case.required_checks
-        .extend(check.filter(|check| is_exercised(report, check)).map(str::to_owned));
-}
-
-fn is_exercised(report: &RunReport, check: &str) -> bool {
-    report.exercised.iter().any(|(name, is_exercised)| *name == check && *is_exercised)
+    case.required_checks.extend(
+        check.filter(|check| Requirement::Check(check).is_met_by(report)).map(str::to_owned),
+    );
 }
 
 /// Returns `true` if the case has a recorded trace hash, and the run has a different one.
@@ -135,14 +137,18 @@ pub(crate) fn compare_verdict(expect: &ExpectedCaseVerdict, verdict: &Verdict) -
 
 /// Returns the signatures of the violations that a case doesn't list.
 pub(crate) fn unlisted_signatures(expect: &ExpectedCaseVerdict, verdict: &Verdict) -> Vec<String> {
-    let Verdict::Fail(violations) = verdict else { return Vec::new() };
     let is_listed = |found: &String| match expect {
         ExpectedCaseVerdict::Pass { .. } => false,
         ExpectedCaseVerdict::Fail { signature, also } => {
             also.iter().chain([signature]).any(|pattern| signature_matches(pattern, found))
         }
     };
-    violations.iter().map(Violation::signature).filter(|found| !is_listed(found)).collect()
+    verdict
+        .violations()
+        .iter()
+        .map(Violation::signature)
+        .filter(|found| !is_listed(found))
+        .collect()
 }
 
 /// Adds the other violations of a run to a case that is expected to fail.

@@ -274,7 +274,7 @@ pub(crate) struct CheckResult<'a> {
     pub(crate) input: &'a ImportedHistory,
     pub(crate) explained: DetailedVerdict,
     /// Violations of properties other than linearizability, such as Raft's invariants.
-    pub(crate) other_violations: Vec<Violation>,
+    pub(crate) violations: Vec<Violation>,
     pub(crate) wall: Duration,
 }
 
@@ -295,10 +295,9 @@ pub(crate) fn describe_history_size(found: &ImportedHistory) -> String {
 impl CheckResult<'_> {
     pub(crate) fn exit_code(&self) -> u8 {
         match &self.explained {
-            DetailedVerdict::No(_) => exit::FAIL,
-            _ if !self.other_violations.is_empty() => exit::FAIL,
-            DetailedVerdict::Yes => exit::PASS,
-            DetailedVerdict::Unknown(_) => exit::UNKNOWN,
+            DetailedVerdict::Yes if self.violations.is_empty() => exit::PASS,
+            DetailedVerdict::Unknown(_) if self.violations.is_empty() => exit::UNKNOWN,
+            _ => exit::FAIL,
         }
     }
 
@@ -306,9 +305,7 @@ impl CheckResult<'_> {
     pub(crate) fn to_text(&self, color: bool) -> String {
         let wall = format::format_wall_time(self.wall);
         let mut out = match &self.explained {
-            DetailedVerdict::Yes | DetailedVerdict::Unknown(_)
-                if !self.other_violations.is_empty() =>
-            {
+            DetailedVerdict::Yes | DetailedVerdict::Unknown(_) if !self.violations.is_empty() => {
                 String::new()
             }
             DetailedVerdict::Yes => {
@@ -329,7 +326,10 @@ impl CheckResult<'_> {
             }
             DetailedVerdict::No(proof) => self.format_failure(proof, color),
         };
-        for violation in &self.other_violations {
+        let has_proof = matches!(self.explained, DetailedVerdict::No(_));
+        for violation in
+            self.violations.iter().filter(|found| !has_proof || found.check != "linearizable")
+        {
             let label = output::label("FAIL", Style::Failure, color);
             let message = format::wrap_text(&violation.message, 2, 2);
             out += &format!("{label}  {}\n\n  {message}\n\n", violation.signature());
@@ -390,16 +390,12 @@ impl CheckResult<'_> {
     pub(crate) fn to_json(&self) -> String {
         let (verdict, reason) = match &self.explained {
             DetailedVerdict::No(_) => ("fail", None),
-            _ if !self.other_violations.is_empty() => ("fail", None),
+            _ if !self.violations.is_empty() => ("fail", None),
             DetailedVerdict::Yes => ("pass", None),
             DetailedVerdict::Unknown(why) => ("unknown", Some(why)),
         };
-        let mut violations = Vec::new();
-        if let DetailedVerdict::No(proof) = &self.explained {
-            violations.push(Violation::from(&**proof));
-        }
-        violations.extend_from_slice(&self.other_violations);
-        let violations: Vec<_> = violations
+        let violations: Vec<_> = self
+            .violations
             .iter()
             .map(|violation| {
                 json!({

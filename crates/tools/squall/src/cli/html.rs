@@ -1,17 +1,16 @@
 //! Builds and saves the HTML reports of traces and cases.
 
-use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
 use squall_system::diagnostics::LogFilter;
-use squall_trace::{LoadedTrace, TraceHeader};
+use squall_trace::TraceHeader;
 
 use crate::cli::output::{Color, CommandError};
 use crate::cli::{destination, find, format, logs, registry, saved_runs, traces};
-use crate::recording::MAX_BUFFERED_EVENTS;
+
 pub(crate) use crate::recording::REPORT_FILE as PAGE;
 
 /// Writes an HTML report next to a case, such as `shrunk.html` for `shrunk.case.toml`, and returns
@@ -31,31 +30,21 @@ pub(crate) fn save_for_case(
     if destination::is_same_file(&file, source) {
         return None;
     }
-    let written = from_case(path, text.as_bytes(), color).and_then(|subject| {
-        saved_runs::write_atomically(&file, |out| squall_report::write_report(&subject, out))
-    });
+    save(&from_case(path, text.as_bytes(), color).inspect_err(CommandError::warn).ok()?, file)
+}
+
+/// Writes a report to `file`. Prints a warning and returns `None` if that fails.
+pub(crate) fn save(input: &ReportInput, file: PathBuf) -> Option<PathBuf> {
+    let written =
+        saved_runs::write_atomically(&file, |out| squall_report::write_report(input, out));
     written.inspect_err(CommandError::warn).ok().map(|()| file)
 }
 
-/// Writes the HTML report for a saved trace, and returns its path.
-///
-/// Returns `None` if the run is too long to load into memory. If an error occurs, prints a warning
-/// and returns `None`.
-pub(crate) fn save_for_trace(trace: &Path, file: &Path, events: u64) -> Option<PathBuf> {
-    if events > MAX_BUFFERED_EVENTS {
-        return None;
-    }
-    let written = open(trace).and_then(|input| {
-        let subject = from_trace(input, trace, None)?;
-        saved_runs::write_atomically(file, |out| squall_report::write_report(&subject, out))
-    });
-    written.inspect_err(CommandError::warn).ok().map(|()| file.to_owned())
-}
-
-fn open(path: &Path) -> Result<File, CommandError> {
-    let unreadable =
-        |error| CommandError::environment(format!("cannot read {}: {error}", path.display()));
-    File::open(path).map_err(unreadable)
+/// Returns the commands that the report on a `trace` suggests. By default, the run is reproduced
+/// by replaying the trace.
+pub(crate) fn commands(trace: &Path, reproduce: Option<&str>) -> SuggestedCommands {
+    let reproduce = reproduce.map_or_else(|| command("replay", trace), str::to_owned);
+    SuggestedCommands { reproduce, inspect: command("inspect", trace) }
 }
 
 pub(crate) fn from_trace(
@@ -63,7 +52,7 @@ pub(crate) fn from_trace(
     path: &Path,
     log: Option<&LogFilter>,
 ) -> Result<ReportInput, CommandError> {
-    let mut recording = recording(input, path)?;
+    let mut recording = traces::load(input, path)?.0;
     if let Some(filter) = log {
         logs::select(&mut recording, filter, path);
     }
@@ -71,16 +60,10 @@ pub(crate) fn from_trace(
     // The name in the header doesn't identify the scenario if the run came from a case or a file.
     let named = find::load_scenario(name, overrides, Color::Never).ok();
     let recorded = Plan::from_trace_header(&recording.header).ok();
-    let reproduce = match named.map(|scenario| squall_simulator::build_plan(&scenario, *seed)) {
-        Some(plan) if recorded.is_some_and(|recorded| recorded == plan) => {
-            registry::reproduce_command(name, *seed, overrides)
-        }
-        _ => command("replay", path),
-    };
-    Ok(ReportInput::from_trace(
-        recording,
-        SuggestedCommands { reproduce, inspect: command("inspect", path) },
-    ))
+    let plan = named.map(|scenario| squall_simulator::build_plan(&scenario, *seed));
+    let reproduce = (plan.is_some() && plan == recorded)
+        .then(|| registry::reproduce_command(name, *seed, overrides));
+    Ok(ReportInput::from_trace(recording, commands(path, reproduce.as_deref())))
 }
 
 /// Runs a case to produce its report data. The commands shown in the report refer to the case file.
@@ -92,12 +75,7 @@ pub(crate) fn from_case(
     let trace = traces::record_case(&path.display().to_string(), bytes, color)?;
     let commands =
         SuggestedCommands { reproduce: command("run", path), inspect: command("inspect", path) };
-    Ok(ReportInput::from_trace(recording(&*trace, path)?, commands))
-}
-
-fn recording(input: impl Read, path: &Path) -> Result<LoadedTrace, CommandError> {
-    let bad = |problem| CommandError::bad_input(format!("{}: {problem}", path.display()));
-    squall_trace::open_trace(input).map_err(bad)?.read_all().map_err(bad)
+    Ok(ReportInput::from_trace(traces::load(&*trace, path)?.0, commands))
 }
 
 fn command(name: &str, path: &Path) -> String {

@@ -1,7 +1,7 @@
 //! Runs a plan while writing its events to a trace or comparing them with a recorded one.
 
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::io::Write;
+use std::path::Path;
 use std::sync::OnceLock;
 
 use serde::Serialize;
@@ -12,8 +12,8 @@ use squall_system::diagnostics::LogFilter;
 use squall_trace::{BuildInfo, Event, TraceHeader};
 
 use crate::cli::output::{self, CommandError, Style};
-use crate::cli::{exit, registry, saved_runs};
-use crate::recording;
+use crate::cli::{registry, saved_runs};
+use crate::recording::{self, Recording};
 
 /// The log filter that was passed to `--log`.
 static LOG_FILTER: OnceLock<LogFilter> = OnceLock::new();
@@ -31,7 +31,8 @@ pub(crate) fn set_log_filter(filter: Option<&LogFilter>) {
     }
 }
 
-fn stored_logs() -> Option<&'static LogFilter> {
+/// Returns the filter for stored log records, which defaults to that of the system under test.
+pub(crate) fn stored_logs() -> Option<&'static LogFilter> {
     log_filter().or_else(registry::server::default_log_filter)
 }
 
@@ -58,80 +59,33 @@ pub(crate) fn build_info(scenario: &Scenario) -> BuildInfo {
     recording::build_info(registry::sut_for(scenario))
 }
 
-/// Runs a plan and writes the trace to `out`.
-///
-/// # Errors
-///
-/// Returns the first write error, after the run has completed.
-pub(crate) fn run_traced<W: Write>(
+/// Runs `plan` and writes its trace to `out`.
+pub(crate) fn run_traced(
     plan: &Plan,
     header: &TraceHeader,
-    out: W,
-) -> io::Result<(RunReport, W)> {
-    recording::write_trace(header, stored_logs(), out, |write| registry::run(plan, write))
+    out: impl Write,
+) -> std::io::Result<Recording> {
+    Recording::new(header, stored_logs(), out, &|observer| registry::run(plan, observer))
 }
 
-/// Runs a plan and writes its trace atomically to `path`, compressed if the name ends in `.zst`.
+/// Runs `plan` and writes its trace to `path`, which is compressed if its name ends in `.zst`.
 pub(crate) fn run_traced_to_file(
     path: &Path,
     plan: &Plan,
     header: &TraceHeader,
-) -> Result<RunReport, CommandError> {
-    let compress = path.extension().is_some_and(|extension| extension == "zst");
+) -> Result<Recording, CommandError> {
     saved_runs::write_atomically(path, |out| {
-        if !compress {
-            return run_traced(plan, header, out).map(|(report, _)| report);
+        if path.extension().is_none_or(|extension| extension != "zst") {
+            return run_traced(plan, header, out);
         }
-        let (report, encoder) = run_traced(plan, header, squall_trace::zstd_encoder(out)?)?;
-        encoder.finish()?;
-        Ok(report)
+        let mut encoder = squall_trace::zstd_encoder(out)?;
+        let recording = run_traced(plan, header, &mut encoder)?;
+        encoder.finish().map(|_| recording)
     })
 }
 
-/// Reruns a failing plan to save its trace in `.squall/runs`, and returns the path. `hash` is the
-/// run's trace hash, which determines the directory name.
-///
-/// # Errors
-///
-/// Fails if the trace can't be written. If the rerun has a different hash, fails with the exit code
-/// for nondeterminism and saves nothing.
-pub(crate) fn save_trace(
-    plan: &Plan,
-    header: &TraceHeader,
-    hash: u64,
-) -> Result<PathBuf, CommandError> {
-    save_run(header, hash, |observer| registry::run(plan, observer))
-}
-
-/// Like [`save_trace`], but takes the events from `run`.
-pub(crate) fn save_run(
-    header: &TraceHeader,
-    hash: u64,
-    run: impl FnOnce(&mut dyn FnMut(&Event)) -> RunReport,
-) -> Result<PathBuf, CommandError> {
-    let directory = saved_runs::directory(hash);
-    let path = directory.join(format!("{}.zst", saved_runs::TRACE));
-    let mut is_same = true;
-    let written = saved_runs::write_atomically(&path, |out| {
-        let (report, encoder) =
-            recording::write_trace(header, stored_logs(), squall_trace::zstd_encoder(out)?, run)?;
-        is_same = report.hash == hash;
-        if is_same { encoder.finish().map(drop) } else { Err(io::ErrorKind::InvalidData.into()) }
-    });
-    if !is_same {
-        // This only succeeds if the directory holds no trace from an earlier run.
-        let _ = std::fs::remove_dir(directory);
-        let message = "repeating the run to record its trace produced different events";
-        return Err(CommandError::new(exit::NONDETERMINISM, message));
-    }
-    written?;
-    saved_runs::set_latest(saved_runs::Latest::Run);
-    saved_runs::remove_old();
-    Ok(path)
-}
-
 /// The first event at which a run differs from a recording.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct TraceDifference {
     /// The event's sequence number.
     pub(crate) seq: u64,
@@ -150,7 +104,7 @@ impl TraceDifference {
     pub(crate) fn excerpts(&self) -> [String; 2] {
         let lines =
             [&self.recorded, &self.now].map(|line| line.as_deref().unwrap_or("(end of trace)"));
-        crate::explanation::differing_parts(lines)
+        recording::differing_parts(lines)
     }
 
     /// Formats the first differing event of the two runs as human-readable text.
@@ -174,40 +128,31 @@ impl TraceDifference {
     }
 }
 
-/// Returns whether a trace line describes `event`, ignoring annotations such as message contents.
-fn is_same_event(line: &str, event: &Event) -> bool {
-    matches!(squall_trace::parse_line(line), Ok(Some(other)) if recording::is_same_event(&other, event))
-}
-
 /// Runs a plan and compares each event with the next line of `recorded`. Returns the run's report
 /// and the first difference, if any.
 pub(crate) fn run_compared(
     plan: &Plan,
-    recorded: &mut dyn Iterator<Item = String>,
+    recorded: &mut dyn Iterator<Item = Event>,
 ) -> (RunReport, Option<TraceDifference>) {
+    let compare = |(seq, at), recorded: Option<Event>, now: Option<&Event>| {
+        let is_same = match (&recorded, now) {
+            (Some(recorded), Some(now)) => recording::is_same_event(recorded, now),
+            (recorded, now) => recorded.is_none() && now.is_none(),
+        };
+        (!is_same).then(|| TraceDifference {
+            seq,
+            at,
+            recorded: recorded.as_ref().map(Event::to_json),
+            now: now.map(Event::to_json),
+        })
+    };
     let mut difference = None;
-    let mut line = String::new();
     let report = registry::run(plan, &mut |event| {
-        if difference.is_some() {
-            return;
-        }
-        line.clear();
-        squall_trace::write_line(event, &mut line);
-        let other = recorded.next();
-        if !other.as_ref().is_some_and(|other| *other == line || is_same_event(other, event)) {
-            difference = Some(TraceDifference {
-                seq: event.seq,
-                at: event.at,
-                recorded: other,
-                now: Some(line.clone()),
-            });
+        if difference.is_none() {
+            difference = compare((event.seq, event.at), recorded.next(), Some(event));
         }
     });
-    if difference.is_none()
-        && let Some(rest) = recorded.next()
-    {
-        let (seq, at) = (report.events, report.end_time);
-        difference = Some(TraceDifference { seq, at, recorded: Some(rest), now: None });
-    }
+    let difference =
+        difference.or_else(|| compare((report.events, report.end_time), recorded.next(), None));
     (report, difference)
 }

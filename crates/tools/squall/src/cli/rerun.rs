@@ -1,130 +1,142 @@
-//! Reruns a plan in a fresh process to detect nondeterminism.
+//! Reruns in a fresh process, which verify that a run is deterministic.
 //!
-//! A new process has a different heap layout and different hash seeds, so it exposes dependencies
-//! that a second run in the same process could miss. The child is this same binary, started as
-//! `squall __hash`. It reads a trace header from stdin, which fully determines the run, and prints
-//! the trace hash or the events. It exits when its stdin is closed, so it can't outlive the parent.
+//! Process-wide state, such as the seeds of hash maps, is the same for all runs in one process, so
+//! only another process can reveal a dependency on it. That process is a worker, as in a sweep. It
+//! reads a [`Job`] and a trace header from stdin, writes its reply to stdout as JSON Lines, and
+//! exits as soon as stdin is closed.
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, Stdio};
+use std::io::{self, BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::Stdio;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_system::Nanos;
-use squall_trace::{TraceHeader, Verdict, Violation};
+use squall_trace::{TraceHeader, TraceReader};
 
-use crate::cli::output::CommandError;
+use crate::cli::breakpoint::Breakpoint;
+use crate::cli::output::{self, CommandError};
 use crate::cli::record::TraceDifference;
-use crate::cli::{record, registry, supervisor};
-use crate::explanation::run_and_explain;
+use crate::cli::{exit, record, registry, supervisor};
+use crate::recording::run_and_explain;
 
-/// Runs the plan described by `header` in a fresh process and returns its trace hash.
-pub(crate) fn hash_in_child(header: &TraceHeader) -> Result<u64, CommandError> {
-    let text = wait_for_output(spawn_child(header, &[])?)?;
-    u64::from_str_radix(text.trim(), 16).map_err(child_error)
+/// A request to rerun one plan, which determines the reply.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Job {
+    /// The run hash.
+    Hash,
+    /// A [`Rerun`].
+    Explain,
+    /// Every event.
+    Events,
+    /// The [`Breakpoint`] for the event with this sequence number, or an error message.
+    Locate(u64),
 }
 
-fn wait_for_output((child, _lifeline): (Child, ChildStdin)) -> Result<String, CommandError> {
-    let output = child.wait_with_output().map_err(child_error)?;
-    if !output.status.success() {
-        return Err(CommandError::environment(format!(
-            "the child process failed with {}",
-            output.status
-        )));
-    }
-    // The result is the last line. Anything before it was printed by the system under test.
-    Ok(String::from_utf8_lossy(&output.stdout).lines().last().unwrap_or_default().to_owned())
-}
-
-/// The details of a failure, obtained by rerunning it in a child process.
+/// The outcome of a run in a fresh process.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Rerun {
-    /// The trace hash.
     pub(crate) hash: u64,
-    /// The simulated time of the failure.
+    /// The virtual time of the first violation, or of the end of the run.
     pub(crate) at: Nanos,
-    /// The cause of the failure, split into lines.
     pub(crate) explanation: Vec<String>,
     /// The signature and message of each violation.
     pub(crate) violations: Vec<(String, String)>,
 }
 
-impl Rerun {
-    /// Runs the plan in the current process, and returns its trace hash and the time and cause of
-    /// its failure.
-    pub(crate) fn run(plan: &Plan) -> Self {
-        let (report, explanation) = run_and_explain(|observer| registry::run(plan, observer));
-        let at = match &report.verdict {
-            Verdict::Fail(violations) => failure_time(&violations[0], report.end_time),
-            Verdict::Pass | Verdict::Unknown(_) => report.end_time,
-        };
-        Rerun { hash: report.hash, at, explanation, violations: violations(&report) }
-    }
-}
-
-/// Returns the signature and message of each of a run's violations.
+/// Returns the signature and message of each violation.
 pub(crate) fn violations(report: &RunReport) -> Vec<(String, String)> {
-    let Verdict::Fail(violations) = &report.verdict else { return Vec::new() };
-    violations.iter().map(|found| (found.signature(), found.message.clone())).collect()
+    report
+        .verdict
+        .violations()
+        .iter()
+        .map(|found| (found.signature(), found.message.clone()))
+        .collect()
 }
 
-/// Returns the simulated time at which a violation occurred, or `end` if no time was recorded.
-pub(crate) fn failure_time(violation: &Violation, end: Nanos) -> Nanos {
-    if violation.at == 0 { end } else { violation.at }
+/// Returns the virtual time of the first violation, or of the end of the run if that is unknown.
+pub(crate) fn failure_time(report: &RunReport) -> Nanos {
+    let first = report.verdict.violations().first();
+    first.map(|found| found.at).filter(|at| *at > 0).unwrap_or(report.end_time)
 }
 
-/// Runs the plan described by `header` in a fresh process and returns the details of its failure.
-pub(crate) fn rerun(header: &TraceHeader) -> Result<Rerun, CommandError> {
-    ask_child(header, &["--explain"])
+/// Performs `job` in this process, for the plan whose trace header is on stdin.
+pub(crate) fn serve(job: Job) -> Result<u8, CommandError> {
+    let reader = TraceReader::new(BufReader::new(io::stdin())).map_err(CommandError::bad_input)?;
+    let plan = record::plan(Path::new("stdin"), reader.header())?;
+    std::thread::spawn(|| {
+        let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
+        std::process::exit(exit::ENVIRONMENT.into());
+    });
+    let reply = match job {
+        Job::Hash => json!(registry::run(&plan, &mut |_| {}).hash),
+        Job::Locate(seq) => json!(Breakpoint::locate(&plan, seq)),
+        Job::Explain => {
+            let (report, explanation) = run_and_explain(&|observer| registry::run(&plan, observer));
+            let (at, violations) = (failure_time(&report), violations(&report));
+            json!(Rerun { hash: report.hash, at, explanation, violations })
+        }
+        Job::Events => {
+            let print = |event: &squall_trace::Event| {
+                output::print_raw(&format!("\n{}\n", event.to_json()))
+            };
+            json!(registry::run(&plan, &mut |event| drop(print(event))).hash)
+        }
+    };
+    // The system under test may have printed an incomplete line.
+    output::print_raw(&format!("\n{reply}\n"))?;
+    Ok(exit::PASS)
 }
 
-/// Runs `squall __hash` with `flags` on the plan described by `header`, and parses its JSON result.
+/// Starts a worker for `job`, passes the lines of its output to `read`, and then stops it.
+fn with_worker<T>(
+    job: Job,
+    header: &TraceHeader,
+    read: impl FnOnce(&mut dyn Iterator<Item = String>) -> T,
+) -> io::Result<(T, std::process::ExitStatus)> {
+    let mut command = supervisor::new_process()?;
+    let mut child = command.arg("__worker").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let mut request = format!("{}\n", json!(job));
+    header.write_json(&mut request);
+    writeln!(child.stdin.as_mut().expect("stdin was piped"), "{request}")?;
+    let lines = BufReader::new(child.stdout.take().expect("stdout was piped")).split(b'\n');
+    let result =
+        read(&mut lines.map_while(Result::ok).map(|line| String::from_utf8_lossy(&line).into()));
+    // Waiting closes stdin.
+    Ok((result, child.wait()?))
+}
+
+/// Performs `job` in a fresh process and returns the reply.
 pub(crate) fn ask_child<T: DeserializeOwned>(
     header: &TraceHeader,
-    flags: &[&str],
+    job: Job,
 ) -> Result<T, CommandError> {
-    serde_json::from_str(&wait_for_output(spawn_child(header, flags)?)?).map_err(child_error)
+    let (reply, status) = with_worker(job, header, |lines| lines.last()).map_err(child_error)?;
+    let failed = |_| child_error(format!("the child process failed with {status}"));
+    serde_json::from_str(&reply.unwrap_or_default()).map_err(failed)
 }
 
-/// Runs the plan in both the current process and a child process, and returns the first event that
-/// differs, if any.
+/// Returns the hash of the run in a fresh process.
+pub(crate) fn hash_in_child(header: &TraceHeader) -> Result<u64, CommandError> {
+    ask_child(header, Job::Hash)
+}
+
+/// Runs `plan` both here and in a fresh process, and returns the first difference.
 pub(crate) fn first_difference_from_child(
     plan: &Plan,
     header: &TraceHeader,
 ) -> Result<Option<TraceDifference>, CommandError> {
-    let (mut child, _lifeline) = spawn_child(header, &["--trace"])?;
-    let stdout = child.stdout.take().expect("stdout was piped");
-    let mut lines = BufReader::new(stdout)
-        .lines()
-        .map_while(Result::ok)
-        // Skip anything that the system under test prints.
-        .filter(|line| line.starts_with(r#"{"seq":"#));
-    let (_, difference) = record::run_compared(plan, &mut lines);
-    // The child may be blocked writing events that are no longer needed.
-    drop(lines);
-    let _ = child.kill();
-    child.wait().map_err(child_error)?;
-    Ok(difference)
-}
-
-/// Spawns the child and sends it the header. The child exits when the returned stdin is dropped.
-fn spawn_child(header: &TraceHeader, flags: &[&str]) -> Result<(Child, ChildStdin), CommandError> {
-    let mut child = supervisor::new_process()
-        .map_err(child_error)?
-        .arg("__hash")
-        .args(flags)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .map_err(child_error)?;
-    let mut line = String::new();
-    header.write_json(&mut line);
-    line.push('\n');
-    let mut stdin = child.stdin.take().expect("stdin was piped");
-    stdin.write_all(line.as_bytes()).map_err(child_error)?;
-    Ok((child, stdin))
+    let compared = with_worker(Job::Events, header, |lines| {
+        record::run_compared(
+            plan,
+            &mut lines.filter_map(|line| squall_trace::parse_line(&line).ok()?),
+        )
+        .1
+    });
+    Ok(compared.map_err(child_error)?.0)
 }
 
 fn child_error(error: impl std::fmt::Display) -> CommandError {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use squall_scenario::Plan;
 use squall_simulator::RunReport;
-use squall_trace::{TraceFooter, TraceHeader};
+use squall_trace::{LoadedTrace, TraceFooter, TraceHeader};
 
 use crate::cli::logs::{self};
 use crate::cli::output::{Color, CommandError};
@@ -21,7 +21,7 @@ pub(crate) struct RecordedRun {
     pub(crate) plan: Plan,
     pub(crate) footer: TraceFooter,
     /// The event lines, without the header, footer and checkpoints.
-    lines: Vec<String>,
+    events: Vec<Event>,
 }
 
 /// The result of replaying a trace.
@@ -65,32 +65,37 @@ pub(crate) fn read_metadata(path: &Path) -> Result<(TraceHeader, Plan, TraceFoot
 
 /// Reads a trace for replay. Fails if it is corrupt or truncated.
 pub(crate) fn read(path: &Path) -> Result<RecordedRun, CommandError> {
-    let name = path.display();
-    let file = File::open(path)
-        .map_err(|error| CommandError::bad_input(format!("cannot read trace {name}: {error}")))?;
-    let bad = |problem| CommandError::bad_input(format!("{name}: {problem}"));
-    let mut reader = squall_trace::open_trace(file).map_err(bad)?;
-    let mut lines = Vec::new();
-    let mut last = 1;
-    for line in &mut reader {
-        let line = line.map_err(bad)?;
-        last = line.number;
-        if line.event.is_some() {
-            lines.push(line.text);
-        }
-    }
-    let header = reader.header().clone();
+    let (LoadedTrace { header, events, footer, .. }, lines) = load(open(path)?, path)?;
     let plan = record::plan(path, &header)?;
-    let Some(footer) = reader.footer().cloned() else {
-        let place = format!("line {}: the trace is truncated (its footer is missing)", last + 1);
-        return Err(CommandError::bad_input(format!("{name}: {place}")));
-    };
-    Ok(RecordedRun { header, plan, footer, lines })
+    let footer = footer.ok_or_else(|| {
+        let (name, line) = (path.display(), lines + 1);
+        CommandError::bad_input(format!(
+            "{name}: line {line}: the trace is truncated (its footer is missing)"
+        ))
+    })?;
+    Ok(RecordedRun { header, plan, footer, events })
+}
+
+fn open(path: &Path) -> Result<File, CommandError> {
+    let unreadable = |error| format!("cannot read trace {}: {error}", path.display());
+    File::open(path).map_err(|error| CommandError::bad_input(unreadable(error)))
+}
+
+/// Reads and verifies the trace in `input`. Also returns the number of its complete lines.
+pub(crate) fn load(
+    input: impl std::io::Read,
+    path: &Path,
+) -> Result<(LoadedTrace, u64), CommandError> {
+    let read = squall_trace::open_trace(input).and_then(|reader| reader.read_all());
+    let trace =
+        read.map_err(|error| CommandError::bad_input(format!("{}: {error}", path.display())))?;
+    let (events, logs) = (trace.events.len() as u64, trace.logs.len() as u64);
+    Ok((trace, 1 + events + events / squall_trace::CHECKPOINT_INTERVAL + logs))
 }
 
 /// Reruns the recorded plan and compares the events.
 pub(crate) fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
-    let mut lines = recorded.lines.iter().cloned();
+    let mut lines = recorded.events.iter().cloned();
     let (report, difference) = record::run_compared(&recorded.plan, &mut lines);
     crate::error::check_setup(&report)?;
     let code = match difference {
@@ -152,23 +157,10 @@ pub(crate) fn read_with_logs(
         session.scope(|| registry::run(&plan, &mut |event| events.push(event.clone())));
         return Ok((events, records.try_iter().collect()));
     }
-    let file = File::open(path)
-        .map_err(|error| CommandError::bad_input(format!("cannot read trace {name}: {error}")))?;
-    let bad = |problem| CommandError::bad_input(format!("{name}: {problem}"));
-    let mut reader = squall_trace::open_trace(file).map_err(bad)?;
-    let (mut events, mut logs) = (Vec::new(), Vec::new());
-    let mut last = 1;
-    for line in &mut reader {
-        let line = line.map_err(bad)?;
-        last = line.number;
-        events.extend(line.event);
-        logs.extend(line.log);
+    let (mut trace, lines) = load(open(path)?, path)?;
+    if trace.footer.is_none() {
+        output::eprint_line(&format!("warning: {name} is truncated after line {lines}"));
     }
-    if reader.is_truncated() {
-        output::eprint_line(&format!("warning: {name} is truncated after line {last}"));
-    }
-    let (header, footer) = (reader.header().clone(), reader.footer().cloned());
-    let mut trace = squall_trace::LoadedTrace { header, events, logs, footer };
     if let Some(filter) = filter {
         logs::select(&mut trace, filter, path);
     }
@@ -180,8 +172,8 @@ pub(crate) fn record_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<
     let case = find::parse_case(name, bytes, &[], color)?;
     let plan = squall_simulator::build_plan(&case.scenario, case.seed);
     let header = record::trace_header(&plan, &[]);
-    let traced = record::run_traced(&plan, &header, Vec::new());
-    let (_, trace) = traced
+    let mut trace = Vec::new();
+    record::run_traced(&plan, &header, &mut trace)
         .map_err(|error| CommandError::environment(format!("cannot record the trace: {error}")))?;
     Ok(trace)
 }

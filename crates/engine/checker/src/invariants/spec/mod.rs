@@ -18,13 +18,14 @@ mod knowledge;
 mod rules;
 
 use squall_history::{OpId, Outcome};
+use squall_system::options::OptionValue;
 use squall_system::{
-    ConfigOverrides, Contract, EffectKind, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
-    PortableSettings, RaftEvent, RaftVariation, RestartContract, Role, Support,
+    ConfigOverrides, EffectKind, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent,
+    RaftVariation, Role,
 };
 use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, PAUSE_KIND, RESTART_KIND, TICK_STALL_KIND};
 use squall_trace::violation::ViolationKind as _;
-use squall_trace::{Event, EventKind, FaultDetail, FaultId, MessageId};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, MessageId, SystemContract};
 
 use self::knowledge::{Knowledge, Message, Moment, TurnsWithoutDiskIo};
 use self::rules::Step;
@@ -188,18 +189,16 @@ const DURABILITY_RULES: [Kind; 7] = [
     Kind::TruncationUnjustified,
 ];
 
-/// The properties of a system that determine which rules of the `spec` check apply to it.
+/// The rules of the `spec` check that apply to a system, and the settings that they rely on.
 ///
 /// The default profile allows every [`RaftVariation`], and makes no assumptions about the node
 /// settings.
 #[derive(Clone, Copy, Debug)]
-pub struct SystemProfile {
+pub(crate) struct SystemProfile {
     /// A bit set of the [`RaftVariation`]s that the system may exhibit.
     variations: u32,
     /// A bit set of the rules that are turned off.
     disabled: u64,
-    /// The system's contract and the scenario's node settings, if they are known.
-    declared: Option<(Contract, PortableSettings)>,
 }
 
 /// The node settings that the rules rely on. The default values make no assumptions about the node.
@@ -222,38 +221,53 @@ struct Settings {
 }
 
 impl Settings {
-    fn new(contract: &Contract, requested: &PortableSettings) -> Settings {
-        let support = &contract.settings;
-        let check_quorum = support.check_quorum.effective_value(requested.check_quorum);
-        let timeout = support.election_timeout.effective_value(requested.election_timeout());
+    /// Returns the settings of a node that starts with `overrides`.
+    ///
+    /// A system may ignore an override, so a setting is unknown if the override changes it. The
+    /// contract may not describe another release, so all settings of such a node are unknown.
+    fn new(contract: &SystemContract, overrides: &ConfigOverrides) -> Settings {
+        if overrides.target_release().is_some() {
+            return Settings::default();
+        }
+        let keeps = |key, value| overrides.get(key).is_none_or(|changed| changed == value);
+        let ticks = |timeout: Nanos| timeout.div_ceil(contract.tick.max(1));
+        let pre_vote = contract.pre_vote.filter(|on| keeps("pre-vote", OptionValue::Flag(*on)));
+        let check_quorum =
+            contract.check_quorum.filter(|on| keeps("check-quorum", OptionValue::Flag(*on)));
+        let timeout = contract.election_timeout;
+        let timeout =
+            timeout.filter(|time| keeps("election-ticks", OptionValue::Int(ticks(*time))));
         Settings {
-            pre_vote: support.pre_vote.effective_value(requested.pre_vote) == Some(true),
+            pre_vote: pre_vote == Some(true),
             check_quorum: check_quorum == Some(true),
-            has_no_leases: !contract.capabilities.lease_reads && check_quorum.is_some(),
-            has_leases: contract.capabilities.lease_reads
+            has_no_leases: !contract.lease_reads && check_quorum.is_some(),
+            has_leases: contract.lease_reads
                 && !contract.variations.contains(&RaftVariation::ExtendedLeases),
             election_timeout: timeout,
             lease_max: timeout,
-            election_ticks: timeout.map(|timeout| timeout.div_ceil(requested.tick.max(1))),
-            tick: requested.tick,
+            election_ticks: timeout.map(ticks),
+            tick: contract.tick,
         }
     }
 }
 
 impl SystemProfile {
-    /// Creates the profile of a system whose nodes are started with the `requested` settings.
-    #[must_use]
-    pub fn new(contract: &Contract, requested: &PortableSettings) -> SystemProfile {
-        let declared = Some((*contract, *requested));
-        let mut profile = SystemProfile { declared, ..SystemProfile::with(contract.variations) };
-        if contract.restart == RestartContract::Volatile {
+    /// Determines the rules that apply to a system with this contract.
+    fn new(contract: &SystemContract) -> SystemProfile {
+        const NEGLIGIBLE_CPU_TIME_ABOVE: u64 = 100_000_000_000;
+        let mut profile = SystemProfile::with(&contract.variations);
+        if contract.is_volatile {
             profile.disable(&DURABILITY_RULES);
         }
         if !contract.uses_simulated_disk {
             profile.disable(&[Kind::SyncSkipped]);
         }
+        // A busy node misses ticks, which the trace doesn't show.
+        if contract.cpu_bandwidth.is_some_and(|bandwidth| bandwidth <= NEGLIGIBLE_CPU_TIME_ABOVE) {
+            profile.disable(&[Kind::CampaignOverdue]);
+        }
         for (position, (rule, _)) in Kind::CHECK.kinds.iter().enumerate() {
-            let is_rule = |signature: &&str| {
+            let is_rule = |signature: &String| {
                 signature.strip_prefix("spec/").is_some_and(|name| name == *rule || name == "*")
             };
             profile.disabled |= u64::from(contract.disabled_rules.iter().any(is_rule)) << position;
@@ -261,22 +275,9 @@ impl SystemProfile {
         profile
     }
 
-    /// Adjusts the profile for nodes that process at most `bytes_per_second`, if that is limited.
-    ///
-    /// A busy node misses ticks, which the trace doesn't show. Unless the CPU time is negligible,
-    /// the check therefore can't tell whether a campaign is overdue.
-    #[must_use]
-    pub fn with_cpu_bandwidth(mut self, bytes_per_second: Option<u64>) -> SystemProfile {
-        const NEGLIGIBLE_ABOVE: u64 = 100_000_000_000;
-        if bytes_per_second.is_some_and(|bandwidth| bandwidth <= NEGLIGIBLE_ABOVE) {
-            self.disable(&[Kind::CampaignOverdue]);
-        }
-        self
-    }
-
     /// Creates a profile that allows `variations` and makes no assumptions about the node settings.
     fn with(variations: &[RaftVariation]) -> SystemProfile {
-        let mut profile = SystemProfile { variations: 0, disabled: 0, declared: None };
+        let mut profile = SystemProfile { variations: 0, disabled: 0 };
         for &variation in variations {
             profile.variations |= 1 << variation as u32;
             profile.disable(rules_relaxed_by(variation));
@@ -284,32 +285,11 @@ impl SystemProfile {
         profile
     }
 
-    /// Returns the settings of a node that starts with `overrides`.
-    ///
-    /// A system may ignore an override, so a setting is unknown if the override changes it. The
-    /// contract may not describe another release, so all settings of such a node are unknown.
-    fn settings(&self, overrides: &ConfigOverrides) -> Settings {
-        let declared = self.declared.filter(|_| overrides.target_release().is_none());
-        let Some((mut contract, original)) = declared else { return Settings::default() };
-        let (support, mut changed) = (&mut contract.settings, original);
-        overrides.apply(&mut changed);
-        if changed.pre_vote != original.pre_vote {
-            support.pre_vote = Support::Unknown;
-        }
-        if changed.check_quorum != original.check_quorum {
-            support.check_quorum = Support::Unknown;
-        }
-        if changed.election_timeout() != original.election_timeout() {
-            support.election_timeout = Support::Unknown;
-        }
-        Settings::new(&contract, &original)
-    }
-
     fn disable(&mut self, rules: &[Kind]) {
         rules.iter().for_each(|rule| self.disabled |= 1 << *rule as u32);
     }
 
-    pub(crate) fn allows(&self, variation: RaftVariation) -> bool {
+    fn allows(&self, variation: RaftVariation) -> bool {
         self.variations >> variation as u32 & 1 == 1
     }
 
@@ -361,6 +341,7 @@ impl ClockFaults {
 /// The `spec` check, which validates every step of every node.
 #[derive(Debug, Default)]
 pub(crate) struct Specification {
+    contract: SystemContract,
     profile: SystemProfile,
     knowledge: PerNode<Knowledge>,
     /// For each sender and receiver, a ring buffer of recent messages, indexed by message number.
@@ -387,10 +368,11 @@ pub(crate) struct Specification {
 }
 
 impl Specification {
-    pub(crate) fn new(profile: SystemProfile) -> Specification {
+    pub(crate) fn new(contract: &SystemContract) -> Specification {
+        let (profile, contract) = (SystemProfile::new(contract), contract.clone());
         let is_disabled_by_contract =
             profile.disabled.count_ones() as usize == Kind::CHECK.kinds.len();
-        Specification { profile, is_disabled_by_contract, ..Specification::default() }
+        Specification { profile, contract, is_disabled_by_contract, ..Specification::default() }
     }
 
     /// Returns whether the system's contract turns off every rule.
@@ -539,7 +521,7 @@ impl Specification {
 
     fn start_node(&mut self, node: NodeId, now: Moment) {
         self.knowledge[node].restart(now);
-        self.settings[node] = self.profile.settings(&self.overrides[node]);
+        self.settings[node] = Settings::new(&self.contract, &self.overrides[node]);
         // A node's clock keeps running across a restart, but its timers don't.
         if self.clock_faults[node].occurred_since(now.at) {
             self.settings[node].election_timeout = None;

@@ -11,6 +11,7 @@ use squall_trace::{CrashKind, DropReason, Event, EventKind, MessageId};
 
 pub(crate) struct Script {
     tracker: CoverageTracker,
+    checker: squall_checker::Checker,
     seq: u64,
 }
 
@@ -21,7 +22,11 @@ pub(crate) fn set(ids: &[NodeId]) -> NodeSet {
 impl Script {
     pub(crate) fn new() -> Script {
         let members = InitialMembers { voters: NodeSet::first_n(3), learners: set(&[4]) };
-        let script = Script { tracker: CoverageTracker::new(members), seq: 0 };
+        let script = Script {
+            tracker: CoverageTracker::new(members),
+            checker: squall_checker::Checker::new(members),
+            seq: 0,
+        };
         (1..=3).fold(script, |script, node| {
             let script = script.event(EventKind::Start {
                 node,
@@ -37,7 +42,9 @@ impl Script {
     }
 
     pub(crate) fn event(mut self, kind: EventKind) -> Script {
-        self.tracker.observe(&Event { seq: self.seq, at: 0, cause: Event::NO_CAUSE, kind });
+        let event = Event { seq: self.seq, at: 0, cause: Event::NO_CAUSE, kind };
+        self.tracker.observe(&event, &self.checker);
+        self.checker.observe(&event);
         self.seq += 1;
         self
     }

@@ -1,6 +1,6 @@
 //! A builder that feeds scripted events to a checker.
 
-use squall_checker::{Checker, InitialMembers, SystemProfile};
+use squall_checker::{Checker, InitialMembers};
 use squall_history::OpId;
 use squall_system::{
     Contract, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, PortableSettings, RaftEvent,
@@ -47,7 +47,13 @@ impl Run {
             Checker::new(InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY });
         // These scripts omit the messages that would justify their steps.
         let contract = Contract { disabled_rules: &["spec/*"], ..Contract::MINIMAL };
-        checker.set_system_profile(SystemProfile::new(&contract, &PortableSettings::default()));
+        let kind = EventKind::Contract {
+            contract: Box::new(squall_trace::SystemContract::new(
+                &contract,
+                &PortableSettings::default(),
+            )),
+        };
+        checker.observe(&Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind });
         let mut run = Run { checker, declared, seq: 0 };
         for node in 1..=3 {
             run.start(node);

@@ -1,6 +1,6 @@
 //! A builder that feeds a scripted exchange of messages to a checker.
 
-use squall_checker::{Checker, InitialMembers, SystemProfile};
+use squall_checker::{Checker, InitialMembers};
 use squall_history::{OpId, Outcome};
 use squall_system::options::MILLISECOND;
 use squall_system::{
@@ -62,8 +62,11 @@ impl Cluster {
     pub(super) fn with_cpu_bandwidth(contract: &Contract, bandwidth: Option<u64>) -> Cluster {
         let members = InitialMembers { voters: NodeSet::first_n(3), learners: set(&[4]) };
         let mut checker = Checker::new(members);
-        let profile = SystemProfile::new(contract, &PortableSettings::default());
-        checker.set_system_profile(profile.with_cpu_bandwidth(bandwidth));
+        let mut declared =
+            squall_trace::SystemContract::new(contract, &PortableSettings::default());
+        declared.cpu_bandwidth = bandwidth;
+        let kind = EventKind::Contract { contract: Box::new(declared) };
+        checker.observe(&Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind });
         let mut cluster = Cluster { checker, seq: 0, now: 0, turns: [0; 5], sent: 0 };
         for node in 1..=4 {
             cluster.restart(node, 0, 0);

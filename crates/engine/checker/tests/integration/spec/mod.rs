@@ -894,7 +894,11 @@ fn restarted_node_is_held_to_the_settings_that_did_not_change() {
         cluster
     };
     let setting = |name, value| FaultDetail::default().with_number(name, value);
-    let no_pre_vote = || FaultDetail::default().with_text("pre-vote", "false");
+    let flag = |name: &'static str, value| FaultDetail {
+        settings: vec![(name.into(), squall_trace::FaultParameter::Flag(value))],
+        ..FaultDetail::default()
+    };
+    let no_pre_vote = || flag("pre-vote", false);
     skip_pre_vote(reconfigured(no_pre_vote()).restart(3, 0, 0)).conforms();
     skip_pre_vote(reconfigured(setting("release", 1)).restart(3, 0, 0)).conforms();
     skip_pre_vote(reconfigured(setting("snapshot-every", 5)).restart(3, 0, 0))
@@ -917,14 +921,13 @@ fn restarted_node_is_held_to_the_settings_that_did_not_change() {
     campaigned_early(no_pre_vote()).breaks("campaign-premature");
 
     let voted_despite_leader = |check_quorum| {
-        let mut cluster =
-            reconfigured(FaultDetail::default().with_text("check-quorum", check_quorum));
+        let mut cluster = reconfigured(flag("check-quorum", check_quorum));
         cluster.restart(3, 0, 0).elect(1, 1, 2).ping(3).deliver(2, 3, request(PreVote, 2, (0, 0)));
         cluster.send(3, 2, accept(PreVoteResponse, 2));
         cluster
     };
-    voted_despite_leader("true").breaks("vote-despite-leader");
-    voted_despite_leader("false").conforms();
+    voted_despite_leader(true).breaks("vote-despite-leader");
+    voted_despite_leader(false).conforms();
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! A builder for short handwritten traces.
 
 use squall_history::{OpId, Outcome};
-use squall_report::why::{ExplainTarget, Explanation, explain_failure};
+use squall_report::why::Explanation;
 use squall_system::{
     DiskError, DiskFault, EffectKind, EntryKind, MessageKind, MessageSummary, NodeId, NodeSet, Op,
     Output, RaftEvent, ReadPath, Role,
 };
-use squall_trace::{CrashKind, DropReason, Event, EventKind, MessageId, Violation};
+use squall_trace::{CrashKind, DropReason, Event, EventKind, MessageId, ReplyKind, Violation};
 
 /// Builds a trace in which events are one millisecond apart.
 #[derive(Debug, Default)]
@@ -15,12 +15,14 @@ pub(crate) struct TraceBuilder {
     /// The cause to assign to new events.
     cause: Option<u64>,
     messages: u64,
+    reports: squall_system::RaftEventKinds,
 }
 
 impl TraceBuilder {
     /// Creates a trace in which nodes 1 to `count` have started as followers in one cluster.
     pub(crate) fn cluster(count: u64) -> TraceBuilder {
-        let mut trace = TraceBuilder::default();
+        let mut trace =
+            TraceBuilder { reports: squall_system::RaftEventKinds::ALL, ..TraceBuilder::default() };
         for node in 1..=count {
             trace.start(node, 0);
             trace.recovered(node, 0, 0);
@@ -48,11 +50,7 @@ impl TraceBuilder {
     }
 
     pub(crate) fn start(&mut self, node: NodeId, incarnation: u64) -> u64 {
-        self.add(EventKind::Start {
-            node,
-            incarnation,
-            reports: squall_system::RaftEventKinds::ALL,
-        })
+        self.add(EventKind::Start { node, incarnation, reports: self.reports })
     }
 
     pub(crate) fn raft_event(&mut self, node: NodeId, raft_event: RaftEvent) -> u64 {
@@ -184,21 +182,29 @@ impl TraceBuilder {
 
     pub(crate) fn respond(&mut self, id: OpId, node: NodeId, path: ReadPath, index: u64) -> u64 {
         let outcome = Box::new(Outcome::Ok { output: Output::Done, path, index });
+        let reply = self.reply(id, node, ReplyKind::Ok);
+        self.because(reply);
         self.add(EventKind::Return { node, id, outcome })
     }
 
-    /// Appends a violation by parsing its trace line.
+    pub(crate) fn reply(&mut self, id: OpId, node: NodeId, result: ReplyKind) -> u64 {
+        self.add(EventKind::Reply { node, request: request(id, 1), result, error: None })
+    }
+
+    /// Appends a violation that cites the events `core`.
     pub(crate) fn violation(&mut self, check: &str, kind: &str, core: &[u64], ops: &[OpId]) {
-        let (seq, at) = (self.events.len(), self.events.len() * 1_000_000);
-        let ops: Vec<String> = ops.iter().map(|op| format!("\"{op}\"")).collect();
-        let ops = ops.join(",");
-        let line = format!(
-            r#"{{"seq":{seq},"t":{at},"k":"check.violation","check":"{check}","sig":"{check}/{kind}","msg":"a check failed","at":{at},"ops":[{ops}],"nodes":[],"indexes":[],"core":{core:?}}}"#
-        );
-        let event = squall_trace::parse_line(&line)
-            .expect("the line is valid")
-            .expect("the event kind is known");
-        self.events.push(event);
+        let (check, kind) = (check.to_owned().into(), kind.to_owned());
+        let (message, at) = ("a check failed".into(), self.events.len() as u64 * 1_000_000);
+        let found = Violation {
+            check,
+            kind,
+            message,
+            at,
+            core: core.into(),
+            ops: ops.into(),
+            ..Violation::default()
+        };
+        self.add(EventKind::Violation { found: Box::new(found) });
     }
 
     /// Appends a violation from an unknown check, with the last event as its evidence, and returns
@@ -210,8 +216,12 @@ impl TraceBuilder {
         let found =
             Violation { check, kind, message, at, core, ops: ops.into(), ..Violation::default() };
         self.add(EventKind::Violation { found: Box::new(found) });
-        explain_failure(&self.events, &ExplainTarget::Violation(None))
-            .expect("the trace has a violation")
+        self.verified()
+    }
+
+    /// Explains the first violation, and verifies every fact independently.
+    pub(crate) fn verified(&self) -> Explanation {
+        squall_verifier::verify_violations(&self.events).expect("the facts are true").remove(0)
     }
 }
 

@@ -97,18 +97,12 @@ fn targets(events: &[Event]) -> Vec<ExplainTarget> {
     targets
 }
 
-/// Counts the lines of an explanation, apart from a counterexample, which is never abbreviated.
-fn length(text: &str) -> usize {
-    let blocks = text.split("\n\n").filter(|block| !block.starts_with("Operations that"));
-    blocks.map(|block| block.lines().count() + 1).sum::<usize>().saturating_sub(1)
-}
-
 /// Explains and formats every target in `events`.
 fn explain_all(events: &[Event]) {
     for target in targets(events) {
         if let Ok(why) = explain_failure(events, &target) {
-            assert!(length(&why.render(3)) < 120, "{target}");
-            assert!(length(&why.summary(80)) < 50 && why.to_json().is_object(), "{target}");
+            assert!(why.render(Some(3)).lines().count() < 120, "{target}");
+            assert!(why.summary(80).lines().count() < 70 && why.to_json().is_object(), "{target}");
         }
     }
 }

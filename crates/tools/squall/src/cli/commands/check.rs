@@ -7,7 +7,8 @@ use std::time::Instant;
 use clap::Args;
 use squall_history::History;
 use squall_history::formats::{self, FormatHints, ImportedHistory};
-use squall_history::linearizability::DetailedVerdict;
+use squall_history::linearizability::{DetailedVerdict, SearchLimits};
+use squall_scenario::Plan;
 use squall_trace::{TraceFooter, Violation};
 
 use crate::cli::args::OutputArgs;
@@ -39,23 +40,24 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
     }
     history::print_warnings(&found);
     let mut explained = history::check_history(&found, args.history.effort.after_reading(&bytes));
-    let (others, footer) = match found.format {
-        formats::HistoryFormat::Trace => recorded_result(&bytes)?,
-        _ => (Vec::new(), None),
-    };
-    // With options such as `--model`, the question is no longer the one that the run answered.
-    if let Some(footer) = footer
-        .filter(|_| FormatHints { format: None, ..args.history.hints() } == FormatHints::default())
-    {
-        explained = with_run_verdict(explained, &footer, &found.history);
+    let mut violations = Vec::new();
+    if found.format == formats::HistoryFormat::Trace {
+        let footer;
+        (violations, footer) = check_trace(&path, &bytes, &found.history)?;
+        if (FormatHints { format: None, ..args.history.hints() }) == FormatHints::default() {
+            explained = with_run_verdict(explained, &violations, &footer, &found.history);
+        } else {
+            // The flags change the meaning of the history.
+            violations.retain(|found| found.check != "linearizable");
+        }
     }
-    let result = CheckResult {
-        path: &path,
-        input: &found,
-        explained,
-        other_violations: others,
-        wall: started.elapsed(),
-    };
+    if let DetailedVerdict::No(proof) = &explained
+        && violations.iter().all(|found| found.check != "linearizable")
+    {
+        violations.insert(0, Violation::from(&**proof));
+    }
+    let result =
+        CheckResult { path: &path, input: &found, explained, violations, wall: started.elapsed() };
     let text = match args.output.result.format {
         Format::Human => result.to_text(color.on_stdout()),
         Format::Json => result.to_json(),
@@ -64,33 +66,37 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
     Ok(result.exit_code())
 }
 
-/// Returns the recorded violations of a trace, except those of linearizability, and its footer.
-/// Only the simulator can repeat the other checks, because they depend on the system's contract.
-fn recorded_result(bytes: &[u8]) -> Result<(Vec<Violation>, Option<TraceFooter>), CommandError> {
+/// Applies all checks to the events of a valid trace. Returns the violations and the footer.
+fn check_trace(
+    path: &Path,
+    bytes: &[u8],
+    history: &History,
+) -> Result<(Vec<Violation>, TraceFooter), CommandError> {
+    let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", path.display()));
     let mut reader = squall_trace::open_trace(bytes).map_err(CommandError::bad_input)?;
-    let mut violations = Vec::new();
-    for line in &mut reader {
-        let event = line.map_err(CommandError::bad_input)?.event;
-        violations.extend(event.and_then(|event| event.kind.violation().cloned()));
-    }
-    violations.retain(|violation| violation.check != "linearizable");
-    Ok((violations, reader.footer().cloned()))
+    let plan = Plan::from_trace_header(reader.header()).map_err(bad)?;
+    let limits = SearchLimits::new(plan.scenario.limits.check_max);
+    let events = &mut reader.by_ref().filter_map(|line| line.ok()?.event);
+    let violations = squall_simulator::check_events(&plan, events, history, limits);
+    Ok((violations, reader.footer().cloned().expect("a trace without a footer is invalid")))
 }
 
-/// Combines the result of checking a trace's history with the verdict of its run.
+/// Adjusts the verdict on a run's history to the rest of the run. A forced membership may lose
+/// writes, and a run that skipped part of its scenario is inconclusive.
 fn with_run_verdict(
     explained: DetailedVerdict,
+    violations: &[Violation],
     run: &TraceFooter,
     history: &History,
 ) -> DetailedVerdict {
-    // This command has its own search limits, so it may decide a history that the run could not.
     let is_undecided = run.verdict == "unknown" && !history::is_search_limit(&run.reason);
+    let is_linearizable = violations.iter().all(|found| found.check != "linearizable");
     match explained {
-        // The run knew which operations a forced membership change was allowed to lose.
-        DetailedVerdict::No(_) if run.verdict == "pass" => DetailedVerdict::Yes,
+        DetailedVerdict::No(_) if is_linearizable && run.verdict != "unknown" => {
+            DetailedVerdict::Yes
+        }
         DetailedVerdict::No(_) => explained,
         _ if is_undecided => DetailedVerdict::Unknown(run.reason.clone()),
-        // A scenario can allow a run in which no operation succeeds.
         _ if run.verdict == "pass" && !history::has_success(history) => DetailedVerdict::Yes,
         _ => explained,
     }

@@ -115,13 +115,7 @@ fn check(plan: &Plan) -> Result<RunReport, String> {
         lines.push(format::truncate(&record.message, MAX_LINE_CHARS));
     });
     let mut events = Vec::new();
-    let report = context.scope(|| {
-        registry::run(plan, &mut |event| {
-            let mut line = String::new();
-            squall_trace::write_line(event, &mut line);
-            events.push(line);
-        })
-    });
+    let report = context.scope(|| registry::run(plan, &mut |event| events.push(event.clone())));
     if let Verdict::Fail(violations) = &report.verdict
         && let Some(violation) = violations.iter().find(|found| is_adapter_bug(found))
     {

@@ -19,7 +19,7 @@ use crate::cli::find::LoadedScenario;
 use crate::cli::output::{self, Color, CommandError, Format, StatusLine, Style, label};
 use crate::cli::seed::Seed;
 use crate::cli::signals::Signals;
-use crate::cli::{destination, exit, find, format, record, registry, saved_runs};
+use crate::cli::{destination, exit, failures, find, format, record, registry, saved_runs};
 use crate::lookup;
 
 /// Arguments of `squall crash-test`.
@@ -175,7 +175,9 @@ fn banner(plan: &Plan) -> String {
 fn save_failure(signature: &str, count: u64, plan: &Plan) -> Result<SavedFailure, CommandError> {
     let header = record::trace_header(plan, &[]);
     let hash = registry::run(plan, &mut |_| {}).hash;
-    let trace = record::save_trace(plan, &header, hash)?;
+    let saved = failures::save(plan, &header, (hash, signature), None, None).trace;
+    let trace =
+        saved.ok_or_else(|| CommandError::environment(format!("cannot save {signature}")))?;
     let crashes = plan.faults.iter().filter(|fault| fault.id.starts_with("crash"));
     let crashes: Vec<String> = crashes.map(|crash| describe_crash(&crash.fault)).collect();
     Ok(SavedFailure { signature: signature.to_owned(), count, crash: crashes.join("; "), trace })

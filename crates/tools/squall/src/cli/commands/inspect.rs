@@ -1,13 +1,14 @@
 //! The `squall inspect` command, which queries a trace for events, cluster state and causes.
 
 use clap::Args as ClapArgs;
+use squall_report::StateTable;
 use squall_report::lanes::DEFAULT_MAX_ROWS;
 use squall_report::why::{self, ExplainTarget};
 use squall_system::diagnostics::LogFilter;
 use squall_system::{MessageKind, Nanos};
 use squall_trace::logs::{EventOrLog, interleave};
 use squall_trace::text::{escape_controls, format_event_line, format_log_line};
-use squall_trace::{Checkpoint, Event, EventKind, Query, StateTable};
+use squall_trace::{Checkpoint, Event, EventKind, Query};
 
 use crate::cli::output::{self, Color, CommandError, Format};
 use crate::cli::{exit, logs, registry, saved_runs, traces};
@@ -92,7 +93,7 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
     match (at, target) {
         (Some(at), _) => output::print_result(&format_state(&events, at, args.format))?,
         (None, Some(target)) => {
-            let rows = if args.full { limit } else { args.limit.unwrap_or(why::DEFAULT_MAX_ROWS) };
+            let rows = args.full.then_some(limit);
             let explanation =
                 why::explain_failure(&events, &target).map_err(CommandError::bad_input)?;
             output::print_result(&match args.format {
@@ -167,8 +168,7 @@ fn contents(event: &Event, always: bool) -> Option<String> {
 
 /// Formats the state of every node after all events up to and including time `at`.
 fn format_state(events: &[Event], at: Nanos, format: Format) -> String {
-    let mut table = StateTable::new();
-    events.iter().take_while(|event| event.at <= at).for_each(|event| table.observe(event));
+    let table = StateTable::after(events.iter().take_while(|event| event.at <= at));
     if format == Format::Human { table.render(at) } else { table.to_json_lines(at) }
 }
 

@@ -25,7 +25,7 @@ use crate::cli::case::CaseOutcome;
 use crate::cli::logs::{self, LogArgs};
 use crate::cli::output::{Color, CommandError, Format, Style, detail};
 use crate::cli::traces::{RecordedRun, ReplayResult};
-use crate::cli::{case, exit, find, format, output, record, registry, saved_runs, traces};
+use crate::cli::{case, exit, find, format, output, record, registry, rerun, saved_runs, traces};
 
 /// Arguments of `squall replay`.
 #[derive(Debug, ClapArgs)]
@@ -59,7 +59,11 @@ impl ReplayArgs {
             registry::server::keep_data(scenario, directory)?;
         }
         match self.break_at {
-            Some(seq) => Breakpoint::session(&header(), seq)?.scope(|| logs::printing(run)),
+            Some(seq) => {
+                let found: Result<Breakpoint, String> =
+                    rerun::ask_child(&header(), rerun::Job::Locate(seq))?;
+                found.map_err(CommandError::bad_input)?.session(seq)?.scope(|| logs::printing(run))
+            }
             None => logs::printing(run),
         }
     }

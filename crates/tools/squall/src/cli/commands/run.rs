@@ -7,26 +7,26 @@
 mod result;
 
 use std::cell::LazyCell;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
 use squall_scenario::{Case, ExpectedCaseVerdict, Plan};
 use squall_simulator::RunReport;
-use squall_trace::{Event, TraceHeader, Verdict};
+use squall_trace::Verdict;
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs};
+use crate::cli::failures::{self, SavedFailure};
 use crate::cli::find::LoadedScenario;
 use crate::cli::logs::{self, LogArgs};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
-use crate::cli::record::{self, TraceDifference};
 use crate::cli::seed::Seed;
 use crate::cli::{
-    case, destination, dry_run, exit, find, format, html, registry, rerun, saved_runs, shrinking,
+    case, destination, dry_run, exit, find, format, record, registry, rerun, saved_runs, shrinking,
 };
-use crate::explanation::run_and_explain;
+
 use crate::lookup;
-use crate::recording::MAX_BUFFERED_EVENTS;
+use crate::recording::run_and_explain;
 use result::{RunResult, Verification};
 
 /// Arguments of `squall run`.
@@ -81,11 +81,8 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     let overrides = args.overrides();
     let LoadedScenario { scenario, case, is_built_in } =
         find::load_scenario_or_case(&args.scenario, &overrides, color)?;
-    let seed = args
-        .seed
-        .seed
-        .or(case.as_ref().map(|case| Seed::from_case(case.seed)))
-        .unwrap_or_else(Seed::random);
+    let saved_seed = case.as_ref().map(|case| Seed::from_case(case.seed));
+    let seed = args.seed.seed.or(saved_seed).unwrap_or_else(Seed::random);
     let plan = squall_simulator::build_plan(&scenario, seed.value);
     // Build the header lazily: it is large for a long run, and a passing run doesn't need it.
     let header = LazyCell::new(|| record::trace_header(&plan, &overrides));
@@ -101,33 +98,47 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         output::eprint_line(&banner(&plan, seed, is_built_in, color));
     }
     let started = Instant::now();
-    let mut events = Vec::new();
-    let (report, mut trace) = logs::printing(|| first_run(args, &plan, &header, &mut events))?;
+    let traced = args
+        .trace_path()
+        .map(|path| logs::printing(|| record::run_traced_to_file(path, &plan, &header)));
+    let (report, explanation) = match traced.transpose()? {
+        Some(recording) => (recording.report.clone(), recording.explanation()),
+        None => (logs::printing(|| registry::run(&plan, &mut |_| {})), Vec::new()),
+    };
     saved_runs::set_latest(saved_runs::Latest::Unsaved);
     crate::error::check_setup(&report)?;
     let wall = started.elapsed();
     logs::print_backtrace(&report);
-    let (mut verified, mut page, mut explanation) = (Verification::Skipped, None, Vec::new());
-    if matches!(report.verdict, Verdict::Fail(_)) {
-        (verified, explanation) =
-            examine_failure(args, (&plan, &header), (&report, &events), &mut trace)?;
+    let reproduce = registry::reproduce_command(&args.scenario, plan.seed, &overrides);
+    let trace = args.trace_path().filter(|path| !destination::is_stdio(path)).map(Path::to_owned);
+    let mut failure = SavedFailure { is_same: true, explanation, trace, page: None };
+    let mut verified = Verification::Skipped;
+    if let Some(signature) = report.verdict.signature() {
         if args.trace.is_none() {
-            page = trace.as_deref().and_then(|trace| {
-                html::save_for_trace(trace, &trace.with_file_name(html::PAGE), report.events)
-            });
+            let found = (report.hash, &*signature);
+            failure = failures::save(&plan, &header, found, None, Some(&reproduce));
+        } else if args.trace_path().is_none() {
+            let (rerun, explanation) = run_and_explain(&|observer| registry::run(&plan, observer));
+            (failure.is_same, failure.explanation) = (rerun.hash == report.hash, explanation);
+        }
+        if !failure.is_same || !args.no_verify && rerun::hash_in_child(&header)? != report.hash {
+            let difference = rerun::first_difference_from_child(&plan, &header)?;
+            verified = Verification::Diverged(difference.unwrap_or_default());
+        } else if !args.no_verify {
+            verified = Verification::FreshProcess;
         }
     }
     let saved = case.filter(|case| overrides.is_empty() && case.seed == plan.seed);
     let result = RunResult {
         plan: &plan,
         overrides: &overrides,
-        reproduce: registry::reproduce_command(&args.scenario, plan.seed, &overrides),
+        reproduce,
         report: &report,
         unmet: unmet_expectation(&plan, saved.as_ref(), &report),
-        explanation,
+        explanation: failure.explanation,
         verified,
-        trace,
-        html_report: page,
+        trace: failure.trace,
+        html_report: failure.page,
         wall,
     };
     output::print_result(&match format {
@@ -161,89 +172,6 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
             "`expect.recovery.max` was not checked, because a recovery was not timed".to_owned()
         })
     }
-}
-
-/// Reruns a failure to explain it, to check that it is deterministic, and to save its trace. Sets
-/// `trace` to the path of the saved trace.
-fn examine_failure(
-    args: &RunArgs,
-    (plan, header): (&Plan, &TraceHeader),
-    (report, events): (&RunReport, &[Event]),
-    trace: &mut Option<PathBuf>,
-) -> Result<(Verification, Vec<String>), CommandError> {
-    let (rerun, mut explanation) = run_and_explain(|observer| registry::run(plan, observer));
-    let mut verified = Verification::Skipped;
-    // State that survives from one run to the next only shows in a second run in this process.
-    if rerun.hash != report.hash {
-        verified = divergence(plan, header)?;
-    } else if !args.no_verify {
-        verified = verify(plan, header, report)?;
-    }
-    if args.trace.is_none() && !matches!(verified, Verification::Diverged(_)) {
-        match record::save_trace(plan, header, report.hash) {
-            Ok(path) => *trace = Some(path),
-            Err(error) if error.code == exit::NONDETERMINISM => {
-                verified = divergence(plan, header)?;
-            }
-            Err(error) => error.warn(),
-        }
-    }
-    if matches!(verified, Verification::Diverged(_)) {
-        explanation.clear();
-        // Only the first run is known to have the violation.
-        if events.len() as u64 == report.events {
-            let repeat = |observer: &mut dyn FnMut(&Event)| {
-                events.iter().for_each(observer);
-                report.clone()
-            };
-            explanation = run_and_explain(repeat).1;
-            *trace =
-                record::save_run(header, report.hash, repeat).inspect_err(CommandError::warn).ok();
-        }
-    }
-    Ok((verified, explanation))
-}
-
-/// Performs the initial run, and writes its trace if `--trace` was given. Without that flag, it
-/// collects the events in `events`, unless there are too many.
-fn first_run(
-    args: &RunArgs,
-    plan: &Plan,
-    header: &LazyCell<TraceHeader, impl FnOnce() -> TraceHeader>,
-    events: &mut Vec<Event>,
-) -> Result<(RunReport, Option<PathBuf>), CommandError> {
-    let Some(path) = args.trace_path() else {
-        let limit = if args.trace.is_none() { MAX_BUFFERED_EVENTS } else { 0 };
-        let report = registry::run(plan, &mut |event| {
-            if event.seq < limit {
-                events.push(event.clone());
-            }
-        });
-        return Ok((report, None));
-    };
-    let report = record::run_traced_to_file(path, plan, header)?;
-    Ok((report, (!destination::is_stdio(path)).then(|| path.to_owned())))
-}
-
-/// Checks that a fresh process produces the same trace hash, and finds the first difference if it
-/// doesn't.
-fn verify(
-    plan: &Plan,
-    header: &TraceHeader,
-    report: &RunReport,
-) -> Result<Verification, CommandError> {
-    if rerun::hash_in_child(header)? == report.hash {
-        return Ok(Verification::FreshProcess);
-    }
-    divergence(plan, header)
-}
-
-/// Finds the first event at which a run in this process differs from one in a fresh process.
-fn divergence(plan: &Plan, header: &TraceHeader) -> Result<Verification, CommandError> {
-    let unrepeated = || TraceDifference { seq: 0, at: 0, recorded: None, now: None };
-    Ok(Verification::Diverged(
-        rerun::first_difference_from_child(plan, header)?.unwrap_or_else(unrepeated),
-    ))
 }
 
 fn banner(plan: &Plan, seed: Seed, is_built_in: bool, color: Color) -> String {

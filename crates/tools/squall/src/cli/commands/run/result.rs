@@ -111,11 +111,7 @@ impl RunResult<'_> {
     /// Formats the simulated time of the failure (or of the end of the run) and the elapsed
     /// wall-clock time.
     fn format_times(&self) -> String {
-        let end = self.report.end_time;
-        let at = match &self.report.verdict {
-            Verdict::Fail(found) => failure_time(&found[0], end),
-            _ => end,
-        };
+        let at = failure_time(self.report);
         format!(
             "sim {}   wall {}",
             squall_trace::text::format_time(at),
@@ -371,10 +367,11 @@ impl RunResult<'_> {
     /// Returns the result as a JSON object.
     pub(crate) fn to_json(&self) -> Value {
         let (report, scenario) = (self.report, &self.plan.scenario);
-        let (violations, reason) = match &report.verdict {
-            Verdict::Pass => (&[][..], self.unmet.as_ref()),
-            Verdict::Fail(violations) => (&violations[..], None),
-            Verdict::Unknown(why) => (&[][..], Some(why)),
+        let violations = report.verdict.violations();
+        let reason = if let Verdict::Unknown(why) = &report.verdict {
+            Some(why)
+        } else {
+            self.unmet.as_ref()
         };
         let (verified, diverged) = match &self.verified {
             Verification::Skipped => (None, None),

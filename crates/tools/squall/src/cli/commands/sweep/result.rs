@@ -106,7 +106,7 @@ pub(crate) fn finish_sweep(
         RecordSink::Store(store) => {
             let shrink = args.shrink.then_some(color);
             if !args.worker {
-                let saved = traces::save(store, set, &summary, shrink, signals)?;
+                let saved = traces::save(store, set, &summary, shrink, signals);
                 if saved.hash_mismatches > 0 {
                     summary.conclusion = SweepVerdict::Nondeterminism;
                     summary.repeated += saved.hash_mismatches;

@@ -6,14 +6,13 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use squall_sweep::summary::RunId;
+use squall_sweep::summary::{FailureGroup, RunId};
 use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
-use squall_trace::Event;
 
 use super::store::ResultsDir;
-use crate::cli::output::{self, Color, CommandError};
+use crate::cli::output::{self, Color};
 use crate::cli::signals::Signals;
-use crate::cli::{format, html, record, registry, saved_runs, shrinking};
+use crate::cli::{failures, format, record, saved_runs, shrinking};
 
 /// The subdirectory of the results directory that holds the traces.
 const TRACES: &str = "traces";
@@ -40,7 +39,7 @@ pub(crate) fn save(
     summary: &SweepSummary,
     shrink: Option<Color>,
     signals: &Signals,
-) -> Result<SavedTraces, CommandError> {
+) -> SavedTraces {
     // A signal to the process group also kills the nodes of a subprocess system. That changes the
     // events of the rerun, which says nothing about determinism.
     let had_signal = signals.received();
@@ -52,53 +51,39 @@ pub(crate) fn save(
         is_stopped
     };
     saved_runs::set_latest(saved_runs::Latest::Unsaved);
-    let first = summary.failures().map(|signature| &signature.first).min();
-    if let Some(RunId { seed, scenario }) = first
-        && let Some(Ok(hash)) = hash(set, scenario, *seed).map(|hex| u64::from_str_radix(&hex, 16))
+    let first = summary.failures().min_by_key(|signature| &signature.first);
+    if let Some(FailureGroup { first: RunId { seed, scenario }, sig, .. }) = first
+        && let Some(hash) = hash(set, scenario, *seed)
         && summary.nondeterminism.is_empty()
     {
-        let plan = plan(set.plan(), scenario, *seed);
-        let header = record::trace_header(&plan, &set.plan().set);
-        match record::save_trace(&plan, &header, hash) {
-            Ok(_) => {}
-            Err(_) if report_signal() => return Ok(SavedTraces::default()),
-            Err(error) => error.warn(),
-        }
+        record_failure(set.plan(), scenario, *seed, (hash, sig), None);
     }
     let mut saved = SavedTraces::default();
     for signature in summary.failures().take(MAX_TRACES) {
         let (name, seed) = (&signature.earliest.scenario, signature.earliest.seed);
         let Some(hash) = hash(set, name, seed) else { continue };
         let path = path(store, name, seed);
+        let page = format!("{name}-{seed}.html");
         if !path.is_file() || set.plan().tests_external_program() {
-            let plan = plan(set.plan(), name, seed);
-            let header = record::trace_header(&plan, &set.plan().set);
-            let report = record::run_traced_to_file(&path, &plan, &header)?;
-            if hash != format!("{:016x}", report.hash) {
-                let _ = std::fs::remove_file(&path);
-                if report_signal() {
-                    return Ok(saved);
-                }
-                let mut known = summary.nondeterminism.iter();
-                if known.all(|known| known.run != signature.earliest) {
-                    output::eprint_line(&format!(
-                        "  NONDET  {name} seed {seed} produced a different hash when it was rerun \
-                         to record its trace"
-                    ));
-                    saved.hash_mismatches += 1;
-                }
-                let run = |observer: &mut dyn FnMut(&Event)| registry::run(&plan, observer);
-                let trace = crate::recording::record_unrepeatable(&header, &signature.sig, run);
-                let Some(trace) = trace.map_err(CommandError::environment)? else { continue };
-                saved_runs::write_atomically(&path, |out| out.write_all(&trace))?;
+            let paths = Some((path.clone(), path.with_file_name(&page)));
+            let failure = record_failure(set.plan(), name, seed, (hash, &signature.sig), paths);
+            if !failure.is_same && report_signal() {
+                // The signal may have killed the system under test.
+                let _ = [failure.trace, failure.page].map(|file| file.map(std::fs::remove_file));
+                return saved;
             }
-            html::save_for_trace(
-                &path,
-                &path.with_file_name(report_file_name(name, seed)),
-                report.events,
-            );
+            let mut known = summary.nondeterminism.iter();
+            if !failure.is_same && known.all(|known| known.run != signature.earliest) {
+                output::eprint_line(&format!(
+                    "  NONDET  {name} seed {seed} produced a different hash when it was rerun \
+                     to record its trace"
+                ));
+                saved.hash_mismatches += 1;
+            }
+            if failure.trace.is_none() {
+                continue;
+            }
         }
-        let page = report_file_name(name, seed);
         if path.with_file_name(&page).is_file() {
             saved.html_report_paths.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
         }
@@ -112,27 +97,38 @@ pub(crate) fn save(
             }
         }
     }
-    Ok(saved)
+    saved
 }
 
 fn path(store: &ResultsDir, scenario: &str, seed: u64) -> PathBuf {
     store.directory().join(TRACES).join(format!("{scenario}-{seed}.jsonl.zst"))
 }
 
-fn report_file_name(scenario: &str, seed: u64) -> String {
-    format!("{scenario}-{seed}.html")
-}
-
 /// Returns the trace hash of a failed run. Returns `None` if the run killed its worker process,
 /// which makes it unsafe to repeat in this process.
-fn hash(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<String> {
+fn hash(set: &RecordSet<'_>, scenario: &str, seed: u64) -> Option<u64> {
     let record = set.get(set.plan().chunk_containing(scenario, seed)?)?;
     let found = record.findings.into_iter().find(|found| found.seed == seed)?;
-    Some(found.hash).filter(|hash| !hash.is_empty())
+    u64::from_str_radix(&found.hash, 16).ok()
 }
 
-fn plan(plan: &SweepPlan, scenario: &str, seed: u64) -> squall_scenario::Plan {
-    let planned = plan.scenarios.iter().find(|planned| planned.name == scenario);
-    let scenario = planned.expect("the scenario of a finding is in the plan").parse();
-    squall_simulator::build_plan(&scenario.expect("the plan was validated"), seed)
+/// Reruns a failing seed of `sweep` and saves it; see [`failures::save`].
+fn record_failure(
+    sweep: &SweepPlan,
+    scenario: &str,
+    seed: u64,
+    expected: (u64, &str),
+    paths: Option<(PathBuf, PathBuf)>,
+) -> failures::SavedFailure {
+    let planned = sweep.scenarios.iter().find(|planned| planned.name == scenario);
+    let parsed = planned.expect("the scenario of a finding is in the plan").parse();
+    let plan = squall_simulator::build_plan(&parsed.expect("the plan was validated"), seed);
+    let reproduce = squall_sweep::text::format_reproduce_command(sweep, scenario, seed);
+    failures::save(
+        &plan,
+        &record::trace_header(&plan, &sweep.set),
+        expected,
+        paths,
+        Some(&reproduce),
+    )
 }

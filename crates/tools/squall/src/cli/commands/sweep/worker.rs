@@ -26,11 +26,14 @@ use crate::cli::{exit, format, record, registry, rerun, signals};
 /// Serves requests until stdin is closed.
 pub(crate) fn worker() -> Result<u8, CommandError> {
     signals::ignore().map_err(CommandError::environment)?;
+    let mut text = String::new();
+    io::stdin().read_line(&mut text).map_err(CommandError::bad_input)?;
+    if let Ok(job) = serde_json::from_str(&text) {
+        return rerun::serve(job);
+    }
     prefer_for_oom_kill();
     std::panic::set_hook(Box::new(record_panic));
-    let mut lines = io::stdin().lock().lines().map_while(Result::ok);
-    let text =
-        lines.next().ok_or_else(|| CommandError::bad_input("expected a sweep plan on stdin"))?;
+    let lines = io::stdin().lock().lines().map_while(Result::ok);
     let plan = SweepPlan::from_json(&text).map_err(CommandError::bad_input)?;
     let scenario = |planned: &squall_sweep::PlannedScenario| {
         let scenario = planned.parse().map_err(CommandError::bad_input)?;
@@ -161,7 +164,7 @@ impl Worker<'_> {
             Some(found) => found.verdict == FindingVerdict::Fail,
         };
         if run.repeated {
-            let again = rerun::rerun(&header)?;
+            let again: rerun::Rerun = rerun::ask_child(&header, rerun::Job::Explain)?;
             let is_same = again.hash == hash;
             // A violation counts even if only one of the two runs has it.
             let second = failure(chunk, scenario, seed, &again.violations);

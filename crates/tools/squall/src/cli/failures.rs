@@ -1,0 +1,55 @@
+//! Saves the trace and the HTML report of a failed run.
+
+use std::path::PathBuf;
+
+use squall_scenario::Plan;
+use squall_trace::TraceHeader;
+
+use crate::cli::{html, record, registry, saved_runs};
+use crate::recording::Recording;
+
+/// The result of [`save`].
+#[derive(Default)]
+pub(crate) struct SavedFailure {
+    /// Whether the rerun had the same events as the original run.
+    pub(crate) is_same: bool,
+    pub(crate) explanation: Vec<String>,
+    pub(crate) trace: Option<PathBuf>,
+    pub(crate) page: Option<PathBuf>,
+}
+
+/// Reruns a failure that has the given hash and signature, and saves its trace and its HTML report
+/// at the two `paths`, or else in a new run directory. A file that can't be written is only a warning.
+pub(crate) fn save(
+    plan: &Plan,
+    header: &TraceHeader,
+    (hash, signature): (u64, &str),
+    paths: Option<(PathBuf, PathBuf)>,
+    reproduce: Option<&str>,
+) -> SavedFailure {
+    let recorded =
+        Recording::of_failure(header, record::stored_logs(), (hash, signature), &|observer| {
+            registry::run(plan, observer)
+        });
+    let Ok(Some((recording, bytes))) = recorded else { return SavedFailure::default() };
+    let (is_same, explanation) = (!recording.has_diverged, recording.explanation());
+    let (directory, is_run) = (saved_runs::directory(hash), paths.is_none());
+    let default =
+        || (directory.join(format!("{}.zst", saved_runs::TRACE)), directory.join(html::PAGE));
+    let (trace, page) = paths.unwrap_or_else(default);
+    if let Err(error) = saved_runs::write_atomically(&trace, |out| out.write_all(&bytes)) {
+        error.warn();
+        return SavedFailure { is_same, explanation, trace: None, page: None };
+    }
+    if is_run {
+        saved_runs::set_latest(saved_runs::Latest::Run);
+        saved_runs::remove_old();
+    }
+    let input = recording.into_report(html::commands(&trace, reproduce));
+    SavedFailure {
+        is_same,
+        explanation,
+        page: input.and_then(|input| html::save(&input, page)),
+        trace: Some(trace),
+    }
+}
