@@ -104,14 +104,17 @@ function drawPending(pen, states, y) {
 /** The symbol for each kind of disk operation. */
 const DISK_MARKS = { 'disk.append': '▫', 'disk.write': '▫', 'disk.truncate': '◃', 'disk.sync': '▪', 'disk.sync-dir': '◆', 'disk.rename': '→', 'disk.remove': '×' };
 
-/** The number of visible disk operations per node above which the disk lane is left out. */
-const DISK_MARKS_MAX = 400;
+/**
+ * Returns the number of visible disk operations per node above which the disk lane is left out. It
+ * is low for a run without disk trouble, where the marks would only hide the messages.
+ */
+const diskMarksMax = (run) => (run.diskFaults.length ? 400 : 16);
 
 /** Draws the disk lane of a node, naming the operations where there is room. Returns their number. */
 function drawDiskLane(pen, id, y) {
   const { run } = pen.axis;
   const visible = run.diskOperations.filter((pos) => run.events[pos].node === id && pen.xOf(pos) >= pen.left && pen.xOf(pos) <= pen.right);
-  if (!visible.length || visible.length > DISK_MARKS_MAX) return 0;
+  if (!visible.length || visible.length > diskMarksMax(run)) return 0;
   pen.line(pen.ink.line, 1, [], [pen.left, y], [pen.right, y]);
   pen.c.font = `12px ${SANS}`;
   pen.c.textBaseline = 'middle';
