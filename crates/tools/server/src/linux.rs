@@ -1,5 +1,6 @@
 //! The runner: a small kernel that stands between a traced process and the simulator.
 
+mod affinity;
 mod calls;
 mod client;
 mod clock;

@@ -30,7 +30,7 @@
 //! so events for an earlier incarnation are ignored.
 
 use std::cell::{OnceCell, Ref, RefCell, RefMut};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
@@ -82,8 +82,8 @@ const WORDS_PER_ITERATION: u64 = 8;
 /// The number of crash loop iterations after which a node's random choices start to repeat.
 const MAX_ITERATIONS: u64 = 1 << 20;
 
-/// The longest gap between two inputs of a backlog that arrives gradually.
-const MAX_BACKLOG_GAP: Nanos = 200_000;
+/// The gap between two inputs of a backlog that arrives gradually.
+const BACKLOG_GAP: Nanos = 100_000;
 
 /// The maximum length of a node's halt message, in bytes. Longer messages are truncated.
 const MAX_DETAIL_BYTES: usize = 4096;
@@ -195,9 +195,8 @@ pub(crate) struct SimNode {
     /// toward `budget.silent-loss`.
     pub(super) allows_silent_loss: bool,
     mailbox: VecDeque<QueuedInput>,
-    /// The number of inputs that are yet to be delivered one at a time, and the random stream that
-    /// orders them.
-    backlog: Option<Box<(usize, RngStream)>>,
+    /// The number of inputs that are yet to be delivered one at a time.
+    backlog: usize,
     /// The requests that the node has accepted but not answered.
     pub(crate) unanswered: Vec<OpenRequest>,
     /// The first failure of a [read-only call](Self::query) into the system that has not been
@@ -265,7 +264,7 @@ impl SimNode {
             is_destroyed: false,
             allows_silent_loss: false,
             mailbox: VecDeque::new(),
-            backlog: None,
+            backlog: 0,
             unanswered: Vec::new(),
             query_failure: OnceCell::new(),
             bounds,
@@ -388,7 +387,7 @@ impl SimNode {
         let _ = catch_panic(|| self.system = None);
         self.effects.clear();
         self.mailbox.clear();
-        self.backlog = None;
+        self.backlog = 0;
         self.unanswered.clear();
         self.timers.clear();
         (self.busy, self.busy_until) = (false, 0);
@@ -507,12 +506,11 @@ impl SimNode {
             } else if turns > 1 && world.is_aborting() {
                 return;
             }
-            let gap = self.backlog.is_some().then(|| self.pick_from_backlog());
-            self.drain_mailbox(world, gap.and(Some(1)));
-            if let Some(gap) = gap
-                && self.perform_effects(world)
-            {
-                let _ = self.wait(world, gap);
+            let is_gradual = self.backlog > 0;
+            self.backlog -= usize::from(is_gradual);
+            self.drain_mailbox(world, is_gradual.then_some(1));
+            if is_gradual && self.perform_effects(world) {
+                let _ = self.wait(world, BACKLOG_GAP);
             }
         }
         if self.paused_by != 0 {
@@ -520,26 +518,26 @@ impl SimNode {
         }
     }
 
-    /// Moves the oldest input of a random source to the front of the mailbox. Returns the time
-    /// until the next input is due.
-    fn pick_from_backlog(&mut self) -> Nanos {
-        let source = |queued: &QueuedInput| match queued.input {
-            Input::Message { from, .. } => (from, 0),
-            Input::Request { id, .. } => (0, OpId::from_request_id(id).client),
-            _ => (0, 0),
-        };
-        let (remaining, stream) = &mut **self.backlog.as_mut().expect("the node has a backlog");
-        let mut sources = BTreeSet::new();
-        let inputs = self.mailbox.iter().enumerate();
-        let oldest: Vec<_> = inputs.filter(|(_, queued)| sources.insert(source(queued))).collect();
-        // A disk failure must be the node's next input.
-        let is_urgent = matches!(self.mailbox[0].input, Input::DiskFailed(_));
-        let index = if is_urgent { 0 } else { stream.choose(&oldest).0 };
-        let gap = stream.uniform_below(MAX_BACKLOG_GAP);
-        self.mailbox.make_contiguous()[..=index].rotate_right(1);
-        *remaining -= 1;
-        self.backlog.take_if(|backlog| backlog.0 == 0);
-        gap
+    /// Shuffles the mailbox as if each sender's inputs arrived at their own rate, from a random
+    /// moment on. One sender can thus be far ahead of another, which a uniform shuffle makes unlikely.
+    fn shuffle_backlog(&mut self, in_order: bool, stream: &mut RngStream) {
+        const SPAN: u64 = 1 << 32;
+        let (mut senders, len) = (BTreeMap::new(), self.mailbox.len() as u64);
+        self.mailbox.make_contiguous().sort_by_cached_key(|queued| {
+            let sender = match queued.input {
+                Input::Message { from, .. } => (from, 0),
+                Input::Request { id, .. } if in_order => (0, OpId::from_request_id(id).client + 1),
+                Input::Request { id, .. } => (0, id + 1),
+                // A disk failure must remain the node's next input.
+                Input::DiskFailed(_) => return 0,
+                _ => (0, 0),
+            };
+            let (next, gap) = senders.entry(sender).or_insert_with(|| {
+                (stream.uniform_below(SPAN), stream.uniform_below(4 * SPAN / len))
+            });
+            *next += *gap;
+            *next
+        });
     }
 
     /// Delivers up to `limit` queued inputs as one batch, followed by a single `flush`. See
@@ -1465,8 +1463,11 @@ impl SimNode {
     pub(crate) fn resume(&mut self, world: &mut World<'_>, fault: FaultId, is_gradual: bool) {
         if self.paused_by == fault {
             self.paused_by = 0;
-            let backlog = || (self.mailbox.len(), iteration_stream(world, fault, self.id, 0));
-            self.backlog = (is_gradual && !self.mailbox.is_empty()).then(backlog).map(Box::new);
+            if is_gradual {
+                let mut stream = iteration_stream(world, fault, self.id, 0);
+                self.shuffle_backlog(world.scenario().net.in_order, &mut stream);
+                self.backlog = self.mailbox.len();
+            }
             self.run_until_blocked(world);
         }
     }

@@ -27,6 +27,10 @@ use crate::{LOG_TARGET, ServerConfig};
 /// The only timer, which is set for the earliest deadline of any thread or connection.
 const WAKE: Timer = Timer("wake");
 
+/// The number of unanswered questions after which a joining node starts anyway. The cluster may need
+/// that node before it can answer.
+const MAX_QUESTIONS: u32 = 4;
+
 /// A node that runs an unmodified server binary.
 pub struct ServerNode {
     config: ServerConfig,
@@ -37,6 +41,8 @@ pub struct ServerNode {
     /// For a node that must be a member before its server can start, the monotonic time at which it
     /// may next ask a peer whether it is one.
     ask_at: Option<Nanos>,
+    /// The members as far as this node knows, and the number of its questions since an answer.
+    members: (NodeSet, u32),
     /// The node's local time at its latest input.
     now: Nanos,
     /// The monotonic time for which [`WAKE`] is set.
@@ -126,6 +132,7 @@ impl System for ServerNode {
             client,
             phase: Phase::Mounting,
             ask_at,
+            members: (members, 0),
             now: boot.now,
             wake_at: None,
             outputs: Vec::new(),
@@ -292,8 +299,13 @@ impl ServerNode {
             return Ok(());
         };
         let (server, now) = (&self.config.server, kernel.now());
-        if let Some(members) = client.members.take().filter(|members| members.contains(self.id)) {
-            let launch = server.launch(&server.description().join, self.id, members);
+        let answer = client.members.take();
+        self.members = answer.map_or(self.members, |members| (members, 0));
+        if answer.is_some_and(|members| members.contains(self.id)) || self.members.1 > MAX_QUESTIONS
+        {
+            self.members.0.insert(self.id);
+            self.members.1 = 0;
+            let launch = server.launch(&server.description().join, self.id, self.members.0);
             kernel.fs.add_config_files(&launch.files)?;
             let mut process = Process::start(&launch, 0, &mut kernel.random)?;
             // The network's timers refer to the monotonic clock, so it must not move.
@@ -309,7 +321,7 @@ impl ServerNode {
                 peer,
                 now + self.config.request_timeout.max(timeout),
             );
-            self.ask_at = Some(now + timeout);
+            (self.ask_at, self.members.1) = (Some(now + timeout), self.members.1 + 1);
         }
         Ok(())
     }

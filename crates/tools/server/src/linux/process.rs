@@ -8,9 +8,11 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
+use std::rc::Rc;
 
 use squall_system::{Nanos, Random};
 
+use super::affinity::Pin;
 use super::clock::{BUFFER_ADDRESS, CODE_ADDRESS, Clock, SHARED_ADDRESS, SHARED_BYTES};
 use super::sys::{self, PAGE_BYTES, Pid, Registers};
 use super::watchdog::{CPU_LIMIT, Watchdog};
@@ -122,6 +124,7 @@ pub(super) struct Process {
     /// Whether the current program has the shared pages mapped.
     has_clock: bool,
     watchdog: Watchdog,
+    _pin: Option<Rc<Pin>>,
 }
 
 impl Process {
@@ -132,7 +135,7 @@ impl Process {
         random: &mut dyn Random,
     ) -> Result<(Process, Tracee), Exit> {
         sys::raise_file_limit();
-        let clock = Clock::new(now)?;
+        let (clock, pin) = (Clock::new(now)?, Pin::acquire());
         let mut command = Command::new(&launch.program);
         command.arg0(launch.program.file_name().unwrap_or_default()).args(&launch.arguments);
         command.env_clear().envs(launch.environment.iter().cloned()).current_dir("/");
@@ -163,6 +166,7 @@ impl Process {
             refuses_children: launch.refuses_children,
             has_clock: false,
             watchdog,
+            _pin: pin,
         };
         sys::set_trace_options(id)?;
         let main = Tracee::new(id)?;

@@ -202,6 +202,27 @@ pub(super) fn raise_file_limit() {
     }
 }
 
+/// Returns the processor that the calling thread runs on, and all that it may run on.
+pub(super) fn processors() -> Option<(usize, Vec<usize>)> {
+    // SAFETY: The set consists of integers, and the indexes are within it.
+    unsafe {
+        let mut set: libc::cpu_set_t = std::mem::zeroed();
+        check(libc::sched_getaffinity(0, size_of_val(&set), &mut set)).ok()?;
+        let allowed = (0..8 * size_of_val(&set)).filter(|index| libc::CPU_ISSET(*index, &set));
+        Some((libc::sched_getcpu().try_into().ok()?, allowed.collect()))
+    }
+}
+
+/// Restricts the calling thread to some of the [`processors`], if that is possible.
+pub(super) fn set_processors(processors: &[usize]) {
+    // SAFETY: The set consists of integers, and `CPU_SET` checks its bounds.
+    unsafe {
+        let mut set: libc::cpu_set_t = std::mem::zeroed();
+        processors.iter().for_each(|index| libc::CPU_SET(*index, &mut set));
+        libc::sched_setaffinity(0, size_of_val(&set), &set);
+    }
+}
+
 /// Creates an empty file that exists only in memory.
 pub(super) fn memory_file() -> io::Result<File> {
     // SAFETY: The name is a C string, and nothing else owns the new descriptor.

@@ -91,6 +91,7 @@ fn gradual_backlog_interleaves_senders_but_keeps_their_order() {
     let requests = |gradual: bool| {
         let text = format!(
             "about = 'x'\ncluster = {{ nodes = 1, clients = 4 }}\nlimits.duration = '2s'\n\
+             net.in-order = true\n\
              workload = {{ attempt-timeout = '50ms', op-timeout = '50ms' }}\n\
              [[fault]]\npause = {{ at = '1s', for = '300ms', node = 'n1', gradual = {gradual} }}"
         );
