@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use xshell::{Shell, cmd};
 
-use crate::repo::{self, Unavailable, VIOLATION};
+use crate::repo::{self, Unavailable};
 
 pub(crate) fn docs(sh: &Shell) -> Result<()> {
     let doc = cmd!(sh, "cargo doc --workspace --no-deps --lib");
@@ -165,69 +165,4 @@ pub(crate) fn go(sh: &Shell) -> Result<()> {
         cmd!(sh, "go -C {module} test -count=1 -timeout=1h ./...").run()?;
     }
     Ok(())
-}
-
-/// Tests etcd's example server as real processes. It is built from Debian's source package.
-pub(crate) fn etcd(sh: &Shell) -> Result<()> {
-    const GOPATH: &str = "/usr/share/gocode";
-    repo::require(sh, "go")?;
-    let library = format!("{GOPATH}/src/go.etcd.io/etcd/raft");
-    ensure!(sh.path_exists(library), Unavailable("golang-etcd-server-dev".to_owned()));
-    let (squall, root, target) = (repo::squall(sh)?, repo::root(), repo::target_dir());
-    sh.set_var("GO111MODULE", "off");
-    sh.set_var("GOPATH", GOPATH);
-    sh.set_var("GOFLAGS", "-ldflags=-w");
-    cmd!(sh, "go build -o {target}/raftexample go.etcd.io/etcd/contrib/raftexample").run()?;
-    sh.change_dir(&target);
-    let lost_writes = root.join("crates/third-party/servers/raftexample/lost-writes.toml");
-    torture_raftexample(sh, &squall, Path::new("process-faults"))?;
-    torture_raftexample(sh, &squall, &lost_writes)
-}
-
-/// Checks that a torture test of etcd's raftexample produces a non-linearizable history. The
-/// history must also fail after being exported to Porcupine's format. Real processes are not
-/// deterministic, so several seeds are tried.
-fn torture_raftexample(sh: &Shell, squall: &Path, scenario: &Path) -> Result<()> {
-    for seed in ["1", "2", "3", "4"] {
-        let dir = repo::scratch(sh, "raftexample")?.join("run");
-        let torture = cmd!(sh, "{squall} torture {scenario} --seed {seed} --out {dir} --time 3s");
-        let torture = torture.args(["--interface=raftexample", "--program=./raftexample"]);
-        let (code, output) = repo::verdict(torture)?;
-        if code != VIOLATION || !output.contains("linearizable/") {
-            continue;
-        }
-        cmd!(sh, "{squall} export {dir}/history.jsonl --to porcupine --out {dir}/out.json")
-            .run()?;
-        for file in ["history.jsonl", "out.json"] {
-            let (code, output) = repo::verdict(cmd!(sh, "{squall} check {dir}/{file}"))?;
-            ensure!(code == VIOLATION, "{file} should not be linearizable:\n{output}");
-        }
-        return Ok(());
-    }
-    bail!("no seed of {} exposed raftexample's known bugs", scenario.display())
-}
-
-/// Tests a key-value server on raft-java as real processes, and checks that both of the library's
-/// known bugs are found. These runs are not deterministic, so there are several attempts.
-pub(crate) fn raft_java(sh: &Shell) -> Result<()> {
-    repo::require(sh, "javac")?;
-    repo::require(sh, "mvn")?;
-    let (squall, build) = (repo::squall(sh)?, repo::scratch(sh, "raft-java")?);
-    sh.change_dir("crates/third-party/servers/raft-java");
-    cmd!(sh, "mvn -q -B dependency:copy-dependencies -DoutputDirectory={build}").run()?;
-    sh.set_var("CLASSPATH", format!("{0}:{0}/*", build.display()));
-    cmd!(sh, "javac -proc:none -d {build} Server.java Bugs.java").run()?;
-    cmd!(sh, "java --add-opens java.base/java.lang=ALL-UNNAMED Bugs {build}/bugs").run()?;
-
-    let mut output = String::new();
-    for attempt in ["1", "2", "3", "4"] {
-        let torture = cmd!(sh, "{squall} torture overwritten-write.toml --out {build}/{attempt}")
-            .args(["--interface=interface.toml", "--program"])
-            .arg(sh.current_dir().join("server.sh"));
-        (_, output) = repo::verdict(torture)?;
-        if output.contains("linearizable/stale-read") && output.contains("loadSegmentData") {
-            return Ok(());
-        }
-    }
-    bail!("no attempt exposed both of raft-java's known bugs; the last one printed:\n{output}")
 }

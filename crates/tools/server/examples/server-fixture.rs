@@ -38,6 +38,7 @@ mod linux {
             "first-only" | "first-only-late" if other != "1" => {
                 thread::sleep(Duration::from_secs(3600))
             }
+            "first-only" if args.get(3).is_some_and(|nodes| nodes == "1") => process::exit(1),
             "first-only-late" => thread::sleep(Duration::from_secs(10)),
             "print" => println!("{:?}", fs::read_to_string(other)),
             "client" => return perform_operations(),
@@ -51,6 +52,9 @@ mod linux {
                     std::hint::spin_loop();
                 }
             }
+            "yield" => loop {
+                thread::yield_now();
+            },
             "child" => drop(process::Command::new("/bin/true").status()),
             // SAFETY: The call has no preconditions.
             "alarm" => drop(unsafe { libc::alarm(1) }),
@@ -304,6 +308,7 @@ mod linux {
             fs::write(path, "overwritten"),
             fs::remove_file(path),
             fs::read("/proc/uptime").map(drop),
+            fs::read(format!("{path}.link")).map(drop),
         ];
         println!("{:?}", attempts.map(|result| result.map_err(|error| error.kind())));
     }

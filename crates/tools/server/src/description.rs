@@ -73,6 +73,12 @@ system_options! {
 #[schemars(inline)]
 struct Text(#[schemars(with = "String")] Spanned<String>);
 
+/// A number of nodes with its location in the file.
+#[derive(Deserialize, JsonSchema)]
+#[serde(transparent)]
+#[schemars(inline)]
+struct NodeCount(#[schemars(with = "u64", range(min = 1, max = 3))] Spanned<u64>);
+
 /// A description of a server for Squall.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -92,6 +98,8 @@ struct DescriptionFile {
     /// The server's minimum election timeout, such as "1s". Liveness deadlines and the built-in
     /// scenarios scale with it.
     election_timeout: Text,
+    /// The size of the smallest cluster that works, from 1 to 3. Default: 1.
+    min_nodes: Option<NodeCount>,
     /// The port of the server's HTTP interface. Required with `get` and `put`, unless there is a
     /// `client`.
     port: Option<std::num::NonZeroU16>,
@@ -222,6 +230,7 @@ pub(crate) struct Description {
     environment: Vec<(String, Template)>,
     files: Vec<(String, Template)>,
     pub(crate) election_timeout: Nanos,
+    pub(crate) min_nodes: u64,
     refuses_children: bool,
     pub(crate) roles: Vec<(Role, Pattern)>,
     pub(crate) interface: Interface,
@@ -346,6 +355,7 @@ impl Server {
             restart: RestartContract::Durable,
             writes_whole_sectors: true,
             allows_rejoining: false,
+            min_voters: self.0.min_nodes,
             stops_on_disk_error: true,
             capabilities: match &self.0.interface {
                 Interface::Http(operations) => operations.capabilities(),
@@ -458,6 +468,7 @@ impl Reader {
             environment,
             files,
             election_timeout: self.election_timeout(&file.election_timeout),
+            min_nodes: file.min_nodes.as_ref().map_or(1, |count| self.min_nodes(count)),
             refuses_children: file.refuse_children,
             roles: roles
                 .filter_map(|(role, text)| Some((role, self.template(text?, &[Term]).into())))
@@ -549,6 +560,14 @@ impl Reader {
             );
             0
         })
+    }
+
+    fn min_nodes(&mut self, NodeCount(count): &NodeCount) -> u64 {
+        if !(1..=3).contains(count.get_ref()) {
+            let message = format!("`min-nodes` is {}", count.get_ref());
+            self.error("S015", count.span(), message, "expected 1, 2 or 3".to_owned());
+        }
+        *count.get_ref()
     }
 
     fn template(&mut self, Text(text): &Text, allowed: &[Placeholder]) -> Template {

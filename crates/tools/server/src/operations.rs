@@ -151,7 +151,7 @@ impl Operations {
         let endpoint = self.change_endpoint(change)?;
         let is_refused =
             endpoint.refused.iter().any(|pattern| pattern.match_start(response).is_some());
-        let refusal = is_refused.then_some(Reply::Failed(Refusal::NotLeader { hint: 0 }));
+        let refusal = is_refused.then_some(Reply::Failed(Refusal::Overloaded));
         endpoint.ok.match_start(response).map(|_| CHANGED).or(refusal)
     }
 

@@ -328,10 +328,11 @@ fn client_program_performs_the_operations() {
 fn server_cannot_reach_the_host() {
     let (directory, listener) = (Directory::new(), TcpListener::bind("127.0.0.1:0").unwrap());
     let path = directory.write("precious", "intact");
+    std::os::unix::fs::symlink("/proc/uptime", path.with_extension("link")).unwrap();
     let target = format!("{} {}", listener.local_addr().unwrap(), path.display());
     run(&fixture(&["escape", &target]), 1, "", &[]).assert_logged(
         "[Err(ConnectionRefused), Err(NetworkUnreachable), Err(ReadOnlyFilesystem), \
-         Err(ReadOnlyFilesystem), Err(NotFound)]",
+         Err(ReadOnlyFilesystem), Err(NotFound), Err(NotFound)]",
     );
     assert_eq!(fs::read_to_string(path).unwrap(), "intact");
 }
@@ -343,10 +344,14 @@ fn trial_names_what_the_runner_cannot_do() {
         ("alarm", "used the system call `alarm`"),
         ("abort", "killed by signal 6 after it logged: fatal: out of luck"),
         ("spin", "probably in a spin loop"),
+        ("yield", "polls in a spin loop"),
     ] {
         let error = trial_error(&description(&[mode]));
         assert!(error.contains(expected), "{error}");
     }
+    let script = Directory::new();
+    let script = format!("command = [{:?}]{INTERFACE}", script.write("script", "#!/bin/sh\n"));
+    assert!(trial_error(&script).contains("cannot execute"));
     let refusing = load(&format!("refuse-children = true\n{}", description(&["child"]))).unwrap();
     assert_eq!(run(&refusing, 1, "", &[]).report.verdict, Verdict::Pass);
 }
@@ -359,6 +364,11 @@ fn trial_names_mistakes_in_the_description() {
         ("port = 80", "port = 8", "nothing is listening on 127.0.0.1"),
         ("ok = \"204\"", "ok = \"200\"", "no pattern of [put] matches the response `204`"),
         ("200 {value}", "200{value}", "does not capture exactly the value"),
+        (
+            "\"{id}\"",
+            "\"{id}\", \"{nodes}\"",
+            "not a cluster of 1; if that is expected, set `min-nodes",
+        ),
         ("leading in", "led in", "no node logged a line that matches `leader`"),
     ] {
         let error = trial_error(&correct.replace(from, to));
@@ -372,6 +382,7 @@ fn invalid_description_is_reported_with_its_location() {
         ("port =", "prot =", "unknown key `prot`", 3),
         ("port = 80", "", "missing key `port`", 1),
         ("port = 80", "client.command = ['sh']", "replaces the HTTP interface", 3),
+        ("port = 80", "port = 80\nmin-nodes = 0", "expected 1, 2 or 3", 4),
         ("= 80", "= 0", "invalid value", 3),
         ("100ms", "fast", "invalid election timeout `fast`", 2),
         ("{ip}", "{address}", "unknown placeholder `{address}`", 5),

@@ -20,7 +20,7 @@ use crate::operations::escape;
 use crate::{CLIENT_LOG_TARGET, Error, LOG_TARGET, Server, ServerNode};
 
 /// The number of lines of the server's log that an error shows.
-const SHOWN_LINES: usize = 5;
+const SHOWN_LINES: usize = 15;
 
 /// The results of the trial's operations.
 #[derive(Default)]
@@ -61,7 +61,7 @@ impl Observations {
 }
 
 impl Server {
-    /// Starts three nodes without faults, and checks that they can write and read a key.
+    /// Checks that three nodes, and the smallest cluster, can write and read a key without faults.
     ///
     /// Returns the server's *timescale*: the smallest multiple of its election timeout in which it
     /// can complete a write, and in five of which it can start.
@@ -71,13 +71,27 @@ impl Server {
     /// Returns [`Error::Trial`] if the server cannot be traced, exits, doesn't respond, or doesn't
     /// behave as its description says.
     pub fn try_out(&self) -> Result<Nanos, Error> {
+        let error = |problem| Error::Trial { name: self.name().to_owned(), problem };
+        let (timescale, nodes) = (self.try_with(3).map_err(error)?, self.description().min_nodes);
+        if nodes < 3 {
+            self.try_with(nodes).map_err(|problem| {
+                error(format!(
+                    "three nodes work, but not a cluster of {nodes}; if that is expected, set \
+                     `min-nodes = 3`\n{problem}"
+                ))
+            })?;
+        }
+        Ok(timescale)
+    }
+
+    fn try_with(&self, nodes: u64) -> Result<Nanos, String> {
         let timeout = self.description().election_timeout;
         let [attempt, patience] =
             [4 * timeout, (20 * timeout).max(15 * SECOND)].map(format_duration);
         // The end of every run reads all keys, writes one, restarts all nodes and reads it back.
         let text = format!(
             "about = 'A trial run.'\n\
-             cluster = {{ nodes = 3, clients = 1 }}\n\
+             cluster = {{ nodes = {nodes}, clients = 1 }}\n\
              workload = {{ keys = 1, pace = {{ closed = {{ think = '1m' }} }}, \
              mix = {{ get = 1, put = 1 }}, \
              attempt-timeout = '{attempt}', op-timeout = '{attempt}' }}\n\
@@ -96,7 +110,7 @@ impl Server {
         });
         let timescale = seen.latency.max(seen.ready_at.unwrap_or(0) / 5).max(1);
         match self.find_problem(seen, &records.try_iter().collect::<Vec<_>>()) {
-            Some(problem) => Err(Error::Trial { name: self.name().to_owned(), problem }),
+            Some(problem) => Err(problem),
             None => Ok(timescale.next_multiple_of(timeout)),
         }
     }
@@ -126,7 +140,7 @@ impl Server {
                 problem.push_str("\nthe log of n1 ends with:");
             }
             for record in &lines[lines.len().saturating_sub(SHOWN_LINES)..] {
-                problem.push_str(&format!("\n  {}", format_truncated(&record.message, 200)));
+                problem.push_str(&format!("\n  {}", format_truncated(&record.message, 400)));
             }
             return Some(problem);
         };

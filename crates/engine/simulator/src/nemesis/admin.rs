@@ -110,7 +110,12 @@ impl Injector<'_, '_> {
             (Phase::Probe, ProbeMode::Suspend) => {
                 return self.world.schedule(now + RETRY, ScheduledEvent::Admin { index });
             }
-            (Phase::Probe, ProbeMode::Retry) => !self.is_possible(&op.admin),
+            (Phase::Probe, ProbeMode::Retry) => {
+                // A system may decline to change its membership while a member is unreachable.
+                let is_declined = op.last_refusal == Some(Refusal::Overloaded.name())
+                    && !self.members().voters.difference(self.world.phases.healed).is_empty();
+                is_declined || !self.is_possible(&op.admin)
+            }
             _ => true,
         };
         if is_over {

@@ -406,6 +406,33 @@ fn required_change_that_times_out_is_probed() {
 }
 
 #[test]
+fn change_may_be_declined_only_while_a_member_is_unreachable() {
+    struct Declines;
+    impl squall_bugs::EffectFilter for Declines {
+        fn handle(
+            &mut self,
+            node: &mut RaftNode,
+            now: u64,
+            input: squall_bugs::NodeInput,
+            effects: &squall_bugs::Effects,
+        ) {
+            match input {
+                Input::Request { id, request: Request::Admin(_) } => {
+                    effects.reply(id, Reply::Failed(Refusal::Overloaded))
+                }
+                input => node.handle(now, input, effects),
+            }
+        }
+    }
+    let bug = Some(InjectionPoint::Filter(|| Box::new(Declines)));
+    let change = "cluster.spares = 1\nlimits.duration = '5s'\n[[fault]]\noptional = true\n\
+                  reconfigure = { at = '1s', for = '4s', learner = ['n6'] }";
+    assert_eq!(found(verdict(bug, &scenario(change), 1)).0, "liveness/no-member-change");
+    let down = format!("{change}\n[[fault]]\ncrash = {{ at = '500ms', for = '5s', node = 'n1' }}");
+    assert_eq!(verdict(bug, &scenario(&down), 1), Verdict::Pass);
+}
+
+#[test]
 fn detects_stalled_admin_requests() {
     let with = |fault: &str| {
         scenario(&format!(

@@ -31,6 +31,8 @@ const ABSENT: &[(i64, &str)] = &[
     (libc::SYS_membarrier, "membarrier"),
     (libc::SYS_openat2, "openat2"),
     (libc::SYS_pidfd_open, "pidfd_open"),
+    (libc::SYS_preadv2, "preadv2"),
+    (libc::SYS_pwritev2, "pwritev2"),
     (libc::SYS_recvmmsg, "recvmmsg"),
     (libc::SYS_rseq, "rseq"),
     (libc::SYS_sendfile, "sendfile"),

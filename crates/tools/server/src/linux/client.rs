@@ -180,8 +180,12 @@ impl ClientProgram {
             );
         }
         let Some(op) = op else {
-            let is_done = matches!(result.outcome, Outcome::Ok);
-            return Ok((id, if is_done { CHANGED } else { Reply::Unknown("client error") }));
+            let reply = match result.outcome {
+                Outcome::Ok => CHANGED,
+                Outcome::Fail => Reply::Failed(Refusal::Overloaded),
+                Outcome::Info => Reply::Unknown("client error"),
+            };
+            return Ok((id, reply));
         };
         let reply = match (result.outcome, &op, result.value) {
             (Outcome::Fail, ..) => Reply::Failed(Refusal::Dropped),

@@ -24,6 +24,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::rc::Rc;
 
+use squall_system::diagnostics::{self, Level};
 use squall_system::files::parent_dir;
 use squall_system::{Effect, FileEffect, FilePath, Nanos};
 
@@ -417,6 +418,7 @@ impl FileSystem {
                 Change::Metadata(record) => {
                     if self.inode(subject(&record)).is_durable() {
                         self.journal.appended(&record);
+                        self.log(&record);
                     }
                     self.apply(record, now)?;
                 }
@@ -432,6 +434,23 @@ impl FileSystem {
         }
         self.collect_garbage();
         Ok(())
+    }
+
+    /// Logs a change to a name, which the trace otherwise shows only as a write to the journal.
+    fn log(&self, record: &Record) {
+        let path = |(directory, name): &Entry| {
+            format!("{}/{name}", self.path_from(DATA, *directory).unwrap_or_default())[1..]
+                .to_owned()
+        };
+        let text = match record {
+            Record::Create { entry, .. } | Record::Link { entry, .. } => {
+                format!("creates {}", path(entry))
+            }
+            Record::Unlink { entry } => format!("removes {}", path(entry)),
+            Record::Rename { from, to, .. } => format!("renames {} to {}", path(from), path(to)),
+            Record::Mount | Record::Resize { .. } | Record::SetMode { .. } => return,
+        };
+        diagnostics::log(Level::Info, crate::FILE_LOG_TARGET, format_args!("{text}"));
     }
 
     fn write(&mut self, id: InodeId, offset: u64, data: &[u8], now: Nanos) -> io::Result<()> {

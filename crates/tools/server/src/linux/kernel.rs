@@ -33,7 +33,7 @@ const MAX_LEAD: Nanos = 500 * MICROSECOND;
 /// process counts as spinning.
 const MAX_BUSY_CALLS: u64 = 300_000;
 
-/// The virtual time after which a thread that polls the clock in a loop counts as spinning.
+/// The virtual time after which a thread that yields or polls the clock in a loop counts as spinning.
 const MAX_BUSY_TIME: Nanos = 5000 * MILLISECOND;
 
 const MAX_SETUP_TIME: Nanos = 60_000 * MILLISECOND;
@@ -287,7 +287,10 @@ impl Kernel {
             let runnable = self.threads.iter().filter(|(_, thread)| thread.blocked.is_none());
             let runnable: Vec<ThreadId> = runnable.map(|(id, _)| *id).collect();
             if runnable.is_empty() {
-                self.busy = None;
+                // A thread that yields in a loop is spinning, unless it may be waiting for the disk.
+                let mut calls = self.threads.values().filter_map(|thread| thread.blocked);
+                let yields = calls.any(|blocked| blocked.call.number == libc::SYS_sched_yield);
+                self.busy = self.busy.filter(|_| yields && self.is_disk_idle());
                 break;
             }
             let chosen = runnable[self.random.below(runnable.len() as u64) as usize];
@@ -366,12 +369,17 @@ impl Kernel {
         let now = self.now();
         let (calls, since) = self.busy.get_or_insert((0, now));
         *calls += 1;
-        if *calls < MAX_BUSY_CALLS && now.saturating_sub(*since) < MAX_BUSY_TIME {
+        // Time also passes in a pause, so it counts only together with many calls.
+        let is_slow = now.saturating_sub(*since) >= MAX_BUSY_TIME;
+        if *calls < MAX_BUSY_CALLS / if is_slow { 10 } else { 1 } {
             return Ok(());
         }
+        let calls = *calls;
+        let line =
+            self.log.explanation(now).map_or(String::new(), |line| format!(". It logged: {line}"));
         Err(Exit::Unsupported(format!(
-            "the program made {calls} system calls without ever waiting, probably in a spin loop; \
-             configure it to block instead of polling"
+            "the program made {calls} system calls without ever waiting. If it polls in a spin loop, \
+             configure it to block; otherwise, it is stuck in an endless loop{line}"
         )))
     }
 

@@ -136,28 +136,15 @@ impl Process {
     ) -> Result<(Process, Tracee), Exit> {
         sys::raise_file_limit();
         let (clock, pin) = (Clock::new(now)?, Pin::acquire());
-        let mut command = Command::new(&launch.program);
-        command.arg0(launch.program.file_name().unwrap_or_default()).args(&launch.arguments);
-        command.env_clear().envs(launch.environment.iter().cloned()).current_dir("/");
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let id = sys::spawn(&mut command, filter()).map_err(|error| {
-            Exit::Unsupported(format!(
-                "cannot trace a process: {error}. Squall needs Linux 5.11 or later, ptrace, \
-                 seccomp and permission to disable address randomization. In Docker, pass \
-                 `--security-opt seccomp=unconfined`. Don't run Squall under `strace -f`"
-            ))
-        })?;
-        let status = sys::wait(id)?;
-        if !libc::WIFSTOPPED(status) || libc::WSTOPSIG(status) != libc::SIGTRAP {
-            if libc::WIFSTOPPED(status) {
-                kill(id, &[]);
-            }
-            return Err(Exit::Unsupported(format!(
-                "cannot execute {}; it must be an x86-64 program, or a script whose interpreter \
-                 exists",
-                launch.program.display()
-            )));
-        }
+        // Under the real filter, a process whose `execve` fails could neither say so nor exit.
+        let allow_all = libc::sock_filter {
+            code: libc::BPF_RET as u16,
+            jt: 0,
+            jf: 0,
+            k: libc::SECCOMP_RET_ALLOW,
+        };
+        kill(spawn(launch, vec![allow_all])?, &[]);
+        let id = spawn(launch, filter())?;
         let watchdog = Watchdog::start(id).inspect_err(|_| kill(id, &[]))?;
         let mut process = Process {
             id,
@@ -401,6 +388,29 @@ impl Drop for Process {
     fn drop(&mut self) {
         kill(self.id, &self.others);
     }
+}
+
+/// Starts a program, and waits until it has stopped before its first instruction.
+fn spawn(launch: &Launch, filter: Vec<libc::sock_filter>) -> Result<Pid, Exit> {
+    let mut command = Command::new(&launch.program);
+    command.arg0(launch.program.file_name().unwrap_or_default()).args(&launch.arguments);
+    command.env_clear().envs(launch.environment.iter().cloned()).current_dir("/");
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let id = sys::spawn(&mut command, filter).map_err(|error| match error.raw_os_error() {
+        Some(libc::EPERM | libc::EINVAL | libc::ENOSYS) => format!(
+            "cannot trace a process: {error}. Squall needs Linux 5.11 or later, ptrace, seccomp and \
+             permission to disable address randomization. In Docker, pass \
+             `--security-opt seccomp=unconfined`. Don't run Squall under `strace -f`"
+        ),
+        _ => format!(
+            "cannot execute {}: {error}; it must be an executable x86-64 program, or a script whose \
+             interpreter exists",
+            launch.program.display()
+        ),
+    });
+    let id = id.map_err(Exit::Unsupported)?;
+    let status = sys::wait(id)?;
+    if libc::WIFSTOPPED(status) { Ok(id) } else { Err(Exit::from_wait_status(status)) }
 }
 
 fn kill(process: Pid, others: &[Pid]) {

@@ -194,7 +194,7 @@ impl Kernel {
     fn open(&mut self, call: Call, path: (u64, u64), flags: i32, mode: u64) -> CallResult {
         let has = |flag: i32| flags & flag == flag;
         let (writes, is_new) = (flags & O_ACCMODE != O_RDONLY, call.attempt == Attempt::Changed);
-        let (object, host_path) = match self.locate(&self.absolute(path)?)? {
+        let (object, host_path) = match self.locate(&follow_links(self.absolute(path)?))? {
             _ if has(O_TMPFILE) => return errno(EOPNOTSUPP),
             Place::Host(path) => match normalize(&path).as_str() {
                 "/dev/null" => (Object::Null, path),
@@ -333,6 +333,16 @@ impl Kernel {
         self.working_directory = normalize(path);
         Ok(0)
     }
+}
+
+/// Returns the target of `path` if it is a symbolic link of the host to a hidden or emulated file.
+fn follow_links(path: String) -> String {
+    let is_special = |path: &str| HIDDEN.iter().any(|prefix| path.starts_with(prefix));
+    if path.starts_with(MOUNT_POINT) || is_special(&normalize(&path)) {
+        return path;
+    }
+    let target = std::fs::canonicalize(&path).map(|target| target.display().to_string());
+    target.ok().filter(|target| is_special(target)).unwrap_or(path)
 }
 
 /// Removes `.`, `..` and repeated slashes from an absolute path.

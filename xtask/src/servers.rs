@@ -1,0 +1,74 @@
+//! Tests of unmodified third-party servers.
+
+use anyhow::{Result, ensure};
+use xshell::{Shell, cmd};
+
+use crate::repo::{self, Unavailable};
+
+/// Each server's description, a scenario, the seeds to sweep, and the signatures that must occur.
+/// Without any, the sweep must pass.
+const SWEEPS: &[(&str, &str, &str, &[&str])] = &[
+    ("etcd", "swarm", "1..21", &[]),
+    ("consul", "steady", "1..3", &[]),
+    ("nats", "swarm", "1..3", &["durability/acked-write-lost"]),
+    ("openraft-rocksdb", "partitions", "1..3", &[]),
+    ("d-engine", "swarm", "1..5", &["sut/halt"]),
+    ("raftexample", "raftexample/lost-writes.toml", "1..3", &["durability/acked-write-lost"]),
+    ("raft-java", "raft-java/overwritten-write.toml", "1..2", &["sut/halt", "acked-write-lost"]),
+];
+
+/// Installs the servers whose names contain `filter`, and sweeps each one. Every seed runs twice,
+/// to check that it is deterministic.
+pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
+    let is_supported = cfg!(all(target_os = "linux", target_arch = "x86_64"));
+    ensure!(is_supported, Unavailable("x86-64 Linux".to_owned()));
+    let (squall, prefix) = (repo::squall(sh)?, repo::target_dir().join("servers"));
+    let (bin, path) = (prefix.join("bin"), sh.var("PATH")?);
+    sh.set_var("PATH", format!("{}:{path}", bin.display()));
+    sh.change_dir("crates/third-party/servers");
+    for (name, scenario, seeds, signatures) in SWEEPS.iter().filter(|row| row.0.contains(filter)) {
+        install(sh, name, &prefix)?;
+        let out = repo::scratch(sh, name)?;
+        let sweep = cmd!(sh, "{squall} sweep {scenario} --sut server:{name}.toml --seeds {seeds}");
+        let (code, output) = repo::verdict(sweep.args(["--verify=all", "--out"]).arg(out))?;
+        let expected = if signatures.is_empty() { 0 } else { repo::VIOLATION };
+        let has_all = signatures.iter().all(|signature| output.contains(signature));
+        ensure!(code == expected && has_all, "{name}: expected {signatures:?}, but got\n{output}");
+    }
+    Ok(())
+}
+
+/// Puts the programs that a description names into `prefix/bin`.
+fn install(sh: &Shell, name: &str, prefix: &std::path::Path) -> Result<()> {
+    let bin = sh.create_dir(prefix.join("bin"))?;
+    let require_path = |path, package: &str| {
+        ensure!(sh.path_exists(path), Unavailable(format!("Debian's {package}")));
+        Ok(())
+    };
+    match name {
+        "consul" => drop(repo::require(sh, "consul")?),
+        "etcd" | "nats" => {
+            repo::require(sh, "go")?;
+            cmd!(sh, "go -C go build -o {bin} ./... github.com/nats-io/nats-server/v2").run()?;
+        }
+        "raftexample" => {
+            require_path("/usr/share/gocode/src/go.etcd.io/etcd/raft", "golang-etcd-server-dev")?;
+            let build = cmd!(sh, "go build -o {bin} go.etcd.io/etcd/contrib/raftexample");
+            build.env("GO111MODULE", "off").env("GOPATH", "/usr/share/gocode").run()?;
+        }
+        "raft-java" => {
+            repo::require(sh, "mvn")?;
+            let (_dir, bugs) = (sh.push_dir("raft-java"), repo::scratch(sh, "raft-java-bugs")?);
+            cmd!(sh, "mvn -q -B dependency:copy-dependencies -DoutputDirectory=target").run()?;
+            cmd!(sh, "javac -proc:none -cp target/* -d target Server.java Bugs.java").run()?;
+            let open = "--add-opens=java.base/java.lang=ALL-UNNAMED";
+            cmd!(sh, "java {open} -cp target:target/* Bugs {bugs}").run()?;
+        }
+        _ => {
+            require_path("/usr/include/rocksdb", "librocksdb-dev")?;
+            let install = cmd!(sh, "cargo install --debug --path rust --root {prefix}");
+            install.env("ROCKSDB_LIB_DIR", "/usr/lib/x86_64-linux-gnu").run()?;
+        }
+    }
+    Ok(())
+}
