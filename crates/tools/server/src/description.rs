@@ -338,8 +338,10 @@ impl Server {
     /// Returns the node configuration for a scenario.
     #[must_use]
     pub fn config(&self, scenario: &Scenario) -> ServerConfig {
+        // The simulator adds the voters that are missing.
+        let missing = self.0.min_nodes.saturating_sub(scenario.cluster.nodes);
         let (nodes, request_timeout) =
-            (scenario.cluster.total_nodes(), scenario.workload.attempt_timeout);
+            (scenario.cluster.total_nodes() + missing, scenario.workload.attempt_timeout);
         let options = scenario.node_settings().options();
         ServerConfig { server: self.clone(), nodes, request_timeout, options, kept_data: None }
     }
