@@ -337,7 +337,11 @@ impl Cluster {
         if may_lose && self[to].is_full(world) {
             return self.drop_message(world, &arrival, DropReason::Queue, 0);
         }
-        let cause = world.receive(&arrival);
+        let is_deferred = self[to].defers_receipts;
+        let cause = match is_deferred {
+            true => arrival.cause,
+            false => world.receive(arrival.receipt(), arrival.cause),
+        };
         self[from].report_delivery(world, to, arrival.report, true, cause);
         self[from].notify_link_state(world, to, true, cause);
         let receiver = &mut self[to];
@@ -347,7 +351,10 @@ impl Cluster {
                 Err(panic) => return receiver.panicked(world, panic),
             }
         }
-        receiver.handle_message(world, from, arrival.body, cause);
+        match is_deferred {
+            true => receiver.defer_message(world, arrival),
+            false => receiver.handle_message(world, from, arrival.body, cause),
+        }
     }
 
     /// Retries the delivery of messages that a partition or clog held back, in their original

@@ -43,7 +43,7 @@ use crate::protocol::Bounds;
 use crate::recorder::{Prefix, Recorder};
 use transport::Transport;
 
-pub(crate) use transport::{Arrival, MessageHold};
+pub(crate) use transport::{Arrival, MessageHold, Receipt};
 
 /// The nominal size of a request or reply, for bandwidth accounting.
 const REQUEST_BYTES: u32 = 100;
@@ -562,8 +562,7 @@ impl<'a> World<'a> {
     }
 
     /// Records that a message was received, and returns the event's sequence number.
-    pub(crate) fn receive(&mut self, arrival: &Arrival) -> u64 {
-        let Arrival { message, kind, name, cause, .. } = *arrival;
+    pub(crate) fn receive(&mut self, (message, kind, name): Receipt, cause: u64) -> u64 {
         self.recorder.counters.reordered += u64::from(self.transport.is_overtaken(message));
         self.record_by(|recorder| recorder.record_receive(cause, message, kind, name))
     }

@@ -423,7 +423,8 @@ fn timescale_covers_a_slow_start() {
 
 #[test]
 fn cluster_grows_to_the_minimum_size() {
-    let server = load(&format!("min-nodes = 3\n{}", description(&["network", "127.0.0.13"]))).unwrap();
+    let server =
+        load(&format!("min-nodes = 3\n{}", description(&["network", "127.0.0.13"]))).unwrap();
     run(&server, 1, "", &[("cluster.clients", "0")]).assert_logged("port 82: ConnectionRefused");
 }
 

@@ -16,7 +16,9 @@
 //! completed.
 //!
 //! After a pause, the backlog can arrive *gradually*, as it does from real sockets: one input at a
-//! time, in order for each sender but interleaved at random, with a turn in between.
+//! time, in order for each sender but interleaved at random, with a turn in between. The checks rely
+//! on a node handling messages in the order of their receive events, so those are recorded only once
+//! the order is known.
 //!
 //! # Termination
 //!
@@ -55,7 +57,7 @@ use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS};
 use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::plan;
 use crate::protocol::{self, Bounds, ProtocolError, ResponseKind};
-use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
+use crate::world::{Arrival, Receipt, ScheduledEvent, ScheduledNodeEvent, World};
 
 /// The interval at which an expired one-shot timer or a disk operation is rescheduled while a fault
 /// holds it up.
@@ -123,6 +125,8 @@ pub(crate) struct QueuedInput {
     pub(crate) input: Input<Message>,
     /// The sequence number of the event that caused the input.
     pub(crate) cause: u64,
+    /// The receive event of a message, if it is yet to be recorded.
+    receipt: Option<Box<Receipt>>,
 }
 
 /// A pending crash that is triggered by one of the node's upcoming effects, such as its third sync.
@@ -197,6 +201,8 @@ pub(crate) struct SimNode {
     mailbox: VecDeque<QueuedInput>,
     /// The number of inputs that are yet to be delivered one at a time.
     backlog: usize,
+    /// Whether messages are queued without a receive event, because their order may change.
+    pub(crate) defers_receipts: bool,
     /// The requests that the node has accepted but not answered.
     pub(crate) unanswered: Vec<OpenRequest>,
     /// The first failure of a [read-only call](Self::query) into the system that has not been
@@ -265,6 +271,7 @@ impl SimNode {
             allows_silent_loss: false,
             mailbox: VecDeque::new(),
             backlog: 0,
+            defers_receipts: false,
             unanswered: Vec::new(),
             query_failure: OnceCell::new(),
             bounds,
@@ -387,7 +394,7 @@ impl SimNode {
         let _ = catch_panic(|| self.system = None);
         self.effects.clear();
         self.mailbox.clear();
-        self.backlog = 0;
+        (self.backlog, self.defers_receipts) = (0, false);
         self.unanswered.clear();
         self.timers.clear();
         (self.busy, self.busy_until) = (false, 0);
@@ -404,7 +411,7 @@ impl SimNode {
 
     #[inline(always)]
     fn post(&mut self, input: Input<Message>, cause: u64) {
-        self.mailbox.push_back(QueuedInput { input, cause });
+        self.mailbox.push_back(QueuedInput { input, cause, receipt: None });
     }
 
     /// Handles an event that was scheduled for the node's current incarnation.
@@ -452,6 +459,14 @@ impl SimNode {
             return self.handle_input(world, input(), cause);
         }
         self.handle_immediately(world, input, None, cause);
+    }
+
+    /// Queues a peer message whose receive event has not been recorded.
+    pub(super) fn defer_message(&mut self, world: &mut World<'_>, arrival: Arrival) {
+        let receipt = Some(Box::new(arrival.receipt()));
+        let input = Input::Message { from: arrival.message.from, message: arrival.body };
+        self.mailbox.push_back(QueuedInput { input, cause: arrival.cause, receipt });
+        self.run_until_blocked(world);
     }
 
     fn is_idle(&self) -> bool {
@@ -506,6 +521,13 @@ impl SimNode {
             } else if turns > 1 && world.is_aborting() {
                 return;
             }
+            if std::mem::take(&mut self.defers_receipts) {
+                for queued in &mut self.mailbox {
+                    if let Some(receipt) = queued.receipt.take() {
+                        queued.cause = world.receive(*receipt, queued.cause);
+                    }
+                }
+            }
             let is_gradual = self.backlog > 0;
             self.backlog -= usize::from(is_gradual);
             self.drain_mailbox(world, is_gradual.then_some(1));
@@ -525,6 +547,8 @@ impl SimNode {
         let (mut senders, len) = (BTreeMap::new(), self.mailbox.len() as u64);
         self.mailbox.make_contiguous().sort_by_cached_key(|queued| {
             let sender = match queued.input {
+                // This message arrived before the pause.
+                Input::Message { .. } if queued.receipt.is_none() => return 0,
                 Input::Message { from, .. } => (from, 0),
                 Input::Request { id, .. } if in_order => (0, OpId::from_request_id(id).client + 1),
                 Input::Request { id, .. } => (0, id + 1),
@@ -551,7 +575,7 @@ impl SimNode {
             Input::batch_limit(self.mailbox.iter().map(|queued| &queued.input))
         });
         let postponed = limit.map(|limit| self.mailbox.split_off(limit));
-        for QueuedInput { input, cause } in &self.mailbox {
+        for QueuedInput { input, cause, .. } in &self.mailbox {
             only_timers &= matches!(input, Input::Timer(_));
             match input {
                 Input::Timer(timer) => last_timer = Some((*timer, *cause)),
@@ -573,7 +597,7 @@ impl SimNode {
         let system = self.system.as_mut().expect("a running node has a system instance");
         world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
-            while let Some(QueuedInput { input, cause }) = self.mailbox.pop_front() {
+            while let Some(QueuedInput { input, cause, .. }) = self.mailbox.pop_front() {
                 self.cause = cause;
                 system.handle(now, input);
             }
@@ -841,7 +865,7 @@ impl SimNode {
         self.effects.clear();
         let input = Input::DiskFailed(DiskFailure { dropped, ..failure });
         let cause = self.cause;
-        self.mailbox.push_front(QueuedInput { input, cause });
+        self.mailbox.push_front(QueuedInput { input, cause, receipt: None });
     }
 
     /// Notifies the node, through its mailbox, that a batch of asynchronous disk operations has

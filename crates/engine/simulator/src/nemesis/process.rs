@@ -110,6 +110,7 @@ impl Inject for Pause {
         let victims = injector.victims(self.target, None, &mut injection.stream)?;
         for id in victims.iter() {
             injector.cluster[id].paused_by = injection.number;
+            injector.cluster[id].defers_receipts |= self.gradual;
         }
         injector.fault_started(injection.number, "pause", FaultDetail::for_nodes("", victims));
         Ok(())

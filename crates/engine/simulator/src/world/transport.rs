@@ -23,6 +23,15 @@ pub(crate) struct Arrival {
     pub(crate) corruption: Option<u64>,
 }
 
+/// The fields of a message's receive event.
+pub(crate) type Receipt = (MessageId, MessageKind, Option<MessageName>);
+
+impl Arrival {
+    pub(crate) fn receipt(&self) -> Receipt {
+        (self.message, self.kind, self.name)
+    }
+}
+
 /// An active `hold` fault.
 pub(crate) struct MessageHold {
     pub(crate) fault: FaultId,

@@ -87,12 +87,17 @@ fn no_server_survives_a_killed_squall() {
         }
         panic!("timed out waiting until a server is running: {is_running}");
     };
-    let run = ["run", "s.toml", "--sut", "server:raftkv.toml", "--set", "limits.duration=10m"];
-    let mut squall = tmp.squall(&run).stderr(std::process::Stdio::null()).spawn().unwrap();
-    wait_until(true);
-    squall.kill().unwrap();
-    squall.wait().unwrap();
-    wait_until(false);
+    for command in ["run", "sweep"] {
+        let args = [command, "s.toml", "--sut=server:raftkv.toml", "--set=limits.duration=10m"];
+        let mut squall = tmp.squall(&args).stderr(std::process::Stdio::null()).spawn().unwrap();
+        wait_until(true);
+        // Let the short trial run finish, so that the signal arrives during the long one.
+        std::thread::sleep(std::time::Duration::from_secs(3));
+        wait_until(true);
+        squall.kill().unwrap();
+        squall.wait().unwrap();
+        wait_until(false);
+    }
 }
 
 #[test]

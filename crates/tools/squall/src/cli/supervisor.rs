@@ -208,6 +208,17 @@ fn start_watchdog(status: &'static File, hang_limit: Duration) {
     });
 }
 
+/// Exits this process soon after its parent has died, even in the middle of a run.
+pub(crate) fn exit_with_parent() {
+    let parent = parent_id();
+    thread::spawn(move || {
+        while parent_id() == parent {
+            thread::sleep(POLL_INTERVAL);
+        }
+        signal_hook::low_level::exit(exit::ENVIRONMENT.into());
+    });
+}
+
 /// Returns whether a debugger is attached to this process. Always `false` except on Linux.
 pub(crate) fn is_being_debugged() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();

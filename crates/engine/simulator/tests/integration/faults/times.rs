@@ -122,6 +122,24 @@ fn gradual_backlog_interleaves_senders_but_keeps_their_order() {
 }
 
 #[test]
+fn gradual_backlog_is_traced_in_the_order_in_which_it_is_handled() {
+    let text = "about = 'x'\ncluster = { nodes = 5, clients = 3 }\nlimits.duration = '2s'\n\
+                [[fault]]\npause = { at = '700ms', for = '800ms', node = 'leader', gradual = true }";
+    let scenario = squall_scenario::parse_scenario("x.toml", text, &[]).unwrap();
+    for seed in 0..5 {
+        let (mut backlog, mut handled) = (Vec::new(), Vec::new());
+        let plan = squall_simulator::build_plan(&scenario, seed);
+        let report = squall_bugs::run(&plan, &mut |event| match event.kind {
+            EventKind::Receive { .. } if event.at == 1_500 * MS => backlog.push(event.seq),
+            _ if backlog.contains(&event.cause) => handled.push(event.cause),
+            _ => {}
+        });
+        assert_eq!(report.verdict, squall_trace::Verdict::Pass);
+        assert!(handled.len() > 10 && handled.is_sorted(), "seed {seed}: {handled:?}");
+    }
+}
+
+#[test]
 fn paused_node_overflows_its_mailbox() {
     let lines = "[net]\nmailbox = 10\n[[fault]]\npause = { at = '1s', for = '500ms', node = 'n1' }";
     let events = watch(lines);

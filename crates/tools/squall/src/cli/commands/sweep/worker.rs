@@ -21,7 +21,7 @@ use squall_sweep::{
 
 use crate::cli::output::CommandError;
 use crate::cli::record::TraceDifference;
-use crate::cli::{exit, format, record, registry, rerun, signals};
+use crate::cli::{exit, format, record, registry, rerun, signals, supervisor};
 
 /// Serves requests until stdin is closed.
 pub(crate) fn worker() -> Result<u8, CommandError> {
@@ -32,6 +32,7 @@ pub(crate) fn worker() -> Result<u8, CommandError> {
         return rerun::serve(job);
     }
     prefer_for_oom_kill();
+    supervisor::exit_with_parent();
     std::panic::set_hook(Box::new(record_panic));
     let lines = io::stdin().lock().lines().map_while(Result::ok);
     let plan = SweepPlan::from_json(&text).map_err(CommandError::bad_input)?;
