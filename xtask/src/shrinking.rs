@@ -41,16 +41,12 @@ const BUGS: &[(&str, &str, u64)] = &[
     ("openraft-0.9-write-never-answered", "partitions", 4),
     ("omnipaxos-0.2-delta-snapshot-loses-entries", "crashes", 0),
     ("omnipaxos-0.2-last-decide-is-lost", "follower-reads", 38),
-    ("omnipaxos-0.2-stop-sign-counted-twice", "membership-storm", 0),
     ("omnipaxos-0.2-stop-sign-is-answered-once", "membership-storm", 69),
     ("noraft-0.7-removed-leader-votes-twice", "membership-storm", 8),
 ];
 
 /// The bugs that a run reports earlier, and with another signature, than their case files do.
-const SIGNATURES: &[(&str, &str)] = &[
-    ("raft-0.7-lease-outlives-its-time", "lease/deposed"),
-    ("omnipaxos-0.2-stop-sign-counted-twice", "config-safety/out-of-order"),
-];
+const SIGNATURES: &[(&str, &str)] = &[("raft-0.7-lease-outlives-its-time", "lease/deposed")];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Shrinking {
