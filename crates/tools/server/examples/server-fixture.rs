@@ -291,6 +291,8 @@ mod linux {
             thread::sleep(Duration::from_millis(50));
             println!("port 82: {:?}", TcpStream::connect((&*peer, 82)).unwrap_err().kind());
             let mut stream = TcpStream::connect((&*peer, 81)).unwrap();
+            let mut watched = stream.try_clone().unwrap();
+            thread::spawn(move || println!("closed: {:?}", watched.read(&mut [0])));
             data.chunks(9999).for_each(|chunk| stream.write_all(chunk).unwrap());
             stream.shutdown(Shutdown::Write).unwrap();
             (0..10).for_each(|_| drop(socket.send_to(b"ping", (&*peer, 81))));

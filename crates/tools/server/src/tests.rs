@@ -293,7 +293,9 @@ fn streams_survive_an_unreliable_network() {
     for (after, is_reset) in [("0s", false), ("500ms", true)] {
         let settings =
             [settings[0], settings[1], ("cluster.nodes", "2"), ("node.reset-after", after)];
-        let log = self::run(&server, 1, cut, &settings).log;
+        // Either node may be the first to send.
+        let Run { mut log, other_logs, .. } = self::run(&server, 1, cut, &settings);
+        log.extend(other_logs.into_iter().map(|(_, line)| line));
         assert_eq!(log.iter().any(|line| line.contains("ConnectionReset")), is_reset, "{log:?}");
     }
 }

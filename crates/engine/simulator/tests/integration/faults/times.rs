@@ -124,7 +124,8 @@ fn gradual_backlog_interleaves_senders_but_keeps_their_order() {
 #[test]
 fn gradual_backlog_is_traced_in_the_order_in_which_it_is_handled() {
     let text = "about = 'x'\ncluster = { nodes = 5, clients = 3 }\nlimits.duration = '2s'\n\
-                [[fault]]\npause = { at = '700ms', for = '800ms', node = 'leader', gradual = true }";
+                [[fault]]\n\
+                pause = { at = '700ms', for = '800ms', target = 'leader', gradual = true }";
     let scenario = squall_scenario::parse_scenario("x.toml", text, &[]).unwrap();
     for seed in 0..5 {
         let (mut backlog, mut handled) = (Vec::new(), Vec::new());
