@@ -66,8 +66,6 @@ enum AddressSource {
     Cluster,
     /// The replicated store.
     Store,
-    /// The `--peer` flag.
-    Override,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,14 +87,11 @@ pub(crate) struct AddressBook {
 }
 
 impl AddressBook {
-    /// Creates an address book from the `--cluster` and `--peer` flags.
-    pub(crate) fn new(cluster: &[Url], overrides: &[(NodeId, Url)]) -> Self {
+    /// Creates an address book from the `--cluster` flag.
+    pub(crate) fn new(cluster: &[Url]) -> Self {
         let mut book = AddressBook::default();
         for (id, url) in (1..).zip(cluster) {
             book.learn(id, url, AddressSource::Cluster);
-        }
-        for (id, url) in overrides {
-            book.learn(*id, url, AddressSource::Override);
         }
         book
     }
@@ -191,20 +186,20 @@ mod tests {
 
     #[test]
     fn higher_precedence_source_wins() {
-        let mut book = AddressBook::new(&[url(1), url(2)], &[(2, url(22))]);
+        let mut book = AddressBook::new(&[url(1), url(2)]);
         assert!(!book.record_hello(1, &url(9), "c"));
         assert_eq!((book.url(1), book.client_url(1)), (Some(&url(1)), Some("c")));
         assert!(book.record_hello(3, &url(3), "c"));
         let record = |port| MemberRecord { url: url(port), leaving: false };
         assert!(book.apply_record(1, &record(11), true));
         assert!(book.apply_record(3, &record(33), true));
-        assert!(!book.apply_record(2, &record(222), true), "--peer takes precedence");
-        assert_eq!([1, 2, 3].map(|id| book.url(id).unwrap().port), [11, 22, 33]);
+        assert!(book.apply_record(2, &record(222), true));
+        assert_eq!([1, 2, 3].map(|id| book.url(id).unwrap().port), [11, 222, 33]);
     }
 
     #[test]
     fn node_is_removed_once_leaving_and_not_a_member() {
-        let mut book = AddressBook::new(&[url(1)], &[]);
+        let mut book = AddressBook::new(&[url(1)]);
         let leaving = MemberRecord { url: url(1), leaving: true };
         assert_eq!(MemberRecord::decode(&leaving.encode()), Some(leaving.clone()));
         book.apply_record(1, &leaving, true);

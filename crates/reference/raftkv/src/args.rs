@@ -4,7 +4,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
-use squall_system::{NodeId, NodeSet};
 
 use crate::access::AccessArgs;
 use crate::client::args::ClientCommand;
@@ -56,7 +55,7 @@ pub(crate) struct ServeArgs {
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub(crate) id: u64,
     /// Peer URLs of the initial members, in ID order; with --join, include this node's URL too. All initial
-    /// members must be bootstrapped with the same list, unless --bootstrap-label is given
+    /// members must be bootstrapped with the same list
     #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:9021")]
     #[arg(value_name = "URL,...", value_parser = Url::parse)]
     pub(crate) cluster: Vec<Url>,
@@ -90,9 +89,6 @@ pub(crate) struct ServeArgs {
     /// rebinding attacks
     #[arg(long, value_name = "NAME")]
     pub(crate) allow_host: Vec<String>,
-    /// Override a peer's URL on this machine, for example to connect through a proxy
-    #[arg(long, value_name = "ID=URL", value_parser = parse_peer)]
-    pub(crate) peer: Vec<(NodeId, Url)>,
     /// Address to listen on for peers [default: this node's URL in --cluster]
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen_peers: Option<SocketAddr>,
@@ -100,10 +96,6 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "NAME")]
     #[arg(value_parser = cluster_name)]
     pub(crate) cluster_name: Option<String>,
-    /// Derive the cluster id from this label instead of the URLs in --cluster, for initial members
-    /// that know each other under different URLs. Use a new label for each cluster
-    #[arg(long, value_name = "LABEL", value_parser = cluster_name)]
-    pub(crate) bootstrap_label: Option<String>,
     /// File containing the secret token shared by all peers
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
@@ -210,13 +202,6 @@ pub(crate) struct InspectArgs {
     /// Data directory to inspect
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
-}
-
-/// Parses a `--peer` argument.
-fn parse_peer(text: &str) -> Result<(NodeId, Url), String> {
-    let (id, url) = text.split_once('=').ok_or("expected ID=URL")?;
-    let id = id.parse().ok().filter(|id| (1..=NodeSet::MAX).contains(id));
-    Ok((id.ok_or("expected an ID from 1 to 63")?, Url::parse(url)?))
 }
 
 /// Validates a `--cluster-name` argument.

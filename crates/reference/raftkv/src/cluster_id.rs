@@ -26,33 +26,19 @@ pub(crate) struct ClusterId(NonZeroU64);
 impl ClusterId {
     /// Derives the cluster ID from the cluster name and the peer URLs of the initial members.
     pub(crate) fn from_initial_members(name: &str, urls: &[Url]) -> Self {
-        Self::hash(&urls.iter().fold(name.to_owned(), |text, url| format!("{text} {url}")))
-    }
-
-    /// Derives the cluster ID from the cluster name, `--bootstrap-label` and the number of initial
-    /// members.
-    pub(crate) fn from_label(name: &str, label: &str, members: usize) -> Self {
-        Self::hash(&format!("{name} {members} {label}"))
-    }
-
-    fn hash(text: &str) -> Self {
+        let text = urls.iter().fold(name.to_owned(), |text, url| format!("{text} {url}"));
         let hash = digest(&SHA256, text.as_bytes());
-        let prefix = hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
-        Self::nonzero(u64::from_be_bytes(*prefix))
+        Self::nonzero(u64::from_be_bytes(
+            *hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"),
+        ))
     }
 
     /// Generates a random cluster ID.
     pub(crate) fn random() -> Self {
-        Self::nonzero(OsRandom::new().next_u64())
+        Self::nonzero(OsRandom.next_u64())
     }
 
-    /// Converts a cluster ID from its on-disk representation, in which 0 means that there is no ID
-    /// yet.
-    pub(crate) fn from_bits(bits: u64) -> Option<Self> {
-        NonZeroU64::new(bits).map(ClusterId)
-    }
-
-    /// The inverse of [`ClusterId::from_bits`].
+    /// Returns the ID as an integer, or 0 if there is none.
     pub(crate) fn to_bits(id: Option<Self>) -> u64 {
         id.map_or(0, |id| id.0.get())
     }

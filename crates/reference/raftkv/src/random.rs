@@ -4,18 +4,17 @@ use ring::rand::{SecureRandom, SystemRandom};
 use squall_system::Random;
 
 /// The operating system's random number generator.
-pub(crate) struct OsRandom(SystemRandom);
-
-impl OsRandom {
-    pub(crate) fn new() -> Self {
-        OsRandom(SystemRandom::new())
-    }
-}
+pub(crate) struct OsRandom;
 
 impl Random for OsRandom {
     fn next_u64(&mut self) -> u64 {
-        let mut bytes = [0; 8];
-        self.0.fill(&mut bytes).expect("the operating system's RNG is available");
-        u64::from_le_bytes(bytes)
+        u64::from_le_bytes(random_bytes())
     }
+}
+
+/// Returns `N` bytes from the operating system's random number generator.
+pub(crate) fn random_bytes<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).expect("the operating system's RNG is available");
+    bytes
 }

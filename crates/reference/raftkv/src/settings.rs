@@ -23,7 +23,6 @@ pub(crate) struct ServerSettings {
     /// The peer URLs from `--cluster`, starting with node 1.
     pub(crate) cluster: Vec<Url>,
     pub(crate) cluster_name: String,
-    bootstrap_label: Option<String>,
     pub(crate) start: StartMode,
     pub(crate) data_dir: PathBuf,
     /// The address on which the client API listens.
@@ -33,8 +32,6 @@ pub(crate) struct ServerSettings {
     /// Host names that clients may use, in addition to IP addresses and `localhost`.
     pub(crate) client_names: Vec<String>,
     pub(crate) access: Credentials,
-    /// Peer URL overrides from `--peer`.
-    pub(crate) peers: Vec<(NodeId, Url)>,
     /// The host and port on which to listen for peers.
     pub(crate) listen_peers: (String, u16),
     /// The shared peer token, or empty if there is none.
@@ -100,13 +97,11 @@ impl ServerSettings {
             id: args.id,
             service,
             cluster_name: cluster_name(name)?,
-            bootstrap_label: args.bootstrap_label.clone(),
             start,
             data_dir: data_dir.unwrap_or_else(|| format!("raftexample-{}", args.id).into()),
             client_address,
             client_url,
             client_names,
-            peers: args.peer.clone(),
             listen_peers,
             access,
             token: token.transpose()?.unwrap_or_default(),
@@ -127,10 +122,7 @@ impl ServerSettings {
 
     /// Returns the ID of the cluster that the initial members would bootstrap with these flags.
     pub(crate) fn bootstrap_id(&self) -> ClusterId {
-        match &self.bootstrap_label {
-            Some(label) => ClusterId::from_label(&self.cluster_name, label, self.cluster.len()),
-            None => ClusterId::from_initial_members(&self.cluster_name, &self.cluster),
-        }
+        ClusterId::from_initial_members(&self.cluster_name, &self.cluster)
     }
 
     /// Returns this node's peer URL.
@@ -167,9 +159,6 @@ impl ServerSettings {
     fn check_addresses(&self) -> Result<(), String> {
         for url in &self.cluster {
             self.check_dialable(url).map_err(|reason| format!("--cluster {reason}"))?;
-        }
-        for (_, url) in &self.peers {
-            self.check_dialable(url).map_err(|reason| format!("--peer {reason}"))?;
         }
         let (host, port) = &self.listen_peers;
         let listen = Url { tls: self.has_tls, host: host.clone(), port: *port };
@@ -277,9 +266,7 @@ mod tests {
             ("--host example.org", "--host"),
             ("--host 0.0.0.0", "--host"),
             (&format!("--cluster {far}"), "not a loopback address"),
-            (&format!("--peer 2={far}"), "not a loopback address"),
             ("--listen-peers 0.0.0.0:1", "not a loopback address"),
-            ("--peer 64=http://a:1", "from 1 to 63"),
             ("--cluster https://127.0.0.1:1", "requires --tls-cert"),
             ("--token-file /nonexistent", "--token-file"),
             ("--tls-cert x", "--tls-key"),

@@ -138,7 +138,7 @@ impl SharedState {
         log: slog::Logger,
         mailbox: SyncSender<DriverEvent>,
     ) -> Self {
-        let book = AddressBook::new(&settings.cluster, &settings.peers);
+        let book = AddressBook::new(&settings.cluster);
         SharedState {
             settings,
             disk: meta.disk,

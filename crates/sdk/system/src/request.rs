@@ -4,6 +4,8 @@
 //! outcome is unknown. Never report an unknown outcome as a failure: the operation may already have
 //! taken effect, or may do so later.
 
+use serde::{Deserialize, Serialize};
+
 use crate::id::{NodeId, NodeSet};
 use crate::op::{Op, Output};
 use crate::raft_event::ReadPath;
@@ -53,7 +55,7 @@ crate::named! {
 }
 
 /// An administrative request. It may be sent to any node.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminRequest {
     /// Changes the cluster's membership (*Raft §6, thesis §4*).
     Reconfigure {
@@ -70,7 +72,7 @@ pub enum AdminRequest {
 }
 
 /// A membership change that affects one node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfChange {
     /// Adds a voter, or promotes a learner.
     AddVoter(NodeId),
@@ -81,7 +83,7 @@ pub enum ConfChange {
 }
 
 /// The protocol used to move from one cluster configuration to the next.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfTransition {
     /// Applies a single change directly, and uses joint consensus for multiple changes.
     #[default]
@@ -121,7 +123,7 @@ pub enum Response {
 }
 
 /// The reason why a request was rejected. A rejected request is guaranteed to have had no effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Refusal {
     /// The node is not the leader.

@@ -5,21 +5,15 @@
 //! a session, or an idempotent change.
 
 use std::io;
-use std::io::{Read, Write};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustls_pki_types::ServerName;
 use serde_json::Value as Json;
-use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 use ureq::http::header::AUTHORIZATION;
 use ureq::http::{HeaderValue, Method, Request, Response, StatusCode};
 use ureq::middleware::MiddlewareNext;
-use ureq::unversioned::resolver::DefaultResolver;
-use ureq::unversioned::transport::{
-    Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport,
-    TransportAdapter,
-};
+use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 use ureq::{Agent, Body, BodyReader, Error, SendBody};
 
 use super::{BAD_ARGUMENT, Failure};
@@ -315,70 +309,22 @@ pub(super) fn agent(args: &ServerArgs) -> Result<Agent, String> {
     let Some(authority) = &args.tls_ca else { return Ok(config.build().new_agent()) };
     args.tls_key.iter().try_for_each(|path| credentials::check_private("--tls-key", path))?;
     let own = args.tls_cert.as_deref().zip(args.tls_key.as_deref());
-    let tls = TlsConnector(credentials::tls_client_config(authority, own)?);
-    let connector = ().chain(TcpConnector::default()).chain(tls);
-    Ok(Agent::with_parts(config.https_only(true).build(), connector, DefaultResolver::default()))
+    // ureq panics if the key doesn't match the certificate, so let rustls validate the files first.
+    let provider = Arc::clone(credentials::tls_client_config(authority, own)?.crypto_provider());
+    let tls = TlsConfig::builder()
+        .unversioned_rustls_crypto_provider(provider)
+        .root_certs(RootCerts::new_with_certs(&certificates(authority)?))
+        .client_cert(own.map(client_certificate).transpose()?);
+    Ok(config.https_only(true).tls_config(tls.build()).build().new_agent())
 }
 
-#[derive(Debug)]
-struct TlsConnector(Arc<ClientConfig>);
-
-struct TlsTransport {
-    buffers: LazyBuffers,
-    stream: StreamOwned<ClientConnection, TransportAdapter>,
+fn certificates(path: &Path) -> Result<Vec<Certificate<'static>>, String> {
+    let found = credentials::certificates(path)?;
+    Ok(found.iter().map(|der| Certificate::from_der(der).to_owned()).collect())
 }
 
-impl<Plain: Transport> Connector<Plain> for TlsConnector {
-    type Out = TlsTransport;
-
-    fn connect(
-        &self,
-        details: &ConnectionDetails,
-        plain: Option<Plain>,
-    ) -> Result<Option<TlsTransport>, Error> {
-        let Some(plain) = plain else { return Ok(None) };
-        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let name = ServerName::try_from(host.to_owned()).map_err(std::io::Error::other)?;
-        let connection = ClientConnection::new(Arc::clone(&self.0), name);
-        let mut connection = connection.map_err(std::io::Error::other)?;
-        let mut socket = TransportAdapter::new(plain.boxed(), Arc::clone(&details.current_time));
-        socket.set_timeout(details.timeout);
-        connection.complete_io(&mut socket)?;
-        let config = details.config;
-        let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
-        Ok(Some(TlsTransport { buffers, stream: StreamOwned::new(connection, socket) }))
-    }
-}
-
-impl Transport for TlsTransport {
-    fn buffers(&mut self) -> &mut dyn Buffers {
-        &mut self.buffers
-    }
-
-    fn transmit_output(&mut self, bytes: usize, timeout: NextTimeout) -> Result<(), Error> {
-        self.stream.sock.set_timeout(timeout);
-        self.stream.write_all(&self.buffers.output()[..bytes])?;
-        Ok(self.stream.flush()?)
-    }
-
-    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
-        self.stream.sock.set_timeout(timeout);
-        let bytes = self.stream.read(self.buffers.input_append_buf())?;
-        self.buffers.input_appended(bytes);
-        Ok(bytes > 0)
-    }
-
-    fn is_open(&mut self) -> bool {
-        self.stream.sock.get_mut().is_open()
-    }
-
-    fn is_tls(&self) -> bool {
-        true
-    }
-}
-
-impl std::fmt::Debug for TlsTransport {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TlsTransport").finish_non_exhaustive()
-    }
+fn client_certificate((chain, key): (&Path, &Path)) -> Result<ClientCert, String> {
+    let pem = std::fs::read(key).map_err(Error::from).and_then(|pem| PrivateKey::from_pem(&pem));
+    let key = pem.map_err(|error| format!("{}: {error}", key.display()))?;
+    Ok(ClientCert::new_with_certs(&certificates(chain)?, key))
 }

@@ -12,7 +12,7 @@
 //! * Only one process can use the directory. The operating system releases the lock when that
 //!   process exits, even after a crash.
 //! * The directory is bound to one node id and one [`ClusterId`].
-//! * A directory that lost its log is not mistaken for a new one. `lived yes` is made durable
+//! * A directory that lost its log is not mistaken for a new one. `has_been_active` is made durable
 //!   before the node sends its first message or reply, and from then on an empty log is an error.
 //! * If the whole directory is lost, its replacement gets a different random disk id, which the
 //!   other members detect (see [`crate::address_book`]). The node records their verdict, so that
@@ -23,13 +23,14 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use serde::{Deserialize, Serialize};
 use squall_system::{NodeId, Random};
 
 use crate::cluster_id::ClusterId;
 use crate::random::OsRandom;
 
 /// The version of the metadata format.
-const FORMAT: u64 = 4;
+const FORMAT: u64 = 5;
 /// The name of the temporary file that new metadata is written to before it is renamed into place.
 const TEMPORARY_FILE: &str = "raftkv.tmp";
 
@@ -40,16 +41,17 @@ pub(crate) struct DataDir {
     _lock: File,
 }
 
-/// The contents of the metadata file, `raftkv`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The contents of the metadata file, `raftkv`, which is stored as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DirMetadata {
+    format: u64,
     /// The node that owns the directory.
     pub(crate) id: NodeId,
     /// The cluster name.
     pub(crate) cluster: String,
     /// The cluster's ID, or `None` if this is a joining node that no member has contacted yet.
     pub(crate) cluster_id: Option<ClusterId>,
-    /// A random, nonzero ID for this directory, which lets peers detect that the directory has been
+    /// A random ID for this directory, which lets peers detect that the directory has been
     /// replaced.
     pub(crate) disk: u64,
     /// The number of times that a node has started on this directory.
@@ -62,25 +64,15 @@ pub(crate) struct DirMetadata {
 }
 
 /// Whether a data directory is still usable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DirState {
+    #[default]
     Usable,
     /// The node's state was found to differ from that of the other members.
     Diverged,
     /// A peer reported that this node previously used a different data directory, or had
     /// acknowledged entries that are missing from this one.
     Wiped,
-}
-
-impl DirState {
-    /// Returns the value of the `state` field in the metadata file.
-    fn name(self) -> &'static str {
-        match self {
-            DirState::Usable => "sound",
-            DirState::Diverged => "differs",
-            DirState::Wiped => "wiped",
-        }
-    }
 }
 
 impl DataDir {
@@ -115,16 +107,8 @@ impl DataDir {
             None => {
                 sync_parent(path)
                     .map_err(|error| failed("failed to sync the parent directory", error))?;
-                let (cluster, disk) = (cluster.to_owned(), random_disk());
-                DirMetadata {
-                    id,
-                    cluster,
-                    cluster_id: None,
-                    disk,
-                    starts: 0,
-                    has_been_active: false,
-                    state: DirState::Usable,
-                }
+                let (cluster, disk) = (cluster.to_owned(), OsRandom.next_u64());
+                DirMetadata { format: FORMAT, id, cluster, disk, ..DirMetadata::default() }
             }
         };
         if meta.id != id {
@@ -215,19 +199,6 @@ impl DataDir {
     }
 }
 
-/// Parses the metadata field `name` as a Boolean, where `yes` and `no` are the spellings of true
-/// and false.
-fn flag(name: &str, text: &str, [yes, no]: [&str; 2]) -> Result<bool, String> {
-    if text != yes && text != no {
-        return Err(format!("`{name}` must be {yes} or {no}, found {text}"));
-    }
-    Ok(text == yes)
-}
-
-fn random_disk() -> u64 {
-    OsRandom::new().next_u64().max(1)
-}
-
 fn lock(path: &Path) -> Result<File, String> {
     let file = path.join("lock");
     let failed = |error| format!("{}: {error}", file.display());
@@ -270,58 +241,22 @@ impl DirMetadata {
     }
 
     fn parse(text: &str) -> Result<DirMetadata, String> {
-        let mut lines = text.lines();
-        let mut field = |name: &str| {
-            let line = lines.next().unwrap_or_default();
-            let value = line.strip_prefix(name).and_then(|rest| rest.strip_prefix(' '));
-            value
-                .map(str::to_owned)
-                .ok_or_else(|| format!("expected a line that starts with `{name}`"))
-        };
-        let number = |name: &str, text: String| {
-            text.parse::<u64>().map_err(|_| format!("`{name}` is not a number: {text}"))
-        };
-        let format = number("format", field("format")?)?;
-        if format != FORMAT {
+        let invalid = |error| format!("invalid metadata: {error}");
+        let document: serde_json::Value = serde_json::from_str(text).map_err(invalid)?;
+        if document["format"] != FORMAT {
             return Err(format!(
-                "unsupported format version {format}; this build supports version {FORMAT}"
+                "unsupported format version {}; this build supports version {FORMAT}",
+                document["format"]
             ));
         }
-        let id = number("node", field("node")?)?;
-        let cluster = field("cluster")?;
-        let text = field("disk")?;
-        let disk = u64::from_str_radix(&text, 16).ok().filter(|&disk| disk != 0);
-        let disk =
-            disk.ok_or_else(|| format!("`disk` is not a nonzero hexadecimal number: {text}"))?;
-        let starts = number("starts", field("starts")?)?;
-        let has_been_active = flag("lived", &field("lived")?, ["yes", "no"])?;
-        let text = field("state")?;
-        let states = [DirState::Usable, DirState::Diverged, DirState::Wiped];
-        let state = states.into_iter().find(|state| state.name() == text);
-        let state = state.ok_or_else(|| format!("invalid `state`: {text}"))?;
-        let text = field("cluster-id")?;
-        let bits = u64::from_str_radix(&text, 16).ok().filter(|_| text.len() == 16);
-        let cluster_id =
-            ClusterId::from_bits(bits.ok_or_else(|| format!("invalid `cluster-id`: {text}"))?);
-        Ok(DirMetadata { id, cluster, cluster_id, disk, starts, has_been_active, state })
-    }
-
-    fn text(&self) -> String {
-        let DirMetadata { id, cluster, cluster_id, disk, starts, has_been_active, state } = self;
-        let cluster_id = ClusterId::to_bits(*cluster_id);
-        let has_been_active = if *has_been_active { "yes" } else { "no" };
-        let state = state.name();
-        format!(
-            "format {FORMAT}\nnode {id}\ncluster {cluster}\ndisk {disk:016x}\nstarts {starts}\n\
-             lived {has_been_active}\nstate {state}\ncluster-id {cluster_id:016x}\n"
-        )
+        serde_json::from_value(document).map_err(invalid)
     }
 
     fn write(&self, path: &Path) -> Result<(), String> {
         let file = path.join("raftkv");
         let temporary = path.join(TEMPORARY_FILE);
         let written = File::create(&temporary).and_then(|mut out| {
-            out.write_all(self.text().as_bytes())?;
+            out.write_all(&serde_json::to_vec(self)?)?;
             out.sync_all()?;
             fs::rename(&temporary, &file)?;
             File::open(path)?.sync_all()
@@ -336,9 +271,10 @@ mod tests {
 
     fn metadata() -> DirMetadata {
         DirMetadata {
+            format: FORMAT,
             id: 3,
             cluster: "a b".into(),
-            cluster_id: ClusterId::from_bits(9),
+            cluster_id: Some(ClusterId::random()),
             disk: 5,
             starts: 7,
             has_been_active: true,
@@ -349,16 +285,16 @@ mod tests {
     #[test]
     fn metadata_round_trips() {
         for meta in [metadata(), DirMetadata { cluster_id: None, ..metadata() }] {
-            assert_eq!(DirMetadata::parse(&meta.text()), Ok(meta));
+            assert_eq!(DirMetadata::parse(&serde_json::to_string(&meta).unwrap()), Ok(meta));
         }
     }
 
     #[test]
     fn other_formats_and_truncated_files_are_rejected() {
-        let text = metadata().text();
-        let newer = DirMetadata::parse(&text.replace("format 4", "format 5"));
-        assert!(newer.unwrap_err().starts_with("unsupported format version 5"));
-        for cut in 0..text.len() - 1 {
+        let text = serde_json::to_string(&metadata()).unwrap();
+        let newer = DirMetadata::parse(&text.replace(r#""format":5"#, r#""format":6"#));
+        assert!(newer.unwrap_err().starts_with("unsupported format version 6"));
+        for cut in 0..text.len() {
             assert!(DirMetadata::parse(&text[..cut]).is_err(), "{:?}", &text[..cut]);
         }
     }

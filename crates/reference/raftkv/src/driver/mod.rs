@@ -98,7 +98,7 @@ pub(crate) fn run(
         now: 0,
         start: shared.settings.start,
         has_prior_state: meta.has_been_active,
-        random: Box::new(OsRandom::new()),
+        random: Box::new(OsRandom),
     };
     let root = &shared.settings.data_dir;
     let disk = Rc::new(RealDisk::new(root, Arc::clone(&shared.metrics), shared.log.clone()));
@@ -381,7 +381,7 @@ impl Driver {
                 }
             }
             Some(Requester::Peer { from, id }) => {
-                self.shared.send(from, PeerFrame::AdminReply { id, reply });
+                self.shared.send(from, PeerFrame::AdminReply { id, outcome: reply.into() });
             }
             Some(Requester::Address(id)) => self.on_address_lookup(id, reply),
             Some(Requester::Disk(id)) => self.on_disk_lookup(id, reply),

@@ -137,41 +137,30 @@ pub(super) fn reply(shared: &SharedState, reply: Reply) -> HttpResponse {
 }
 
 fn refused(shared: &SharedState, refusal: Refusal) -> HttpResponse {
-    let (status, reason) = match refusal {
-        Refusal::NotLeader { .. } => {
-            (StatusCode::SERVICE_UNAVAILABLE, "this node is not the leader")
+    let retry = |reason| unavailable(shared, reason);
+    let reject = |status, reason| text(status, reason, "failed");
+    match refusal {
+        Refusal::NotLeader { .. } => retry("this node is not the leader"),
+        Refusal::Dropped => retry("the proposal was dropped"),
+        Refusal::Overloaded => retry("too many uncommitted proposals"),
+        Refusal::ReadTimeout => retry("the read timed out before a quorum confirmed it"),
+        Refusal::TransferFailed => retry("the leadership transfer failed"),
+        Refusal::Stopping => retry("the node is stopping or is not a member"),
+        Refusal::ChangePending => retry("another membership change is in progress"),
+        Refusal::SessionExpired => {
+            reject(StatusCode::GONE, "the session expired or was never opened")
         }
-        Refusal::Dropped => (StatusCode::SERVICE_UNAVAILABLE, "the proposal was dropped"),
-        Refusal::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, "too many uncommitted proposals"),
-        Refusal::ReadTimeout => {
-            (StatusCode::SERVICE_UNAVAILABLE, "the read timed out before a quorum confirmed it")
-        }
-        Refusal::TransferFailed => {
-            (StatusCode::SERVICE_UNAVAILABLE, "the leadership transfer failed")
-        }
-        Refusal::Stopping => {
-            (StatusCode::SERVICE_UNAVAILABLE, "the node is stopping or is not a member")
-        }
-        Refusal::ChangePending => {
-            (StatusCode::SERVICE_UNAVAILABLE, "another membership change is in progress")
-        }
-        Refusal::SessionExpired => (StatusCode::GONE, "the session expired or was never opened"),
         Refusal::Superseded => {
-            (StatusCode::CONFLICT, "the session has already executed a newer request")
+            reject(StatusCode::CONFLICT, "the session has already executed a newer request")
         }
         Refusal::InvalidChange => {
-            (StatusCode::CONFLICT, "the change is not valid for the current membership")
+            reject(StatusCode::CONFLICT, "the change is not valid for the current membership")
         }
         Refusal::Unsupported => {
-            (StatusCode::NOT_IMPLEMENTED, "this service does not support the operation")
+            reject(StatusCode::NOT_IMPLEMENTED, "this service does not support the operation")
         }
-        Refusal::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "the key or value is too large"),
-        other => (StatusCode::SERVICE_UNAVAILABLE, other.name()),
-    };
-    if status == StatusCode::SERVICE_UNAVAILABLE {
-        unavailable(shared, reason)
-    } else {
-        text(status, reason, "failed")
+        Refusal::TooLarge => reject(StatusCode::PAYLOAD_TOO_LARGE, "the key or value is too large"),
+        other => retry(other.name()),
     }
 }
 

@@ -186,8 +186,7 @@ fn checked(key: Bytes) -> Result<Bytes, HttpError> {
 }
 
 fn read_mode(text: &[u8]) -> Result<ReadMode, HttpError> {
-    let modes = [ReadMode::ReadIndex, ReadMode::Lease, ReadMode::Log, ReadMode::Local];
-    let mode = modes.into_iter().find(|mode| mode.name().as_bytes() == text);
+    let mode = str::from_utf8(text).ok().and_then(ReadMode::named);
     mode.ok_or_else(|| {
         HttpError::bad_request(
             "invalid consistency level: expected read-index, lease, log or local",

@@ -129,8 +129,8 @@ async fn receive(
             PeerFrame::Admin { id, admin } => {
                 shared.post(DriverEvent::ForwardedAdmin { from: peer, id, admin });
             }
-            PeerFrame::AdminReply { id, reply } => {
-                shared.post(DriverEvent::AdminReply { id, reply });
+            PeerFrame::AdminReply { id, outcome } => {
+                shared.post(DriverEvent::AdminReply { id, reply: outcome.into() });
             }
             PeerFrame::Digest { index, digest } => {
                 shared.post(DriverEvent::Digest { from: peer, index, digest });

@@ -24,7 +24,6 @@
 //! Later frames are not authenticated, so use TLS if an attacker can tamper with the traffic.
 
 use ring::hmac;
-use ring::rand::SecureRandom;
 use serde::{Deserialize, Serialize};
 use squall_system::NodeId;
 use tokio::io::WriteHalf;
@@ -32,12 +31,13 @@ use tokio::io::WriteHalf;
 use super::wire::{self, ConnectionError};
 use super::{Connection, Stream};
 use crate::cluster_id::ClusterId;
+use crate::random::random_bytes;
 
 use crate::shared::{ExpulsionReason, SharedState};
 use crate::url::Url;
 
 /// The version of the peer protocol.
-const VERSION: u8 = 3;
+const VERSION: u8 = 4;
 const NONCE_BYTES: usize = 32;
 const PROOF_BYTES: usize = 32;
 
@@ -129,7 +129,7 @@ pub(super) async fn dial(
     let hello = Hello {
         from: settings.id,
         to,
-        nonce: nonce(),
+        nonce: random_bytes(),
         disk: shared.disk,
         cluster_id: shared.cluster_id.get().copied(),
         cluster: settings.cluster_name.clone(),
@@ -188,7 +188,7 @@ pub(super) async fn accept(
 ) -> Result<((NodeId, u64), Connection), HandshakeError> {
     let (mut reader, mut writer) = super::split(stream);
     let settings = &shared.settings;
-    let ours = nonce();
+    let ours = random_bytes();
     send(&mut writer, wire::CHALLENGE, &[&[VERSION], &ours[..]].concat()).await?;
     let (kind, message) = reader.next().await?;
     let (hello, url, proofs) = match authenticate(shared, ours, kind, &message) {
@@ -297,13 +297,6 @@ async fn send(writer: &mut WriteHalf<Stream>, kind: u8, content: &[u8]) -> std::
     out.extend_from_slice(content);
     wire::finish_frame(&mut out, 0);
     wire::write(writer, &out).await
-}
-
-fn nonce() -> Nonce {
-    let mut nonce = [0; NONCE_BYTES];
-    let filled = ring::rand::SystemRandom::new().fill(&mut nonce);
-    filled.expect("the operating system's RNG is available");
-    nonce
 }
 
 /// Creates and verifies the HMACs with which both sides of a handshake prove that they know the

@@ -9,7 +9,6 @@
 //! non-Byzantine failures (*Raft §2*).
 
 pub(crate) mod accept;
-mod admin;
 pub(crate) mod dial;
 mod handshake;
 mod wire;

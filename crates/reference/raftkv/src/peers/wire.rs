@@ -16,12 +16,13 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use serde::{Deserialize, Serialize};
+use squall_kit::codec::encode_into;
 use squall_node::RaftNode;
-use squall_system::{AdminRequest, Reply, System};
+use squall_system::{AdminRequest, NodeSet, ReadPath, Refusal, Reply, Response, System};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::admin;
 use crate::metrics::FrameDropReason;
 
 /// A Raft message.
@@ -33,21 +34,10 @@ pub(crate) const MAX_FRAME_BYTES: usize = 8 << 20;
 
 pub(super) const HEAD_BYTES: usize = 8;
 
+/// A Raft message, preceded by its optional delivery token.
 const MESSAGE: u8 = 1;
-
-const REPORTED: u8 = 2;
-
-const ADMIN: u8 = 3;
-
-const ADMIN_REPLY: u8 = 4;
-
-const PING: u8 = 5;
-
-const PONG: u8 = 6;
-
-const ACK: u8 = 7;
-
-const DIGEST: u8 = 8;
+/// Any other [`PeerFrame`], encoded with postcard.
+const CONTROL: u8 = 2;
 
 /// The frame kind of the challenge that opens a handshake. This kind and all higher ones are only
 /// used during the handshake.
@@ -70,14 +60,12 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const WRITE_BYTES: usize = 128 << 10;
 
 /// A frame exchanged after the handshake.
-#[derive(Debug)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum PeerFrame {
-    /// A Raft message. If `report` holds a token, the receiver responds with [`PeerFrame::Ack`].
-    Message { message: RaftMessage, report: Option<u64> },
     /// An administrative request, forwarded to the leader.
     Admin { id: u64, admin: AdminRequest },
     /// The reply to a forwarded request.
-    AdminReply { id: u64, reply: Reply },
+    AdminReply { id: u64, outcome: AdminOutcome },
     /// The sender's state digest after applying the entry at `index`.
     Digest { index: u64, digest: u64 },
     /// A liveness probe.
@@ -86,6 +74,37 @@ pub(crate) enum PeerFrame {
     Pong,
     /// Confirms, on the same connection, that a message reached the receiver's mailbox.
     Ack { token: u64 },
+    /// A Raft message. If `report` holds a token, the receiver responds with [`PeerFrame::Ack`].
+    // Skipping a variant changes the numbers of the later ones, so this one must be last.
+    #[serde(skip)]
+    Message { message: RaftMessage, report: Option<u64> },
+}
+
+/// The leader's reply to a forwarded admin request: the log index of the change, or the reason for
+/// refusing it. `None` means that the outcome is unknown.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct AdminOutcome(Option<Result<u64, Refusal>>);
+
+impl From<Reply> for AdminOutcome {
+    fn from(reply: Reply) -> Self {
+        AdminOutcome(match reply {
+            Reply::Ok { index, .. } => Some(Ok(index)),
+            Reply::Failed(refusal) => Some(Err(refusal)),
+            Reply::Unknown(_) => None,
+        })
+    }
+}
+
+impl From<AdminOutcome> for Reply {
+    fn from(outcome: AdminOutcome) -> Self {
+        match outcome.0 {
+            Some(Ok(index)) => {
+                Reply::Ok { response: Response::Changed, index, path: ReadPath::Log }
+            }
+            Some(Err(refusal)) => Reply::Failed(refusal),
+            None => Reply::Unknown("the leader does not know whether the request took effect"),
+        }
+    }
 }
 
 impl PeerFrame {
@@ -93,38 +112,13 @@ impl PeerFrame {
     /// too large.
     pub(super) fn encode(&self, out: &mut Vec<u8>) -> bool {
         let start = out.len();
-        let kind = match self {
-            PeerFrame::Message { report: None, .. } => MESSAGE,
-            PeerFrame::Message { report: Some(_), .. } => REPORTED,
-            PeerFrame::Admin { .. } => ADMIN,
-            PeerFrame::AdminReply { .. } => ADMIN_REPLY,
-            PeerFrame::Ping => PING,
-            PeerFrame::Pong => PONG,
-            PeerFrame::Ack { .. } => ACK,
-            PeerFrame::Digest { .. } => DIGEST,
-        };
-        begin_frame(out, kind);
-        match self {
-            PeerFrame::Message { message, report } => {
-                if let Some(token) = report {
-                    out.extend_from_slice(&token.to_le_bytes());
-                }
-                RaftNode::encode(message, out);
-            }
-            PeerFrame::Admin { id, admin } => {
-                out.extend_from_slice(&id.to_le_bytes());
-                admin::encode(admin, out);
-            }
-            PeerFrame::AdminReply { id, reply } => {
-                out.extend_from_slice(&id.to_le_bytes());
-                admin::encode_reply(reply, out);
-            }
-            PeerFrame::Ack { token } => out.extend_from_slice(&token.to_le_bytes()),
-            PeerFrame::Digest { index, digest } => {
-                out.extend_from_slice(&index.to_le_bytes());
-                out.extend_from_slice(&digest.to_le_bytes());
-            }
-            PeerFrame::Ping | PeerFrame::Pong => {}
+        if let PeerFrame::Message { message, report } = self {
+            begin_frame(out, MESSAGE);
+            encode_into(out, report);
+            RaftNode::encode(message, out);
+        } else {
+            begin_frame(out, CONTROL);
+            encode_into(out, self);
         }
         if out.len() - start - HEAD_BYTES > MAX_FRAME_BYTES {
             out.truncate(start);
@@ -135,27 +129,26 @@ impl PeerFrame {
     }
 
     /// Decodes a frame from its kind and payload, or returns `None` if it is malformed.
-    pub(super) fn decode(kind: u8, mut content: &[u8]) -> Option<PeerFrame> {
-        let mut number = || content.try_get_u64_le().ok();
-        let frame = match kind {
+    pub(super) fn decode(kind: u8, content: &[u8]) -> Option<PeerFrame> {
+        match kind {
             MESSAGE => {
-                PeerFrame::Message { message: RaftNode::decode(content).ok()?, report: None }
+                let (report, message) = postcard::take_from_bytes(content).ok()?;
+                Some(PeerFrame::Message { message: RaftNode::decode(message).ok()?, report })
             }
-            REPORTED => {
-                let report = Some(number()?);
-                PeerFrame::Message { message: RaftNode::decode(content).ok()?, report }
+            CONTROL => postcard::from_bytes(content).ok().filter(PeerFrame::has_valid_node_ids),
+            _ => None,
+        }
+    }
+
+    fn has_valid_node_ids(&self) -> bool {
+        let is_valid = |id| (1..=NodeSet::MAX).contains(&id);
+        match self {
+            PeerFrame::Admin { admin: AdminRequest::Transfer { to }, .. } => is_valid(*to),
+            PeerFrame::Admin { admin: AdminRequest::Reconfigure { changes, .. }, .. } => {
+                changes.iter().all(|change| is_valid(change.node()))
             }
-            ADMIN => PeerFrame::Admin { id: number()?, admin: admin::decode(content)? },
-            ADMIN_REPLY => {
-                PeerFrame::AdminReply { id: number()?, reply: admin::decode_reply(content)? }
-            }
-            PING => PeerFrame::Ping,
-            PONG => PeerFrame::Pong,
-            ACK => PeerFrame::Ack { token: number()? },
-            DIGEST => PeerFrame::Digest { index: number()?, digest: number()? },
-            _ => return None,
-        };
-        Some(frame)
+            _ => true,
+        }
     }
 }
 
@@ -283,7 +276,7 @@ fn timed_out() -> io::Error {
 mod tests {
     use super::*;
     use crate::peers::wire::PeerFrame;
-    use squall_system::AdminRequest;
+    use squall_system::{ConfChange, ConfTransition};
 
     #[test]
     fn decoding_garbage_does_not_panic() {
@@ -322,6 +315,46 @@ mod tests {
             assert!(matches!(PeerFrame::decode(kind, &content), Some(PeerFrame::Ack { token: 9 })));
             assert!(matches!(reader.next().await, Err(ConnectionError::Closed(_))));
         });
+    }
+
+    fn round_trip(frame: &PeerFrame) -> Option<PeerFrame> {
+        let mut bytes = Vec::new();
+        assert!(frame.encode(&mut bytes));
+        let (kind, content) = run(read(&bytes)).unwrap();
+        assert!(PeerFrame::decode(kind, &content[..content.len() - 1]).is_none());
+        PeerFrame::decode(kind, &content)
+    }
+
+    #[test]
+    fn admin_requests_round_trip_unless_a_node_id_is_invalid() {
+        for (id, is_valid) in [(0, false), (1, true), (63, true), (64, false)] {
+            let changes =
+                vec![ConfChange::AddVoter(4), ConfChange::AddLearner(id), ConfChange::Remove(1)];
+            let transition = ConfTransition::Joint;
+            for sent in [
+                AdminRequest::Transfer { to: id },
+                AdminRequest::Reconfigure { changes, transition },
+            ] {
+                match round_trip(&PeerFrame::Admin { id: 7, admin: sent.clone() }) {
+                    Some(PeerFrame::Admin { admin, .. }) => assert!(is_valid && admin == sent),
+                    other => assert!(!is_valid && other.is_none()),
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn admin_replies_round_trip() {
+        for reply in [
+            Reply::Ok { response: Response::Changed, index: 9, path: ReadPath::Log },
+            Reply::Failed(Refusal::NotLeader { hint: 2 }),
+            Reply::Failed(Refusal::ChangePending),
+            Reply::Unknown("the leader does not know whether the request took effect"),
+        ] {
+            let frame = round_trip(&PeerFrame::AdminReply { id: 7, outcome: reply.clone().into() });
+            let Some(PeerFrame::AdminReply { outcome, .. }) = frame else { panic!("{frame:?}") };
+            assert_eq!(Reply::from(outcome), reply);
+        }
     }
 
     #[test]
