@@ -17,8 +17,7 @@
 //! crash = { at = "1s", for = "300ms", target = "leader" }
 //! ```
 //!
-//! * A case accepts every scenario key. With `scenario = "chaos"`, it starts from that scenario and
-//!   overrides it: sections are merged key by key, and all other values are replaced.
+//! * A case accepts every scenario key.
 //! * `[[fault]]` pins the plan, so exactly the listed faults are injected. `fault = []` describes a
 //!   fault-free run.
 //! * `[[op]]` pins the client operations, as it does in a scenario. In a case with a `recorded`
@@ -55,10 +54,7 @@ pub struct Case {
     pub expect: ExpectedCaseVerdict,
     /// The checks that a passing run must exercise.
     pub required_checks: Vec<String>,
-    /// The name of the scenario that this case inherits its settings from, or `None` if the case is
-    /// self-contained.
-    pub base_scenario: Option<String>,
-    /// The complete scenario, with the case's overrides applied.
+    /// The scenario to run.
     pub scenario: Scenario,
     /// The seed to run the scenario with.
     pub seed: u64,
@@ -151,7 +147,6 @@ impl Case {
             title,
             expect,
             required_checks: Vec::new(),
-            base_scenario: None,
             scenario,
             seed,
             recorded: Some(recorded),
@@ -160,8 +155,7 @@ impl Case {
 
     /// Serializes the case as TOML that [`crate::parse_case`] reads back unchanged.
     ///
-    /// Options that have their default value are omitted. The output is self-contained and doesn't
-    /// refer to a base scenario.
+    /// Options that have their default value are omitted.
     #[must_use]
     pub fn to_toml(&self) -> String {
         let mut scenario = self.scenario.clone();
@@ -302,10 +296,6 @@ mod tests {
     use crate::parse::case::parse_case;
     use crate::parse_scenario;
 
-    fn nothing(name: &str) -> Result<(String, Vec<u8>), String> {
-        Err(format!("no scenario {name}"))
-    }
-
     #[test]
     fn case_round_trips() {
         let text = r#"
@@ -338,7 +328,7 @@ mod tests {
             let title = "What it \"shows\".".to_owned();
             let case = Case::from_run(title, expect, &scenario, run, recorded.clone());
             let text = case.to_toml();
-            let read = parse_case("odd.case.toml", &text, &[], &mut nothing);
+            let read = parse_case("odd.case.toml", &text, &[]);
             assert_eq!(read.map_err(|p| p.render(false)), Ok(case), "{text}");
         }
     }

@@ -145,12 +145,6 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
          `--set` it is an error, because the run would not test what you asked for.",
     ),
     (
-        "S040",
-        "The base scenario of a case cannot be loaded.\n`scenario` must be a file path, the \
-             name of a file in ./scenarios or ./scenarios/known, or the name of a built-in \
-             scenario. A case without this key must be a complete scenario itself.",
-    ),
-    (
         "S041",
         "The case format version is not supported.\n`squall-case` gives the version of the \
              file format, not of Squall. The current version is \"1.1\".",

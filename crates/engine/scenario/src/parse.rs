@@ -84,7 +84,7 @@ pub fn parse_scenario(
     text: &str,
     overrides: &[(String, String)],
 ) -> Result<Scenario, Diagnostics> {
-    let mut root = parse_tree(file_name, text, 0)?;
+    let mut root = parse_tree(file_name, text)?;
     let mut reader = Reader::new();
     overrides::apply_all(&mut reader, &mut root, overrides);
     draw::restrict_to_overrides(&mut root, overrides);
@@ -140,13 +140,12 @@ pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, String
     }
 }
 
-/// Parses TOML or JSON text into a tree of values. Every span in the tree is tagged with `source`,
-/// which identifies the input in diagnostics.
-fn parse_tree(file_name: &str, text: &str, source: usize) -> Result<Node, Diagnostics> {
+/// Parses TOML or JSON text into a tree of values.
+fn parse_tree(file_name: &str, text: &str) -> Result<Node, Diagnostics> {
     if text.len() > MAX_SCENARIO_BYTES {
         return Err(too_large(file_name, text.len()));
     }
-    let origin = Origin { source, shift: 0 };
+    let origin = Origin { source: 0, shift: 0 };
     if text.trim_start().starts_with('{') {
         json::parse(text, origin).map_err(|error| {
             let message = format!("invalid JSON: {}", error.message);

@@ -223,12 +223,6 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
             "A one-sentence summary of the behavior that the case demonstrates.",
         ),
         property("expect", expect, "The expected verdict."),
-        property(
-            "scenario",
-            text(),
-            "The scenario that this case inherits its settings from. If omitted, the case \
-                 must be a complete scenario.",
-        ),
         property("seed", seed(), "The seed to run the scenario with."),
         property("recorded", recorded, "Metadata about the run that the case was saved from."),
     ];

@@ -62,15 +62,6 @@ impl ScenarioFile {
     }
 }
 
-/// Returns the file name and contents of the scenario that a case is based on.
-pub(crate) fn read_base_scenario(name: &str) -> Result<(String, Vec<u8>), String> {
-    let ScenarioFile { file, bytes, .. } = ScenarioFile::find(name).map_err(|e| e.to_string())?;
-    if squall_scenario::is_case_file(&file, &bytes) {
-        return Err(format!("expected a scenario, but {file} is a case file"));
-    }
-    Ok((file, bytes))
-}
-
 /// Reads a scenario file. An oversized file is truncated to one byte over the limit, which the
 /// parser then rejects.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {

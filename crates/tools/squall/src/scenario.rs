@@ -57,7 +57,7 @@ pub mod faults {
 
 use squall_scenario::Case;
 
-use crate::lookup::{self, ScenarioFile};
+use crate::lookup::ScenarioFile;
 use crate::{Error, Scenario, Sut, built_in};
 
 /// Returns the names of the built-in scenarios, such as `steady`, `chaos` and `swarm`.
@@ -126,13 +126,8 @@ impl ScenarioSource {
             }
         };
         let parsed = if squall_scenario::is_case_file(&file, &bytes) {
-            squall_scenario::parse_case_bytes(
-                &file,
-                &bytes,
-                overrides,
-                &mut lookup::read_base_scenario,
-            )
-            .map(|case| (case.scenario.clone(), Some(case)))
+            squall_scenario::parse_case_bytes(&file, &bytes, overrides)
+                .map(|case| (case.scenario.clone(), Some(case)))
         } else {
             squall_scenario::parse_scenario_bytes(&file, &bytes, overrides)
                 .map(|scenario| (scenario, None))

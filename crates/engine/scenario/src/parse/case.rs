@@ -6,20 +6,15 @@ use squall_system::options::MILLISECOND;
 use super::draw::{draws, restrict_to_overrides};
 use super::reader::Reader;
 use super::sections::{TOP_KEYS, scenario};
-use super::source::{Field, Node, Span, Value};
-use super::{decode_text, finish, overrides, parse_scenario_bytes, parse_tree};
+use super::source::{Field, Node, Value};
+use super::{decode_text, finish, overrides, parse_tree};
 use crate::case::{CASE_VERSION, Case, CaseOrigin, ExpectedCaseVerdict, apply_expectation};
 use crate::diagnostic::Diagnostics;
 use crate::expect::signature;
 
 /// The top-level keys that a case file has in addition to those of a scenario. `expect` also exists
 /// in scenarios, but with a different syntax.
-pub(crate) const CASE_KEYS: &[&str] =
-    &["squall-case", "title", "expect", "scenario", "seed", "recorded"];
-
-/// A callback that loads a case's base scenario by name. It returns the file name and contents, or
-/// an error message.
-pub type ScenarioLoader<'a> = &'a mut dyn FnMut(&str) -> Result<(String, Vec<u8>), String>;
+pub(crate) const CASE_KEYS: &[&str] = &["squall-case", "title", "expect", "seed", "recorded"];
 
 /// Returns `true` if a file looks like a case: its name ends in `.case.toml` or `.case.json`, or
 /// its first 4 KiB contain a `squall-case` key.
@@ -44,28 +39,25 @@ pub fn parse_case_bytes(
     file_name: &str,
     bytes: &[u8],
     overrides: &[(String, String)],
-    find: ScenarioLoader<'_>,
 ) -> Result<Case, Diagnostics> {
-    parse_case(file_name, decode_text(file_name, bytes)?, overrides, find)
+    parse_case(file_name, decode_text(file_name, bytes)?, overrides)
 }
 
 /// Parses a case from TOML or JSON text.
 ///
-/// `overrides` are applied to the case's scenario, as by `--set`. `find` is called to load the base
-/// scenario, if the case names one.
+/// `overrides` are applied to the case's scenario, as by `--set`.
 ///
 /// # Errors
 ///
-/// Returns diagnostics if the case is invalid, or if its base scenario is missing or invalid.
+/// Returns diagnostics if the case is invalid.
 pub fn parse_case(
     file_name: &str,
     text: &str,
     overrides: &[(String, String)],
-    find: ScenarioLoader<'_>,
 ) -> Result<Case, Diagnostics> {
-    let root = parse_tree(file_name, text, 0)?;
+    let root = parse_tree(file_name, text)?;
     let mut reader = Reader::new();
-    let case = case(&mut reader, &root, overrides, find, stem(file_name));
+    let case = case(&mut reader, &root, overrides, stem(file_name));
     finish(reader, case, file_name, text, overrides)
 }
 
@@ -79,7 +71,6 @@ fn case(
     reader: &mut Reader,
     root: &Node,
     overrides: &[(String, String)],
-    find: ScenarioLoader<'_>,
     stem: &str,
 ) -> Option<Case> {
     let known = [CASE_KEYS, TOP_KEYS].concat();
@@ -89,56 +80,27 @@ fn case(
     let expect = reader.required(top, "expect", expect);
     let seed = reader.required(top, "seed", Reader::seed);
     let recorded = reader.optional(top, "recorded", recorded);
-    let based_on = reader.optional(top, "scenario", Reader::nonempty);
 
-    // Spans in the base scenario use a source number that no `--set` flag has.
-    let base_source = overrides.len() + 1;
-    let span = top.key_span("scenario").unwrap_or(top.span());
-    let mut tree = match &based_on {
-        Some(name) => base(reader, name, span, base_source, find)?,
-        None => Node { span: top.span(), value: Value::Table(Vec::new()) },
-    };
     let Value::Table(fields) = &root.value else { return None };
-    let pinned = fields.iter().any(|field| field.name == "fault");
-    if let Value::Table(base_fields) = &mut tree.value {
-        // A case never inherits what a whole sweep must achieve, and pinned faults disable all
-        // sampling.
-        base_fields.retain(|field| match &*field.name {
-            "expect" | "require" => false,
-            "sample-options" | "draw" | "swarm" => !pinned,
-            _ => true,
-        });
-        let is_scenario_key = |field: &&Field| !CASE_KEYS.contains(&field.name.as_str());
-        for field in
-            fields.iter().filter(is_scenario_key).filter(|field| known.contains(&&*field.name))
-        {
-            merge_field(base_fields, field);
-        }
-        let has_about = base_fields.iter().any(|field| field.name == "about");
-        if let (false, Some(title)) = (has_about, fields.iter().find(|field| field.name == "title"))
-        {
-            base_fields.push(Field { name: "about".to_owned(), ..title.clone() });
-        }
+    // Pinned faults disable all sampling.
+    let pinned = top.get("fault").is_some();
+    let is_scenario_key = |key: &str| TOP_KEYS.contains(&key) && !CASE_KEYS.contains(&key);
+    let mut own: Vec<_> =
+        fields.iter().filter(|field| is_scenario_key(&field.name)).cloned().collect();
+    if let (None, Some(title)) =
+        (top.get("about"), fields.iter().find(|field| field.name == "title"))
+    {
+        own.push(Field { name: "about".to_owned(), ..title.clone() });
     }
+    let mut tree = Node { span: top.span(), value: Value::Table(own) };
     if top.get("recorded").is_some() {
         make_operations_optional(&mut tree);
     }
     overrides::apply_all(reader, &mut tree, overrides);
     restrict_to_overrides(&mut tree, overrides);
-    let name = based_on.as_deref().map_or(stem, super::stem);
-    let mut scenario = scenario(reader, &tree, name);
+    let mut scenario = scenario(reader, &tree, stem);
     if let (Some(scenario), true) = (&mut scenario, reader.diagnostics.is_empty() && !pinned) {
-        scenario.draws = draws(reader, &tree, name, overrides);
-    }
-    // The base scenario is valid by itself, so errors located in it are caused by the overrides.
-    // Report them at the `scenario` key.
-    for diagnostic in
-        reader.diagnostics.iter_mut().filter(|diagnostic| diagnostic.source == base_source)
-    {
-        diagnostic.source = span.source;
-        diagnostic.span = span.start..span.end;
-        diagnostic.label = format!("in the base scenario: {}", diagnostic.label);
-        diagnostic.related = None;
+        scenario.draws = draws(reader, &tree, stem, overrides);
     }
     let (mut scenario, Expectations { verdict: expect, required_checks, recovery_max }) =
         (scenario?, expect?);
@@ -148,15 +110,7 @@ fn case(
     apply_expectation(&mut scenario, &expect);
     // A bound that is already set comes from `--set`.
     scenario.recovery.max = scenario.recovery.max.or(recovery_max);
-    Some(Case {
-        title: title?,
-        expect,
-        required_checks,
-        base_scenario: based_on,
-        scenario,
-        seed: seed?,
-        recorded,
-    })
+    Some(Case { title: title?, expect, required_checks, scenario, seed: seed?, recorded })
 }
 
 /// Adds `optional = true` to every `[[op]]` entry that doesn't have that key.
@@ -170,46 +124,6 @@ fn make_operations_optional(tree: &mut Node) {
                 let node = Node { span, value: Value::Bool(true) };
                 keys.push(Field { name: "optional".to_owned(), span, node });
             }
-        }
-    }
-}
-
-/// Loads and validates the scenario that a case inherits from, and returns its parsed value tree.
-fn base(
-    reader: &mut Reader,
-    name: &str,
-    span: Span,
-    source: usize,
-    find: ScenarioLoader<'_>,
-) -> Option<Node> {
-    let read = find(name).and_then(|(file, bytes)| {
-        let first = |diagnostics: Diagnostics| {
-            let first =
-                diagnostics.list.first().map_or("", |diagnostic| &diagnostic.message).to_owned();
-            format!("base scenario {file} is invalid: {first}")
-        };
-        parse_scenario_bytes(&file, &bytes, &[]).map_err(first)?;
-        let text = String::from_utf8(bytes).expect("the file was just parsed as UTF-8");
-        Ok(parse_tree(&file, &text, source).expect("the file was just parsed successfully"))
-    });
-    read.map_or_else(
-        |message| reader.reject("S040", message, span, "cannot load this scenario"),
-        Some,
-    )
-}
-
-/// Applies one field of the case to the base scenario. Sections are merged key by key; other
-/// values, including nested tables such as `workload.mix`, are replaced.
-fn merge_field(base_fields: &mut Vec<Field>, field: &Field) {
-    let old = base_fields.iter_mut().find(|old| old.name == field.name);
-    match old.map(|old| (&mut old.node.value, &field.node.value)) {
-        Some((Value::Table(section), Value::Table(overrides))) => {
-            section.retain(|old| overrides.iter().all(|field| field.name != old.name));
-            section.extend(overrides.iter().cloned());
-        }
-        _ => {
-            base_fields.retain(|old| old.name != field.name);
-            base_fields.push(field.clone());
         }
     }
 }

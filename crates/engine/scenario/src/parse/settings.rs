@@ -118,7 +118,7 @@ pub fn check_settings(
     is_option_elsewhere: &dyn Fn(&str) -> bool,
 ) -> Result<(), Diagnostics> {
     let text = decode_text(file_name, bytes)?;
-    let mut root = parse_tree(file_name, text, 0)?;
+    let mut root = parse_tree(file_name, text)?;
     // The parser has already reported flags that cannot be applied.
     overrides::apply_all(&mut Reader::new(), &mut root, overrides);
     let unsupported = contract.settings.unsupported_settings(&scenario.node_settings());

@@ -1,4 +1,4 @@
-//! Tests of case parsing: diagnostics, and how a case overrides its base scenario.
+//! Tests of case parsing and its diagnostics.
 
 use squall_scenario::{
     Case, Crash, Diagnostics, ExpectedCaseVerdict, Fault, FaultTarget, is_case_file, parse_case,
@@ -6,24 +6,11 @@ use squall_scenario::{
 
 const HEAD: &str = "squall-case = \"1.1\"\ntitle = \"A test.\"\nseed = 3\n";
 const PASS: &str = "expect = { verdict = \"pass\" }\n";
-
-/// The scenario that the test cases can name as `base`.
-const BASE: &str = r#"
-about = "A base."
-cluster = { nodes = 3, clients = 2 }
-net = { loss = 0.25, delay = { dist = "uniform", min = "1ms", max = "2ms" } }
-fault = [{ crash = { at = "1s", for = "1s", node = "n3" } }]
-swarm = [{ crash = { every = "1s", for = "1s" } }]
-expect = { verdict = "fail", signatures = ["durability/*"] }
-"#;
+const SWARM: &str = "swarm = [{ crash = { every = \"1s\", for = \"1s\" } }]\n";
 
 fn read(text: &str, flags: &[(&str, &str)]) -> Result<Case, Diagnostics> {
     let flags: Vec<_> = flags.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-    parse_case("t.case.toml", text, &flags, &mut |name| match name {
-        "base" => Ok(("scenarios/base.toml".to_owned(), BASE.as_bytes().to_vec())),
-        "bad" => Ok(("scenarios/bad.toml".to_owned(), b"about = 3".to_vec())),
-        _ => Err(format!("no scenario file `{name}`")),
-    })
+    parse_case("t.case.toml", text, &flags)
 }
 
 /// Asserts that parsing yields exactly one diagnostic, with the given code and source text. The
@@ -53,28 +40,17 @@ fn parses_standalone_case() {
 }
 
 #[test]
-fn case_overrides_base_scenario() {
-    let text = format!("{HEAD}{PASS}scenario = \"base\"\n[net]\ndelay = \"5ms\"\n");
-    let case = read(&text, &[("cluster.clients", "4")]).expect("valid case");
-    let scenario = &case.scenario;
-    assert_eq!((scenario.name.as_str(), scenario.description.as_str()), ("base", "A base."));
-    assert_eq!(
-        (scenario.net.loss, scenario.net.delay),
-        (250_000, squall_scenario::Delay::Fixed(5_000_000))
-    );
+fn flags_override_the_case() {
+    let text = format!("{HEAD}{PASS}{SWARM}cluster = {{ nodes = 3, clients = 2 }}\n");
+    let scenario = read(&text, &[("cluster.clients", "4")]).expect("valid case").scenario;
     assert_eq!((scenario.cluster.nodes, scenario.cluster.clients), (3, 4));
-    assert_eq!((scenario.swarm.len(), scenario.faults.len()), (1, 1), "faults should be inherited");
-    assert_eq!(
-        scenario.expect,
-        squall_scenario::SweepExpectation::Pass,
-        "the case's expectation takes precedence"
-    );
+    assert_eq!(scenario.swarm.len(), 1);
 }
 
 #[test]
-fn pinned_faults_replace_base_faults_and_swarm() {
+fn pinned_faults_replace_the_swarm() {
     let fault = "[[fault]]\ncrash = { at = \"2s\", for = \"1s\", target = \"leader\" }\n";
-    let case = read(&format!("{HEAD}{PASS}scenario = \"base\"\n{fault}"), &[]).expect("valid case");
+    let case = read(&format!("{HEAD}{PASS}{SWARM}{fault}"), &[]).expect("valid case");
     let [only] = &case.scenario.faults[..] else { panic!("{case:?}") };
     assert!(
         matches!(only.fault, Fault::Crash(Crash { target: FaultTarget::Leader, .. })),
@@ -93,19 +69,6 @@ fn errors_point_at_their_source() {
         &["unknown key `sead` in the case", "named `seed`"],
     );
     assert_error(&with("[net]\nlos = 1"), "S010", "los", &["named `loss`"]);
-    assert_error(&with("scenario = \"bse\""), "S040", "scenario", &["no scenario file `bse`"]);
-    assert_error(
-        &with("scenario = \"bad\""),
-        "S040",
-        "scenario",
-        &["base scenario scenarios/bad.toml is invalid"],
-    );
-    assert_error(
-        &with("scenario = \"base\"\ncluster = { nodes = 2 }"),
-        "S021",
-        "scenario",
-        &["node `n3` does not exist", "in the base scenario"],
-    );
     assert_error(
         &with("[[fault]]\ncrash = { at = \"1s\", for = \"1s\", node = \"n9\" }"),
         "S021",
@@ -128,7 +91,7 @@ fn errors_point_at_their_source() {
 
 #[test]
 fn invalid_override_points_at_flag() {
-    let text = format!("{HEAD}{PASS}scenario = \"base\"\n");
+    let text = format!("{HEAD}{PASS}");
     let rendered = read(&text, &[("net.lost", "1")]).expect_err("bad").render(false);
     assert!(rendered.contains("--set") && rendered.contains("lost"), "{rendered}");
 }

@@ -64,8 +64,7 @@ proptest! {
         let start = from.index(bytes.len());
         let end = (start + len).min(bytes.len());
         bytes.splice(start..end, put.into_bytes());
-        let mut find = |_: &str| Ok(("chaos.toml".to_owned(), chaos().into_bytes()));
-        let read = parse_case_bytes("hostile.case.toml", &bytes, &[], &mut find);
+        let read = parse_case_bytes("hostile.case.toml", &bytes, &[]);
         if let Err(diagnostics) = read {
             assert!(diagnostics.render(false).contains("hostile.case.toml; see `squall explain S0"));
         }
@@ -77,7 +76,6 @@ const CASE: &str = r#"
 squall-case = "1.1"
 title = "A case."
 expect = { verdict = "fail", sig = "linearizable/stale-read" }
-scenario = "chaos"
 seed = "18446744073709551615"
 recorded = { squall = "0.1.0", system = "raft-rs 0.7.0", hash = "3f9c12e07b1a", events = 1204 }
 

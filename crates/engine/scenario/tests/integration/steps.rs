@@ -47,7 +47,7 @@ fn operations_are_optional_only_in_recorded_cases() {
             "squall-case = '1.1'\ntitle = 'x'\nexpect.verdict = 'pass'\nseed = 1\n{recorded}
              op = [{{ client = 1, at = '1s', get = {{ key = 'x' }} }}]"
         );
-        let case = parse_case("t.case.toml", &text, &[], &mut |_| Err(String::new())).unwrap();
+        let case = parse_case("t.case.toml", &text, &[]).unwrap();
         case.scenario.workload.script[0].optional
     };
     assert!(is_optional(

@@ -228,7 +228,7 @@ fn snapshot_clears_pending_conf_change() {
     let name = "swarm-pass-1a53c2.case.toml";
     let path = format!("{}/../../../traces/regressions/{name}", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read(path).expect("the case file exists");
-    let case = squall_scenario::parse_case_bytes(name, &text, &[], &mut |_| Err(String::new()));
+    let case = squall_scenario::parse_case_bytes(name, &text, &[]);
     let case = case.unwrap_or_else(|problems| panic!("{}", problems.render(false)));
     let [installed, ..] = mirror(&case.scenario, [case.seed]);
     assert!(installed > 0);

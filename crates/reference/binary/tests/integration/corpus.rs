@@ -154,8 +154,7 @@ fn invalid_case_is_rejected_with_line_number() {
     fs::create_dir(tmp.path("traces")).expect("cannot create directory");
     let bad = [
         ("seed = -1\n", ":4:", "out of range"),
-        ("seed = 1\nscenario = \"staedy\"\n", ":5:", "did you mean `steady`?"),
-        ("seed = 1\nscenario = \"steady\"\nsead = 2\n", ":6:", "`seed`"),
+        ("seed = 1\nsead = 2\n", ":5:", "`seed`"),
         ("seed = 1\n[[fault]]\ncrash = { at = \"1s\" }\n", ":6:", "missing the required key `for`"),
     ];
     for (lines, at, word) in bad {
@@ -173,14 +172,13 @@ fn invalid_case_is_rejected_with_line_number() {
 }
 
 #[test]
-fn case_can_refer_to_a_scenario_by_name() {
+fn handwritten_case_runs_like_its_scenario() {
     let tmp = TestDir::with_scenarios("named");
     fs::create_dir(tmp.path("traces")).expect("cannot create directory");
-    tmp.write(
-        "traces/named.case.toml",
-        "squall-case = \"1.1\"\ntitle = \"Steady without faults.\"\nscenario = \"steady\"\n\
-         seed = 5\nexpect = { verdict = \"pass\" }\n",
-    );
+    let head = "squall-case = \"1.1\"\ntitle = \"Steady without faults.\"\nseed = 5\n\
+         expect = { verdict = \"pass\" }\n";
+    let steady = fs::read_to_string(tmp.path("scenarios/steady.toml")).expect("cannot read file");
+    tmp.write("traces/named.case.toml", format!("{head}{steady}"));
     let case = tmp.run(&["run", "traces/named.case.toml", "--format", "json"]).json();
     let plain = tmp.run(&["run", "steady", "--seed", "5", "--format", "json"]).json();
     assert_eq!((&case["hash"], &case["seed"]), (&plain["hash"], &plain["seed"]));

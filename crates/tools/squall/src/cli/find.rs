@@ -134,8 +134,7 @@ pub(crate) fn parse_case(
     overrides: &[(String, String)],
     color: Color,
 ) -> Result<Case, CommandError> {
-    let case =
-        squall_scenario::parse_case_bytes(file, bytes, overrides, &mut lookup::read_base_scenario);
+    let case = squall_scenario::parse_case_bytes(file, bytes, overrides);
     let mut case = case.map_err(|errors| CommandError::diagnostics(&errors, color))?;
     registry::check(&case.scenario)?;
     check_settings(file, bytes, overrides, &case.scenario, color)?;

@@ -363,7 +363,7 @@ proptest! {
         };
         let faults: Vec<_> = faults.iter().cloned().chain(faults.first().map(last)).collect();
         let case = Case::from_run("A \"case\".".to_owned(), expect, &scenario, (seed, &faults), recorded);
-        match parse_case("other.case.toml", &case.to_toml(), &[], &mut |_| Err(String::new())) {
+        match parse_case("other.case.toml", &case.to_toml(), &[]) {
             Ok(read) => prop_assert_eq!(read, case),
             Err(diagnostics) => prop_assert!(false, "{}", diagnostics.render(false)),
         }
