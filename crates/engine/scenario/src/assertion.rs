@@ -9,7 +9,7 @@ use crate::faults::event_filter;
 use crate::parse::quantity::format_duration;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
-use crate::schema::build::{int, property, reference, table, text};
+use crate::schema::build::{int, matching, properties, reference, table, text};
 
 /// The keys that hold an assertion's event filter. An entry has exactly one of them.
 const FORMS: [&str; 3] = ["never", "eventually", "count"];
@@ -147,38 +147,24 @@ impl Assertion {
 
     /// Returns the JSON schema of an `[[assert]]` entry.
     pub(crate) fn schema() -> Json {
-        let name = json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+$" });
-        let before =
-            "The end of the time window. Default: the start of the final durability check.";
-        let fields = [
-            property("never", text(), "An event filter that no event may match."),
-            property("eventually", text(), "An event filter that at least one event must match."),
-            property("count", text(), "An event filter whose matches are counted."),
-            (
-                "at-least",
-                int(
-                    0,
-                    MAX_INT_OPTION,
-                    "The minimum number of events that must match the `count` filter.",
-                ),
-            ),
-            (
-                "at-most",
-                int(
-                    0,
-                    MAX_INT_OPTION,
-                    "The maximum number of events that may match the `count` filter.",
-                ),
-            ),
-            property("after", reference("duration"), "The start of the time window. Default: 0s."),
-            property("before", reference("duration"), before),
-            property(
-                "name",
-                name,
-                "The name of the assertion, which is appended to the failure signature if it \
-                 fails.",
-            ),
-        ];
+        let fields = properties! {
+            /// An event filter that no event may match.
+            "never": text(),
+            /// An event filter that at least one event must match.
+            "eventually": text(),
+            /// An event filter whose matches are counted.
+            "count": text(),
+            /// The minimum number of events that must match the `count` filter.
+            "at-least": int(0, MAX_INT_OPTION),
+            /// The maximum number of events that may match the `count` filter.
+            "at-most": int(0, MAX_INT_OPTION),
+            /// The start of the time window. Default: 0s.
+            "after": reference("duration"),
+            /// The end of the time window. Default: the start of the final durability check.
+            "before": reference("duration"),
+            /// The name of the assertion, which is appended to the failure signature if it fails.
+            "name": matching("^[A-Za-z0-9-]+$"),
+        };
         let mut schema = table(&[], fields);
         schema["oneOf"] = FORMS.iter().map(|form| json!({ "required": [form] })).collect();
         schema

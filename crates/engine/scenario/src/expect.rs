@@ -8,7 +8,7 @@ use crate::parse::quantity::format_duration;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
 use crate::schema::build::{
-    described, int, one_of, one_or_more, property, reference, table as table_of,
+    self, described, int, one_of, one_or_more, properties, reference, table as table_of,
 };
 
 /// The result that a scenario expects when it is run with many seeds: either all of them pass, or
@@ -176,34 +176,27 @@ pub(crate) fn expect_document(expect: &SweepExpectation, recovery: RecoveryBound
 
 /// Returns the JSON schema of the `[expect]` section.
 pub(crate) fn expect_schema() -> Json {
-    let signature =
-        json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+(#[!-~]*)?|\\*)$" });
-    let bound = |description: &str| described(reference("duration"), description);
-    let recovery = [
-        ("p50", bound("Upper bound on the median recovery time of a sweep.")),
-        ("p99", bound("Upper bound on the 99th percentile of a sweep's recovery times.")),
-        ("max", bound("Upper bound on every recovery time. A run that exceeds it fails.")),
-    ];
-    let description = "Limits on the recovery time: how long a healthy quorum leaves clients waiting after a \
-         failover or after a lost quorum is restored.";
-    let signatures =
-        "The failure signatures that the sweep must find, each as check/kind or check/*.";
-    let within = "How many seeds the sweep may run, starting from seed 0, to find all of the expected \
-         failures. Default: 50.";
-    let fields = [
-        property(
-            "verdict",
-            one_of(&["pass", "fail"]),
-            "`pass` if every seed must pass, or `fail` if a sweep must find a failure.",
-        ),
-        property("recovery", table_of(&[], recovery), description),
-        property("signatures", one_or_more(signature.clone()), signatures),
-        property(
-            "also",
-            one_or_more(signature),
-            "Further signatures that may occur. Any other violation fails the sweep.",
-        ),
-        ("within", int(1, MAX_INT_OPTION, within)),
-    ];
+    let recovery = properties! {
+        /// Upper bound on the median recovery time of a sweep.
+        "p50": reference("duration"),
+        /// Upper bound on the 99th percentile of a sweep's recovery times.
+        "p99": reference("duration"),
+        /// Upper bound on every recovery time. A run that exceeds it fails.
+        "max": reference("duration"),
+    };
+    let fields = properties! {
+        /// `pass` if every seed must pass, or `fail` if a sweep must find a failure.
+        "verdict": one_of(&["pass", "fail"]),
+        /// Limits on the recovery time: how long a healthy quorum leaves clients waiting after a
+        /// failover or after a lost quorum is restored.
+        "recovery": table_of(&[], recovery),
+        /// The failure signatures that the sweep must find, each as check/kind or check/*.
+        "signatures": one_or_more(build::signature()),
+        /// Further signatures that may occur. Any other violation fails the sweep.
+        "also": one_or_more(build::signature()),
+        /// How many seeds the sweep may run, starting from seed 0, to find all of the expected
+        /// failures. Default: 50.
+        "within": int(1, MAX_INT_OPTION),
+    };
     described(table_of(&[], fields), "The expected result. By default, every seed must pass.")
 }

@@ -18,98 +18,66 @@ use crate::parse::draw::DRAW_SECTIONS;
 use crate::parse::settings::write_option;
 use crate::scenario::{ClusterOptions, DiskOptions, FaultBudget, Limits};
 use crate::workload::{Workload, op_schema};
-use build::{described, int, list, one_of, one_or_more, property, reference, seed, table, text};
-
-const PROFILE: &str = "A behavior profile that the system declares, or `correct` for its normal \
-    behavior. The reference node has the profile `raftexample`, which imitates etcd's raftexample \
-    as of 2018 and loses acknowledged writes.";
-
-const SUT: &str =
-    "The system under test. See `squall list systems`; the default is the first one listed.";
-
-const DRAW: &str = "Scenario options that vary by seed. Each table maps quoted key paths, such as \
-     \"cluster.nodes\", to lists of values. If a table has several keys, each seed takes the \
-     value at the same position from every list.";
-
-const SAMPLE_OPTIONS: &str = "Whether each seed also samples the options that the system under test \
-    declares, except those that the scenario sets or draws. A random `restart` then also samples \
-    new values for the node settings that it may change.";
-
-const ASSERT: &str = "Assertions on the number of events that match a filter within a time window.";
-
-const TARGET: &str = "A node name, or one of \"leader\", \"follower\", \"non-voter\", \"any\" and \"all\". \
-     In a triggered fault, \"subject\" is the node at which the event occurred, and \"peer\" is the \
-     other node that it involves.";
-
-const SHAPE: &str = "The affected links. halves: splits the nodes into two random groups. majority-ring: every \
-     node reaches a different majority. bridge: splits the nodes into two groups, with one node \
-     that can reach both. pair: two random nodes cannot reach each other. one-way: one random \
-     link fails in one direction. isolate-<target>: the target can neither send nor receive. \
-     mute-<target>: the target cannot send. deaf-<target>: the target cannot receive.";
+use build::{
+    any_of, described, flag, int, list, matching, object, one_of, one_or_more, one_or_range, pair,
+    properties, reference, seed, signature, table, text,
+};
 
 /// Returns the JSON Schema of scenario files for a system with the given system-specific `options`.
 ///
 /// Without options, the schema accepts any additional key in `[node]`.
 #[must_use]
 pub fn scenario_schema(options: &[OptionSpec]) -> Value {
-    let mut top = table(
-        &["about"],
-        [
-            property(
-                "name",
-                text(),
-                "The scenario's name. Default: the file name without its extension.",
-            ),
-            property(
-                "about",
-                text(),
-                "A one- or two-sentence description of what the scenario tests.",
-            ),
-            property("profile", text(), PROFILE),
-            property(
-                "inject-bug",
-                text(),
-                "The ID of a bug to inject into the system under test. See `squall list \
-                     bugs`.",
-            ),
-            property("sut", text(), SUT),
-            ("cluster", ClusterOptions::schema()),
-            ("node", PortableSettings::schema()),
-            ("workload", Workload::schema()),
-            (
-                "op",
-                list(
-                    op_schema(),
-                    "Scripted client operations. If there are any, they replace the random \
-                     workload.",
-                ),
-            ),
-            ("net", LinkOptions::network_schema()),
-            ("disk", DiskOptions::schema()),
-            ("budget", FaultBudget::schema()),
-            property("sample-options", build::flag(), SAMPLE_OPTIONS),
-            ("draw", draw()),
-            (
-                "swarm",
-                list(
-                    swarm_schema(),
-                    "Random faults. Each seed samples its own schedule from these entries.",
-                ),
-            ),
-            (
-                "fault",
-                list(
-                    fault_schema(),
-                    "Scripted faults, which start at a fixed time or when a condition is met.",
-                ),
-            ),
-            ("assert", list(Assertion::schema(), ASSERT)),
-            ("require", require()),
-            ("limits", Limits::schema()),
-            ("expect", expect_schema()),
-            ("exempt", exempt()),
-        ],
-    );
+    let points: Vec<&str> = CoveragePoint::ALL.iter().map(|point| point.name()).collect();
+    let require = properties! {
+        /// The coverage points that a sweep must reach. See `squall list coverage`.
+        "coverage": list(one_of(&points)),
+    };
+    let reason = json!({ "type": "string", "minLength": 1 });
+    let keys = properties! {
+        /// The scenario's name. Default: the file name without its extension.
+        "name": text(),
+        /// A one- or two-sentence description of what the scenario tests.
+        "about": text(),
+        /// A behavior profile that the system declares, or `correct` for its normal behavior. The
+        /// reference node has the profile `raftexample`, which imitates etcd's raftexample as of
+        /// 2018 and loses acknowledged writes.
+        "profile": text(),
+        /// The ID of a bug to inject into the system under test. See `squall list bugs`.
+        "inject-bug": text(),
+        /// The system under test. See `squall list systems`; the default is the first one listed.
+        "sut": text(),
+        "cluster": ClusterOptions::schema(),
+        "node": PortableSettings::schema(),
+        "workload": Workload::schema(),
+        /// Scripted client operations. If there are any, they replace the random workload.
+        "op": list(op_schema()),
+        "net": LinkOptions::network_schema(),
+        "disk": DiskOptions::schema(),
+        "budget": FaultBudget::schema(),
+        /// Whether each seed also samples the options that the system under test declares, except
+        /// those that the scenario sets or draws. A random `restart` then also samples new values
+        /// for the node settings that it may change.
+        "sample-options": flag(),
+        /// Scenario options that vary by seed. Each table maps quoted key paths, such as
+        /// "cluster.nodes", to lists of values. If a table has several keys, each seed takes the
+        /// value at the same position from every list.
+        "draw": list(draw()),
+        /// Random faults. Each seed samples its own schedule from these entries.
+        "swarm": list(swarm_schema()),
+        /// Scripted faults, which start at a fixed time or when a condition is met.
+        "fault": list(fault_schema()),
+        /// Assertions on the number of events that match a filter within a time window.
+        "assert": list(Assertion::schema()),
+        /// Conditions that a sweep must meet, in addition to passing its checks.
+        "require": table(&[], require),
+        "limits": Limits::schema(),
+        "expect": expect_schema(),
+        /// Checks that a sweep does not need to exercise, as a table that maps each check's name to
+        /// the reason. Violations of these checks still fail the run.
+        "exempt": json!({ "type": "object", "additionalProperties": reason }),
+    };
+    let mut top = table(&["about"], keys);
     top["$schema"] = "http://json-schema.org/draft-07/schema#".into();
     top["title"] = "Squall scenario".into();
     top["definitions"] = definitions();
@@ -139,35 +107,13 @@ fn add_options(top: &mut Value, options: &[OptionSpec]) {
 
 fn draw() -> Value {
     let sections = DRAW_SECTIONS.join("|");
-    let entry = json!({
+    json!({
         "type": "object",
         "minProperties": 1,
         "patternProperties": {
             format!("^({sections})\\.[a-z0-9.-]+$"): { "type": "array", "minItems": 1 },
         },
         "additionalProperties": false,
-    });
-    list(entry, DRAW)
-}
-
-fn require() -> Value {
-    let names: Vec<&str> = CoveragePoint::ALL.iter().map(|point| point.name()).collect();
-    let coverage = list(
-        one_of(&names),
-        "The coverage points that a sweep must reach. See `squall list coverage`.",
-    );
-    described(
-        table(&[], [("coverage", coverage)]),
-        "Conditions that a sweep must meet, in addition to passing its checks.",
-    )
-}
-
-fn exempt() -> Value {
-    json!({
-        "type": "object",
-        "additionalProperties": { "type": "string", "minLength": 1 },
-        "description": "Checks that a sweep does not need to exercise, as a table that maps each check's \
-             name to the reason. Violations of these checks still fail the run.",
     })
 }
 
@@ -175,57 +121,40 @@ fn exempt() -> Value {
 #[must_use]
 pub fn case_schema(options: &[OptionSpec]) -> Value {
     let mut schema = scenario_schema(options);
-    let signature =
-        json!({ "type": "string", "pattern": "^[A-Za-z0-9-]+/([A-Za-z0-9-]+(#[!-~]*)?|\\*)$" });
-    let expect = table(
-        &["verdict"],
-        [
-            ("verdict", one_of(&["pass", "fail"])),
-            property(
-                "sig",
-                signature.clone(),
-                "The expected failure signature (check/kind). For a case that must pass, \
-                     the signature that it failed with before the bug was fixed.",
-            ),
-            property(
-                "also",
-                build::one_or_more(signature),
-                "The signatures of the other violations that a failing case may have.",
-            ),
-            property(
-                "checks",
-                build::one_or_more(text()),
-                "The checks that a passing run must exercise.",
-            ),
-            property(
-                "recovery",
-                table(&["max"], [("max", build::reference("duration"))]),
-                "The upper bound on every recovery time. A run that exceeds it fails.",
-            ),
-        ],
-    );
-    let hash = json!({ "type": "string", "pattern": "^[0-9a-f]{12}$" });
-    let recorded = table(
-        &["squall", "system", "hash", "events"],
-        [
-            property("squall", text(), "The version of Squall that performed the run."),
-            property("system", text(), "The name and version of the system under test."),
-            property("hash", hash, "The trace hash."),
-            ("events", int(0, MAX_INT_OPTION, "The number of events in the trace.")),
-        ],
-    );
-    let version = json!({ "type": "string", "pattern": "^1\\.[0-9]+$" });
-    let own = [
-        property("squall-case", version, "The version of the case format: \"1.1\"."),
-        property(
-            "title",
-            text(),
-            "A one-sentence summary of the behavior that the case demonstrates.",
-        ),
-        property("expect", expect, "The expected verdict."),
-        property("seed", seed(), "The seed to run the scenario with."),
-        property("recorded", recorded, "Metadata about the run that the case was saved from."),
-    ];
+    let expect = properties! {
+        "verdict": one_of(&["pass", "fail"]),
+        /// The expected failure signature (check/kind). For a case that must pass, the signature
+        /// that it failed with before the bug was fixed.
+        "sig": signature(),
+        /// The signatures of the other violations that a failing case may have.
+        "also": one_or_more(signature()),
+        /// The checks that a passing run must exercise.
+        "checks": one_or_more(text()),
+        /// The upper bound on every recovery time. A run that exceeds it fails.
+        "recovery": table(&["max"], [("max", reference("duration"))]),
+    };
+    let recorded = properties! {
+        /// The version of Squall that performed the run.
+        "squall": text(),
+        /// The name and version of the system under test.
+        "system": text(),
+        /// The trace hash.
+        "hash": matching("^[0-9a-f]{12}$"),
+        /// The number of events in the trace.
+        "events": int(0, MAX_INT_OPTION),
+    };
+    let own = properties! {
+        /// The version of the case format: "1.1".
+        "squall-case": matching("^1\\.[0-9]+$"),
+        /// A one-sentence summary of the behavior that the case demonstrates.
+        "title": text(),
+        /// The expected verdict.
+        "expect": table(&["verdict"], expect),
+        /// The seed to run the scenario with.
+        "seed": seed(),
+        /// Metadata about the run that the case was saved from.
+        "recorded": table(&["squall", "system", "hash", "events"], recorded),
+    };
     for (key, value) in own {
         schema["properties"][key] = value;
     }
@@ -235,74 +164,58 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
 }
 
 fn definitions() -> Value {
-    json!({
-        "duration": {
-            "type": "string",
-            "pattern": "^[0-9]+(\\.[0-9]+)? ?(ns|us|µs|ms|s|m)$",
-            "description": "A duration, such as \"100ns\", \"5us\", \"10ms\", \"1.5s\" or \"2m\".",
-        },
-        "durations": {
-            "anyOf": [
-                reference("duration"),
-                { "type": "array", "items": reference("duration"), "minItems": 2, "maxItems": 2 },
-            ],
-            "description": "A duration, or a range [min, max] of durations.",
-        },
-        "chance": {
-            "anyOf": [
-                { "type": "number", "minimum": 0, "maximum": 1 },
-                { "type": "string", "pattern": "^[0-9]+(\\.[0-9]+)? ?(%|ppm)$" },
-            ],
-            "description": "A probability: 0.02, \"2%\" or \"20000ppm\".",
-        },
-        "node": { "type": "string", "pattern": "^n[1-9][0-9]*$", "description": "A node name, \
-            such as \"n2\"." },
-        "target": {
-            "type": "string",
-            "pattern": "^(leader|follower|any|all|non-voter|subject|peer|n[1-9][0-9]*)$",
-            "description": TARGET,
-        },
-        "endpoint": {
-            "type": "string",
-            "pattern": "^(leader|follower|any|all|non-voter|subject|peer|[nc][1-9][0-9]*)$",
-            "description": "A client name, a node name, or a target such as \"leader\" or \"subject\".",
-        },
-        "groups": {
-            "type": "array",
-            "minItems": 1,
-            "items": one_or_more(json!({
-                "type": "string",
-                "pattern": "^(leader|follower|any|rest|non-voter|subject|peer|[nc][1-9][0-9]*)$",
-            })),
-            "description": "Groups of nodes, roles and clients; `rest` is all other nodes. Selects the links between different groups, and \
-                 every link between a node that is in no group and another node.",
-        },
-        "pairs": {
-            "type": "array",
-            "minItems": 1,
-            "items": { "type": "array", "items": reference("endpoint"), "minItems": 2, "maxItems": 2 },
-            "description": "Pairs of nodes, or of a client and a node. Selects the links between \
-                the two ends of each pair, in both directions.",
-        },
-        "shape": {
-            "anyOf": [
-                one_of(&[
-                    "halves", "majority-ring", "bridge", "pair", "one-way", "isolate-leader", "isolate-any",
-                    "mute-leader", "deaf-leader",
-                ]),
-                {
-                    "type": "string",
-                    "pattern": "^(isolate|mute|deaf)-(leader|follower|any|all|non-voter|subject|peer|n[1-9][0-9]*)$",
-                },
-                table(&[], endpoint_schemas()),
-            ],
-            "description": SHAPE,
-        },
+    let targets = "leader|follower|any|all|non-voter|subject|peer";
+    let member = "^(leader|follower|any|rest|non-voter|subject|peer|[nc][1-9][0-9]*)$";
+    let nonempty = |item| json!({ "type": "array", "minItems": 1, "items": item });
+    let fraction = json!({ "type": "number", "minimum": 0, "maximum": 1 });
+    let shapes = [
+        "halves",
+        "majority-ring",
+        "bridge",
+        "pair",
+        "one-way",
+        "isolate-leader",
+        "isolate-any",
+        "mute-leader",
+        "deaf-leader",
+    ];
+    let shape = any_of([
+        one_of(&shapes),
+        matching(&format!("^(isolate|mute|deaf)-({targets}|n[1-9][0-9]*)$")),
+        table(&[], endpoint_schemas()),
+    ]);
+    object(properties! {
+        /// A duration, such as "100ns", "5us", "10ms", "1.5s" or "2m".
+        "duration": matching("^[0-9]+(\\.[0-9]+)? ?(ns|us|µs|ms|s|m)$"),
+        /// A duration, or a range [min, max] of durations.
+        "durations": one_or_range(reference("duration")),
+        /// A probability: 0.02, "2%" or "20000ppm".
+        "chance": any_of([fraction, matching("^[0-9]+(\\.[0-9]+)? ?(%|ppm)$")]),
+        /// A node name, such as "n2".
+        "node": matching("^n[1-9][0-9]*$"),
+        /// A node name, or one of "leader", "follower", "non-voter", "any" and "all". In a
+        /// triggered fault, "subject" is the node at which the event occurred, and "peer" is the
+        /// other node that it involves.
+        "target": matching(&format!("^({targets}|n[1-9][0-9]*)$")),
+        /// A client name, a node name, or a target such as "leader" or "subject".
+        "endpoint": matching(&format!("^({targets}|[nc][1-9][0-9]*)$")),
+        /// Groups of nodes, roles and clients; `rest` is all other nodes. Selects the links between
+        /// different groups, and every link between a node that is in no group and another node.
+        "groups": nonempty(one_or_more(matching(member))),
+        /// Pairs of nodes, or of a client and a node. Selects the links between the two ends of
+        /// each pair, in both directions.
+        "pairs": nonempty(pair(reference("endpoint"))),
+        /// The affected links. halves: splits the nodes into two random groups. majority-ring:
+        /// every node reaches a different majority. bridge: splits the nodes into two groups, with
+        /// one node that can reach both. pair: two random nodes cannot reach each other. one-way:
+        /// one random link fails in one direction. isolate-<target>: the target can neither send
+        /// nor receive. mute-<target>: the target cannot send. deaf-<target>: the target cannot
+        /// receive.
+        "shape": shape,
+        /// A fixed duration or a distribution of durations.
         "delay": delay(),
-        "bytes": {
-            "anyOf": [text(), table(&["hex"], [("hex", text())])],
-            "description": "A string, or { hex = \"00ff\" } for binary data.",
-        },
+        /// A string, or { hex = "00ff" } for binary data.
+        "bytes": any_of([text(), table(&["hex"], [("hex", text())])]),
     })
 }
 
@@ -312,15 +225,12 @@ fn delay() -> Value {
         let required: Vec<&str> = std::iter::once("dist").chain(keys.iter().copied()).collect();
         table(&required, fields.chain([("dist", one_of(&[name]))]))
     };
-    json!({
-        "anyOf": [
-            reference("duration"),
-            kind("fixed", &["value"]),
-            kind("uniform", &["min", "max"]),
-            kind("long-tail", &["min", "median", "max"]),
-        ],
-        "description": "A fixed duration or a distribution of durations.",
-    })
+    any_of([
+        reference("duration"),
+        kind("fixed", &["value"]),
+        kind("uniform", &["min", "max"]),
+        kind("long-tail", &["min", "median", "max"]),
+    ])
 }
 
 #[cfg(test)]

@@ -10,7 +10,9 @@ use crate::parse::codec::{Choice, Section as _, ValueCodec, section};
 use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::Reader;
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{flag, int, one_kind, one_of, property, reference, table};
+use crate::schema::build::{
+    any_of, described, flag, int, matching, one_kind, one_of, properties, reference, table,
+};
 
 /// The value of `model` that selects the plain key-value store.
 const STORE: &str = "kv";
@@ -275,7 +277,7 @@ impl ValueCodec<Option<LargeValueOptions>> for LargeValuesCodec {
     }
 
     fn schema(&self) -> Json {
-        let bytes = int(1, 1 << 20, "The length of a large value, in bytes.");
+        let bytes = described(int(1, 1 << 20), "The length of a large value, in bytes.");
         table(&["chance", "bytes"], [("chance", reference("chance")), ("bytes", bytes)])
     }
 }
@@ -445,10 +447,7 @@ fn bytes_document(bytes: &[u8]) -> Json {
 
 /// Returns the JSON schema of an `[[op]]` entry.
 pub(crate) fn op_schema() -> Json {
-    let client = json!({ "anyOf": [
-        { "type": "integer", "minimum": 1 },
-        { "type": "string", "pattern": "^c[1-9][0-9]*$" },
-    ]});
+    let client = any_of([json!({ "type": "integer", "minimum": 1 }), matching("^c[1-9][0-9]*$")]);
     let kinds = OpKind::ALL.map(|kind| {
         let keys = accepted_keys(kind);
         let needs: Vec<&str> = keys.iter().copied().filter(|key| *key != "expect").collect();
@@ -467,19 +466,20 @@ pub(crate) fn op_schema() -> Json {
             }
         };
         let fields = keys.iter().map(|key| (*key, reference("bytes")));
-        property(kind.name(), table(&needs, fields), description)
+        (kind.name(), described(table(&needs, fields), description))
     });
-    let when = "The condition that starts the operation, given as an event filter or a table. Events \
-         before the `at` time are ignored.";
-    let optional = "Allows the run to pass even if this operation never starts or is unsupported. \
-        By default, such a run is inconclusive.";
-    let common = [
-        property("client", client, "The client that sends the operation, such as 1 or \"c1\"."),
-        ("at", reference("duration")),
-        property("when", TriggerCondition::schema_once(), when),
-        ("to", reference("node")),
-        property("optional", flag(), optional),
-    ];
+    let common = properties! {
+        /// The client that sends the operation, such as 1 or "c1".
+        "client": client,
+        "at": reference("duration"),
+        /// The condition that starts the operation, given as an event filter or a table. Events
+        /// before the `at` time are ignored.
+        "when": TriggerCondition::schema_once(),
+        "to": reference("node"),
+        /// Allows the run to pass even if this operation never starts or is unsupported. By
+        /// default, such a run is inconclusive.
+        "optional": flag(),
+    };
     let mut schema = one_kind(&common, &["client"], &kinds);
     schema["allOf"] = json!([{ "anyOf": [{ "required": ["at"] }, { "required": ["when"] }] }]);
     schema

@@ -9,7 +9,7 @@ use super::field::FaultField;
 use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
-use crate::schema::build::{flag, int, one_or_more, property, reference};
+use crate::schema::build::{flag, int, one_or_more, properties, reference};
 
 squall_system::named! {
     /// A kind of disk fault.
@@ -174,54 +174,34 @@ impl FaultField for DiskFaultOptions {
     const REQUIRED_KEYS: [&'static [&'static str]; 2] = [&[], &["what"]];
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
-        let chance = "The probability that a disk operation is affected. Applies to the io-error, \
-             sync-drops, sync-keeps, lying-sync and misdirect faults.";
-        let unnoticed = "For `wipe` faults: start the node as if it were new. By default, the node detects \
-             the data loss and refuses to start.";
-        let age = "For `restore` faults: the age of the backup, measured back from the `at` time even \
-             if the fault has a `when` condition.";
-        let from = "For `restore` faults: the node whose files are restored. Default: the target node \
-             itself.";
-        let files = "Restricts the fault to files whose path starts with this prefix; `*` matches any \
-             characters. Does not apply to the stall, full, wipe and restore faults. Default: \
-             all files.";
-        vec![
-            property(
-                "what",
-                if is_swarm { one_or_more(KIND.schema()) } else { KIND.schema() },
-                "The kind of disk fault.",
-            ),
-            property("chance", reference("chance"), chance),
-            (
-                "room",
-                int(0, 1 << 40, "For `full` faults: the free space left on the disk, in bytes."),
-            ),
-            (
-                "count",
-                int(
-                    1,
-                    1_000,
-                    "For `bit-rot` and `unreadable` faults: the number of damaged locations.",
-                ),
-            ),
-            property("unnoticed", flag(), unnoticed),
-            (
-                "times",
-                int(
-                    2,
-                    1_000_000,
-                    "For `slow` faults: the factor by which disk operations slow down.",
-                ),
-            ),
-            property(
-                "sync",
-                reference("duration"),
-                "For `slow` faults: the minimum duration of a sync.",
-            ),
-            property("age", reference("duration"), age),
-            property("from", reference("node"), from),
-            property("files", json!({ "type": "string", "minLength": 1 }), files),
-        ]
+        properties! {
+            /// The kind of disk fault.
+            "what": if is_swarm { one_or_more(KIND.schema()) } else { KIND.schema() },
+            /// The probability that a disk operation is affected. Applies to the io-error,
+            /// sync-drops, sync-keeps, lying-sync and misdirect faults.
+            "chance": reference("chance"),
+            /// For `full` faults: the free space left on the disk, in bytes.
+            "room": int(0, 1 << 40),
+            /// For `bit-rot` and `unreadable` faults: the number of damaged locations.
+            "count": int(1, 1_000),
+            /// For `wipe` faults: start the node as if it were new. By default, the node detects
+            /// the data loss and refuses to start.
+            "unnoticed": flag(),
+            /// For `slow` faults: the factor by which disk operations slow down.
+            "times": int(2, 1_000_000),
+            /// For `slow` faults: the minimum duration of a sync.
+            "sync": reference("duration"),
+            /// For `restore` faults: the age of the backup, measured back from the `at` time even
+            /// if the fault has a `when` condition.
+            "age": reference("duration"),
+            /// For `restore` faults: the node whose files are restored. Default: the target node
+            /// itself.
+            "from": reference("node"),
+            /// Restricts the fault to files whose path starts with this prefix; `*` matches any
+            /// characters. Does not apply to the stall, full, wipe and restore faults. Default: all
+            /// files.
+            "files": json!({ "type": "string", "minLength": 1 }),
+        }
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<DiskFaultOptions>> {

@@ -20,7 +20,7 @@ use crate::parse::quantity::{MAX_DURATION, format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::{
-    described, flag, one_kind, one_or_more, property, reference, table, text,
+    described, flag, one_kind, one_or_more, properties, reference, table, text,
 };
 
 const UNTIL: &str = "The condition that ends the fault or restarts a crashed node, given as an event filter or \
@@ -246,47 +246,38 @@ pub(crate) fn swarm_document(swarm: &RandomFaultGenerator) -> Json {
 
 /// Returns the JSON schema of a `[[swarm]]` entry.
 pub(crate) fn swarm_schema() -> Json {
-    let every = "The mean time between the end of one generated fault and the start of the next. If \
-         this is a range, each seed samples its own mean from it.";
-    let times = [
-        property(
-            "when",
-            one_or_more(TriggerCondition::schema()),
-            "The conditions that can trigger a generated fault. Each fault picks one at random and \
-             waits for it. By default, faults start at random times.",
-        ),
-        property(
-            "on",
-            reference("chance"),
-            "The probability that a given seed uses this fault generator at all.",
-        ),
-        property("every", reference("durations"), every),
-        property(
-            "aimed",
-            reference("chance"),
-            "The probability that a generated fault waits for a random protocol event. Such a \
-             fault ignores `when`, and usually targets a node involved in the event. Default: 0.",
-        ),
-    ];
+    let times = properties! {
+        /// The conditions that can trigger a generated fault. Each fault picks one at random and
+        /// waits for it. By default, faults start at random times.
+        "when": one_or_more(TriggerCondition::schema()),
+        /// The probability that a given seed uses this fault generator at all.
+        "on": reference("chance"),
+        /// The mean time between the end of one generated fault and the start of the next. If this
+        /// is a range, each seed samples its own mean from it.
+        "every": reference("durations"),
+        /// The probability that a generated fault waits for a random protocol event. Such a fault
+        /// ignores `when`, and usually targets a node involved in the event. Default: 0.
+        "aimed": reference("chance"),
+    };
     one_kind(&[], &[], &kinds(true, "durations", &times))
 }
 
 /// Returns the JSON schema of a `[[fault]]` entry.
 pub(crate) fn fault_schema() -> Json {
-    let at = "The start time of the fault. If the fault has a `when` condition, Squall starts \
-         watching for that condition at this time, which then defaults to 0s.";
-    let at = property("at", reference("duration"), at);
-    let optional = "Allows the run to pass even if this fault has no effect. By default, such a \
-        run is inconclusive.";
-    let own = [
-        property(
-            "id",
-            text(),
-            "A unique name for the fault. Default: f1, f2 and so on, by position.",
-        ),
-        property("optional", flag(), optional),
-    ];
-    one_kind(&own, &[], &kinds(false, "duration", &[at, ("when", TriggerCondition::schema())]))
+    let own = properties! {
+        /// A unique name for the fault. Default: f1, f2 and so on, by position.
+        "id": text(),
+        /// Allows the run to pass even if this fault has no effect. By default, such a run is
+        /// inconclusive.
+        "optional": flag(),
+    };
+    let times = properties! {
+        /// The start time of the fault. If the fault has a `when` condition, Squall starts watching
+        /// for that condition at this time, which then defaults to 0s.
+        "at": reference("duration"),
+        "when": TriggerCondition::schema(),
+    };
+    one_kind(&own, &[], &kinds(false, "duration", &times))
 }
 
 /// Returns the name and table schema of each kind of fault.
@@ -302,11 +293,11 @@ fn kinds(
         let needed = is_swarm.then_some("every").into_iter();
         let needed = needed.chain((is_swarm && needs_end).then_some("for"));
         let needs: Vec<&str> = needed.chain(own).collect();
-        let lasts = property("for", reference(duration), kind.timing.description());
+        let lasts = ("for", described(reference(duration), kind.timing.description()));
         let can_end_early =
             matches!(kind.timing, DurationSemantics::Lasting | DurationSemantics::Downtime);
         let until = (!is_swarm && can_end_early)
-            .then(|| property("until", TriggerCondition::schema_once(), UNTIL));
+            .then(|| ("until", described(TriggerCondition::schema_once(), UNTIL)));
         let fields = times.iter().cloned().chain([lasts]).chain(until).chain((kind.keys)(is_swarm));
         let mut schema = described(table(&needs, fields), kind.description);
         if !is_swarm {

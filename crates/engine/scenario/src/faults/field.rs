@@ -8,8 +8,7 @@ use squall_system::{Named, NodeId};
 use super::FaultTarget;
 use crate::parse::codec::ValueCodec;
 use crate::parse::reader::{Reader, Table};
-
-use crate::schema::build::property;
+use crate::schema::build::described;
 
 /// The fault parameters that were sampled once per seed for one `[[swarm]]` table, as
 /// `(name, value)` pairs.
@@ -241,7 +240,8 @@ impl<P: Parameter> FaultField for P {
     }
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
-        vec![property(P::KEY, if is_swarm { P::RANGE.schema() } else { P::ONE.schema() }, P::ABOUT)]
+        let schema = if is_swarm { P::RANGE.schema() } else { P::ONE.schema() };
+        vec![(P::KEY, described(schema, P::ABOUT))]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<P::Range> {

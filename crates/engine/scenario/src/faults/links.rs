@@ -16,7 +16,9 @@ use crate::parse::codec::{Between, Choice, ValueCodec};
 use crate::parse::quantity::{format_ppm, write_delay};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
-use crate::schema::build::{flag, one_or_more, one_or_range, property, table, text};
+use crate::schema::build::{
+    described, flag, list, one_or_more, one_or_range, properties, table, text,
+};
 
 const KIND: Choice<MessageKind> = Choice::new("message type");
 
@@ -130,7 +132,8 @@ impl FaultField for LinkConditions {
         let key = |field: &'static squall_system::options::OptionField<NetworkOptions>| {
             let one = ValueCodec::<OptionValue>::schema(&field.kind);
             let has_range = is_swarm && !matches!(field.kind, OptionKind::Delay | OptionKind::Flag);
-            property(field.key, if has_range { one_or_range(one) } else { one }, field.description)
+            let schema = if has_range { one_or_range(one) } else { one };
+            (field.key, described(schema, field.description))
         };
         options.map(key).collect()
     }
@@ -301,19 +304,13 @@ impl FaultField for Vec<MessageSelector> {
     type One = Vec<MessageSelector>;
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        vec![
-            property(
-                "kind",
-                one_or_more(KIND.schema()),
-                "The affected message types. Default: all.",
-            ),
-            property(
-                "message-name",
-                one_or_more(text()),
-                "Message types to affect in addition to those in `kind`, named as the \
-                     system under test names them in traces.",
-            ),
-        ]
+        properties! {
+            /// The affected message types. Default: all.
+            "kind": one_or_more(KIND.schema()),
+            /// Message types to affect in addition to those in `kind`, named as the system under
+            /// test names them in traces.
+            "message-name": one_or_more(text()),
+        }
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<Vec<MessageSelector>> {
@@ -368,11 +365,13 @@ pub struct LinkOptions {
 
 /// Returns the keys of a `[[net.link]]` entry with their schemas.
 fn keys() -> Vec<(&'static str, Json)> {
-    let optional = "Allows the run to pass even if the entry matches no message. By \
-        default, such a run is inconclusive.";
-    let optional = vec![property("optional", flag(), optional)];
+    let optional = properties! {
+        /// Allows the run to pass even if the entry matches no message. By default, such a run is
+        /// inconclusive.
+        "optional": flag(),
+    };
     let selectors = Vec::<MessageSelector>::keys(false);
-    [endpoint_schemas().to_vec(), selectors, LinkConditions::keys(false), optional].concat()
+    [endpoint_schemas(), selectors, LinkConditions::keys(false), optional].concat()
 }
 
 impl LinkOptions {
@@ -418,7 +417,7 @@ impl LinkOptions {
         let description = "Conditions for specific links that apply for the whole run, such as \
             the latency between regions.";
         let mut schema = <NetworkOptions as crate::parse::codec::Section>::schema();
-        schema["properties"]["link"] = crate::schema::build::list(table(&[], keys()), description);
+        schema["properties"]["link"] = described(list(table(&[], keys())), description);
         schema
     }
 }

@@ -1,6 +1,6 @@
 //! Parameters of the `load` fault, which temporarily changes the behavior of clients.
 
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 use squall_environment::RngStream;
 use squall_system::{ClientId, NodeId};
 
@@ -8,7 +8,7 @@ use super::field::{FaultField, never_drawn};
 use crate::parse::codec::ValueCodec;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{one_of, one_or_more, property, reference, text};
+use crate::schema::build::{any_of, one_of, one_or_more, properties, reference, text};
 use crate::workload::{PaceCodec, Pacing};
 
 /// The rate at which clients start operations while a `load` fault is active.
@@ -42,18 +42,15 @@ impl FaultField for LoadChange {
     never_drawn!();
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        let clients = "The affected clients, such as \"c1\". Default: all.";
-        let pace = "The rate at which the clients start operations during the fault, in the same \
-             format as `workload.pace`, or \"none\" to pause them.";
-        vec![
-            property("clients", one_or_more(text()), clients),
-            property("pace", json!({ "anyOf": [one_of(&[PAUSED]), PaceCodec.schema()] }), pace),
-            property(
-                "to",
-                reference("node"),
-                "The node that clients try first for each operation.",
-            ),
-        ]
+        properties! {
+            /// The affected clients, such as "c1". Default: all.
+            "clients": one_or_more(text()),
+            /// The rate at which the clients start operations during the fault, in the same format
+            /// as `workload.pace`, or "none" to pause them.
+            "pace": any_of([one_of(&[PAUSED]), PaceCodec.schema()]),
+            /// The node that clients try first for each operation.
+            "to": reference("node"),
+        }
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<LoadChange> {

@@ -14,7 +14,9 @@ use crate::parse::codec::{Choice, ValueCodec};
 use crate::parse::quantity::{format_ppm, write_seed};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, flag, one_or_more, property, reference, seed};
+use crate::schema::build::{
+    described, flag, int, matching, one_or_more, pair, properties, reference, seed,
+};
 
 pub(super) const JOINT: &str = "Use joint consensus even for a single-node change.";
 
@@ -112,37 +114,25 @@ impl FaultField for MemberChange {
     }
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
-        let kind = KIND.schema();
-        let voters = json!({
-            "type": "array",
-            "items": { "type": "integer", "minimum": 1, "maximum": 63 },
-            "minItems": 2,
-            "maxItems": 2,
-        });
-        let voters =
-            described(voters, "The minimum and maximum number of voters. Default: [3, 7].");
-        if is_swarm {
-            let joint = "The probability that a single-node change also uses joint consensus.";
-            return vec![
-                property(
-                    "kind",
-                    one_or_more(kind),
-                    "The kinds of change to choose from. Default: all.",
-                ),
-                property("joint", reference("chance"), joint),
-                ("voters", voters),
-            ];
+        let voters = "The minimum and maximum number of voters. Default: [3, 7].";
+        let voters = described(pair(int(1, 63)), voters);
+        match is_swarm {
+            true => properties! {
+                /// The kinds of change to choose from. Default: all.
+                "kind": one_or_more(KIND.schema()),
+                /// The probability that a single-node change also uses joint consensus.
+                "joint": reference("chance"),
+                "voters": voters,
+            },
+            false => properties! {
+                /// The kind of change.
+                "kind": KIND.schema(),
+                /// The random seed used to choose which eligible nodes to change. Default: 0.
+                "draw": seed(),
+                "joint": described(flag(), JOINT),
+                "voters": voters,
+            },
         }
-        vec![
-            property("kind", kind, "The kind of change."),
-            property(
-                "draw",
-                seed(),
-                "The random seed used to choose which eligible nodes to change. Default: 0.",
-            ),
-            property("joint", flag(), JOINT),
-            ("voters", voters),
-        ]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<MemberChangeDistribution> {
@@ -203,20 +193,16 @@ impl FaultField for Vec<ConfChange> {
     never_drawn!();
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        let change = json!({ "type": "string", "pattern": "^(add|learner|remove) n[1-9][0-9]*$" });
-        let descriptions = [
-            "The nodes to add as voters.",
-            "The nodes to add as learners.",
-            "The nodes to remove.",
-        ];
-        let lists = LISTS.iter().zip(descriptions).map(|((key, _), description)| {
-            property(key, one_or_more(reference("node")), description)
-        });
-        let changes = described(
-            one_or_more(change),
-            "The changes as an ordered list, such as [\"add n4\", \"remove n1\"].",
-        );
-        lists.chain([("changes", changes)]).collect()
+        properties! {
+            /// The nodes to add as voters.
+            "add": one_or_more(reference("node")),
+            /// The nodes to add as learners.
+            "learner": one_or_more(reference("node")),
+            /// The nodes to remove.
+            "remove": one_or_more(reference("node")),
+            /// The changes as an ordered list, such as ["add n4", "remove n1"].
+            "changes": one_or_more(matching("^(add|learner|remove) n[1-9][0-9]*$")),
+        }
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<Vec<ConfChange>> {
@@ -288,7 +274,7 @@ impl FaultField for ConfTransition {
     never_drawn!();
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
-        vec![property("joint", flag(), JOINT)]
+        vec![("joint", described(flag(), JOINT))]
     }
 
     fn read(reader: &mut Reader, table: Table<'_>) -> Option<ConfTransition> {

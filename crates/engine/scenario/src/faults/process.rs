@@ -10,7 +10,7 @@ use crate::parse::codec::{Between, Choice, OneOrMore, ValueCodec};
 use crate::parse::quantity::format_ppm;
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, int, one_or_more, property, reference};
+use crate::schema::build::{described, int, one_or_more, properties, reference};
 
 /// The number of upcoming effects (writes, syncs, sends and so on) from which a randomly timed
 /// crash picks the one to interrupt.
@@ -143,29 +143,26 @@ impl FaultField for CrashPoint {
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         let of = "The class of I/O operations that the crash is timed to hit. \"name\" stands for file \
              renames and removals. Default: any.";
-        if is_swarm {
-            let description = "The probability that the crash is timed to happen just before, during or just \
-                 after an I/O operation, such as a write, sync or send.";
-            let chance = described(reference("chance"), description);
-            return vec![("at-effect", chance), property("of", one_or_more(EFFECT.schema()), of)];
+        match is_swarm {
+            true => properties! {
+                /// The probability that the crash is timed to happen just before, during or just
+                /// after an I/O operation, such as a write, sync or send.
+                "at-effect": reference("chance"),
+                "of": described(one_or_more(EFFECT.schema()), of),
+            },
+            false => properties! {
+                /// Delays the crash until the node's n-th I/O operation (such as a write, sync or
+                /// send), counted from the start of the fault.
+                "effect": int(1, u32::MAX.into()),
+                "of": described(EFFECT.schema(), of),
+                /// When the node crashes, relative to the I/O operation that `effect` selects:
+                /// `before`, `inside` (partway through it) or `after`. Default: inside.
+                "place": PLACE.schema(),
+                /// For power failures: a number that selects which unsynced data survives; 0 means
+                /// that none does. Default: random. See `squall crash-test`.
+                "outcome": int(0, MAX_OUTCOME),
+            },
         }
-        let effect = int(
-            1,
-            u32::MAX.into(),
-            "Delays the crash until the node's n-th I/O operation (such as a write, sync or \
-                 send), counted from the start of the fault.",
-        );
-        let description = "For power failures: a number that selects which unsynced data survives; 0 means \
-             that none does. Default: random. See `squall crash-test`.";
-        let outcome = int(0, MAX_OUTCOME, description);
-        let place = "When the node crashes, relative to the I/O operation that `effect` selects: \
-             `before`, `inside` (partway through it) or `after`. Default: inside.";
-        vec![
-            ("effect", effect),
-            property("of", EFFECT.schema(), of),
-            property("place", PLACE.schema(), place),
-            ("outcome", outcome),
-        ]
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<CrashPointDistribution> {

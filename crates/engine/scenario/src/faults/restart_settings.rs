@@ -13,7 +13,7 @@ use crate::parse::reader::{Reader, Table};
 use crate::parse::settings::{cannot_change, check_ticks, open_table, read_option, write_option};
 use crate::parse::source::Span;
 use crate::scenario::Scenario;
-use crate::schema::build::{described, int, one_or_more, property, reference, table as table_of};
+use crate::schema::build::{described, int, one_or_more, properties, reference, table as table_of};
 
 /// The candidate values for each node setting that a `restart` fault changes. Each restart picks
 /// one value per setting.
@@ -125,26 +125,21 @@ impl FaultField for ConfigOverrides {
 
     fn keys(_: bool) -> Vec<(&'static str, Json)> {
         let options = fields().map(|field| {
-            property(
-                field.key,
-                one_or_more(ValueCodec::<OptionValue>::schema(&field.kind)),
-                field.description,
-            )
+            let values = one_or_more(ValueCodec::<OptionValue>::schema(&field.kind));
+            (field.key, described(values, field.description))
         });
         let members = described(one_or_more(reference("node")), MEMBERS);
-        let release = int(
-            1,
-            2,
-            "The release to restart with, for a system that provides two: 1 for the old \
-                 release or 2 for the new one.",
-        );
+        let release = "The release to restart with, for a system that provides two: 1 for the old \
+            release or 2 for the new one.";
         let options = options.chain([
-            (ConfigOverrides::RELEASE_KEY, release),
+            (ConfigOverrides::RELEASE_KEY, described(int(1, 2), release)),
             (ConfigOverrides::MEMBERS_KEY, members),
         ]);
-        let description = "The node settings that apply after the restart. If a setting has a list of values, \
-             one is chosen at random.";
-        vec![property("setup", table_of(&[], options), description)]
+        properties! {
+            /// The node settings that apply after the restart. If a setting has a list of values,
+            /// one is chosen at random.
+            "setup": table_of(&[], options),
+        }
     }
 
     fn read_range(reader: &mut Reader, table: Table<'_>) -> Option<RestartSettingChoices> {

@@ -10,7 +10,7 @@ use squall_system::{ClientId, NodeId, NodeSet};
 use crate::faults::field::FaultField;
 use crate::parse::reader::{Reader, Table, parse_node_name, suggestion};
 use crate::parse::source::{Node, Span, Value};
-use crate::schema::build::{described, one_or_more, property, reference};
+use crate::schema::build::{described, one_or_more, properties, reference};
 
 /// The TOML keys that select links by naming the nodes at their ends. The keys are mutually
 /// exclusive, except that `from` and `to` can be combined.
@@ -309,9 +309,9 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
                         shapes.iter().map(|shape| shape.write_one().to_string()).collect();
                     description += &format!(" Default: {}.", names.join(", "));
                 }
-                vec![property("shape", one_or_more(reference("shape")), &description)]
+                vec![("shape", described(one_or_more(reference("shape")), &description))]
             }
-            false => [endpoint_schemas().to_vec(), vec![("shape", reference("shape"))]].concat(),
+            false => [endpoint_schemas(), vec![("shape", reference("shape"))]].concat(),
         }
     }
 
@@ -353,16 +353,15 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
 }
 
 /// Returns the JSON schemas of the keys `groups`, `pairs`, `from` and `to`.
-pub(crate) fn endpoint_schemas() -> [(&'static str, Json); 4] {
-    let ends = |description| described(one_or_more(reference("endpoint")), description);
-    let from = "The nodes or clients at the sending end of the affected links. Default: all nodes.";
-    let to = "The nodes or clients at the receiving end of the affected links. Default: all nodes.";
-    [
-        ("groups", reference("groups")),
-        ("pairs", reference("pairs")),
-        ("from", ends(from)),
-        ("to", ends(to)),
-    ]
+pub(crate) fn endpoint_schemas() -> Vec<(&'static str, Json)> {
+    properties! {
+        "groups": reference("groups"),
+        "pairs": reference("pairs"),
+        /// The nodes or clients at the sending end of the affected links. Default: all nodes.
+        "from": one_or_more(reference("endpoint")),
+        /// The nodes or clients at the receiving end of the affected links. Default: all nodes.
+        "to": one_or_more(reference("endpoint")),
+    }
 }
 
 /// Returns the key that the table uses to select links: `groups`, `pairs`, `from` or `to`, or a key
@@ -597,11 +596,11 @@ impl FaultField for FaultTarget {
 
     fn keys(is_swarm: bool) -> Vec<(&'static str, Json)> {
         match is_swarm {
-            true => {
-                let description = "The nodes to affect. Each generated fault picks one of these targets. \
-                     Default: any. See `squall explain fault.crash.target`.";
-                vec![property("target", one_or_more(reference("target")), description)]
-            }
+            true => properties! {
+                /// The nodes to affect. Each generated fault picks one of these targets. Default:
+                /// any. See `squall explain fault.crash.target`.
+                "target": one_or_more(reference("target")),
+            },
             false => vec![("node", reference("node")), ("target", reference("target"))],
         }
     }

@@ -9,7 +9,7 @@ use crate::parse::quantity::format_duration;
 use crate::parse::reader::Reader;
 use crate::parse::sections::coverage_point;
 use crate::parse::source::{Node, Value};
-use crate::schema::build::{described, int, property, reference, table, text};
+use crate::schema::build::{any_of, described, int, properties, reference, table, text};
 
 /// The error message and label for a `hold` fault whose trigger never selects a message.
 pub(crate) const HOLD_WITHOUT_SEND: (&str, &str) = (
@@ -140,31 +140,24 @@ impl TriggerCondition {
     }
 
     fn schema_with_keys(count: usize) -> Json {
-        let event = "An event filter, in the syntax of `squall inspect`: \"k:raft.role node:n2 \
-             candidate\".";
-        let point = "The name of a coverage point. See `squall list coverage`.";
-        let after = "How long to wait after the condition matches before triggering the fault or \
-             operation.";
-        let times = "How many times to inject the fault. Before each repetition, the condition must \
-             match another `nth` times.";
-        let every = "A cooldown after each trigger, during which matches are ignored. With \
-            \"1s\", the fault is injected at most once per second.";
-        let fields = [
-            property("event", text(), event),
-            property("coverage", text(), point),
-            (
-                "nth",
-                int(
-                    1,
-                    u32::MAX.into(),
-                    "How many times the condition must match before it triggers. Default: 1.",
-                ),
-            ),
-            property("after", reference("duration"), after),
-            ("times", int(1, MAX_TIMES.into(), times)),
-            property("every", reference("duration"), every),
-        ];
-        json!({ "anyOf": [text(), table(&[], fields.into_iter().take(count))] })
+        let fields = properties! {
+            /// An event filter, in the syntax of `squall inspect`: "k:raft.role node:n2 candidate".
+            "event": text(),
+            /// The name of a coverage point. See `squall list coverage`.
+            "coverage": text(),
+            /// How many times the condition must match before it triggers. Default: 1.
+            "nth": int(1, u32::MAX.into()),
+            /// How long to wait after the condition matches before triggering the fault or
+            /// operation.
+            "after": reference("duration"),
+            /// How many times to inject the fault. Before each repetition, the condition must match
+            /// another `nth` times.
+            "times": int(1, MAX_TIMES.into()),
+            /// A cooldown after each trigger, during which matches are ignored. With "1s", the
+            /// fault is injected at most once per second.
+            "every": reference("duration"),
+        };
+        any_of([text(), table(&[], fields.into_iter().take(count))])
     }
 }
 
