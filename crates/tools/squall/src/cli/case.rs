@@ -11,21 +11,23 @@ use crate::cli::{exit, format, record, registry, rerun};
 use crate::expectation::Requirement;
 
 /// The result of comparing a saved test case's actual verdict with its expected verdict.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+///
+/// The variants are in increasing order of severity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum CaseOutcome {
     /// The verdict is the expected one.
     AsExpected,
+    /// The case passed, but its run no longer reaches a required coverage point or exercises a
+    /// required check.
+    NotReached,
+    /// The run was inconclusive.
+    Unknown,
+    /// The verdict is the expected one, but the trace hash differs from the recorded one.
+    Drifted,
     /// The case should have failed, but it passed or failed with a different signature.
     NotReproduced,
     /// The run has a violation that the case doesn't list.
     Failed,
-    /// The case passed, but its run no longer reaches a required coverage point or exercises a
-    /// required check.
-    NotReached,
-    /// The verdict is the expected one, but the trace hash differs from the recorded one.
-    Drifted,
-    /// The run was inconclusive.
-    Unknown,
     /// Rerunning the case in a second process produced a different trace hash.
     Nondeterministic,
 }

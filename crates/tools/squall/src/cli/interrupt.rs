@@ -8,20 +8,13 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Mutex, PoisonError};
 
 use signal_hook::consts::{SIGINT, SIGTERM};
-use signal_hook::flag;
+use signal_hook::iterator::Signals;
 
+use crate::cli::signals::SIGNAL_EXIT_BASE;
 use crate::cli::{output, progress};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The base exit code for signals. By shell convention, a process killed by signal `n` exits with
-/// 128 + `n`.
-const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// The files that are currently being written.
 static PARTIAL: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
@@ -50,26 +43,13 @@ impl Drop for PartialFile {
 
 /// Installs the signal handlers and starts the thread that acts on them.
 pub(crate) fn install_handler() -> io::Result<()> {
-    let mut came = Vec::new();
-    for (signal, name) in [(SIGINT, "SIGINT"), (SIGTERM, "SIGTERM")] {
-        let flag = Arc::new(AtomicBool::new(false));
-        flag::register(signal, flag.clone())?;
-        came.push((signal, name, flag));
-    }
-    std::thread::spawn(move || {
-        loop {
-            std::thread::sleep(POLL_INTERVAL);
-            if let Some((signal, name, _)) =
-                came.iter().find(|(_, _, flag)| flag.load(Ordering::Relaxed))
-            {
-                exit_on_signal(*signal, name);
-            }
-        }
-    });
+    let mut signals = Signals::new([SIGINT, SIGTERM])?;
+    std::thread::spawn(move || signals.forever().next().map(exit_on_signal));
     Ok(())
 }
 
-fn exit_on_signal(signal: i32, name: &str) -> ! {
+fn exit_on_signal(signal: i32) {
+    let name = if signal == SIGINT { "SIGINT" } else { "SIGTERM" };
     // Hold the lock until the process exits, so that no new file can be created.
     let files = PARTIAL.lock().unwrap_or_else(PoisonError::into_inner);
     for path in files.iter() {

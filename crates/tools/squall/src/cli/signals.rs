@@ -5,19 +5,13 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::flag;
 
 use crate::cli::supervisor;
 
-/// The signal that is sent when a write exceeds the file size limit. It kills the process by
-/// default. With a handler installed, the write returns an error instead.
-#[cfg(any(target_os = "linux", target_os = "macos"))]
-const SIGXFSZ: i32 = 25;
-
-/// The base exit code for signals. By shell convention, a process killed by signal `n` exits with
-/// 128 + `n`.
-const SIGNAL_EXIT_BASE: i32 = 128;
+/// By shell convention, a process killed by signal `n` exits with this code plus `n`.
+pub(crate) const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Records whether SIGINT or SIGTERM has been received.
 #[derive(Clone, Debug, Default)]
@@ -67,12 +61,7 @@ pub(crate) fn ignore() -> io::Result<()> {
     ignore_sigxfsz()
 }
 
-#[cfg(any(target_os = "linux", target_os = "macos"))]
+/// Makes a write that exceeds the file size limit return an error instead of killing the process.
 fn ignore_sigxfsz() -> io::Result<()> {
-    flag::register(SIGXFSZ, Arc::default()).map(|_| ())
-}
-
-#[cfg(not(any(target_os = "linux", target_os = "macos")))]
-fn ignore_sigxfsz() -> io::Result<()> {
-    Ok(())
+    flag::register(SIGXFSZ, Arc::default()).map(drop)
 }

@@ -13,17 +13,19 @@ use std::os::unix::fs::FileExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt, parent_id};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
+use signal_hook::iterator::Signals;
 use squall_scenario::Plan;
 
 use crate::cli::output::{self, Color, Format, Style};
+use crate::cli::signals::SIGNAL_EXIT_BASE;
 use crate::cli::{exit, format};
 
 /// The environment variable that tells the child process the path of its status file.
@@ -35,10 +37,6 @@ const RUNNING: u8 = b'R';
 const HUNG: u8 = b'H';
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// The base exit code for signals. By shell convention, a process killed by signal `n` exits with
-/// 128 + `n`.
-const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// The file in which a supervised process records its current run. Unset if this process has no
 /// supervisor.
@@ -111,18 +109,11 @@ fn run_child(status_file: &Path) -> io::Result<ExitStatus> {
     let mut arguments = std::env::args_os();
     let mut command = new_process()?;
     command.arg0(arguments.next().unwrap_or_default()).args(arguments);
+    let mut signals = Signals::new([Signal::SIGINT as i32, Signal::SIGTERM as i32])?;
     let mut child = command.env(STATUS_VARIABLE, status_file).spawn()?;
-    let received = Arc::new(AtomicUsize::new(0));
-    for signal in [Signal::SIGINT, Signal::SIGTERM] {
-        let _ = signal_hook::flag::register_usize(signal as i32, received.clone(), signal as usize);
-    }
     let pid = Pid::from_raw(child.id().cast_signed());
     thread::spawn(move || {
-        let mut signals = std::iter::repeat_with(|| {
-            thread::sleep(POLL_INTERVAL);
-            Signal::try_from(received.swap(0, Ordering::Relaxed) as i32).ok()
-        })
-        .flatten();
+        let mut signals = signals.forever().filter_map(|signal| Signal::try_from(signal).ok());
         let _ = kill(pid, signals.next());
         let second = signals.next().map_or(0, |signal| signal as i32);
         let _ = kill(pid, Signal::SIGKILL);

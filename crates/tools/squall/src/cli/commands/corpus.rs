@@ -28,7 +28,7 @@ use squall_simulator::RunReport;
 use squall_trace::Verdict;
 use toml::Spanned;
 
-use crate::cli::args::FormatArgs;
+use crate::cli::args::OutputArgs;
 use crate::cli::case::CaseOutcome;
 use crate::cli::output::{Color, CommandError, Format, Style};
 use crate::cli::{case, exit, find, format, output, progress, registry, saved_runs, traces};
@@ -57,7 +57,7 @@ pub(crate) enum CorpusCommand {
     /// Run all cases and replay all reference (golden) traces
     Verify(CorpusVerifyArgs),
     /// Re-record the cases and reference traces whose events have changed but whose verdict has not
-    Update(CorpusUpdateArgs),
+    Update(OutputArgs),
 }
 
 /// The subdirectory for cases that must pass.
@@ -83,22 +83,12 @@ pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError
     }
 }
 
-/// A file in the regression corpus: either a test case or a recorded trace.
-enum CorpusEntry {
-    Case(PathBuf),
-    Trace(PathBuf),
-}
-
-impl CorpusEntry {
-    fn path(&self) -> &Path {
-        match self {
-            CorpusEntry::Case(path) | CorpusEntry::Trace(path) => path,
-        }
-    }
+fn is_case(path: &Path) -> bool {
+    [CASE_SUFFIX, ".case.json"].iter().any(|suffix| path.to_string_lossy().ends_with(suffix))
 }
 
 /// Finds all cases and traces under `directory`, recursively, sorted by path.
-fn entries(directory: &Path) -> Result<Vec<CorpusEntry>, CommandError> {
+fn entries(directory: &Path) -> Result<Vec<PathBuf>, CommandError> {
     let mut found = Vec::new();
     let mut open = vec![directory.to_owned()];
     while let Some(directory) = open.pop() {
@@ -112,14 +102,12 @@ fn entries(directory: &Path) -> Result<Vec<CorpusEntry>, CommandError> {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if path.is_dir() {
                 open.extend(Some(path).filter(|folder| !folder.join(CORPUS_MARKER).exists()));
-            } else if name.ends_with(CASE_SUFFIX) || name.ends_with(".case.json") {
-                found.push(CorpusEntry::Case(path));
-            } else if name.ends_with(".jsonl") || name.ends_with(".jsonl.zst") {
-                found.push(CorpusEntry::Trace(path));
+            } else if is_case(&path) || name.ends_with(".jsonl") || name.ends_with(".jsonl.zst") {
+                found.push(path);
             }
         }
     }
-    found.sort_by(|a, b| a.path().cmp(b.path()));
+    found.sort();
     Ok(found)
 }
 
@@ -336,17 +324,7 @@ pub(crate) struct CorpusVerifyArgs {
     #[arg(long)]
     pub(crate) allow_drift: bool,
     #[command(flatten)]
-    pub(crate) output: CorpusUpdateArgs,
-}
-
-/// Arguments of `squall corpus update`, which `squall corpus verify` also accepts.
-#[derive(Debug, ClapArgs)]
-pub(crate) struct CorpusUpdateArgs {
-    #[command(flatten)]
-    pub(crate) result: FormatArgs,
-    /// Print only the unexpected results and the summary.
-    #[arg(short, long)]
-    pub(crate) quiet: bool,
+    pub(crate) output: OutputArgs,
 }
 
 /// What to do with a file that is still valid, but whose trace has changed.
@@ -378,7 +356,7 @@ struct VerifiedFile {
 /// Runs every case and replays every recorded trace in the corpus, and returns the exit code of the
 /// most severe outcome.
 fn verify(
-    args: &CorpusUpdateArgs,
+    args: &OutputArgs,
     on_drift: OnDrift,
     directory: &Path,
     color: Color,
@@ -390,11 +368,11 @@ fn verify(
         return Err(CommandError::new(exit::NOTHING_TO_RUN, message));
     }
     let mut outcomes = Vec::new();
-    for (done, entry) in entries.iter().enumerate() {
+    for (done, path) in entries.iter().enumerate() {
         progress::VERIFIED.set(done as u64, entries.len() as u64);
-        let verified = match entry {
-            CorpusEntry::Case(path) => verify_case(path, on_drift, directory, color)?,
-            CorpusEntry::Trace(path) => verify_trace(path, on_drift)?,
+        let verified = match is_case(path) {
+            true => verify_case(path, on_drift, directory, color)?,
+            false => verify_trace(path, on_drift)?,
         };
         outcomes.push(verified.outcome);
         let is_routine = verified.outcome == CaseOutcome::AsExpected && !verified.is_updated;
@@ -562,17 +540,7 @@ fn verify_trace(path: &Path, on_drift: OnDrift) -> Result<VerifiedFile, CommandE
 
 /// Returns the exit code of the most severe outcome.
 fn worst_exit_code(outcomes: &[CaseOutcome]) -> u8 {
-    let order = [
-        CaseOutcome::Nondeterministic,
-        CaseOutcome::Failed,
-        CaseOutcome::NotReproduced,
-        CaseOutcome::Drifted,
-        CaseOutcome::Unknown,
-        CaseOutcome::NotReached,
-        CaseOutcome::AsExpected,
-    ];
-    let worst = order.into_iter().find(|outcome| outcomes.contains(outcome));
-    worst.map_or(exit::PASS, CaseOutcome::exit_code)
+    outcomes.iter().max().map_or(exit::PASS, |worst| worst.exit_code())
 }
 
 fn render_text(verified: &VerifiedFile, color: bool) -> String {
