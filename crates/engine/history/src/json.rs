@@ -32,12 +32,6 @@ impl<'a> JsonFields<'a> {
         if self.get(key).is_some() { self.number(key) } else { Ok(0) }
     }
 
-    /// Reads an unsigned integer that fits in 32 bits.
-    pub fn number_u32(self, key: &str) -> Result<u32, String> {
-        let value = self.number(key)?;
-        u32::try_from(value).map_err(|_| format!("field `{key}` must be below 2^32"))
-    }
-
     /// Reads a boolean.
     pub fn flag(self, key: &str) -> Result<bool, String> {
         let value = self.require(key)?;
@@ -57,18 +51,6 @@ impl<'a> JsonFields<'a> {
             .as_array()
             .map(Vec::as_slice)
             .ok_or_else(|| invalid_field_message(key, "an array", value))
-    }
-
-    /// Reads an array and converts each element with `parse`. `what` describes a valid element, for
-    /// use in error messages.
-    pub fn parse_list_field<T>(
-        self,
-        key: &str,
-        what: &str,
-        parse: impl Fn(&'a Value) -> Option<T>,
-    ) -> Result<Vec<T>, String> {
-        let item = |value| parse(value).ok_or_else(|| invalid_field_message(key, what, value));
-        self.list(key)?.iter().map(item).collect()
     }
 
     /// Reads a string and converts it with `parse`. `what` describes a valid value, for use in
