@@ -484,14 +484,6 @@ impl Replica {
         self.waiting.insert(index, (self.raft_state.term, request));
     }
 
-    /// Replies with `refusal` to the request that was proposed at `index`. Call this if the Raft
-    /// library rejects the proposal.
-    pub fn reject_proposal<M>(&mut self, index: u64, refusal: Refusal, effects: &Effects<M>) {
-        if let Some((_, request)) = self.waiting.remove(&index) {
-            effects.reply(request, Reply::Failed(refusal));
-        }
-    }
-
     fn abandon_requests<M>(&mut self, effects: &Effects<M>) {
         for (_, request) in std::mem::take(&mut self.waiting).into_values() {
             effects.reply(request, Reply::Unknown("the node is no longer the leader"));

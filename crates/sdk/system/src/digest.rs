@@ -73,18 +73,6 @@ impl Digest {
         Digest(fold(self.0 ^ value, MULTIPLIER).wrapping_add(value.rotate_left(32)))
     }
 
-    /// Mixes two integers into the hash with a single multiplication. The result differs from
-    /// calling [`Digest::add_u64`] twice.
-    #[inline]
-    #[must_use]
-    pub fn add_pair(self, a: u64, b: u64) -> Self {
-        let a = self.0 ^ a;
-        let product = u128::from(a) * u128::from((b ^ MULTIPLIER) | 1);
-        let [low, high] = [product as u64, (product >> 64) as u64];
-        // XOR in a rotated `a` so that it isn't lost for degenerate multipliers such as 1.
-        Digest((low ^ high ^ a.rotate_left(29)).wrapping_add(b.rotate_left(32)))
-    }
-
     /// Mixes a byte slice and its length into the hash.
     #[must_use]
     pub fn add_bytes(self, bytes: &[u8]) -> Self {
@@ -151,38 +139,6 @@ mod tests {
         for a in 0..200 {
             for b in 0..200 {
                 assert!(seen.insert(Digest::new().add_u64(a).add_u64(b).finish()), "{a} {b}");
-            }
-        }
-    }
-
-    #[test]
-    fn small_pairs_do_not_collide() {
-        let mut seen = std::collections::BTreeSet::new();
-        for a in 0..200 {
-            for b in 0..200 {
-                let pair = Digest::new().add_pair(a, b);
-                assert!(seen.insert(pair.finish()), "{a} {b}");
-                assert!(seen.insert(pair.add_pair(b, a).finish()), "{a} {b} {b} {a}");
-            }
-        }
-    }
-
-    #[test]
-    fn every_bit_of_a_pair_affects_the_hash() {
-        let start = Digest::new().add_pair(3, 5);
-        for (a, b) in [(0, 0), (u64::MAX, 7), (1 << 40, MULTIPLIER)] {
-            let base = start.add_pair(a, b).finish();
-            for bit in 0..64 {
-                assert_ne!(
-                    start.add_pair(a ^ 1 << bit, b).finish(),
-                    base,
-                    "bit {bit} of the first word"
-                );
-                assert_ne!(
-                    start.add_pair(a, b ^ 1 << bit).finish(),
-                    base,
-                    "bit {bit} of the second word"
-                );
             }
         }
     }

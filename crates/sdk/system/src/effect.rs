@@ -295,10 +295,4 @@ impl<M> Effect<M> {
     }
 }
 
-impl FileEffect {
-    /// Converts the file effect to an [`Effect`] with any message type.
-    #[must_use]
-    pub fn into_effect<M>(self) -> Effect<M> {
-        self.map_message(|never| match never {})
-    }
-}
+impl FileEffect {}

@@ -34,10 +34,10 @@ impl<I> InjectedBug<I> {
     /// Creates a bug with default expectations: the linearizability check should detect it within
     /// 100 seeds of the built-in `swarm` scenario. Use struct update syntax to set the other
     /// fields.
-    pub const fn new(id: &'static str, about: &'static str, injection: I) -> Self {
+    pub const fn new(id: &'static str, description: &'static str, injection: I) -> Self {
         InjectedBug {
             id,
-            description: about,
+            description,
             origin: "unspecified",
             trigger: "unspecified",
             expected: &["linearizable"],
@@ -66,19 +66,11 @@ impl<I> InjectedBug<I> {
 
     /// Splits the bug into its descriptive fields and the system-specific value that enables it.
     pub(crate) fn into_parts(self) -> (InjectedBug, I) {
-        let Self {
-            id,
-            description: about,
-            origin,
-            trigger,
-            expected,
-            scenario,
-            max_seeds,
-            injection,
-        } = self;
+        let Self { id, description, origin, trigger, expected, scenario, max_seeds, injection } =
+            self;
         let metadata = InjectedBug {
             id,
-            description: about,
+            description,
             origin,
             trigger,
             expected,

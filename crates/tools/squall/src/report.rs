@@ -3,7 +3,6 @@
 use std::fmt;
 use std::io::{self, Write};
 use std::sync::OnceLock;
-use std::time::Duration;
 
 use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
@@ -124,22 +123,6 @@ impl SimulationReport {
         self.report.fault_kinds.iter().map(|(kind, had_effect)| (kind.as_str(), *had_effect))
     }
 
-    /// Returns the longest time that clients waited for a successful read while a quorum was
-    /// running and connected. Returns `None` if no read was pending while there was such a quorum.
-    #[must_use]
-    pub fn longest_read_outage(&self) -> Option<Duration> {
-        let outage = self.report.availability.longest_read_outage?;
-        Some(Duration::from_nanos(outage.duration))
-    }
-
-    /// Returns the longest time that clients waited for a successful write while a quorum was
-    /// running and connected. Returns `None` if no write was pending while there was such a quorum.
-    #[must_use]
-    pub fn longest_write_outage(&self) -> Option<Duration> {
-        let outage = self.report.availability.longest_write_outage?;
-        Some(Duration::from_nanos(outage.duration))
-    }
-
     /// Returns the findings of the liveness check that didn't fail the run, such as a slow recovery.
     pub fn liveness_notes(&self) -> impl Iterator<Item = &LivenessNote> {
         self.report.availability.notes.iter()
@@ -149,12 +132,6 @@ impl SimulationReport {
     #[must_use]
     pub fn counters(&self) -> &Counters {
         &self.report.counters
-    }
-
-    /// Returns the simulated time at the end of the run.
-    #[must_use]
-    pub fn simulated_time(&self) -> Duration {
-        Duration::from_nanos(self.report.end_time)
     }
 
     /// Returns a hash of all events. Identical runs have the same hash.
