@@ -349,8 +349,10 @@ impl CoverageTracker {
                     NodeCoverage { is_recovering: true, is_rejoining, ..NodeCoverage::default() };
             }
             EventKind::Crash { node, during, lost_bytes, torn_writes, .. } => {
-                let loss = CrashLoss { during: *during, bytes: *lost_bytes, torn: *torn_writes };
-                on_crash(*node, loss, &nodes[*node], replicas, cluster, counts);
+                counts.faults.crashed.insert(*node);
+                counts.hit_if(*torn_writes > 0, CoveragePoint::WriteTorn);
+                counts.hit_if(*lost_bytes > 0, CoveragePoint::UnsyncedLost);
+                on_crash(*node, *during, &nodes[*node], replicas, cluster, counts);
             }
             EventKind::Halt { node, reason, .. } => {
                 counts.hit_if(*reason == HaltReason::DiskFailed, CoveragePoint::HaltedByDisk);
@@ -498,28 +500,18 @@ fn on_snapshot_installed(
     (node.last_appended_as_leader, node.recovered, node.last_config_index) = (0, 0, 0);
 }
 
-/// Details of a crash: the disk operation that it interrupted, and the unsynced data that was lost
-/// or torn.
-struct CrashLoss {
-    during: Option<EffectKind>,
-    bytes: u64,
-    torn: u32,
-}
-
 fn on_crash(
     id: NodeId,
-    loss: CrashLoss,
+    during: Option<EffectKind>,
     node: &NodeCoverage,
     replicas: &PerNode<Replica>,
     cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
-    counts.faults.crashed.insert(id);
     let replica = &replicas[id];
-    counts.hit_if(loss.torn > 0, CoveragePoint::WriteTorn);
-    counts.hit_if(loss.bytes > 0, CoveragePoint::UnsyncedLost);
-    counts.hit_if(loss.during == Some(EffectKind::Sync), CoveragePoint::CrashInSync);
-    let renames = loss.during == Some(EffectKind::Rename) || node.file == SnapshotSave::Renamed;
+
+    counts.hit_if(during == Some(EffectKind::Sync), CoveragePoint::CrashInSync);
+    let renames = during == Some(EffectKind::Rename) || node.file == SnapshotSave::Renamed;
     counts.hit_if(renames, CoveragePoint::CrashInRename);
     counts.hit_if(node.file == SnapshotSave::Written, CoveragePoint::CrashInSnapshotFile);
     counts.hit_if(node.file == SnapshotSave::Unreferenced, CoveragePoint::CrashBeforeSnapshotMark);
@@ -683,13 +675,9 @@ fn on_new_configuration(
 /// Tracks which kinds of fault are active. Each kind is assigned a bit when it first occurs.
 #[derive(Debug)]
 struct ActiveFaults {
-    /// The name of the fault kind that each bit of the mask stands for. Bit 0 is always
-    /// [`fault::CRASH_KIND`].
-    kinds: Vec<CowStr>,
-    /// The number of active faults of each kind.
-    active_counts: [u32; MAX_FAULT_KINDS],
-    /// A bit mask of the kinds that have at least one active fault.
-    active_mask: u32,
+    /// The name of the fault kind that each bit of a mask stands for, and the number of active
+    /// faults of that kind. Bit 0 is always [`fault::CRASH_KIND`].
+    kinds: Vec<(CowStr, u32)>,
     /// The nodes that have crashed and not yet recovered. A crash counts as active until then.
     crashed: NodeSet,
     /// The event that started the most recent fault.
@@ -698,25 +686,20 @@ struct ActiveFaults {
 
 impl ActiveFaults {
     fn new() -> ActiveFaults {
-        ActiveFaults {
-            kinds: vec![fault::CRASH_KIND.into()],
-            active_counts: [0; MAX_FAULT_KINDS],
-            active_mask: 0,
-            crashed: NodeSet::EMPTY,
-            latest: None,
-        }
+        let kinds = vec![(fault::CRASH_KIND.into(), 0)];
+        ActiveFaults { kinds, crashed: NodeSet::EMPTY, latest: None }
     }
 
     /// Returns a bit mask of the active fault kinds, or [`NO_FAULT_BIT`] if no fault is active.
     fn mask(&self) -> u32 {
-        let mask = self.active_mask | u32::from(!self.crashed.is_empty());
+        let bits = (0..).zip(&self.kinds).map(|(bit, (_, count))| u32::from(*count > 0) << bit);
+        let mask = bits.sum::<u32>() | u32::from(!self.crashed.is_empty());
         if mask == 0 { NO_FAULT_BIT } else { mask }
     }
 
     /// Returns `true` if a fault of the kind `name` is active.
     fn is_active(&self, name: &str) -> bool {
-        let bit = self.kinds.iter().position(|kind| kind == name);
-        bit.is_some_and(|bit| self.active_mask & 1 << bit != 0)
+        self.kinds.iter().any(|(kind, count)| kind == name && *count > 0)
     }
 
     /// Returns `true` if a partition, steady or flapping, is active.
@@ -728,7 +711,7 @@ impl ActiveFaults {
     fn names(&self, mask: u32) -> Vec<CowStr> {
         let kinds = self.kinds.iter().enumerate();
         let mut names: Vec<CowStr> =
-            kinds.filter(|(bit, _)| mask & 1 << bit != 0).map(|(_, kind)| kind.clone()).collect();
+            kinds.filter(|(bit, _)| mask & 1 << bit != 0).map(|(_, kind)| kind.0.clone()).collect();
         if mask & NO_FAULT_BIT != 0 {
             names.push(NO_FAULT_LABEL.into());
         }
@@ -742,28 +725,23 @@ impl ActiveFaults {
         if name == fault::CRASH_KIND || name == fault::RESTART_KIND {
             return;
         }
-        let known = self.kinds.iter().position(|kind| kind == name);
-        let bit = known.unwrap_or_else(|| {
-            assert!(self.kinds.len() < MAX_FAULT_KINDS, "too many fault kinds for the bit mask");
-            self.kinds.push(name.clone());
-            self.kinds.len() - 1
-        });
-        self.active_counts[bit] += 1;
-        self.active_mask |= 1 << bit;
+        match self.kinds.iter_mut().find(|(kind, _)| kind == name) {
+            Some((_, count)) => *count += 1,
+            None => self.kinds.push((name.clone(), 1)),
+        }
+        assert!(self.kinds.len() <= MAX_FAULT_KINDS, "too many fault kinds for the bit mask");
     }
 
     /// Marks all faults as ended.
     fn heal(&mut self) {
-        (self.active_counts, self.active_mask) = ([0; MAX_FAULT_KINDS], 0);
+        self.kinds.iter_mut().for_each(|(_, count)| *count = 0);
         self.crashed = NodeSet::EMPTY;
     }
 
     /// Marks one fault of the kind `name` as ended.
     fn end(&mut self, name: &str) {
-        let Some(bit) = self.kinds.iter().position(|kind| kind == name) else { return };
-        self.active_counts[bit] = self.active_counts[bit].saturating_sub(1);
-        if self.active_counts[bit] == 0 {
-            self.active_mask &= !(1 << bit);
+        if let Some((_, count)) = self.kinds.iter_mut().find(|(kind, _)| kind == name) {
+            *count = count.saturating_sub(1);
         }
     }
 }

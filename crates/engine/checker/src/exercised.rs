@@ -9,8 +9,7 @@
 
 use squall_history::{History, Outcome};
 use squall_system::{
-    EntryKind, MessageKind, NodeSet, Output, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath,
-    Role,
+    MessageKind, Output, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Role,
 };
 use squall_trace::{Event, EventKind, Phase};
 
@@ -19,6 +18,7 @@ use crate::prerequisite::Prerequisite::{
     self, AdminDone, Append, AppendMessage, Apply, Change, Commit, Durable, End, Leader, LeaseRead,
     Members, Read, Restart, Retry, Snapshot, Start, Term, Vote, Write,
 };
+use crate::prerequisite::mask;
 
 /// Describes what must occur in a run for `check` to be exercised, for example "a served read and a
 /// committed entry".
@@ -27,7 +27,7 @@ use crate::prerequisite::Prerequisite::{
 #[must_use]
 pub fn describe_prerequisites(check: &str) -> Option<String> {
     let (_, needs, _) = CHECKS.iter().find(|(known, ..)| known.name == check)?;
-    Some(needs.iter().map(|need| need.about()).collect::<Vec<_>>().join(" and "))
+    Some(needs.iter().map(|need| need.name()).collect::<Vec<_>>().join(" and "))
 }
 
 /// Returns the kinds of Raft event that a system must report for Squall to detect the violation
@@ -40,73 +40,41 @@ pub fn required_raft_events(signature: &str) -> Option<RaftEventKinds> {
     inputs.get(check.kinds.iter().position(|(known, _)| *known == kind)?).copied()
 }
 
-/// Returns a bit mask of the check prerequisites that a Raft event satisfies.
+/// Returns a bit mask of the prerequisites that Raft events of this kind can satisfy.
 #[inline]
-fn satisfied_by(raft_event: &RaftEvent) -> u32 {
-    let shown: &[Prerequisite] = match raft_event {
-        RaftEvent::Role { role: Role::Leader, .. } => &[Term, Leader],
-        RaftEvent::Role { .. } => &[Term],
-        RaftEvent::Vote { .. } => &[Term, Vote],
-        RaftEvent::Persisted { .. } => &[Term, Durable],
-        RaftEvent::Append { .. } => &[Append],
-        RaftEvent::Commit { .. } => &[Commit],
-        RaftEvent::Apply { .. } => &[Apply],
-        RaftEvent::SnapshotTaken { .. } | RaftEvent::SnapshotInstalled { .. } => &[Snapshot],
-        RaftEvent::Conf { index: 0, .. } => &[Members],
-        RaftEvent::Conf { .. } => &[Members, Change],
-        RaftEvent::Read { path: ReadPath::Lease, .. } => &[Read, LeaseRead],
-        RaftEvent::Read { .. } => &[Read],
+fn satisfiable_by(kind: RaftEventKind) -> u32 {
+    mask(match kind {
+        RaftEventKind::Role => &[Term, Leader],
+        RaftEventKind::Vote => &[Term, Vote],
+        RaftEventKind::Persisted => &[Term, Durable],
+        RaftEventKind::Append => &[Append],
+        RaftEventKind::Commit => &[Commit],
+        RaftEventKind::Apply => &[Apply],
+        RaftEventKind::SnapshotTaken | RaftEventKind::SnapshotInstalled => &[Snapshot],
+        RaftEventKind::Conf => &[Members, Change],
+        RaftEventKind::Read => &[Read, LeaseRead],
         _ => &[],
-    };
-    shown.iter().fold(Prerequisite::AnyRaftEvent as u32, |sum, seen| sum | *seen as u32)
+    })
 }
 
-/// Returns sample Raft events of every kind. If different events of one kind can satisfy different
-/// prerequisites, there is a sample for each case.
-pub(crate) fn samples() -> Vec<RaftEvent> {
-    let voters = NodeSet::first_n(3);
-    let (outgoing, learners, kind) = (NodeSet::EMPTY, NodeSet::EMPTY, EntryKind::Command);
-    vec![
-        RaftEvent::Recovered {
-            term: Some(1),
-            vote: 1,
-            commit: 1,
-            first_index: 1,
-            base_term: 0,
-            snapshot_index: 0,
-            snapshot_digest: None,
-        },
-        RaftEvent::TornTail { bytes: 1 },
-        RaftEvent::Role { role: Role::Leader, term: 2, leader: 1 },
-        RaftEvent::Vote { term: 2, candidate: 1 },
-        RaftEvent::Append { index: 2, term: 1, kind, digest: 1 },
-        RaftEvent::Truncate { from: 2 },
-        RaftEvent::Persisted { term: 2, vote: 1, commit: 1, last_index: 2 },
-        RaftEvent::Commit { index: 2 },
-        RaftEvent::Apply { index: 2, term: Some(1), digest: Some(1) },
-        RaftEvent::Conf { index: 2, voters, outgoing, learners },
-        RaftEvent::SnapshotTaken { index: 2, term: Some(1), digest: Some(1) },
-        RaftEvent::SnapshotSent { to: 2, index: 2 },
-        RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: Some(1) },
-        RaftEvent::Compact { first_index: 3 },
-        RaftEvent::Read { request: 1, path: ReadPath::Lease, index: 2 },
-        RaftEvent::Proposed { request: 1, forwarded: false },
-        RaftEvent::Transfer { to: 2 },
-        RaftEvent::TransferEnded { to: 2, moved: true },
-        RaftEvent::LeaseRefused { request: 1 },
-    ]
+/// Returns a bit mask of the prerequisites that a Raft event satisfies.
+#[inline]
+fn satisfied_by(raft_event: &RaftEvent) -> u32 {
+    let unmet = mask(match *raft_event {
+        RaftEvent::Role { role, .. } if role != Role::Leader => &[Leader],
+        RaftEvent::Conf { index: 0, .. } => &[Change],
+        RaftEvent::Read { path, .. } if path != ReadPath::Lease => &[LeaseRead],
+        _ => &[],
+    });
+    satisfiable_by(raft_event.kind()) & !unmet | mask(&[Prerequisite::AnyRaftEvent])
 }
 
 /// Returns the name of each kind of Raft event, with the checks that depend on it. A check may
 /// appear under several kinds.
 pub fn checks_by_raft_event() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
     RaftEventKind::ALL.into_iter().map(|kind| {
-        let samples = samples().into_iter().filter(|raft_event| raft_event.kind() == kind);
-        // Ignore the prerequisite that every Raft event satisfies.
-        let shown = samples.fold(0, |all, raft_event| all | satisfied_by(&raft_event))
-            & !(Prerequisite::AnyRaftEvent as u32);
         let fed = CHECKS.iter().filter(|(_, needs, inputs)| {
-            needs.iter().any(|need| shown & *need as u32 != 0)
+            satisfiable_by(kind) & mask(needs) != 0
                 || inputs.iter().any(|inputs| inputs.contains(kind))
         });
         (kind.name(), fed.map(|(check, ..)| check.name).collect())
@@ -131,7 +99,7 @@ impl ExercisedChecks {
     #[inline(always)]
     pub fn observe(&mut self, event: &Event) {
         match &event.kind {
-            EventKind::Raft { raft_event, .. } => self.observe_raft_event(raft_event),
+            EventKind::Raft { raft_event, .. } => self.seen |= satisfied_by(raft_event),
             EventKind::Start { node, .. } => {
                 let bit = 1 << (node % 64);
                 let again = self.started & bit != 0;
@@ -172,19 +140,13 @@ impl ExercisedChecks {
         }
     }
 
-    #[inline]
-    fn observe_raft_event(&mut self, raft_event: &RaftEvent) {
-        self.seen |= satisfied_by(raft_event);
-    }
-
     pub(crate) fn mark(&mut self, what: Prerequisite) {
-        self.seen |= what as u32;
+        self.seen |= mask(&[what]);
     }
 
     /// Returns the name of every check and whether it was exercised.
     pub fn iter(self) -> impl Iterator<Item = (&'static str, bool)> {
-        let has_seen = move |need: &Prerequisite| self.seen & *need as u32 != 0;
-        CHECKS.iter().map(move |(check, needs, _)| (check.name, needs.iter().all(has_seen)))
+        CHECKS.iter().map(move |(check, needs, _)| (check.name, mask(needs) & !self.seen == 0))
     }
 
     /// Returns `true` if nothing happened in the run that could have violated a guarantee. In such
@@ -209,9 +171,8 @@ impl ExercisedChecks {
             Prerequisite::Observation,
             Write,
         ];
-        let compared = Write as u32 | Prerequisite::Observation as u32;
-        self.seen & compared != compared
-            && self.seen & !idle.iter().fold(0, |sum, seen| sum | *seen as u32) == 0
+        let compared = mask(&[Write, Prerequisite::Observation]);
+        self.seen & compared != compared && self.seen & !mask(&idle) == 0
     }
 }
 

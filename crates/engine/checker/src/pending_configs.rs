@@ -35,6 +35,7 @@ impl PendingConfigs {
         knows_commits: bool,
     ) -> Vec<(u64, RaftEvent)> {
         let waiting = &mut self.0[event.node];
+        let precedes = |(_, conf): &(u64, RaftEvent), end| matches!(conf, RaftEvent::Conf { index, .. } if *index < end);
         match *event.raft_event {
             RaftEvent::Conf { index, .. } => {
                 let is_open = knows_commits
@@ -45,29 +46,19 @@ impl PendingConfigs {
                     return Vec::new();
                 }
                 // This configuration is committed, so all earlier ones are too.
-                let before =
-                    waiting.extract_if(.., |(_, raft_event)| self::index(raft_event) < index);
+                let before = waiting.extract_if(.., |conf| precedes(conf, index));
                 return before.chain([(event.seq, *event.raft_event)]).collect();
             }
-            RaftEvent::Truncate { from } => {
-                waiting.retain(|(_, raft_event)| index(raft_event) < from)
-            }
+            RaftEvent::Truncate { from } => waiting.retain(|conf| precedes(conf, from)),
             // The discarded log may have contained configurations that were never committed.
             RaftEvent::SnapshotInstalled { .. } => waiting.clear(),
-            RaftEvent::Commit { index: commit } => {
+            RaftEvent::Commit { index } => {
                 return waiting
-                    .extract_if(.., |(_, raft_event)| index(raft_event) <= commit)
+                    .extract_if(.., |conf| precedes(conf, index.saturating_add(1)))
                     .collect();
             }
             _ => {}
         }
         Vec::new()
     }
-}
-
-fn index(raft_event: &RaftEvent) -> u64 {
-    let RaftEvent::Conf { index, .. } = *raft_event else {
-        unreachable!("only configuration events are queued")
-    };
-    index
 }

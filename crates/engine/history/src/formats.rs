@@ -261,6 +261,24 @@ impl ImportedHistory {
         ImportedHistory { history, format, model, timed: true, keyed: true, nemesis: Vec::new() }
     }
 
+    /// Wraps the history in a JSON file, whose values `encoder` has encoded.
+    fn from_json(
+        mut history: History,
+        format: HistoryFormat,
+        timed: bool,
+        hints: &FormatHints,
+        encoder: &mut value::Encoder,
+    ) -> Result<Self, HistoryFileError> {
+        if history.operations.is_empty() {
+            return Err(HistoryFileError::new(0, "the history contains no operations"));
+        }
+        let model = hints.model.unwrap_or_else(|| HistoryModel::infer(&history));
+        if let Some(text) = &hints.initial {
+            history.initial = model.parse_initial(text, encoder)?;
+        }
+        Ok(ImportedHistory { history, format, model, timed, keyed: true, nemesis: Vec::new() })
+    }
+
     /// Applies the initial value in `hints`, if there is one, to a [recorded](Self::from_recorded)
     /// history.
     ///

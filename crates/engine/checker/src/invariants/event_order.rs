@@ -238,11 +238,48 @@ fn modifies_log(raft_event: &RaftEvent) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use squall_system::{EntryKind, ReadPath};
+
     use super::*;
+
+    /// Returns a Raft event of every kind.
+    fn samples() -> Vec<RaftEvent> {
+        let voters = NodeSet::first_n(3);
+        let (outgoing, learners, kind) = (NodeSet::EMPTY, NodeSet::EMPTY, EntryKind::Command);
+        vec![
+            RaftEvent::Recovered {
+                term: Some(1),
+                vote: 1,
+                commit: 1,
+                first_index: 1,
+                base_term: 0,
+                snapshot_index: 0,
+                snapshot_digest: None,
+            },
+            RaftEvent::TornTail { bytes: 1 },
+            RaftEvent::Role { role: Role::Leader, term: 2, leader: 1 },
+            RaftEvent::Vote { term: 2, candidate: 1 },
+            RaftEvent::Append { index: 2, term: 1, kind, digest: 1 },
+            RaftEvent::Truncate { from: 2 },
+            RaftEvent::Persisted { term: 2, vote: 1, commit: 1, last_index: 2 },
+            RaftEvent::Commit { index: 2 },
+            RaftEvent::Apply { index: 2, term: Some(1), digest: Some(1) },
+            RaftEvent::Conf { index: 2, voters, outgoing, learners },
+            RaftEvent::SnapshotTaken { index: 2, term: Some(1), digest: Some(1) },
+            RaftEvent::SnapshotSent { to: 2, index: 2 },
+            RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: Some(1) },
+            RaftEvent::Compact { first_index: 3 },
+            RaftEvent::Read { request: 1, path: ReadPath::Lease, index: 2 },
+            RaftEvent::Proposed { request: 1, forwarded: false },
+            RaftEvent::Transfer { to: 2 },
+            RaftEvent::TransferEnded { to: 2, moved: true },
+            RaftEvent::LeaseRefused { request: 1 },
+        ]
+    }
 
     #[test]
     fn declared_order_matches_checked_order() {
-        let samples = crate::exercised::samples();
+        let samples = samples();
         let mut found: Vec<(&str, &str)> = Vec::new();
         for late in &samples {
             found.extend(samples.iter().filter_map(|early| violated_rule(late, early)));

@@ -15,10 +15,7 @@ use serde_json::{Map, Value as Json};
 use squall_system::{Op, OpKind, Output, OutputKind, ReadPath, Value};
 
 use super::value::{Encoder, Role};
-use super::{
-    FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, objects,
-    unsupported,
-};
+use super::{FormatHints, HistoryFileError, HistoryFormat, ImportedHistory, objects, unsupported};
 use crate::json::JsonFields;
 use crate::line::{parse_op, parse_op_id_field};
 use crate::{History, HistoryBuilder, Outcome, UNTIMED_FLAG};
@@ -53,22 +50,8 @@ fn read_with(
         state.encode(&mut fields, encoder).map_err(error_at)?;
         state.add_event(JsonFields(&fields)).map_err(error_at)?;
     }
-    if state.builder.retained_operation_count() == 0 {
-        return Err(HistoryFileError::new(0, "the history contains no operations"));
-    }
-    let mut history = History { initial, ..state.builder.finish() };
-    let model = hints.model.unwrap_or_else(|| HistoryModel::infer(&history));
-    if let Some(text) = &hints.initial {
-        history.initial = model.parse_initial(text, encoder)?;
-    }
-    Ok(ImportedHistory {
-        history,
-        format: HistoryFormat::History,
-        model,
-        timed: state.timed,
-        keyed: true,
-        nemesis: Vec::new(),
-    })
+    let history = History { initial, ..state.builder.finish() };
+    ImportedHistory::from_json(history, HistoryFormat::History, state.timed, hints, encoder)
 }
 
 fn header(fields: JsonFields<'_>, line: u64) -> Result<Option<Value>, String> {

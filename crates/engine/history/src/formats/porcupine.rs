@@ -17,10 +17,7 @@ use serde_json::{Map, Value as Json};
 use squall_system::{Op, OpKind, Output, OutputKind, ReadPath, Value};
 
 use super::value::{Encoder, Role};
-use super::{
-    FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, objects,
-    unsupported,
-};
+use super::{FormatHints, HistoryFileError, HistoryFormat, ImportedHistory, objects, unsupported};
 use crate::json::JsonFields;
 use crate::operation::{History, OpId, Operation, Outcome, UNTIMED_FLAG};
 
@@ -45,22 +42,8 @@ fn read_with(
         operations.push(parsed.map_err(|message| format!("operation {pos}: {message}"))?);
         Ok(())
     })?;
-    if operations.is_empty() {
-        return Err(HistoryFileError::new(0, "the history contains no operations"));
-    }
-    let mut history = History { initial: None, operations: order(operations) };
-    let model = hints.model.unwrap_or_else(|| HistoryModel::infer(&history));
-    if let Some(text) = &hints.initial {
-        history.initial = model.parse_initial(text, encoder)?;
-    }
-    Ok(ImportedHistory {
-        history,
-        format: HistoryFormat::PorcupineJson,
-        model,
-        timed: false,
-        keyed: true,
-        nemesis: Vec::new(),
-    })
+    let history = History { initial: None, operations: order(operations) };
+    ImportedHistory::from_json(history, HistoryFormat::PorcupineJson, false, hints, encoder)
 }
 
 /// Passes each element of a JSON array to `visit`, and adds the line number to any error that
