@@ -147,6 +147,9 @@ section! {
         /// The probability that the fault phase ends with a probe, in which a quorum must serve a
         /// client before the other nodes are healed.
         pub probe: Ppm = 900_000, OptionKind::Probability;
+        /// Whether the cluster is left idle for 20 election timeouts after the final reads, which
+        /// enables the `resources` check.
+        pub idle: bool = false, OptionKind::Flag, if changed;
         /// The maximum number of events in a run. A run that exceeds it is inconclusive. Default:
         /// 500,000 per second of the fault phase, and at least 5,000,000.
         pub events_max: u64 = Limits::default_events_max(8 * SECOND), OptionKind::Int(1, MAX_INT_OPTION);

@@ -2,6 +2,7 @@
 
 use squall_checker::Checker;
 use squall_checker::liveness::{Liveness, Recovery};
+use squall_checker::resources::Resources;
 use squall_history::History;
 use squall_history::linearizability::SearchLimits;
 use squall_scenario::Plan;
@@ -23,6 +24,7 @@ fn all() -> impl Iterator<Item = Check> {
     squall_checker::checks().chain([
         Liveness::CHECK,
         Recovery::CHECK,
+        Resources::CHECK,
         AssertionFailure::CHECK,
         DETERMINISM,
     ])

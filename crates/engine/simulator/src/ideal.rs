@@ -39,6 +39,13 @@ pub(crate) fn network(scenario: &Scenario, election_timeout: Nanos) -> NetworkOp
     }
 }
 
+/// Returns the network for the idle period. It is so fast that messages which answer each other
+/// far outnumber those that timers send.
+pub(crate) fn idle_network(scenario: &Scenario, election_timeout: Nanos) -> NetworkOptions {
+    let delay = Delay::Fixed(election_timeout.div_ceil(1_000));
+    NetworkOptions { delay, ..network(scenario, election_timeout) }
+}
+
 /// Returns the ideal counterpart of the scenario's disks.
 pub(crate) fn disk(scenario: &Scenario, election_timeout: Nanos) -> DiskOptions {
     let DiskOptions { write, sync, sector_bytes, survive, tear, .. } = scenario.disk;

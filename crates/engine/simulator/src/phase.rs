@@ -19,6 +19,8 @@ pub(crate) struct PhaseState {
     pub(crate) ideal_timeout: Option<Nanos>,
     /// How long the cluster took to converge after the faults ended, once it has converged.
     pub(crate) recovery: Option<Nanos>,
+    /// The end of the idle period, once it has begun.
+    pub(crate) idle_until: Option<Nanos>,
 }
 
 impl PhaseState {
@@ -31,6 +33,7 @@ impl PhaseState {
         progress_at: 0,
         ideal_timeout: None,
         recovery: None,
+        idle_until: None,
     };
 
     pub(crate) fn phase(&self) -> Phase {

@@ -16,7 +16,8 @@
 //!    [`probe`], in which a quorum must make progress while the other nodes stay faulty.
 //! 2. **Settle.** All faults end. The cluster must elect a leader, commit its log and converge.
 //! 3. **Final reads.** Clients read every key, which exposes lost writes to the linearizability
-//!    checker.
+//!    checker. With `limits.idle`, a pause for the [resource check](squall_checker::resources)
+//!    follows.
 //! 4. **Final writes.** Each client writes to a fresh key, which proves that the cluster can still
 //!    commit without overwriting evidence. Every accepted request must also have been answered,
 //!    and the workload's least successful operation must succeed.

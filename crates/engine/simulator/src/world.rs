@@ -777,7 +777,7 @@ impl<'a> World<'a> {
     }
 
     /// Returns the name of each invariant and liveness check, and whether the run exercised it. The
-    /// `recovery` check is only included if the scenario limits recovery times.
+    /// `recovery` and `resources` checks are only included if the scenario enables them.
     fn exercised_checks(
         &self,
         seen: ExercisedChecks,
@@ -790,6 +790,9 @@ impl<'a> World<'a> {
         checks.push(("liveness", self.phases.recovery.is_some() || self.liveness.is_some()));
         if self.scenario().recovery.iter().next().is_some() {
             checks.push(("recovery", availability.recoveries.count() > 0));
+        }
+        if self.scenario().limits.idle {
+            checks.push(("resources", self.phases.idle_until.is_some()));
         }
         checks
     }

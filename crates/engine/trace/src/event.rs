@@ -396,6 +396,14 @@ events! {
             /// How long the cluster may go without progress before the run fails, in nanoseconds.
             patience: Nanos = Number,
         },
+        /// The clients pause, so that the `resources` check can measure the work of an idle
+        /// cluster.
+        Idle "idle.start" {
+            /// The members that are running and connected to each other.
+            nodes: NodeSet = NonEmptyNodes,
+            /// The length of the pause, in nanoseconds.
+            duration: Nanos = Number,
+        },
         /// The final durability check recovers a node's state from its disk.
         DiskContents "disk.final-state" {
             /// The node that owns the disk.

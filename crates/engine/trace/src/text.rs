@@ -177,14 +177,15 @@ pub fn describe_event(kind: &EventKind) -> String {
             let from = if *node == 0 { String::new() } else { format!(" from n{node}") };
             format!("op {id} returns {}{from}", format_outcome(result))
         }
-        EventKind::AdminInvoke { id, admin: request } => {
-            format!("admin op {id}: {}", admin(request))
-        }
+        EventKind::AdminInvoke { id, admin: what } => format!("admin op {id}: {}", admin(what)),
         EventKind::AdminDone { id } => format!("admin op {id} succeeds"),
         EventKind::AdminFailed { id, error } => format!("admin op {id} fails: {error}"),
         EventKind::Phase { name } => format!("phase {} begins", name.name()),
         EventKind::Probe { healthy, patience } => {
             format!("{healthy} must make progress within {}", format_duration(*patience))
+        }
+        EventKind::Idle { nodes, duration } => {
+            format!("{nodes} are left idle for {}", format_duration(*duration))
         }
         EventKind::DiskContents { found, .. } => disk_contents(found),
         EventKind::Violation { found } => format!("{}: {}", found.signature(), found.message),

@@ -6,15 +6,17 @@
 //! client operation succeeds, or that a node catches up.
 
 use squall_checker::liveness::{Liveness, LivenessNote, Outage};
+use squall_checker::resources::IDLE_TIMEOUTS;
 use squall_history::OpId;
 use squall_scenario::CrashMode;
 use squall_system::{Nanos, NodeId, NodeSet, Op};
-use squall_trace::Violation;
 use squall_trace::text::format_time;
+use squall_trace::{Event, EventKind, Violation};
 
 use super::Simulator;
 use crate::client::Client;
 use crate::cluster::{NodeLifecycle, SimNode};
+use crate::ideal;
 use crate::links::client_endpoint;
 use crate::phase::Phase;
 use crate::workload::{final_reads, final_write_read};
@@ -140,6 +142,7 @@ impl Simulator<'_> {
                 self.world.enter(Phase::FinalReads);
                 self.read_keys(&self.final_reads());
             }
+            Phase::FinalReads if self.stay_idle() => {}
             Phase::FinalReads => {
                 self.world.enter(Phase::FinalWrites);
                 for client in &mut self.clients {
@@ -151,6 +154,21 @@ impl Simulator<'_> {
             _ => self.read_disks(),
         }
         self.restart_wait();
+    }
+
+    /// Starts the idle period if the scenario has one. Returns `true` until that period is over.
+    fn stay_idle(&mut self) -> bool {
+        let (now, scenario) = (self.world.now(), self.world.scenario());
+        if scenario.limits.idle && self.world.phases.idle_until.is_none() {
+            let timeout = self.longest_election_timeout();
+            self.world.network_mut().set_baseline(ideal::idle_network(scenario, timeout));
+            let running = self.cluster.ids(SimNode::is_up).intersection(self.world.phases.healed);
+            let nodes = running.intersection(self.members());
+            let duration = timeout.saturating_mul(IDLE_TIMEOUTS);
+            self.world.record(Event::NO_CAUSE, EventKind::Idle { nodes, duration });
+            self.world.phases.idle_until = Some(now.saturating_add(duration));
+        }
+        self.world.phases.idle_until.is_some_and(|end| now < end)
     }
 
     /// Makes the first client repeat the workload's least successful operation.

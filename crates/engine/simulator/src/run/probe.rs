@@ -73,7 +73,7 @@ impl Simulator<'_> {
         self.cluster.iter().map(|node| self.world.effective_plan.election_timeout_with(&node.setup))
     }
 
-    fn longest_election_timeout(&self) -> Nanos {
+    pub(super) fn longest_election_timeout(&self) -> Nanos {
         self.election_timeouts().max().unwrap_or(0)
     }
 

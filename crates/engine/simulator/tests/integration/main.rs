@@ -29,6 +29,7 @@ mod partial_reports;
 mod random_scenarios;
 mod releases;
 mod reported;
+mod resources;
 mod runs;
 mod scripted;
 mod settings;

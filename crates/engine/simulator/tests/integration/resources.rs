@@ -1,0 +1,124 @@
+//! Tests the `resources` check against nodes that do needless work.
+
+use squall_bugs::{EffectFilter, Effects, InjectionPoint, NodeEffect, NodeInput};
+use squall_history::linearizability::SearchLimits;
+use squall_node::RaftNode;
+use squall_system::options::SECOND;
+use squall_system::{Input, MessageKind, System};
+use squall_trace::EventKind;
+
+/// Returns the signatures of a run with an idle period, and asserts that checking its events again
+/// finds the same violations.
+fn signatures(bug: InjectionPoint, settings: &str) -> Vec<String> {
+    let text = format!(
+        "about = 'a test'\ncluster.nodes = 3\nnode.check-spec = false\n\
+         limits = {{ duration = '1s', idle = true }}\n{settings}"
+    );
+    let scenario = squall_scenario::parse_scenario("test.toml", &text, &[]).unwrap();
+    let (plan, mut events) = (squall_simulator::build_plan(&scenario, 1), Vec::new());
+    let report =
+        squall_bugs::run_with_injection(bug, &plan, &mut |event| events.push(event.clone()));
+    assert!(report.exercised.contains(&("resources", true)), "{:?}", report.verdict);
+    let idle =
+        events.iter().position(|event| matches!(event.kind, EventKind::Idle { .. })).unwrap();
+    let next = events[idle..].iter().find(|event| matches!(event.kind, EventKind::Invoke { .. }));
+    assert!(next.unwrap().at >= events[idle].at + 3 * SECOND);
+    squall_verifier::verify_violations(&events).unwrap();
+    let (history, limits) = (report.history.unwrap(), SearchLimits::new(1_000_000));
+    let found = squall_simulator::check_events(&plan, &mut events.into_iter(), &history, limits);
+    assert_eq!(found, report.verdict.violations());
+    found.iter().map(squall_trace::Violation::signature).collect()
+}
+
+fn is_sent(effect: &NodeEffect, kind: MessageKind) -> bool {
+    matches!(effect, NodeEffect::Send { message, .. } if RaftNode::summary(message).kind == kind)
+}
+
+#[test]
+fn correct_node_may_retry_a_peer_that_is_gone() {
+    let correct = InjectionPoint::Effects(|_, _| {});
+    for settings in ["", "fault = [{ destroy = { at = '500ms', target = 'follower' } }]"] {
+        assert_eq!(signatures(correct, settings), [""; 0]);
+    }
+}
+
+/// Repeats the last message of one kind after each heartbeat: either when it is sent or, to start
+/// an endless exchange, when it is answered.
+struct Repeater {
+    kind: MessageKind,
+    is_immediate: bool,
+    is_answered: bool,
+    last: Option<NodeEffect>,
+}
+
+impl EffectFilter for Repeater {
+    fn handle(&mut self, node: &mut RaftNode, now: u64, input: NodeInput, effects: &Effects) {
+        self.is_answered |= now > SECOND
+            && matches!(&input, Input::Message { message, .. }
+            if RaftNode::summary(message).kind == MessageKind::HeartbeatResponse);
+        node.handle(now, input, effects);
+    }
+
+    fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<NodeEffect>) {
+        let is_data = |effect: &&NodeEffect| {
+            let is_empty =
+                matches!(effect, NodeEffect::Send { message, .. } if message.entries.is_empty());
+            is_sent(effect, self.kind) && !(self.kind == MessageKind::Append && is_empty)
+        };
+        self.last = effects.iter().rfind(is_data).cloned().or(self.last.take());
+        let beats = effects.iter().any(|effect| is_sent(effect, MessageKind::Heartbeat));
+        let is_due = if self.is_immediate { std::mem::take(&mut self.is_answered) } else { beats };
+        effects.extend(self.last.clone().filter(|_| is_due));
+    }
+}
+
+macro_rules! repeating {
+    ($kind:ident, $is_immediate:literal) => {
+        InjectionPoint::Filter(|| {
+            let (kind, is_immediate) = (MessageKind::$kind, $is_immediate);
+            Box::new(Repeater { kind, is_immediate, is_answered: false, last: None })
+        })
+    };
+}
+
+#[test]
+fn entries_or_snapshot_sent_again_and_again_are_found() {
+    assert_eq!(signatures(repeating!(Append, false), ""), ["resources/resent"]);
+    let lagging = "node.snapshot-every = 5\nnode.catch-up-entries = 0\n\
+                   fault = [{ crash = { at = '400ms', for = '400ms', target = 'follower' } }]";
+    assert_eq!(signatures(repeating!(Snapshot, false), lagging), ["resources/resent"]);
+}
+
+#[test]
+fn message_storm_is_found_but_extra_heartbeats_are_allowed() {
+    assert_eq!(signatures(repeating!(Heartbeat, true), ""), ["resources/network"]);
+    assert_eq!(signatures(repeating!(Heartbeat, false), ""), [""; 0]);
+}
+
+#[test]
+fn large_heartbeats_are_found() {
+    let bug = InjectionPoint::Effects(|_, effects| {
+        for effect in effects.iter_mut().filter(|effect| is_sent(effect, MessageKind::Heartbeat)) {
+            if let NodeEffect::Send { message, .. } = effect {
+                message.entries.push_default().data = vec![0; 30_000].into();
+            }
+        }
+    });
+    assert_eq!(signatures(bug, ""), ["resources/network"]);
+}
+
+#[test]
+fn disk_growth_is_found_unless_it_stops() {
+    struct Journal(u64);
+    impl EffectFilter for Journal {
+        fn handle(&mut self, node: &mut RaftNode, now: u64, input: NodeInput, effects: &Effects) {
+            if matches!(input, Input::Timer { .. }) && now < self.0 {
+                effects.push(NodeEffect::Append { path: "journal".into(), data: vec![0; 100] });
+            }
+            node.handle(now, input, effects);
+        }
+    }
+    let forever = InjectionPoint::Filter(|| Box::new(Journal(u64::MAX)));
+    assert_eq!(signatures(forever, ""), ["resources/disk"]);
+    assert_eq!(signatures(InjectionPoint::Filter(|| Box::new(Journal(3 * SECOND))), ""), [""; 0]);
+}
