@@ -284,6 +284,8 @@ events! {
             act: EffectKind = Nested,
             /// The path of the file or directory.
             path: FilePath = Text("file"),
+            /// The previous path of a renamed file.
+            source: Option<FilePath> = Annotation,
             /// The number of bytes written or synced.
             bytes: u64 = Number("len"),
             /// The error, if the operation failed.

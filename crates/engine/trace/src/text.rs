@@ -24,12 +24,12 @@ const SECOND: Nanos = 1_000_000_000;
 /// omitted.
 #[must_use]
 pub fn format_bytes(bytes: &[u8]) -> String {
-    let bytes = &*squall_history::display::strip_value_padding(bytes);
+    let bytes = &*squall_history::display::strip_padding(bytes);
     let printable = |text: &&str| !text.is_empty() && !text.chars().any(char::is_control);
     if let Some(text) = std::str::from_utf8(bytes).ok().filter(printable) {
         return shorten_padding(text);
     }
-    let mut text = String::from("0x");
+    let mut text = String::from(if bytes.is_empty() { "\"\"" } else { "0x" });
     for byte in bytes {
         write!(text, "{byte:02x}").expect("writing to a String cannot fail");
     }
@@ -37,7 +37,7 @@ pub fn format_bytes(bytes: &[u8]) -> String {
 }
 
 /// Shortens each run of underscores to at most eight. This handles the padding that
-/// `strip_value_padding` leaves in place, for example in a value to which an unpadded suffix was
+/// `strip_padding` leaves in place, for example in a value to which an unpadded suffix was
 /// appended.
 fn shorten_padding(text: &str) -> String {
     let mut run = 0;
@@ -134,9 +134,7 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Buggify { name, .. } => format!("triggers the fault point {name}"),
         EventKind::Raft { raft_event, .. } => format_raft_event(raft_event),
         EventKind::Role { role, term: None, .. } => format!("is {}", role.name()),
-        EventKind::Role { role, term: Some(term), .. } => {
-            format!("is {} in term {term}", role.name())
-        }
+        EventKind::Role { role, term: Some(n), .. } => format!("is {} in term {n}", role.name()),
         EventKind::Timer { timer, .. } => format!("timer {timer} fires"),
         EventKind::Send { message, summary, .. } => {
             let (name, fields) = (summary.label(), message_fields(summary));
@@ -156,9 +154,10 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Corrupt { message, kind, name } => {
             format!("{} to n{} corrupted [{message}]", kind.label(name), message.to)
         }
-        EventKind::Disk { act, path, bytes, error, .. } => {
+        EventKind::Disk { act, path, source, bytes, error, .. } => {
+            let source = source.as_ref().map_or(String::new(), |source| format!("{source} to "));
             let error = error.map_or(String::new(), |error| format!(" failed: {}", error.name()));
-            format!("disk {} {path}{}{error}", act.name(), size_suffix(*bytes))
+            format!("disk {} {source}{path}{}{error}", act.name(), size_suffix(*bytes))
         }
         EventKind::DiskFault { fault, what, path, bytes, .. } => {
             let file = if path.is_empty() { String::new() } else { format!(" in {path}") };

@@ -165,6 +165,11 @@ impl Violation {
 impl From<&Counterexample> for Violation {
     fn from(proof: &Counterexample) -> Violation {
         let mut cited: Vec<&Operation> = proof.cited.iter().collect();
+        // Calls on an object that the claim doesn't name are only context.
+        let named = proof.claim.supporting_operations();
+        cited.retain(|o| {
+            o.op.as_model_call().is_none() || o.id == proof.blamed_op || named.contains(o)
+        });
         cited.sort_by_key(|operation| operation.id == proof.blamed_op);
         let violation = Violation::new(proof.claim.kind(), &proof.message).with_operations(&cited);
         Violation { core: proof.events(), ..violation }

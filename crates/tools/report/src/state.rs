@@ -77,6 +77,8 @@ pub struct StateTable {
     nodes: BTreeMap<NodeId, Node>,
     faults: BTreeMap<FaultId, (CowStr, FaultDetail)>,
     reported: RaftEventKinds,
+    /// The nodes that a liveness probe has given ideal conditions.
+    probed: Option<NodeSet>,
 }
 
 impl StateTable {
@@ -95,12 +97,17 @@ impl StateTable {
                 self.faults.insert(*fault, (name.clone(), (**detail).clone()));
             }
             EventKind::FaultEnd { fault, .. } => _ = self.faults.remove(fault),
+            EventKind::Probe { healthy, .. } => self.probed = Some(*healthy),
             EventKind::Send { .. } | EventKind::Receive { .. } => return None,
             _ => {}
         }
         self.reported = self.reported.union(event.kind.reported_raft_events());
         let id = event.kind.subject().node.filter(|id| (1..=NodeSet::MAX).contains(id))?;
-        let node = self.nodes.entry(id).or_default();
+        // A spare node refuses requests before it has ever started.
+        let node = match event.kind {
+            EventKind::Start { .. } => self.nodes.entry(id).or_default(),
+            _ => self.nodes.get_mut(&id)?,
+        };
         node.replica.apply(event);
         match &event.kind {
             &EventKind::Start { incarnation, .. } => {
@@ -218,11 +225,14 @@ impl StateTable {
             .faults
             .iter()
             .map(|(id, (name, detail))| text::active_fault(*id, name, detail) + "\n");
+        let probe = self.probed.filter(|_| !self.faults.is_empty()).map(|nodes| {
+            format!("probe: {nodes} have ideal conditions, and the other nodes keep their faults\n")
+        });
         format!(
             "at {}\n{}{}",
             text::format_exact_time(at),
             format_columns(&rows),
-            String::from_iter(faults)
+            String::from_iter(faults.chain(probe))
         )
     }
 }
@@ -327,6 +337,17 @@ fault f1 (partition): {n1 n2}|{n3}
             "{json}"
         );
         assert!(lines[2].starts_with(r#"{"k":"fault.state","t":7,"fault":"f1","kind":"part"#));
+    }
+
+    #[test]
+    fn faults_that_outlast_the_fault_phase_are_explained_by_the_probe() {
+        let mut events = vec![
+            EventKind::FaultStart { fault: 1, name: "links".into(), detail: Box::default() },
+            EventKind::Probe { healthy: NodeSet::first_n(2), patience: 1 },
+        ];
+        assert!(table(events.clone()).render(0).contains("probe: {n1 n2} have ideal conditions"));
+        events.push(EventKind::FaultEnd { fault: 1, name: "links".into() });
+        assert!(!table(events).render(0).contains("probe"));
     }
 
     #[test]

@@ -12,7 +12,9 @@
 use squall_system::ValueChange;
 
 use super::describe::OperationTerminology;
-use super::effects::{Content, can_be_built, can_produce, expected_by, failed, observed};
+use super::effects::{
+    Content, can_be_built, can_produce, expected_by, failed, observed, written_value,
+};
 use super::explanation::ViolationExplanation;
 use super::subhistory::Subhistory;
 use crate::{Operation, Outcome};
@@ -39,6 +41,7 @@ pub(super) fn select(
     }
     // A lock has no values to trace, and its explanations name every operation that they need.
     if OperationTerminology::for_key(part.initial, all) == OperationTerminology::Store {
+        shown.add_previous_write(claim.blamed(part.last()));
         shown.add_sources();
     }
     shown.add_latest(MAX_CONTEXT);
@@ -74,6 +77,21 @@ impl<'a> Selection<'_, 'a> {
                 break;
             }
             self.add(operation);
+        }
+    }
+
+    /// Adds the last write before `blamed` in the log, if their indexes are known. The response
+    /// should have reflected that write, even if the two were concurrent.
+    fn add_previous_write(&mut self, blamed: &Operation) {
+        let index =
+            |o: &Operation| if let Outcome::Ok { index, .. } = o.outcome { index } else { 0 };
+        let writes = self.all.iter().copied().filter(|o| {
+            (is_append(o) || written_value(o).is_some()) && o.invoked_seq < blamed.returned_seq
+        });
+        let earlier =
+            writes.filter(|o| o.id != blamed.id && (1..=index(blamed)).contains(&index(o)));
+        if let Some(write) = earlier.max_by_key(|o| index(o)) {
+            self.add(write);
         }
     }
 

@@ -154,9 +154,14 @@ pub enum ViolationExplanation {
     /// No order of these operations explains the response, and no more specific explanation
     /// applies.
     NoOrder(Vec<Operation>),
-    /// No order of the calls on an object explains the response. The field is the object's state
-    /// after the longest partial linearization.
-    NoObjectOrder(Option<Value>),
+    /// No order of the calls on an object explains the response. The displayed calls are the end of
+    /// the longest partial linearization.
+    NoObjectOrder {
+        /// The object's state before the displayed calls.
+        before: Option<Value>,
+        /// The object's state after all of them but the failing one.
+        after: Option<Value>,
+    },
 }
 
 impl ViolationExplanation {
@@ -182,7 +187,7 @@ impl ViolationExplanation {
             | ViolationExplanation::ElementsAhead { .. }
             | ViolationExplanation::OutOfRange(_)
             | ViolationExplanation::NoOrder(_)
-            | ViolationExplanation::NoObjectOrder(_) => AnomalyKind::NotLinearizable,
+            | ViolationExplanation::NoObjectOrder { .. } => AnomalyKind::NotLinearizable,
         }
     }
 
@@ -196,7 +201,7 @@ impl ViolationExplanation {
             | ViolationExplanation::LockNotHeld(None)
             | ViolationExplanation::NeverInserted(_)
             | ViolationExplanation::OutOfRange(_)
-            | ViolationExplanation::NoObjectOrder(_) => Vec::new(),
+            | ViolationExplanation::NoObjectOrder { .. } => Vec::new(),
             ViolationExplanation::ElementsAhead { latest, behind, .. } => {
                 [latest].into_iter().chain(behind.as_deref()).collect()
             }
@@ -347,10 +352,12 @@ impl ViolationExplanation {
                     ", but op {who} had released it at {at} and no client acquired it in between"
                 )
             }
-            ViolationExplanation::NoObjectOrder(held) => {
-                let held = held.as_deref().map_or("nothing".to_owned(), quoted);
+            ViolationExplanation::NoObjectOrder { before, after } => {
+                let [before, after] = [before, after]
+                    .map(|held| held.as_deref().map_or("nothing".to_owned(), quoted));
                 format!(
-                    ", which is impossible in any order of the calls; after the longest valid prefix, the object holds {held}"
+                    ", which is impossible in any order of the calls; in the longest valid order, \
+                     the object holds {before} before the other calls shown, and {after} after them"
                 )
             }
             ViolationExplanation::NoOrder(others) => no_order(others, vocabulary),
@@ -419,11 +426,11 @@ fn out_of_range(range: &RangeInclusive<i64>) -> String {
 }
 
 fn never_written(last: &Operation) -> String {
-    let seen = observed(last).flatten();
-    match seen {
-        None => format!(", but no client deleted {}", text(last.op.key())),
-        Some(_) if last.op.is_read() => ", which no client wrote".to_owned(),
-        Some(seen) => format!(", but no client wrote {}", quoted(seen)),
+    let key = text(last.op.key());
+    match observed(last).flatten() {
+        None => format!(", but no client deleted {key}"),
+        Some(_) if last.op.is_read() => format!(", which no client wrote to {key}"),
+        Some(seen) => format!(", but no client wrote {} to {key}", quoted(seen)),
     }
 }
 

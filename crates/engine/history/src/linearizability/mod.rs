@@ -67,7 +67,7 @@ use limits::{Budget, Meter, Progress, SearchResult};
 use model::KeyModel;
 use zones::KeyDecision;
 
-pub use counterexample::{Counterexample, DetailedVerdict, LinearizationStep};
+pub use counterexample::{Counterexample, DetailedVerdict};
 pub use describe::OperationTerminology;
 pub use explanation::{AnomalyKind, ViolationExplanation};
 pub use limits::{DEFAULT_MEMORY_LIMIT, SearchLimits, SearchMethod};

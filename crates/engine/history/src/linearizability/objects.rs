@@ -99,6 +99,15 @@ pub(super) fn decide(
             specialized(state, operations, &mut Meter::new(&mut fallback, progress))
                 .unwrap_or(decision)
         }
+        // The specialized algorithms also name the calls that contradict the response.
+        SearchResult::No if has_log_order => {
+            let is_specific = |other: &Decision| {
+                !matches!(other.claim, None | Some(ViolationExplanation::NoOrder(_)))
+            };
+            specialized(state, operations, &mut Meter::new(&mut fallback, progress))
+                .filter(is_specific)
+                .unwrap_or(decision)
+        }
         _ => decision,
     }
 }

@@ -262,12 +262,14 @@ struct Observations<'a> {
     values: BTreeMap<Option<&'a [u8]>, u64>,
     /// Whether any compare-and-swap returned false. Any write could have caused such a failure.
     has_mismatch: bool,
-    /// Whether the set contains an append, so that a write may be observed as the prefix of a
-    /// value.
-    appends: bool,
+    /// The suffixes that the operations append. With any, a write may be observed as the prefix of
+    /// a value.
+    suffixes: BTreeSet<&'a [u8]>,
     /// The values that the operations write.
     written: BTreeSet<Option<&'a [u8]>>,
-    overwrites: Overwrites<'a>,
+    /// The return of each completed unconditional write, in order, with the latest invocation among
+    /// the writes that had returned by then.
+    overwrites: Vec<(u64, u64)>,
 }
 
 impl<'a> Observations<'a> {
@@ -275,14 +277,14 @@ impl<'a> Observations<'a> {
         let mut observations = Observations {
             values: BTreeMap::new(),
             has_mismatch: false,
-            appends: false,
+            suffixes: BTreeSet::new(),
             written: BTreeSet::new(),
-            overwrites: Overwrites::of(operations, horizon),
+            overwrites: overwrites(operations, horizon),
         };
         for operation in operations {
             match operation.op.value_change() {
                 ValueChange::Keep => {}
-                ValueChange::Append(_) => observations.appends = true,
+                ValueChange::Append(end) => _ = observations.suffixes.insert(end),
                 ValueChange::Set(value) => {
                     observations.written.insert(value.map(|value| &value[..]));
                 }
@@ -299,12 +301,29 @@ impl<'a> Observations<'a> {
         observations
     }
 
-    /// Returns whether an operation that observed `value` may have seen the result of `write`. This
-    /// is ruled out only if another operation in the set also writes `value`, and `write` was
-    /// overwritten before the first observer was invoked.
+    /// Returns whether an operation may have observed the `value` that `write` set, possibly with
+    /// suffixes. This is ruled out if `write` was overwritten before each observer was invoked,
+    /// unless it is the only source of the value.
     fn may_have_seen(&self, value: Option<&[u8]>, write: &Operation) -> bool {
-        let Some(&first) = self.values.get(&value) else { return false };
-        !self.written.contains(&value) || !self.overwrites.hides(write.returned_seq, value, first)
+        let is_visible = |first: &u64| {
+            let count = self.overwrites.partition_point(|(returned, _)| returned < first);
+            let is_hidden = count > 0 && self.overwrites[count - 1].1 > write.returned_seq;
+            !is_hidden || !self.written.contains(&value)
+        };
+        let extends =
+            |seen: &Option<&[u8]>, prefix: &[u8]| seen.is_some_and(|seen| seen.starts_with(prefix));
+        let is_extended = |prefix: &[u8]| {
+            let longer = self.values.range(Some(prefix)..);
+            longer.take_while(|(seen, _)| extends(seen, prefix)).any(|(_, first)| is_visible(first))
+        };
+        self.values.get(&value).is_some_and(is_visible)
+            || match value {
+                Some(value) => !self.suffixes.is_empty() && is_extended(value),
+                None => {
+                    self.suffixes.len() > MAX_DISTINCT_VALUES
+                        || self.suffixes.iter().any(|suffix| is_extended(suffix))
+                }
+            }
     }
 
     /// Returns whether removing `operation` could turn a correct response into an incorrect one.
@@ -321,63 +340,25 @@ impl<'a> Observations<'a> {
                 let shows = |seen: &Option<&[u8]>| seen.is_some_and(|seen| contains(seen, end));
                 self.values.len() > MAX_DISTINCT_VALUES || self.values.keys().any(shows)
             }
-            ValueChange::Set(None) if self.appends => !self.values.is_empty(),
-            ValueChange::Set(Some(value)) if self.appends => {
-                let longer = self.values.range(Some(value.as_ref())..).next();
-                longer.is_some_and(|(seen, _)| seen.is_some_and(|seen| seen.starts_with(value)))
-            }
+
             ValueChange::Set(value) => self.may_have_seen(value.map(|value| &value[..]), operation),
         }
     }
 }
 
-/// A write, represented as `(invocation sequence number + 1, value)`. If the first element is zero,
-/// there is no write.
-type LatestWrite<'a> = (u64, Option<&'a [u8]>);
-
-/// An index of completed unconditional writes, sorted by return.
-///
-/// For each return, it stores the two most recently invoked writes of different values that have
-/// completed by then. Whichever value a query asks about, at least one of the two differs from it.
-struct Overwrites<'a> {
-    returns: Vec<u64>,
-    latest: Vec<[LatestWrite<'a>; 2]>,
-}
-
-impl<'a> Overwrites<'a> {
-    fn of(operations: &[&'a Operation], horizon: u64) -> Self {
-        let mut writes: Vec<(u64, u64, Option<&[u8]>)> = operations
-            .iter()
-            .filter(|o| matches!(o.outcome, Outcome::Ok { .. }) && o.returned_seq <= horizon)
-            .filter(|o| o.op.expected_value().is_none())
-            .filter_map(|o| Some((o.returned_seq, o.invoked_seq + 1, written_value(o)?)))
-            .collect();
-        writes.sort_unstable();
-        let mut overwrites = Overwrites { returns: Vec::new(), latest: Vec::new() };
-        let mut latest = [(0, None); 2];
-        for (returned, call, value) in writes {
-            if value == latest[0].1 {
-                latest[0].0 = call.max(latest[0].0);
-            } else if call > latest[0].0 {
-                latest = [(call, value), latest[0]];
-            } else if call > latest[1].0 {
-                latest[1] = (call, value);
-            }
-            overwrites.returns.push(returned);
-            overwrites.latest.push(latest);
-        }
-        overwrites
+/// Computes [`Observations::overwrites`].
+fn overwrites(operations: &[&Operation], horizon: u64) -> Vec<(u64, u64)> {
+    let mut writes: Vec<(u64, u64)> = operations
+        .iter()
+        .filter(|o| matches!(o.outcome, Outcome::Ok { .. }) && o.returned_seq <= horizon)
+        .filter(|o| o.op.expected_value().is_none() && written_value(o).is_some())
+        .map(|o| (o.returned_seq, o.invoked_seq))
+        .collect();
+    writes.sort_unstable();
+    for pos in 1..writes.len() {
+        writes[pos].1 = writes[pos].1.max(writes[pos - 1].1);
     }
-
-    /// Returns whether a write of something other than `value` was invoked after `returned` and
-    /// completed before `before`.
-    fn hides(&self, returned: u64, value: Option<&[u8]>, before: u64) -> bool {
-        let pos = self.returns.partition_point(|&other| other < before);
-        let Some(latest) = pos.checked_sub(1).map(|pos| self.latest[pos]) else {
-            return false;
-        };
-        latest.iter().any(|&(call, other)| call > 0 && other != value && call - 1 > returned)
-    }
+    writes
 }
 
 /// Returns whether the operation definitely left the key unchanged.

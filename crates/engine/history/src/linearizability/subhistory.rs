@@ -135,7 +135,7 @@ pub(super) fn shortest_window<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a
 /// Returns the operations of a subhistory that starts partway through the history. Operations in
 /// flight at its start are given unknown outcomes if they can change the key, and are dropped
 /// otherwise.
-pub(super) fn operations(part: &Subhistory<'_>) -> Vec<Operation> {
+fn operations(part: &Subhistory<'_>) -> Vec<Operation> {
     let (before, inside): (Vec<&Operation>, Vec<&Operation>) =
         part.operations.iter().partition(|operation| operation.invoked_seq <= part.start);
     let writes = before.into_iter().filter(|operation| {
@@ -158,7 +158,7 @@ pub(super) fn operations(part: &Subhistory<'_>) -> Vec<Operation> {
 /// Returns the initial values to try for a subhistory that starts partway through the history. They
 /// are: an absent key, every value that the operations mention, and one fresh value that represents
 /// all others. Returns `None` if there are too many values or the operations include an append.
-pub(super) fn initial_values(operations: &[Operation]) -> Option<Vec<Option<Value>>> {
+fn initial_values(operations: &[Operation]) -> Option<Vec<Option<Value>>> {
     let mut values: BTreeSet<Option<Value>> = [None].into();
     let mut longest = 0;
     for operation in operations {

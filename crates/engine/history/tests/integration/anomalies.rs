@@ -127,7 +127,7 @@ fn value_never_written() {
         &[(1, "put 1", 10, 20), (2, "get 9", 30, 40)],
         "value-never-written",
         1,
-        "op c2.1 read x and got \"9\" at 0.040s, which no client wrote",
+        "op c2.1 read x and got \"9\" at 0.040s, which no client wrote to x",
     );
 }
 
@@ -139,7 +139,7 @@ fn swap_of_value_never_written() {
         &[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)],
         "value-never-written",
         1,
-        "op c2.1 (cas x \"7\"->\"2\") swapped at 0.040s, but no client wrote \"7\"",
+        "op c2.1 (cas x \"7\"->\"2\") swapped at 0.040s, but no client wrote \"7\" to x",
     );
     let mut history = history(&[(1, "put 1", 10, 20), (2, "cas 7 2", 30, 40)]);
     history.initial = Some("7".into());
@@ -170,6 +170,26 @@ fn read_that_missed_an_append_is_blamed() {
         );
         assert_violation(&lines, "stale-read", 4, &message);
     }
+}
+
+#[test]
+fn concurrent_write_that_precedes_the_response_in_the_log_is_displayed() {
+    let lines = [
+        (1, "put a", 10, 20),
+        (2, "put b", 30, 60),
+        (3, "get nothing", 40, 70),
+        (4, "put c", 45, 50),
+    ];
+    let mut history = history(&lines);
+    for (operation, at) in history.operations.iter_mut().zip([1, 2, 2, 3]) {
+        if let Outcome::Ok { index, .. } = &mut operation.outcome {
+            *index = at;
+        }
+    }
+    let DetailedVerdict::No(proof) = linearizable(&history, 100_000) else {
+        panic!("expected a violation")
+    };
+    assert!(proof.cited.starts_with(&history.operations[..3]), "{proof:?}");
 }
 
 #[test]

@@ -241,3 +241,27 @@ fn counterexample_is_minimal_for_multiple_anomalies() {
         }
     }
 }
+
+#[test]
+fn overwritten_deletes_are_not_displayed() {
+    let mut examined = 0;
+    for seed in 0..10 * COUNTEREXAMPLES * scale() {
+        let mix = Mix { get: 30, put: 10, append: 30, cas: 0, delete: 30 };
+        let mut history = generate(&Shape {
+            operations: 40,
+            clients: 1,
+            keys: 1,
+            values: 0,
+            unknown: 0,
+            mix,
+            seed,
+        });
+        corrupt_responses(&mut history, &mut SplitMix64::new(seed), 50_000);
+        let Some(part) = shown(&history) else { continue };
+        // With one client, a response depends on one delete, and is contradicted by at most one more.
+        let deletes = part.operations.iter().filter(|o| matches!(o.op, Op::Delete { .. }));
+        assert!(deletes.count() <= 2, "seed {seed}: {part:#?}");
+        examined += 1;
+    }
+    assert!(examined > COUNTEREXAMPLES, "{examined}");
+}

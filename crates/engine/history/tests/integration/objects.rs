@@ -257,11 +257,10 @@ fn counterexample_shows_object_state() {
     };
     assert_eq!(
         proof.message,
-        "op c1.3 (dequeue on q) returned \"2\" at 3.001s, which is impossible in any order of the calls; after the longest valid prefix, the object holds \"1 2\""
+        "op c1.3 (dequeue on q) returned \"2\" at 3.001s, which is impossible in any order of the calls; in the longest valid order, the object holds nothing before the other calls shown, and \"1 2\" after them"
     );
     assert_eq!(
         (proof.explained_response_count, proof.response_count, proof.failing_op.number),
         (2, 4, 3)
     );
-    assert_eq!(proof.order.last().and_then(|last| last.value.clone()), Some(b"1 2".to_vec()));
 }

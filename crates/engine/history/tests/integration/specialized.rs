@@ -4,7 +4,7 @@
 use std::mem::discriminant;
 
 use squall_history::linearizability::{
-    DetailedVerdict, SearchLimits, SearchMethod, explain, linearizations,
+    DetailedVerdict, SearchLimits, SearchMethod, ViolationExplanation, explain, linearizations,
 };
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Op, Output, Random, ReadPath, model};
@@ -187,6 +187,45 @@ fn small_histories_match_brute_force() {
         }
         assert!((cases / 10..cases * 9 / 10).contains(&failures), "{failures} of {cases} failed");
     }
+}
+
+#[test]
+fn displayed_calls_are_contradictory_after_any_hidden_calls() {
+    let (mut rng, mut counts) = (SplitMix64(3), [0; 2]);
+    for _ in 0..300 * scale() {
+        let mut history = generate(SMALL_SET, 40, 3, 0, &mut rng);
+        corrupt(&mut history, &mut rng);
+        let unindexed = check(&history, SearchMethod::All, 1_000_000);
+        // Log indexes select the generic search.
+        for operation in &mut history.operations {
+            if let Outcome::Ok { index, .. } = &mut operation.outcome {
+                *index = operation.returned_seq;
+            }
+        }
+        let DetailedVerdict::No(proof) = check(&history, SearchMethod::All, 1_000_000) else {
+            continue;
+        };
+        let elements = |text: &[u8]| {
+            String::from_utf8_lossy(text).split_whitespace().map(str::to_owned).collect()
+        };
+        let states = match &proof.claim {
+            ViolationExplanation::NoObjectOrder { before, .. } => {
+                vec![before.clone().unwrap_or_default()]
+            }
+            ViolationExplanation::WrongMembership { element, .. } => {
+                vec![element.clone(), "".into()]
+            }
+            _ => continue,
+        };
+        for state in states.iter().map(|state| State::Set(elements(state))) {
+            assert!(!has_order(&state, &proof.cited.iter().collect::<Vec<_>>()), "{proof:?}");
+        }
+        assert!(
+            matches!(unindexed, DetailedVerdict::No(other) if other.claim.kind() == proof.claim.kind())
+        );
+        counts[states.len() - 1] += 1;
+    }
+    assert!(counts.iter().all(|count| *count > 0), "{counts:?}");
 }
 
 #[test]

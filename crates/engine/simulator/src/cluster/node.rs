@@ -839,10 +839,10 @@ impl SimNode {
             self.record_disk_faults(world, 0);
         }
         let (bytes, error) = (result.unwrap_or(0), result.err());
-        let path = effect.path().clone();
+        let (path, source) = (effect.path().clone(), renamed_file(effect));
         world.record(
             cause,
-            EventKind::Disk { node: self.id, act: effect.kind(), path, bytes, error },
+            EventKind::Disk { node: self.id, act: effect.kind(), path, source, bytes, error },
         );
         result.map(|_| ())
     }
@@ -1689,5 +1689,14 @@ impl Submissions {
     #[inline]
     fn is_busy(&self) -> bool {
         !self.waiting.is_empty()
+    }
+}
+
+/// Returns the previous path of the file that `effect` renames, if it is a rename.
+fn renamed_file<M>(effect: &Effect<M>) -> Option<squall_system::FilePath> {
+    match effect {
+        Effect::Rename { from, .. } => Some(from.clone()),
+        Effect::Resolved(called) => renamed_file(&called.effect),
+        _ => None,
     }
 }

@@ -82,6 +82,7 @@ any! {
     CowStr: String::any().prop_map(CowStr::from);
     Box<str>: String::any().prop_map(Into::into);
     Arc<str>: String::any().prop_map(Into::into);
+    Option<Arc<str>>: option::of(Arc::<str>::any());
     bytes::Bytes: prop_oneof![
         vec(any::<u8>(), 0..6).prop_map(Into::into),
         String::any().prop_map(Into::into),

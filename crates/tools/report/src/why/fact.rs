@@ -120,9 +120,7 @@ claims! {
     UnsyncedName { path: String }
         "created or replaced `{path}` and continued without syncing its directory. The directory \
          was still not synced when the power failed.",
-    UnsyncedRemoval { path: String }
-        "removed `{path}` and continued without syncing its directory. The directory was still not \
-         synced when the power failed.",
+
     DiskDamaged { fault: &'static str } "had suffered a disk fault ({fault}) before it recovered.",
 
     // Client operations.

@@ -24,6 +24,8 @@ mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use squall_checker::liveness::Liveness;
+use squall_checker::resources::Resources;
 use squall_history::OpId;
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent};
 use squall_trace::violation::{ViolationKind, strip_signature_location};
@@ -104,9 +106,9 @@ struct Builder<'a> {
 impl<'a> Builder<'a> {
     /// Explains `violation`, which was reported in `event`.
     fn explain_violation(&mut self, event: &'a Event, violation: &Violation) {
-        let (trace, liveness) = (self.trace, squall_checker::liveness::Liveness::CHECK);
+        let (trace, others) = (self.trace, [Liveness::CHECK, Resources::CHECK]);
         let check =
-            squall_checker::checks().chain([liveness]).find(|check| check.name == violation.check);
+            squall_checker::checks().chain(others).find(|check| check.name == violation.check);
         self.explanation.about = text::describe_event(&event.kind);
         self.explanation.needs_cause = violation.check != "spec";
         self.explanation.property = check.map(|check| check.about);
@@ -203,11 +205,14 @@ impl<'a> Builder<'a> {
             own.clone().filter(|event| is_notable(event)).take(MAX_EVENTS).collect();
         let causes =
             trace.causes(last).filter(|event| !matches!(event.kind, EventKind::Attempt { .. }));
+        // Several cited events delimit the time that matters. A single one, such as a panic, doesn't.
+        let since = if let [first, _, ..] = cited { first.seq } else { 0 };
+        let recent = changes.iter().copied().filter(|event| event.seq > since);
         // The context, in order of importance.
         let context = (ops.iter().rev().take(3).flat_map(|op| retries(trace, *op)))
             .chain(restarts.take(2))
             .chain(causes.take(3))
-            .chain(changes.iter().copied().take(if findings.is_empty() { 3 } else { 0 }));
+            .chain(recent.take(if findings.is_empty() { 3 } else { 0 }));
         for event in context {
             if shown.len() < TIMELINE_ROWS.max(cited.len() + 2) && !shown.contains(&event) {
                 shown.push(event);

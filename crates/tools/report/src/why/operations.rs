@@ -50,7 +50,7 @@ pub(super) fn examine(trace: Trace<'_>, ops: &[OpId]) -> Vec<Fact> {
     let (reads, mut writes): (Vec<_>, Vec<_>) = done.iter().partition(|done| done.op.is_read());
     // If a read returned an overwritten value, the later write is the one that went missing.
     writes.sort_by_key(|write| std::cmp::Reverse(write.invoked.seq));
-    let early = writes.iter().find_map(|write| {
+    let early = writes.first().and_then(|write| {
         answered_immediately(trace, write).or_else(|| answered_before_commit(trace, write))
     });
     let stale = reads
@@ -80,7 +80,14 @@ fn answered_immediately(trace: Trace<'_>, write: &Completed<'_>) -> Option<Fact>
     let (state, node) = (trace.state_before(write.replied.seq), node_of(write.replied)?);
     let is_replicated = match state.node(node)?.members {
         Some(used) => !used.has_quorum([node].into_iter().collect()),
-        None => state.nodes().count() > 1,
+        // Without reported configurations, only the initial one is known.
+        None => {
+            state.nodes().count() > 1
+                && !trace
+                    .between(0..attempt.seq)
+                    .iter()
+                    .any(|event| matches!(event.kind, EventKind::AdminInvoke { .. }))
+        }
     };
     let fact = Fact::new(write.replied, Claim::AnsweredImmediately { op: write.id });
     let received = write.events.iter().copied().find(|event| event.cause == attempt.seq);

@@ -48,22 +48,15 @@ fn parent_directory(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
-/// Returns `path` without its extension.
-fn stem(path: &str) -> &str {
-    path.rsplit_once('.').map_or(path, |(stem, _)| stem)
-}
-
 /// The changes to a node's files that a power failure could undo, each with the event that made it.
 #[derive(Default)]
 struct UnsyncedChanges<'a> {
     /// The files that exist. The value is `false` for a new file that has never been synced or
     /// renamed.
     files: BTreeMap<&'a str, bool>,
-    /// The sequence number of the latest write to each file.
-    last_writes: BTreeMap<&'a str, u64>,
     /// The oldest unsynced write to each file and, if the file has been renamed since, the rename.
     writes: BTreeMap<&'a str, (&'a Event, Option<&'a Event>)>,
-    /// The creations, renames and removals that no sync of the directory has covered, by path.
+    /// The creations and renames that no sync of the directory has covered, by path.
     directory_changes: BTreeMap<&'a str, &'a Event>,
 }
 
@@ -77,20 +70,15 @@ impl<'a> UnsyncedChanges<'a> {
         match act {
             EffectKind::Append | EffectKind::Write => {
                 self.writes.entry(path).or_insert((event, None));
-                self.last_writes.insert(path, event.seq);
+
                 if !self.files.contains_key(path) {
                     self.files.insert(path, false);
                     self.directory_changes.insert(path, event);
                 }
             }
             EffectKind::Rename => {
-                // The trace records only the new name, so assume that the source is the most
-                // recently written file that differs from it only in its extension, as in
-                // `state.tmp` and `state`.
-                let is_source =
-                    |file: &&str| *file != path && [path, stem(path)].contains(&stem(file));
-                let sources = self.files.keys().copied().filter(is_source);
-                let source = sources.max_by_key(|file| self.last_writes.get(file)).unwrap_or(path);
+                let EventKind::Disk { source: Some(source), .. } = &event.kind else { return };
+                let source = &**source;
                 self.directory_changes.remove(source);
                 self.files.remove(source);
                 self.files.insert(path, true);
@@ -107,12 +95,10 @@ impl<'a> UnsyncedChanges<'a> {
             EffectKind::SyncDir => self
                 .directory_changes
                 .retain(|file, _| parent_directory(file) != path.trim_end_matches('/')),
-            EffectKind::Remove if self.files.remove(path).is_some() => {
+            EffectKind::Remove => {
+                self.files.remove(path);
                 self.writes.remove(path);
-                // A file whose directory entry was never durable can't reappear after a crash.
-                if self.directory_changes.remove(path).is_none() {
-                    self.directory_changes.insert(path, event);
-                }
+                self.directory_changes.remove(path);
             }
             _ => {}
         }
@@ -223,15 +209,9 @@ pub(super) fn explain_data_loss(trace: Trace<'_>, node: NodeId, recovery: &Event
         facts.push(Fact::new(step, claim).citing([write, loss, stop]));
     }
     for (&path, &change) in unsynced.directory_changes.iter().filter(|_| is_power_failure(stop)) {
-        // If a removed file reappears, the error may name another file in the same directory.
-        let is_removal = !unsynced.files.contains_key(path);
-        let is_sibling = is_removal
-            && named_files.iter().any(|file| parent_directory(file) == parent_directory(path));
-        let step = first_dependent_step(trace, (path, change), stop, true)
-            .filter(|_| if is_removal { is_sibling } else { is_relevant(path) });
-        let path = path.to_owned();
-        let claim =
-            if is_removal { Claim::UnsyncedRemoval { path } } else { Claim::UnsyncedName { path } };
+        let step =
+            first_dependent_step(trace, (path, change), stop, true).filter(|_| is_relevant(path));
+        let claim = Claim::UnsyncedName { path: path.to_owned() };
         facts.extend(step.map(|step| Fact::new(step, claim).citing([change, stop])));
     }
     // A step can be a client's event, which belongs to no node.

@@ -357,23 +357,7 @@ impl CheckResult<'_> {
         if more > 0 {
             out += &format!("    and {} more\n", format::format_thousands(more));
         }
-        let placed = proof.order.iter().map(|placed| {
-            format!("{} ({})", placed.id, format::format_optional(placed.value.as_deref()))
-        });
-        let order = placed.collect::<Vec<_>>().join(", ");
-        if !order.is_empty() {
-            let order = format!("{order}; {} cannot come next", proof.failing_op);
-            out += &format!("\n{}", detail("order", &format::wrap_text(&order, 13, 13)));
-        }
-        let prefix = format!(
-            "the first {} of {} on key {} are linearizable; adding the response to {} makes \
-                 the history invalid",
-            format::format_thousands(proof.explained_response_count as u64),
-            format::format_count(proof.response_count as u64, "response", "responses"),
-            format::format_bytes(&proof.key),
-            proof.failing_op,
-        );
-        out += &detail("prefix", &format::wrap_text(&prefix, 13, 13));
+        out.push('\n');
         let is_object = matches!(self.input.model, HistoryModel::Object(_));
         if self.input.history.initial.is_none()
             && !is_object
@@ -409,10 +393,6 @@ impl CheckResult<'_> {
             .collect();
         let proof = match &self.explained {
             DetailedVerdict::No(proof) => {
-                let order = proof.order.iter().map(|placed| {
-                    let held = placed.value.as_deref().map(text::format_bytes);
-                    json!({ "op": placed.id.to_string(), "held": held })
-                });
                 json!({
                     "key": text::format_bytes(&proof.key),
                     "explained": proof.explained_response_count,
@@ -420,7 +400,7 @@ impl CheckResult<'_> {
                     "next": proof.failing_op.to_string(),
                     "witnesses": witnesses(proof).map(|id| id.to_string()).collect::<Vec<_>>(),
                     "part": proof.operations.iter().map(|id| id.to_string()).collect::<Vec<_>>(),
-                    "order": order.collect::<Vec<_>>(),
+
                 })
             }
             _ => serde_json::Value::Null,

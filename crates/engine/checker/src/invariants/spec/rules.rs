@@ -885,7 +885,8 @@ impl Step<'_> {
                 self,
                 AckMismatch,
                 [log.seq_at(index)],
-                "acknowledged index {index} to n{to}, but its log ends at index {}",
+                "acknowledged index {index} to n{to}, but its log ends at index {}; either it did \
+                 not store the entries, or n{to}'s request misstated their indexes",
                 log.last_index()
             );
         } else if let Some((ours, theirs)) =

@@ -52,6 +52,7 @@ fn fails(run: Script, error: DiskError) -> Script {
         node: 1,
         act: EffectKind::Append,
         path,
+        source: None,
         bytes: 0,
         error: Some(error),
     })

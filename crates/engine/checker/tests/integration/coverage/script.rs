@@ -152,7 +152,14 @@ impl Script {
 
     pub(crate) fn disk(self, node: NodeId, act: &'static str, path: &str) -> Script {
         let act = EffectKind::named(act).expect("the effect name is valid");
-        self.event(EventKind::Disk { node, act, path: path.into(), bytes: 1, error: None })
+        self.event(EventKind::Disk {
+            node,
+            act,
+            path: path.into(),
+            source: None,
+            bytes: 1,
+            error: None,
+        })
     }
 
     /// Writes, syncs and renames a snapshot file, without syncing its directory.

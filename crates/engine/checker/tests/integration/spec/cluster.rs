@@ -201,7 +201,7 @@ impl Cluster {
     /// Syncs a file, and reports the node's current state as durable.
     pub(super) fn sync(&mut self, node: NodeId) -> &mut Self {
         let (act, path) = (EffectKind::Sync, "wal".into());
-        self.event(node, EventKind::Disk { node, act, path, bytes: 0, error: None });
+        self.event(node, EventKind::Disk { node, act, path, source: None, bytes: 0, error: None });
         self.claim_durable(node)
     }
 

@@ -439,7 +439,7 @@ impl Case<'_> {
             ViolationExplanation::LockNotHeld(other) => self.not_held(other.as_ref()),
             // The caller verifies separately that the counterexample has no linearization.
             ViolationExplanation::NoOrder(_) => {}
-            ViolationExplanation::NoObjectOrder(_)
+            ViolationExplanation::NoObjectOrder { .. }
             | ViolationExplanation::NeverInserted(_)
             | ViolationExplanation::DequeuedTwice(_)
             | ViolationExplanation::ElementsAhead { .. }

@@ -89,15 +89,17 @@ impl TraceBuilder {
         self.raft_event(node, RaftEvent::Persisted { term, vote: 0, commit: 0, last_index })
     }
 
-    /// Appends a successful disk operation.
+    /// Appends a successful disk operation. The path of a rename is written as `old>new`.
     pub(crate) fn disk(&mut self, node: NodeId, act: EffectKind, path: &str) -> u64 {
-        self.add(EventKind::Disk { node, act, path: path.into(), bytes: 40, error: None })
+        let (source, path) =
+            path.split_once('>').map_or((None, path), |(from, to)| (Some(from.into()), to));
+        self.add(EventKind::Disk { node, act, path: path.into(), source, bytes: 40, error: None })
     }
 
     /// Appends a failed disk operation.
     pub(crate) fn failed(&mut self, node: NodeId, act: EffectKind, path: &str) -> u64 {
         let error = Some(DiskError::Io);
-        self.add(EventKind::Disk { node, act, path: path.into(), bytes: 40, error })
+        self.add(EventKind::Disk { node, act, path: path.into(), source: None, bytes: 40, error })
     }
 
     pub(crate) fn disk_fault(&mut self, node: NodeId, what: DiskFault) -> u64 {

@@ -69,6 +69,27 @@ fn latest_of_several_early_acknowledgments_is_blamed() {
     assert_eq!(trace.explain(&ops).findings[0].claim, Claim::AnsweredImmediately { op: ops[1] });
 }
 
+#[test]
+fn early_acknowledgment_is_blamed_only_for_the_lost_write_of_a_replicated_cluster() {
+    let ops = [1, 2].map(|number| OpId { client: 1, number });
+    for (nodes, is_last_early, is_blamed) in [(2, true, true), (2, false, false), (1, true, false)]
+    {
+        let mut trace = TraceBuilder::default();
+        (1..=nodes).for_each(|node| _ = trace.start(node, 0));
+        // A spare node that has not started.
+        trace.reply(OpId { client: 2, number: 1 }, 3, ReplyKind::Refused);
+        for id in ops {
+            trace.invoke(id, put(), 1);
+            if id == ops[1] && !is_last_early {
+                let synced = trace.disk(1, EffectKind::Sync, "wal");
+                trace.because(synced);
+            }
+            trace.respond(id, 1, ReadPath::Log, 0);
+        }
+        assert_eq!(claims(&trace.explain(&ops)) == ["AnsweredImmediately"], is_blamed);
+    }
+}
+
 /// Runs a script of disk operations and reports, cuts the power, and explains why the node then
 /// refuses to start with the message `complaint`.
 fn failed_recovery(script: &str, complaint: &str) -> Vec<&'static str> {
@@ -99,10 +120,13 @@ fn failed_recovery_is_traced_to_the_change_that_the_node_relied_on() {
     for (script, complaint, expected) in [
         ("append wal/1; persisted 1", "wal/1 is corrupt", "UnsyncedWrite"),
         ("append wal/1; restart", "wal/1 is corrupt", "RecoveredWithoutSync"),
-        ("append snap.tmp; rename snap; sync-dir", "snap: bad header", "RenamedBeforeSync"),
-        ("append s.a; sync s.a; append s.b; rename s; sync-dir", "s: bad", "RenamedBeforeSync"),
+        (
+            "append snap.tmp; rename snap.tmp>snap; sync-dir",
+            "snap: bad header",
+            "RenamedBeforeSync",
+        ),
+        ("append s.a; sync s.a; append s.b; rename s.b>s; sync-dir", "s: bad", "RenamedBeforeSync"),
         ("append wal/2; sync wal/2; append wal/1", "wal/2 is missing", "UnsyncedName"),
-        ("append wal/2; sync-dir wal; remove wal/1; remove wal/2", "wal/2: gap", "UnsyncedRemoval"),
         ("fail wal/1; sync wal/1; persisted 1", "wal/1 is corrupt", "PersistedAfterError"),
     ] {
         assert_eq!(failed_recovery(script, complaint), [expected], "{script}");
@@ -114,11 +138,38 @@ fn harmless_or_unrelated_unsynced_changes_are_not_blamed() {
     for (script, complaint) in [
         ("append wal/1", "wal/1 is corrupt"),
         ("append wal/1; append snap.tmp", "wal/1 is corrupt"),
+        ("append wal/2; sync wal/2; sync-dir wal; remove wal/1; append wal/2", "wal/2: gap"),
         ("append notes; persisted 1", "wal/1 is corrupt"),
-        ("append snap.tmp; sync snap.tmp; rename snap", "snap: bad header"),
+        ("append snap.tmp; sync snap.tmp; rename snap.tmp>snap", "snap: bad header"),
         ("fail wal/1; write wal/1; sync wal/1; persisted 1", "wal/1 is corrupt"),
     ] {
         assert_eq!(failed_recovery(script, complaint), [""; 0], "{script}");
+    }
+}
+
+#[test]
+fn unsynced_data_is_followed_through_renames() {
+    for choices in 0..6_usize.pow(4) {
+        // Whether each of the files `a` and `b` has unsynced data, if it exists.
+        let (mut is_dirty, mut script) = ([None; 2], String::new());
+        for choice in (0..4).map(|step| choices / 6_usize.pow(step) % 6) {
+            let (own, other) = (choice % 2, 1 - choice % 2);
+            let [name, other_name] = [own, other].map(|file| ["a", "b"][file]);
+            if choice < 2 || is_dirty[own].is_none() {
+                (is_dirty[own], script) = (Some(true), format!("{script}append {name}; "));
+            } else if choice < 4 {
+                (is_dirty[own], script) = (Some(false), format!("{script}sync {name}; "));
+            } else {
+                is_dirty[other] = is_dirty[own].take();
+                script += &format!("rename {name}>{other_name}; ");
+            }
+        }
+        let found = failed_recovery(&format!("{script}sync-dir; persisted 1"), "corrupt");
+        assert_eq!(
+            found.len(),
+            is_dirty.iter().filter(|file| **file == Some(true)).count(),
+            "{script}"
+        );
     }
 }
 

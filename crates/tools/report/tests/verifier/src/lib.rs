@@ -340,9 +340,21 @@ impl<'a> Check<'a> {
         let (change, stop) = (self.evidence().next()?, self.evidence().last()?);
         let (act, file) = disk(change)?;
         let since = || self.before(stop.seq).skip(change.seq as usize).filter_map(disk);
+        // Follow the file through its renames, until it is synced, removed or replaced.
+        let mut later = self.before(stop.seq).skip(change.seq as usize);
+        let dirty = later.try_fold(file, |name, event| match (disk(event), &event.kind) {
+            (Some((_, to)), EventKind::Disk { source: Some(from), .. }) if **from == *name => {
+                Some(to)
+            }
+            (Some((EffectKind::Sync | EffectKind::Remove | EffectKind::Rename, path)), _)
+                if path == name =>
+            {
+                None
+            }
+            _ => Some(name),
+        });
         let is_dirty = |path: &str| {
-            matches!(act, EffectKind::Append | EffectKind::Write)
-                && !since().any(|operation| operation == (EffectKind::Sync, path))
+            matches!(act, EffectKind::Append | EffectKind::Write) && dirty == Some(path)
         };
         let is_name_dirty = |path: &str| {
             let is_parent = |dir: &str| Path::new(path).parent() == Some(Path::new(dir));
@@ -358,15 +370,10 @@ impl<'a> Check<'a> {
                 self.step.kind.name() == "raft.recovered" && file == path && is_dirty(path)
             }
             Claim::RenamedBeforeSync { path } => {
-                let mut earlier =
-                    self.before(self.step.seq).skip(change.seq as usize).filter_map(disk);
-                let mut later = self.before(stop.seq).skip(self.step.seq as usize).filter_map(disk);
-                disk(self.step)? == (EffectKind::Rename, path)
-                    && !earlier.any(|operation| operation == (EffectKind::Sync, file))
-                    && !later.any(|operation| operation == (EffectKind::Sync, path))
+                disk(self.step)? == (EffectKind::Rename, path) && is_dirty(path)
             }
             Claim::UnsyncedName { path } => act != EffectKind::Remove && is_name_dirty(path),
-            Claim::UnsyncedRemoval { path } => act == EffectKind::Remove && is_name_dirty(path),
+
             _ => false,
         };
         Some(holds && change.seq < self.step.seq && self.step.seq < stop.seq)
