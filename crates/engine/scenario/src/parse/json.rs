@@ -4,7 +4,7 @@
 //! therefore makes a second pass over text that is known to be valid. A `null` value is treated as
 //! an absent key.
 
-use std::ops::Range;
+use serde_json::Value as Json;
 
 use super::source::{Field, Node, Origin, Value};
 
@@ -16,7 +16,7 @@ pub(crate) struct JsonError {
 
 /// Parses a JSON document into a tree with spans.
 pub(crate) fn parse(text: &str, origin: Origin) -> Result<Node, JsonError> {
-    if let Err(error) = serde_json::from_str::<serde_json::Value>(text) {
+    if let Err(error) = serde_json::from_str::<Json>(text) {
         let line_start: usize =
             text.split_inclusive('\n').take(error.line().max(1) - 1).map(str::len).sum();
         let at = (line_start + error.column().max(1) - 1).min(text.len());
@@ -48,11 +48,7 @@ impl Scanner<'_> {
         let value = match first {
             b'{' => self.table(),
             b'[' => self.list(),
-            b'"' => {
-                let range = self.string_range();
-                Value::String(self.decode(range))
-            }
-            _ => self.word(),
+            _ => self.scalar(),
         };
         Node { span: self.origin.span(start..self.at), value }
     }
@@ -63,15 +59,15 @@ impl Scanner<'_> {
         while self.peek() != b'}' {
             if self.peek() == b',' {
                 self.at += 1;
-                self.peek();
             }
-            let range = self.string_range();
+            let Node { span, value: Value::String(name) } = self.value() else {
+                unreachable!("a JSON key is a string")
+            };
             assert_eq!(self.peek(), b':', "checked by serde_json");
             self.at += 1;
             let node = self.value();
             if !matches!(node.value, Value::Other("null")) {
-                let span = self.origin.span(range.clone());
-                fields.push(Field { name: self.decode(range), span, node });
+                fields.push(Field { name, span, node });
             }
         }
         self.at += 1;
@@ -91,34 +87,18 @@ impl Scanner<'_> {
         Value::List(items)
     }
 
-    /// Consumes a string literal and returns its range, including the quotes.
-    fn string_range(&mut self) -> Range<usize> {
-        let bytes = self.text.as_bytes();
-        let start = self.at;
-        self.at += 1;
-        while bytes[self.at] != b'"' {
-            self.at += if bytes[self.at] == b'\\' { 2 } else { 1 };
-        }
-        self.at += 1;
-        start..self.at
-    }
-
-    fn decode(&self, range: Range<usize>) -> String {
-        serde_json::from_str(&self.text[range]).expect("checked by serde_json")
-    }
-
-    /// Consumes a number, `true`, `false` or `null`.
-    fn word(&mut self) -> Value {
+    /// Consumes a string, a number, `true`, `false` or `null`.
+    fn scalar(&mut self) -> Value {
         let rest = &self.text[self.at..];
-        let end = rest
-            .find(|c: char| c.is_ascii_whitespace() || matches!(c, ',' | ']' | '}'))
-            .unwrap_or(rest.len());
-        self.at += end;
-        match &rest[..end] {
-            "true" => Value::Bool(true),
-            "false" => Value::Bool(false),
-            "null" => Value::Other("null"),
-            digits => digits.parse().map_or_else(|_| Value::Decimal(digits.to_owned()), Value::Int),
+        let mut values = serde_json::Deserializer::from_str(rest).into_iter();
+        let value = values.next().and_then(Result::ok).expect("checked by serde_json");
+        let digits = &rest[..values.byte_offset()];
+        self.at += digits.len();
+        match value {
+            Json::String(text) => Value::String(text),
+            Json::Bool(flag) => Value::Bool(flag),
+            Json::Null => Value::Other("null"),
+            _ => digits.parse().map_or_else(|_| Value::Decimal(digits.to_owned()), Value::Int),
         }
     }
 }
