@@ -147,7 +147,7 @@ fn parse_string<'de, D: Deserializer<'de>, T>(
 
 /// An enum that is stored as the name of its variant.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Word<T>(pub(crate) T);
+pub struct Word<T>(pub T);
 
 impl<T: Named> Word<T> {
     fn names() -> Vec<&'static str> {

@@ -67,6 +67,7 @@ pub use fault::{FaultDetail, FaultParameter};
 pub use hash::{RunHash, format_hash};
 pub use header::{BuildInfo, TRACE_VERSION, TraceHeader};
 pub use histogram::Histogram;
+pub use json::Word;
 pub use line::{parse_line, write_line};
 pub use query::{Query, QueryError};
 pub use read::{LoadedTrace, MAX_LINE_BYTES, TraceError, TraceLine, TraceReader, open_trace};

@@ -13,13 +13,14 @@ use squall_system::{
     HaltReason, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, NodeSettings,
     NodeStatus, RaftEvent, RaftEventKind, RaftEventKinds, StartMode, Support, System, Timer,
 };
+use squall_trace::Word;
 
 use crate::SystemDescription;
 use crate::child::{ChildProcess, ExchangeError};
 use crate::description::LinkGuarantee;
 use crate::request::{BootRequest, HostRequest, JsonInput};
 use crate::response::{JsonEffect, TurnResponse};
-use crate::wire::{self, Base64, JsonNodeSet, VariantName};
+use crate::wire::{self, Base64, JsonNodeSet};
 
 /// The limits on the number and length of a process's timer names. They are needed because the
 /// names are never freed.
@@ -387,7 +388,7 @@ fn boot_request(
         check_quorum: portable.check_quorum,
         snapshot_every: portable.snapshot_every,
         catch_up_entries: portable.catch_up_entries,
-        read_mode: VariantName(config.settings.read_mode),
+        read_mode: Word(config.settings.read_mode),
         options: options.collect(),
         bug: config.bug,
     }

@@ -9,9 +9,10 @@ use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskError, DiskFailure, Input, Nanos, NodeId, OpKind,
     ReadMode, Request, RequestId,
 };
+use squall_trace::Word;
 
 use crate::SubprocessMessage;
-use crate::wire::{Base64, JsonBytes, JsonNodeSet, VariantName};
+use crate::wire::{Base64, JsonBytes, JsonNodeSet};
 
 /// A line that Squall writes to a process. The process responds with exactly one line.
 #[derive(Serialize, JsonSchema)]
@@ -82,7 +83,7 @@ pub(crate) struct BootRequest {
     pub(crate) check_quorum: bool,
     pub(crate) snapshot_every: u64,
     pub(crate) catch_up_entries: u64,
-    pub(crate) read_mode: VariantName<ReadMode>,
+    pub(crate) read_mode: Word<ReadMode>,
     /// The value of every declared option.
     pub(crate) options: BTreeMap<&'static str, Value>,
     /// The ID of the declared bug that the scenario injects.
@@ -153,7 +154,7 @@ pub(crate) struct Operands {
     expect: Option<Option<JsonBytes>>,
     /// The requested read mode. Only present for reads.
     #[serde(skip_serializing_if = "Option::is_none")]
-    read: Option<VariantName<ReadMode>>,
+    read: Option<Word<ReadMode>>,
     /// The client session. Present if the operation must take effect only once, even when it is
     /// retried.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -173,14 +174,14 @@ struct Session {
 pub(crate) struct JsonFailure {
     effect: &'static str,
     path: String,
-    error: VariantName<DiskError>,
+    error: Word<DiskError>,
     /// The number of later effects that were discarded.
     dropped: usize,
 }
 
 impl From<DiskFailure> for JsonFailure {
     fn from(DiskFailure { effect, path, error, dropped }: DiskFailure) -> Self {
-        JsonFailure { effect, path: path.to_string(), error: VariantName(error), dropped }
+        JsonFailure { effect, path: path.to_string(), error: Word(error), dropped }
     }
 }
 
@@ -219,7 +220,7 @@ impl From<Request> for JsonRequest {
                     key: JsonBytes::new(op.key()),
                     value: op.value().map(JsonBytes::new),
                     expect: op.expected_value().map(|expect| expect.map(JsonBytes::new)),
-                    read: op.is_read().then_some(VariantName(read)),
+                    read: op.is_read().then_some(Word(read)),
                     session: session.map(|at| Session { id: at.session, seq: at.seq }),
                 })
             }

@@ -8,8 +8,9 @@ use squall_system::{
     NodeStatus, Output, RaftEvent, RaftEventKind, ReadPath, Refusal, Reply, RequestId, Response,
     Role,
 };
+use squall_trace::Word;
 
-use crate::wire::{Base64, JsonBytes, JsonNodeSet, VariantName};
+use crate::wire::{Base64, JsonBytes, JsonNodeSet};
 
 /// The response to `boot` or to a batch of inputs.
 #[derive(Deserialize, JsonSchema)]
@@ -27,7 +28,7 @@ pub(crate) struct TurnResponse {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "the fields of `status`")]
 pub(crate) struct StatusUpdate {
-    role: Option<VariantName<Role>>,
+    role: Option<Word<Role>>,
     term: Option<u64>,
     vote: Option<NodeId>,
     leader: Option<NodeId>,
@@ -95,7 +96,7 @@ pub(crate) enum JsonEffect {
     /// Reports a Raft event to the checks.
     Raft(JsonRaftEvent),
     /// Shuts the node down.
-    Halt { reason: VariantName<HaltReason>, detail: Option<String> },
+    Halt { reason: Word<HaltReason>, detail: Option<String> },
 }
 
 /// A message to send. `kind` and the fields after it are an optional summary of the body. Omitted
@@ -110,7 +111,7 @@ pub(crate) struct SendArgs {
     /// If set, the node later receives a `delivery` input with this token, which says whether the
     /// message arrived.
     pub(crate) token: Option<u64>,
-    kind: Option<VariantName<MessageKind>>,
+    kind: Option<Word<MessageKind>>,
     /// The library's own name for the message type.
     name: Option<String>,
     reject: Option<bool>,
@@ -161,7 +162,7 @@ pub(crate) struct ReplyArgs {
     /// The log index at which the request took effect or was read.
     index: Option<u64>,
     /// How the request was served. The default is `log`.
-    path: Option<VariantName<ReadPath>>,
+    path: Option<Word<ReadPath>>,
 }
 
 /// Deserializes a field that is present as `Some`, so that `null` can be distinguished from a
@@ -247,9 +248,9 @@ event_fields! {
     Option<u64>: Option<u64> = |number| number,
     bool: bool = |flag| flag,
     NodeSet: Option<JsonNodeSet> = |nodes| nodes.map_or(NodeSet::EMPTY, |nodes| nodes.0),
-    Role: VariantName<Role> = |name| name.0,
-    EntryKind: VariantName<EntryKind> = |name| name.0,
-    ReadPath: VariantName<ReadPath> = |name| name.0,
+    Role: Word<Role> = |name| name.0,
+    EntryKind: Word<EntryKind> = |name| name.0,
+    ReadPath: Word<ReadPath> = |name| name.0,
 }
 
 /// Generates the JSON types for Raft events and their kinds from the event declarations in
@@ -309,7 +310,7 @@ mod tests {
             (r#"{"effects":[{"reply":{"id":1,"value":5}}]}"#, "expected a string"),
             (r#"{"effects":[{"raft":{"conf":{"index":1,"voters":[64]}}}]}"#, "invalid node ID 64"),
             (r#"{"effects":[{"raft":{"commit":{"idx":1}}}]}"#, "unknown field `idx`"),
-            (r#"{"status":{"role":"king"}}"#, r#""king", expected one of follower"#),
+            (r#"{"status":{"role":"king"}}"#, "expected one of follower"),
         ] {
             let problem = parse::<TurnResponse>(line.as_bytes()).err().unwrap_or_default();
             assert!(problem.contains(expected), "{line}: {problem}");

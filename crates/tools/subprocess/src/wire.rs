@@ -1,14 +1,12 @@
 //! JSON representations of the values that both requests and responses contain.
 
-use std::borrow::Cow;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use schemars::JsonSchema;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use squall_system::diagnostics::format_truncated;
-use squall_system::{Named, NodeId, NodeSet};
+use squall_system::{NodeId, NodeSet};
 
 /// The maximum number of bytes of process output to quote in an error message.
 const MAX_QUOTED_BYTES: usize = 200;
@@ -33,41 +31,6 @@ pub(crate) fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<T, String> {
              `{text}`"
         )
     })
-}
-
-/// An enum variant that is serialized by name, using the same name as in traces.
-#[derive(Clone, Copy)]
-pub(crate) struct VariantName<T>(pub(crate) T);
-
-fn names<T: Named>() -> Vec<&'static str> {
-    T::VALUES.iter().map(|value| value.value_name()).collect()
-}
-
-impl<T: Named> Serialize for VariantName<T> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(self.0.value_name())
-    }
-}
-
-impl<'de, T: Named> Deserialize<'de> for VariantName<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let name = String::deserialize(from)?;
-        let found = T::VALUES.iter().find(|value| value.value_name() == name);
-        found.copied().map(VariantName).ok_or_else(|| {
-            let names = names::<T>().join(", ");
-            D::Error::custom(format!("unknown value \"{name}\", expected one of {names}"))
-        })
-    }
-}
-
-impl<T: Named> JsonSchema for VariantName<T> {
-    fn schema_name() -> Cow<'static, str> {
-        std::any::type_name::<T>().rsplit("::").next().unwrap_or_default().into()
-    }
-
-    fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        json_schema!({ "type": "string", "enum": names::<T>() })
-    }
 }
 
 /// Bytes in standard base64, with padding.
