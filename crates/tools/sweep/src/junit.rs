@@ -7,7 +7,6 @@ use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, Te
 use squall_scenario::RecoveryBounds;
 
 use crate::format::format_count;
-use crate::plan::Seeds;
 use crate::summary::{self, FailureGroup, ScenarioSummary, SweepSummary};
 
 /// Renders the summary as JUnit XML, with one suite per scenario and one for the sweep itself.
@@ -94,7 +93,7 @@ fn scenario_suite(
     let diverged: Vec<String> =
         diverged.map(|one| format!("{}\n{}", one.message, one.reproduce)).collect();
     suite.add_test_case(test_case(DETERMINISM, &scenario.name, DETERMINISM, &diverged));
-    suite.add_property(Property::new("seeds", seeds(&summary.seeds)));
+    suite.add_property(Property::new("seeds", summary.seeds.to_string()));
     suite.add_property(Property::new("runs", scenario.run.to_string()));
     suite.add_property(Property::new("digest", &*scenario.digest));
     for (why, row) in &scenario.skipped {
@@ -224,11 +223,4 @@ fn failure_description(signature: &FailureGroup, scenario: &ScenarioSummary) -> 
     lines.extend(signature.explanation.iter().cloned());
     lines.push(signature.reproduce.clone());
     lines.join("\n")
-}
-
-fn seeds(seeds: &Seeds) -> String {
-    match seeds {
-        Seeds::Range { first, end } => format!("{first}..{end}"),
-        Seeds::List(list) => format!("{} listed", list.len()),
-    }
 }

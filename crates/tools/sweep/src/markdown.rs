@@ -7,7 +7,6 @@ use std::fmt::Write as _;
 use squall_trace::text::format_time;
 
 use crate::format::{format_count, format_thousands};
-use crate::plan::Seeds;
 use crate::record::CounterDistribution;
 use crate::summary::{FAILURE_TIME_BUCKET_MILLIS, FailureGroup, SweepSummary, SweepVerdict};
 use crate::tables;
@@ -313,10 +312,7 @@ fn reproduce_commands(text: &mut String, summary: &SweepSummary) {
 }
 
 fn environment(text: &mut String, summary: &SweepSummary) {
-    let seeds = match &summary.seeds {
-        Seeds::Range { first, end } => format!("{first}..{end}"),
-        Seeds::List(list) => format!("{} listed", list.len()),
-    };
+    let seeds = summary.seeds;
     let set: Vec<String> = summary
         .set
         .iter()

@@ -400,7 +400,7 @@ pub struct Divergence {
 }
 
 /// The result of a single run, as input to a chunk record.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct RunRecord {
     /// The seed of the run.
     pub seed: u64,
@@ -448,22 +448,7 @@ impl RunRecord {
     /// Creates an otherwise empty run record from a seed and the labels for its random choices.
     #[must_use]
     pub fn new(seed: u64, knobs: BTreeSet<String>) -> Self {
-        RunRecord {
-            seed,
-            hash: None,
-            repeated: false,
-            counters: Vec::new(),
-            coverage: Vec::new(),
-            exercised: Vec::new(),
-            skipped: Vec::new(),
-            faults: BTreeMap::new(),
-            unreported: Vec::new(),
-            knobs,
-            recoveries: Histogram::default(),
-            longest_read_outage: None,
-            longest_write_outage: None,
-            finding: None,
-        }
+        RunRecord { seed, knobs, ..RunRecord::default() }
     }
 }
 

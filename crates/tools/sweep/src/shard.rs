@@ -62,16 +62,13 @@ impl Shard {
         self.count
     }
 
-    /// Returns whether this shard runs the given chunk.
-    #[must_use]
-    pub fn owns_chunk(self, chunk: u64) -> bool {
-        chunk % self.count == self.index
-    }
-
     /// Returns this shard's chunk numbers in execution order.
     #[must_use]
     pub fn chunks(self, plan: &SweepPlan) -> Vec<u64> {
-        plan.execution_order().into_iter().filter(|chunk| self.owns_chunk(*chunk)).collect()
+        plan.execution_order()
+            .into_iter()
+            .filter(|chunk| chunk % self.count == self.index)
+            .collect()
     }
 }
 

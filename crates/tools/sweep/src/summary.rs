@@ -7,7 +7,6 @@ use schemars::generate::SchemaSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
-use squall_trace::CoveragePoint;
 
 use crate::format::format_count;
 use crate::plan::Seeds;
@@ -398,38 +397,6 @@ impl SweepSummary {
     /// Returns each scenario whose expected failure didn't occur, with a message.
     pub fn missed_expected_failures(&self) -> impl Iterator<Item = (&ScenarioSummary, &str)> {
         self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.missed.as_deref()?)))
-    }
-
-    /// Requires additional coverage points in every scenario that can reach them, and updates the
-    /// conclusion.
-    ///
-    /// # Errors
-    ///
-    /// Fails if no scenario can reach one of them. The message names the missing prerequisite.
-    pub fn require_coverage(&mut self, additional: &[CoveragePoint]) -> Result<(), String> {
-        for point in additional {
-            let name = point.name();
-            let is_possible =
-                |scenario: &&mut ScenarioSummary| !scenario.unreachable.contains_key(name);
-            let mut found = false;
-            for scenario in self.scenarios.iter_mut().filter(is_possible) {
-                found = true;
-                if !scenario.require.iter().any(|known| known == name) {
-                    scenario.require.push(name.to_owned());
-                }
-            }
-            if !found {
-                let need =
-                    self.scenarios.iter().find_map(|scenario| scenario.unreachable.get(name));
-                let need = need.map_or("a scenario", String::as_str);
-                return Err(format!(
-                    "no scenario in this sweep can reach the coverage point `{name}`: it \
-                         needs {need}"
-                ));
-            }
-        }
-        self.conclusion = self.conclude();
-        Ok(())
     }
 
     /// Removes all coverage requirements and updates the conclusion.

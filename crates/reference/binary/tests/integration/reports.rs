@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::Read;
 
-use crate::sweep::{run, summary, sweep_dir};
+use crate::sweep::{run, sweep_dir};
 use crate::test_dir::{CompletedProcess, TestDir};
 
 /// A scenario with two required coverage points, only one of which it reaches.
@@ -48,9 +48,6 @@ fn missed_required_coverage_exits_with_6() {
     assert_eq!(run(&tmp, &format!("{sweep} --no-require-coverage")).code, 0);
     assert_eq!(run(&tmp, "sweep merge s --no-require-coverage").code, 0);
     assert_eq!(run(&tmp, "sweep merge s").code, 6);
-    let more = run(&tmp, "sweep merge s --require-coverage quorum-down --format json");
-    let require = &summary(&more)["scenarios"][0]["require"];
-    assert_eq!(require.as_array().map(Vec::len), Some(3), "{require}");
     // With `--worker`, the verdict is left to the merge step.
     assert_eq!(run(&tmp, &format!("{sweep} --worker")).code, 0);
 }
@@ -76,14 +73,11 @@ fn reports_are_atomic_and_preserve_symlinks() {
 }
 
 #[test]
-fn unreachable_coverage_is_rejected_up_front() {
+fn unknown_coverage_is_rejected_up_front() {
     let tmp = picky("impossible");
-    for (point, help) in [
-        ("all-dwon", "did you mean `all-down`?"),
-        ("on-fire", "see `squall list coverage`"),
-        ("elected-in-pause", "it needs pauses"),
-    ] {
-        let result = run(&tmp, &format!("sweep picky.toml --seeds 5 --require-coverage {point}"));
+    for (point, help) in [("all-dwon", "named `all-down`"), ("on-fire", "`squall list coverage`")] {
+        let set = format!("--set require.coverage=['{point}']");
+        let result = run(&tmp, &format!("sweep picky.toml --seeds 5 {set}"));
         assert_eq!(result.code, 2, "{result:?}");
         assert!(result.stderr.contains(help), "{result:?}");
     }

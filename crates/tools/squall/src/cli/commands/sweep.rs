@@ -66,7 +66,7 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
             (new.plan, words)
         }
     };
-    args.reports.check(&plan)?;
+    args.reports.check()?;
     let shard = shard(args)?;
     if shard.count() > 1 && args.plan.is_none() && args.what.has_random_seed() {
         return Err(CommandError::bad_input(

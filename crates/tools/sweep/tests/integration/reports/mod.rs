@@ -157,7 +157,7 @@ fn slow_recovery_appears_in_every_report() {
     summary.scenarios[0].slow = vec![message.to_owned()];
     summary.scenarios[0].rerun = Some(rerun.to_owned());
     summary.scenarios[0].recovery = failing().scenarios[1].recovery.clone();
-    summary.require_coverage(&[]).unwrap();
+    summary.conclusion = summary.conclude();
     assert_eq!(summary.conclusion, SweepVerdict::Failure);
     let [annotation] = &annotations(&summary)[..] else {
         panic!("expected exactly one annotation")
@@ -185,11 +185,9 @@ fn required_coverage_determines_the_verdict() {
     forgiven.clear_required_coverage();
     assert_eq!(forgiven.conclusion, SweepVerdict::Pass);
     let mut requested = passing();
-    requested.require_coverage(&[squall_trace::CoveragePoint::AllDown]).unwrap();
-    assert_eq!(requested.conclusion, SweepVerdict::Vacuous);
+    requested.scenarios[0].require.push("all-down".to_owned());
+    assert_eq!(requested.conclude(), SweepVerdict::Vacuous);
     assert!(requested.missed_coverage().iter().all(|(_, name)| *name == "all-down"));
-    let refused = passing().require_coverage(&[squall_trace::CoveragePoint::DiskFull]).unwrap_err();
-    assert!(refused.contains("needs faults of disks"), "{refused}");
 }
 
 #[test]

@@ -16,8 +16,7 @@ fn summary(value: serde_json::Value) -> SweepSummary {
     for scenario in &mut summary.scenarios {
         scenario.unreachable = disks.iter().map(|name| needs(name)).collect();
     }
-    // Recompute the conclusion.
-    summary.require_coverage(&[]).unwrap();
+    summary.conclusion = summary.conclude();
     summary
 }
 

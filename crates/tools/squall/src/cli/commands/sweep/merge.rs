@@ -14,7 +14,7 @@ use crate::cli::{exit, format};
 /// Runs `squall sweep merge` and returns its exit code.
 pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
     let (plan, path) = plan(args.plan.as_deref(), &args.from)?;
-    args.reports.check(&plan)?;
+    args.reports.check()?;
     super::plan::check_same_programs(&plan)?;
     args.reports.prepare_outputs(None, &[&args.from[..], std::slice::from_ref(&path)].concat())?;
     let mut set = read(&plan, &args.from)?;
@@ -34,7 +34,7 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
         summary.stopped =
             Some(format!("only {} of {all} chunks have results (--allow-partial)", counted.len()));
     }
-    args.reports.apply_requirements(&mut summary)?;
+    args.reports.apply_requirements(&mut summary);
     output::print_result(&result::format_sweep_summary(&summary, args.result.format))?;
     args.reports.write(&summary, true);
     Ok(result::exit_code(&summary, false))

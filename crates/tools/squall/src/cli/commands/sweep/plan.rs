@@ -124,7 +124,7 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
             ))
         })?;
         let description = format!("{number} seeds starting at {base}");
-        return Ok((Seeds::Range { first: base.value, end }, description));
+        return Ok((Seeds { first: base.value, end }, description));
     }
     if let Some(seed) = what.seed {
         return Err(CommandError::bad_input(format!(
@@ -132,40 +132,16 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
                  a count"
         )));
     }
-    if let Some(path) = text.strip_prefix('@') {
-        let list = read_seed_file(Path::new(path))?;
-        let description = format!("{} seeds from {path}", list.len());
-        return Ok((Seeds::List(list), description));
-    }
     let refusal = || {
         CommandError::bad_input(format!(
-            "invalid --seeds value `{text}`: expected a count, a range such as 0..1000, or @FILE"
+            "invalid --seeds value `{text}`: expected a count, or a range such as 0..1000"
         ))
     };
     let (first, end) = text.split_once("..").ok_or_else(refusal)?;
     let number = |text: &str| text.trim().parse::<u64>().map_err(|_| refusal());
     let (first, end) = (number(first)?, number(end)?);
     let description = format!("{} seeds starting at {first}", end.saturating_sub(first));
-    Ok((Seeds::Range { first, end }, description))
-}
-
-/// Reads a seed file: one seed per line, with `#` starting a comment.
-fn read_seed_file(path: &Path) -> Result<Vec<u64>, CommandError> {
-    let at = path.display();
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| CommandError::bad_input(format!("cannot read seed file {at}: {error}")))?;
-    let mut seeds = Vec::new();
-    for (number, line) in text.lines().enumerate() {
-        let line = line.split('#').next().unwrap_or_default().trim();
-        if line.is_empty() {
-            continue;
-        }
-        let seed = line.parse().map_err(|_| {
-            CommandError::bad_input(format!("{at}:{}: invalid seed `{line}`", number + 1))
-        })?;
-        seeds.push(seed);
-    }
-    Ok(seeds)
+    Ok((Seeds { first, end }, description))
 }
 
 /// Returns the build ID, a hash of the running executable. The version number isn't enough, because

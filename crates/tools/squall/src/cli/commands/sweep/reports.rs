@@ -1,5 +1,5 @@
 //! Writes a sweep's CI reports (JUnit, Markdown, HTML and GitHub annotations), and handles
-//! `--baseline` and `--require-coverage`.
+//! `--baseline` and `--no-require-coverage`.
 //!
 //! Failing to write a report only produces a warning. It doesn't change the verdict or the exit
 //! code.
@@ -9,8 +9,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, ValueEnum};
-use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
-use squall_trace::CoveragePoint;
+use squall_sweep::{RecordSet, SweepSummary};
 
 use crate::cli::output::{self, CommandError};
 use crate::cli::{destination, saved_runs};
@@ -32,12 +31,8 @@ pub(crate) struct SweepReportArgs {
     /// same signature, scenario and system are treated as known, and don't fail this sweep.
     #[arg(long, value_name = "FILE")]
     pub(crate) baseline: Option<PathBuf>,
-    /// Require at least one seed to reach this coverage point, in addition to those the scenarios
-    /// require. Can be repeated.
-    #[arg(long, value_name = "POINT", value_parser = parse_coverage_point)]
-    pub(crate) require_coverage: Vec<CoveragePoint>,
     /// Ignore the scenarios' coverage requirements.
-    #[arg(long, conflicts_with = "require_coverage")]
+    #[arg(long)]
     pub(crate) no_require_coverage: bool,
 }
 
@@ -52,36 +47,10 @@ pub(crate) enum GitHub {
     Off,
 }
 
-fn parse_coverage_point(name: &str) -> Result<CoveragePoint, String> {
-    CoveragePoint::from_name(name).ok_or_else(|| {
-        let names: Vec<&str> = CoveragePoint::ALL.iter().map(|known| known.name()).collect();
-        match squall_trace::closest_match(name, &names) {
-            Some(near) => format!("did you mean `{near}`?"),
-            None => "unknown coverage point; see `squall list coverage`".to_owned(),
-        }
-    })
-}
-
 impl SweepReportArgs {
-    /// Validates the flags before any seed runs: the baseline must be readable, and each required
-    /// coverage point must be reachable in at least one scenario.
-    pub(crate) fn check(&self, plan: &SweepPlan) -> Result<(), CommandError> {
-        self.read_baseline()?;
-        for point in &self.require_coverage {
-            let scenarios = plan.scenarios.iter().map(|planned| planned.parse());
-            let mut needs = Vec::new();
-            for scenario in scenarios {
-                needs.push(scenario.map_err(CommandError::bad_input)?.unmet_precondition(*point));
-            }
-            if let (Some(Some(need)), true) = (needs.first(), needs.iter().all(Option::is_some)) {
-                return Err(CommandError::bad_input(format!(
-                    "no scenario in this sweep can reach the coverage point `{}`: it needs \
-                         {need}",
-                    point.name()
-                )));
-            }
-        }
-        Ok(())
+    /// Checks that the baseline is readable, before any seed runs.
+    pub(crate) fn check(&self) -> Result<(), CommandError> {
+        self.read_baseline().map(drop)
     }
 
     /// Reads an earlier sweep's summary from the last line of the `--baseline` file. Returns `None`
@@ -125,16 +94,11 @@ impl SweepReportArgs {
         Ok(())
     }
 
-    /// Applies `--require-coverage` and `--no-require-coverage` to a sweep's summary, which may
-    /// change its verdict.
-    pub(crate) fn apply_requirements(
-        &self,
-        summary: &mut SweepSummary,
-    ) -> Result<(), CommandError> {
+    /// Applies `--no-require-coverage` to a sweep's summary, which may change its verdict.
+    pub(crate) fn apply_requirements(&self, summary: &mut SweepSummary) {
         if self.no_require_coverage {
             summary.clear_required_coverage();
         }
-        summary.require_coverage(&self.require_coverage).map_err(CommandError::bad_input)
     }
 
     /// Writes the requested reports. GitHub output is suppressed unless `github` is true.

@@ -95,7 +95,7 @@ pub(crate) fn finish_sweep(
     };
     let mut summary = squall_sweep::merge_records(set, &counted, &resume);
     summary.stopped = stopped;
-    args.reports.apply_requirements(&mut summary)?;
+    args.reports.apply_requirements(&mut summary);
     if stop.was_interrupted() && !summary.chunks.missing.is_empty() {
         output::eprint_line(" stopped  by a signal; completed chunks have been saved");
     }
