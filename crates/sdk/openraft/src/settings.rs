@@ -1,20 +1,51 @@
 //! The configuration of a simulated openraft node.
 
-use squall_system::options::{MAX_INT_OPTION, OptionKind};
+use std::sync::LazyLock;
+
+use squall_system::options::{MAX_INT_OPTION, MILLISECOND, OptionKind, SECOND};
 use squall_system::{
     NodeSettings, OptionSpec, PortableSettings, Sampling, SystemOptions as _, system_options,
 };
 
 system_options! {
     /// The openraft settings that scenarios can set, and that the `swarm` scenario samples. The
-    /// defaults are openraft's own. An application's `configure` method takes precedence.
+    /// defaults are openraft's own. An application's `configure` method takes precedence. The
+    /// first option applies only to 0.9, and those after the fourth only to 0.10.
     pub struct LibraryOptions {
+        /// The maximum size in bytes of one chunk of a snapshot (`snapshot_max_chunk_size`).
+        pub snapshot_chunk_bytes: u64 = 3 << 20, OptionKind::Int(1, 1 << 30), per node,
+            sample Sampling::Values(&[2048]);
         /// The maximum number of entries in one append request (`max_payload_entries`).
         pub append_entries_max: u64 = 300, OptionKind::Int(1, MAX_INT_OPTION), per node,
             sample Sampling::Values(&[3]);
         /// The minimum number of entries that are purged at once (`purge_batch_size`).
         pub purge_entries_min: u64 = 1, OptionKind::Int(1, MAX_INT_OPTION), per node,
             sample Sampling::Values(&[16]);
+        /// The time limit for sending and installing a snapshot (`install_snapshot_timeout`).
+        pub snapshot_timeout: u64 = 200 * MILLISECOND, OptionKind::Duration(MILLISECOND), per node,
+            sample Sampling::Values(&[SECOND]);
+        /// The maximum number of entries that are merged into one write (`max_append_entries`).
+        pub write_entries_max: u64 = 4096, OptionKind::Int(1, MAX_INT_OPTION), per node,
+            sample Sampling::Values(&[1]);
+        /// The time for which a batch of writes waits for more of them (`api_batch_linger_ms`).
+        pub batch_linger: u64 = 0, OptionKind::Duration(0), per node,
+            sample Sampling::Values(&[2 * MILLISECOND]);
+        /// Whether the API, notification and state machine channels hold only one message.
+        pub small_channels: bool = false, OptionKind::Flag, per node;
+        /// Whether commands for the state machine are buffered without a limit
+        /// (`enable_unbounded_state_machine_buffer`).
+        pub unbounded_apply_buffer: bool = false, OptionKind::Flag, per node;
+        /// Whether replication starts as soon as `append` returns (`broadcast_submitted_on_append`).
+        pub replicate_on_append: bool = false, OptionKind::Flag, per node;
+        /// Whether a recent response to an append replaces a heartbeat (`heartbeat_min_interval`).
+        pub suppress_heartbeats: bool = false, OptionKind::Flag, per node;
+        /// Whether a leader that has lost its quorum periodically stops sending
+        /// (`quorum_loss_probe_interval`).
+        pub probe_lost_quorum: bool = false, OptionKind::Flag, per node;
+        /// Whether a restarted leader campaigns at once (`enable_leader_restore`).
+        pub restore_leader: bool = true, OptionKind::Flag, per node;
+        /// Whether followers apply only what the leader has applied (`enable_relaxed_read`).
+        pub relaxed_reads: bool = false, OptionKind::Flag;
     }
 }
 
@@ -71,18 +102,14 @@ impl Workarounds {
     }
 }
 
-/// Returns the declarations of the [`LibraryOptions`] and of the [`Workarounds`] that apply to a
-/// version of openraft.
-pub(crate) fn option_specs(needs_all_workarounds: bool) -> &'static [OptionSpec] {
-    const LIBRARY: usize = LibraryOptions::SPECS.len();
-    static ALL: [OptionSpec; LIBRARY + Workarounds::SPECS.len()] = {
-        let mut all = [LibraryOptions::SPECS[0]; LIBRARY + Workarounds::SPECS.len()];
-        let (library, workarounds) = all.split_at_mut(LIBRARY);
-        library.copy_from_slice(LibraryOptions::SPECS);
-        workarounds.copy_from_slice(Workarounds::SPECS);
-        all
-    };
-    if needs_all_workarounds { &ALL } else { &ALL[..LIBRARY + 2] }
+/// Returns the declarations of the [`LibraryOptions`] and [`Workarounds`] that apply to openraft 0.9
+/// or 0.10.
+pub(crate) fn option_specs(is_v0_9: bool) -> &'static [OptionSpec] {
+    static V0_9: LazyLock<Vec<OptionSpec>> =
+        LazyLock::new(|| [&LibraryOptions::SPECS[..4], Workarounds::SPECS].concat());
+    static V0_10: LazyLock<Vec<OptionSpec>> =
+        LazyLock::new(|| [&LibraryOptions::SPECS[1..], &Workarounds::SPECS[..2]].concat());
+    if is_v0_9 { &V0_9 } else { &V0_10 }
 }
 
 /// The configuration of one node.
@@ -101,10 +128,10 @@ impl Settings {
         Settings { portable: settings.portable, options, workarounds }
     }
 
-    /// Returns the workarounds that are in effect for a version of openraft.
-    pub(crate) fn active_workarounds(&self, needs_all_workarounds: bool) -> Workarounds {
+    /// Returns the workarounds that are in effect for openraft 0.9 or 0.10.
+    pub(crate) fn active_workarounds(&self, is_v0_9: bool) -> Workarounds {
         let Workarounds { workarounds, time_out_requests, .. } = self.workarounds;
-        match (workarounds, needs_all_workarounds) {
+        match (workarounds, is_v0_9) {
             (false, _) => Workarounds::NONE,
             (true, false) => Workarounds { workarounds, time_out_requests, ..Workarounds::NONE },
             (true, true) => self.workarounds,

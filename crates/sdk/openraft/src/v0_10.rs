@@ -23,8 +23,10 @@ use openraft::type_config::alias::{
 use openraft::vote::{RaftLeaderId, RaftVote};
 use openraft::{ChangeMembers, Config, Membership, RaftTypeConfig, TokioRuntime};
 use openraft_0_10 as openraft;
-use squall_system::{Halt, HaltReason, NodeId, PortableSettings};
+use squall_system::options::MILLISECOND;
+use squall_system::{Halt, HaltReason, NodeId};
 
+use crate::Settings;
 use crate::tracker::{Ballot, Tracker};
 use convert::{has_unique_terms, position};
 
@@ -78,21 +80,31 @@ impl<C> SupportedTypes for C where
 {
 }
 
-const SUPPORTS_TRANSFER: bool = true;
-
-/// Whether this version has all of the bugs that [`crate::Workarounds`] avoids.
-const NEEDS_ALL_WORKAROUNDS: bool = false;
-
-/// Whether a leader resumes its term after a restart. In this version, it starts an election.
-const RESTORES_LEADER: bool = false;
+const IS_V0_9: bool = false;
 
 async fn start_transfer<A: Application>(raft: &Raft<A>, to: NodeId) {
     // If the library has shut down, the transfer times out.
     let _ = raft.trigger().transfer_leader(to).await;
 }
 
-fn base_config(settings: &PortableSettings) -> Config {
-    Config { enable_pre_vote: Some(settings.pre_vote), ..Config::default() }
+/// Applies the settings that only this version has.
+fn apply_settings(config: &mut Config, Settings { portable, options, .. }: &Settings) {
+    config.enable_pre_vote = Some(portable.pre_vote);
+    config.max_append_entries = Some(options.write_entries_max);
+    config.api_batch_linger_ms = Some(options.batch_linger.div_ceil(MILLISECOND));
+    config.api_channel_size = options.small_channels.then_some(1);
+    config.notification_channel_size = config.api_channel_size;
+    config.state_machine_channel_size = config.api_channel_size;
+    config.enable_unbounded_state_machine_buffer = Some(options.unbounded_apply_buffer);
+    config.broadcast_submitted_on_append = Some(options.replicate_on_append);
+    // The two intervals together must be shorter than the election timeout.
+    let slack = config.election_timeout_min - config.heartbeat_interval;
+    config.heartbeat_min_interval = options.suppress_heartbeats.then_some(slack / 2);
+    // The library rejects a shorter interval.
+    let probe_interval = 2 * config.election_timeout_max;
+    config.quorum_loss_probe_interval = options.probe_lost_quorum.then_some(probe_interval);
+    config.enable_leader_restore = Some(options.restore_leader);
+    config.enable_relaxed_read = Some(options.relaxed_reads);
 }
 
 /// Returns whether pre-vote is enabled, or `None` if the application has left it unset.

@@ -21,9 +21,10 @@ use ::openraft;
 use openraft::error::Fatal;
 use openraft::impls::OneshotResponder;
 use openraft::{CommittedLeaderId, Config, Entry, RaftTypeConfig, TokioRuntime};
-use squall_system::{Halt, HaltReason, NodeId, PortableSettings};
+use squall_system::{Halt, HaltReason, NodeId};
 use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
 
+use crate::Settings;
 use crate::tracker::{Ballot, Tracker};
 use convert::{has_unique_terms, position};
 
@@ -70,18 +71,15 @@ impl<C> SupportedTypes for C where
 {
 }
 
-const SUPPORTS_TRANSFER: bool = false;
-
-/// Whether this version has all of the bugs that [`crate::Workarounds`] avoids.
-const NEEDS_ALL_WORKAROUNDS: bool = true;
-
-/// Whether a leader resumes its term after a restart.
-const RESTORES_LEADER: bool = true;
+/// Whether this is openraft 0.9. Unlike 0.10, it can't transfer leadership, a leader resumes its
+/// term after a restart, and it has all of the bugs that [`crate::Workarounds`] avoids.
+const IS_V0_9: bool = true;
 
 async fn start_transfer<A: Application>(_: &Raft<A>, _: NodeId) {}
 
-fn base_config(_: &PortableSettings) -> Config {
-    Config::default()
+/// Applies the settings that only this version has.
+fn apply_settings(config: &mut Config, settings: &Settings) {
+    config.snapshot_max_chunk_size = settings.options.snapshot_chunk_bytes;
 }
 
 /// Returns whether pre-vote is enabled. This is always `None`, because openraft 0.9 doesn't support

@@ -14,7 +14,7 @@ use squall_tokio::{BoxError, Node, Storage};
 use super::observed::{self, ObservedLog, ObservedStateMachine};
 use super::openraft::{Config, SnapshotPolicy};
 use super::server::Server;
-use super::{Application, network, storage};
+use super::{Application, IS_V0_9, network, storage};
 use crate::settings::{Settings, option_specs};
 use crate::tracker::Tracker;
 
@@ -39,7 +39,7 @@ impl<A: Application> squall_tokio::Application for OpenraftSystem<A> {
                 membership: true,
                 joint: true,
                 learners: true,
-                transfer: super::SUPPORTS_TRANSFER,
+                transfer: !IS_V0_9,
                 always_replies: true,
                 ..Capabilities::NONE
             },
@@ -95,8 +95,8 @@ async fn run<A: Application>(
     };
     let recovered = observed::recover(node, &*application, &mut log, &mut machine).await;
     let recovered = recovered.map_err(inconsistent)?;
-    let workarounds = settings.active_workarounds(super::NEEDS_ALL_WORKAROUNDS);
-    let tracker = Tracker::new(node.clone(), workarounds, recovered, super::RESTORES_LEADER);
+    let workarounds = settings.active_workarounds(IS_V0_9);
+    let tracker = Tracker::new(node.clone(), workarounds, recovered, IS_V0_9);
     let log = ObservedLog { inner: log, tracker: tracker.clone() };
     let machine = ObservedStateMachine {
         inner: machine,
@@ -127,23 +127,26 @@ async fn run<A: Application>(
 
 /// Builds the openraft configuration from the scenario's settings, and applies the application's
 /// adjustments.
-fn config<A: Application>(Settings { portable: settings, options, .. }: &Settings) -> Config {
-    let heartbeat_interval = settings.heartbeat_interval().div_ceil(MILLISECOND);
+fn config<A: Application>(settings: &Settings) -> Config {
+    let Settings { portable, options, .. } = settings;
+    let heartbeat_interval = portable.heartbeat_interval().div_ceil(MILLISECOND);
     let election_timeout =
-        settings.election_timeout().div_ceil(MILLISECOND).max(heartbeat_interval + 1);
+        portable.election_timeout().div_ceil(MILLISECOND).max(heartbeat_interval + 1);
     let mut config = Config {
         heartbeat_interval,
         election_timeout_min: election_timeout,
         election_timeout_max: 2 * election_timeout,
-        snapshot_policy: match settings.snapshot_every {
+        snapshot_policy: match portable.snapshot_every {
             0 => SnapshotPolicy::Never,
             entries => SnapshotPolicy::LogsSinceLast(entries),
         },
-        max_in_snapshot_log_to_keep: settings.catch_up_entries,
+        max_in_snapshot_log_to_keep: portable.catch_up_entries,
         max_payload_entries: options.append_entries_max,
         purge_batch_size: options.purge_entries_min,
-        ..super::base_config(settings)
+        install_snapshot_timeout: options.snapshot_timeout.div_ceil(MILLISECOND),
+        ..Config::default()
     };
+    super::apply_settings(&mut config, settings);
     A::configure(&mut config);
     config
 }
@@ -172,7 +175,7 @@ fn settings_support(requested: &PortableSettings, config: &Config) -> SettingsSu
         snapshot_every: support(requested.snapshot_every, snapshot_every),
         catch_up_entries: support(requested.catch_up_entries, config.max_in_snapshot_log_to_keep),
         read_mode: Support::Fixed(ReadMode::ReadIndex),
-        options: option_specs(super::NEEDS_ALL_WORKAROUNDS),
+        options: option_specs(IS_V0_9),
         ..SettingsSupport::ALL
     }
 }
