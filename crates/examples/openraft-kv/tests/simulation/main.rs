@@ -2,18 +2,27 @@
 
 mod sut;
 
+use squall::Simulation;
 use squall::scenario::ScenarioSource;
 
-const SEEDS: u64 = 1;
+const SEEDS: u64 = 3;
+
+/// Runs a scenario with slower clients, which makes a seed cheaper without removing any fault.
+fn check(scenario: impl Into<ScenarioSource>) {
+    Simulation::new(sut::sut(), scenario)
+        .set("workload.pace.closed.think", "60ms")
+        .set("node.snapshot-every", 20)
+        .check(0..SEEDS);
+}
 
 #[test]
 fn survives_crashes() {
-    squall::test(sut::sut(), "crashes", SEEDS);
+    check("crashes");
 }
 
 #[test]
 fn survives_membership_changes() {
-    squall::test(sut::sut(), "membership-storm", SEEDS);
+    check("membership-storm");
 }
 
 #[test]
@@ -37,5 +46,5 @@ fn truncated_entries_do_not_reappear() {
         crash = { when = { event = "k:raft.truncate", after = "5ms", times = 5 }, for = "50ms", target = "subject" }
         optional = true
     "#;
-    squall::test(sut::sut(), ScenarioSource::toml("truncation", scenario), SEEDS);
+    check(ScenarioSource::toml("truncation", scenario));
 }

@@ -2,14 +2,24 @@
 
 mod sut;
 
-const SEEDS: u64 = 1;
+use squall::Simulation;
+
+const SEEDS: u64 = 3;
+
+/// Runs a scenario with slower clients, which makes a seed cheaper without removing any fault.
+fn check(scenario: &str) {
+    Simulation::new(sut::sut::<raft_rs_kv::FileBackend>(), scenario)
+        .set("workload.pace.closed.think", "60ms")
+        .set("node.snapshot-every", 20)
+        .check(0..SEEDS);
+}
 
 #[test]
 fn survives_crashes() {
-    squall::test(sut::sut::<raft_rs_kv::FileBackend>(), "crashes", SEEDS);
+    check("crashes");
 }
 
 #[test]
 fn survives_membership_changes() {
-    squall::test(sut::sut::<raft_rs_kv::FileBackend>(), "membership-storm", SEEDS);
+    check("membership-storm");
 }
