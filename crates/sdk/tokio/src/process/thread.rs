@@ -343,10 +343,10 @@ impl Thread {
     }
 
     /// Terminates a suspended thread without running any more of its code.
+    ///
+    /// A waiting thread stays in [`waiting_workers`], so that [`Thread::wake`] notices if a later
+    /// incarnation hands work to it.
     pub(super) fn abandon(&self) {
-        if let Some(Wait::Futex(futex, _)) = self.wait.get() {
-            waiting_workers().remove(&self.waiter(futex.address()));
-        }
         self.coroutine.abandon();
     }
 

@@ -347,6 +347,21 @@ fn global_thread_pool_points_to_the_server_runner() {
     submits.nodes(2).assert_fails_with("global thread pool; a storage engine that needs this");
 }
 
+/// sled's pool is started by the first incarnation, and its threads don't survive a crash.
+#[test]
+fn thread_pool_of_an_earlier_incarnation_points_to_the_server_runner() {
+    static POOL: OnceLock<mpsc::Sender<()>> = OnceLock::new();
+    let submits = script(|_, _| async move {
+        let start = || {
+            let (jobs, queue) = mpsc::channel();
+            std::thread::spawn(move || queue.iter().count());
+            jobs
+        };
+        Ok(POOL.get_or_init(start).send(())?)
+    });
+    submits.fault(POWER_FAILURE).assert_fails_with("global thread pool; a storage engine");
+}
+
 /// A C++ engine such as RocksDB joins its threads in a static destructor.
 #[test]
 #[expect(unsafe_code)]
