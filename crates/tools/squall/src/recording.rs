@@ -103,17 +103,13 @@ impl Recording {
             Verdict::Unknown(reason) => reason.clone(),
         };
         let (verdict, signature) = (report.verdict.name().to_owned(), report.verdict.signature());
-        let footer = TraceFooter {
-            events: report.events,
-            hash: report.hash,
-            verdict,
-            reason,
-            signature,
-            counts,
-        };
+        // A run can consist of several simulations. If the system is nondeterministic, the events
+        // of the last one differ from those that were written.
+        let (events, hash) = (writer.event_count(), writer.hash());
+        let footer = TraceFooter { events, hash, verdict, reason, signature, counts };
         writer.finish(&footer)?;
         trace.footer = Some(footer);
-        Ok(Recording { has_diverged: false, report, trace })
+        Ok(Recording { has_diverged: hash != report.hash, report, trace })
     }
 
     /// Reruns a failure to record it, and returns the recording with its compressed trace.
@@ -133,7 +129,7 @@ impl Recording {
             let RunReport { hash: found, verdict, .. } = &recording.report;
             if *found == hash || verdict.violations().iter().any(|one| one.signature() == signature)
             {
-                let has_diverged = attempt > 0 || *found != hash;
+                let has_diverged = recording.has_diverged || attempt > 0 || *found != hash;
                 return Ok(Some((Recording { has_diverged, ..recording }, encoder.finish()?)));
             }
         }
@@ -197,6 +193,17 @@ pub(crate) fn differing_parts(lines: [&str; 2]) -> [String; 2] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn report_that_disagrees_with_the_events_is_a_divergence() {
+        let simulation = crate::Simulation::new(crate::demo::sut(), "steady");
+        let run = simulation.set("limits.duration", "1s").run(0).unwrap();
+        let mut bytes = Vec::new();
+        run.write_trace(&mut bytes).unwrap();
+        let header = squall_trace::open_trace(&*bytes).unwrap().read_all().unwrap().header;
+        let recording = Recording::new(&header, None, io::sink(), &|_| run.report.clone());
+        assert!(recording.unwrap().has_diverged);
+    }
 
     #[test]
     fn difference_is_shown_wherever_it_is() {
