@@ -32,7 +32,6 @@ const ORDER: &str = "it requires in-order delivery";
 const LINK_CONDITIONS: &str = "it requires more reliable links";
 const VOLATILE: &str = "it does not persist state across restarts";
 pub(crate) const OPERATION: &str = "it does not support this operation";
-const REAL_DISK: &str = "it does not use the simulated disk";
 const SESSIONS: &str = "it does not support client sessions";
 const LEASES: &str = "it does not support lease reads";
 const LEARNERS: &str = "it does not support learners";
@@ -149,9 +148,6 @@ impl<'a> EffectivePlan<'a> {
         let fault_free = DiskOptions::fault_free(write, sync, sector_bytes, survive, tear);
         if !self.allows_restarts() && *disk != fault_free {
             self.replace_unsupported("disk", VOLATILE).disk = fault_free;
-        } else if self.allows_restarts() && !self.contract.uses_simulated_disk {
-            // Even a fault-free disk would lose unsynced data in a power failure.
-            self.replace_unsupported("disk faults", REAL_DISK).disk = fault_free;
         }
         if cluster.nodes < min_voters {
             self.replace_unsupported("cluster.nodes", "it requires more voters").cluster.nodes =
@@ -328,7 +324,6 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
                 [(ConfigOverrides::MEMBERS_KEY, FORCE), (ConfigOverrides::RELEASE_KEY, RELEASES)];
             unknown.into_iter().find_map(|(key, reason)| is_unknown(key).then_some(reason))
         }
-        Fault::Disk(_) if !contract.uses_simulated_disk => Some(REAL_DISK),
         // Slow and stalled disks never force a restart, so every system can tolerate them.
         Fault::Disk(Disk { fault, .. }) => {
             let takes_time = matches!(fault.kind, DiskFaultKind::Stall | DiskFaultKind::Slow);

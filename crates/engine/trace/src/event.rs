@@ -541,7 +541,7 @@ fields! {
         disabled_rules: Vec<String> = Texts,
         /// Whether nodes keep no state across restarts.
         is_volatile: bool = Flag("volatile"),
-        /// Whether nodes keep their state on the simulated disk.
+        /// Always true: every system keeps its state on the simulated disk.
         uses_simulated_disk: bool = Flag("disk"),
         /// Whether the system supports lease reads.
         lease_reads: bool = Flag,
@@ -569,7 +569,7 @@ impl SystemContract {
             variations: contract.variations.to_vec(),
             disabled_rules: contract.disabled_rules.iter().map(ToString::to_string).collect(),
             is_volatile: contract.restart == RestartContract::Volatile,
-            uses_simulated_disk: contract.uses_simulated_disk,
+            uses_simulated_disk: true,
             lease_reads: contract.capabilities.lease_reads,
             pre_vote: support.pre_vote.effective_value(requested.pre_vote),
             check_quorum: support.check_quorum.effective_value(requested.check_quorum),

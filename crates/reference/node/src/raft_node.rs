@@ -130,7 +130,6 @@ impl System for RaftNode {
             stops_on_disk_error: false,
             allows_rejoining: true,
             min_voters: 1,
-            uses_simulated_disk: true,
             writes_whole_sectors: false,
             files: FilePrefixes::DEFAULT,
             overrides: &[ConfigOverrides::MEMBERS_KEY],

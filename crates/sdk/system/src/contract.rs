@@ -27,9 +27,6 @@ pub struct Contract {
     pub link: LinkContract,
     /// Whether nodes can recover from a crash.
     pub restart: RestartContract,
-    /// Whether nodes keep their files on the simulated disk. If false, they use storage outside the
-    /// simulation, and disk faults are skipped.
-    pub uses_simulated_disk: bool,
     /// Whether the system relies on files being written in whole sectors, as Linux writes them.
     ///
     /// If true, an interrupted or failed write ends at a sector boundary, and a sector that survives
@@ -212,7 +209,6 @@ impl Contract {
     pub const MINIMAL: Contract = Contract {
         link: LinkContract::STREAMS,
         restart: RestartContract::Volatile,
-        uses_simulated_disk: true,
         writes_whole_sectors: false,
         stops_on_disk_error: false,
         allows_rejoining: true,

@@ -167,13 +167,15 @@ pub(super) struct Knowledge {
     /// Whether an opaque message has been delivered.
     pub(super) has_opaque: bool,
     /// The event that started this incarnation of the node.
-    started: Moment,
+    pub(super) started: Moment,
     /// The highest term in any delivered message, excluding terms that a pre-vote only proposed.
     pub(super) term: u64,
     /// The highest term in any append, heartbeat or snapshot delivered from a leader.
     pub(super) leader_term: u64,
     /// The second highest term in any append, heartbeat or snapshot delivered from a leader.
     pub(super) previous_leader_term: u64,
+    /// Whether any snapshot, or part of one, has been delivered.
+    pub(super) has_snapshot: bool,
     /// The highest index covered by any delivered snapshot.
     pub(super) snapshot_end: u64,
     /// A suspicious truncation, which is checked when the node next sends a message.
@@ -556,6 +558,7 @@ impl Knowledge {
             self.read_confirmed = self.read_confirmed.max(message.responds_to.seq);
             return;
         }
+        self.has_snapshot |= kind == Snapshot;
         let is_current = term == state.term || term > state.term && state.role != Role::Leader;
         if is_current && matches!(kind, AppendResponse | HeartbeatResponse | VoteResponse) {
             peer.responded_to = peer.responded_to.max(message.responds_to);

@@ -97,6 +97,8 @@ invariant! {
         AckRevoked = "ack-revoked" from [ROLE, LOG],
         /// a follower removed durable entries that match its leader's log (Raft §5.3)
         TruncationUnjustified = "truncation-unjustified" from [ROLE, LOG, PERSISTED],
+        /// a node reported installing a snapshot although none had been sent to it (Raft §7)
+        SnapshotUnjustified = "snapshot-unjustified" from [LOG],
         /// a follower installed a snapshot that its log already covered (Raft figure 13)
         SnapshotRedundant = "snapshot-redundant" from [LOG, COMMIT],
         /// a node committed an index that neither a quorum nor a leader had confirmed (Raft §5.3)
@@ -258,9 +260,6 @@ impl SystemProfile {
         let mut profile = SystemProfile::with(&contract.variations);
         if contract.is_volatile {
             profile.disable(&DURABILITY_RULES);
-        }
-        if !contract.uses_simulated_disk {
-            profile.disable(&[Kind::SyncSkipped]);
         }
         // A busy node misses ticks, which the trace doesn't show.
         if contract.cpu_bandwidth.is_some_and(|bandwidth| bandwidth <= NEGLIGIBLE_CPU_TIME_ABOVE) {

@@ -1014,6 +1014,14 @@ impl Step<'_> {
                  continued to index {}",
                 log.last_index()
             );
+        } else if !self.knowledge.has_snapshot && !self.knowledge.has_opaque {
+            violation!(
+                self,
+                SnapshotUnjustified,
+                [self.knowledge.started.seq],
+                "reported installing a snapshot at index {index}, although it had received none \
+                 since it started"
+            );
         }
     }
 

@@ -71,8 +71,6 @@ fn later_term_deposes_a_leader_by_its_next_turn() {
 fn durable_state_has_been_synced() {
     led().offer(2, 2).claim_durable(2).breaks("sync-skipped");
     fresh().campaign(1, 1, 2).claim_durable(1).breaks("sync-skipped");
-    let off_disk = Contract { uses_simulated_disk: false, ..STRICT };
-    led_with(&off_disk).offer(2, 2).claim_durable(2).conforms();
 }
 
 #[test]
@@ -349,7 +347,14 @@ fn snapshot_does_not_replace_a_longer_log() {
     let install = |index| RaftEvent::SnapshotInstalled { index, term: Some(1), digest: None };
     led().offer(2, 2).report(2, install(1)).breaks("snapshot-redundant");
     led().replicate(2, 2).commit(1, 2).report(1, install(1)).breaks("snapshot-redundant");
-    led().report(3, install(1)).conforms();
+}
+
+#[test]
+fn installed_snapshot_was_received() {
+    let install = RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: None };
+    fresh().report(3, install).breaks("snapshot-unjustified");
+    led().report(3, install).breaks("snapshot-unjustified");
+    led().deliver(1, 3, request(Snapshot, 1, (1, 1))).report(3, install).conforms();
 }
 
 #[test]
