@@ -142,7 +142,7 @@ impl<B: Backend> Server<B> {
             }
             for input in batch.drain(..) {
                 match input {
-                    Event::Message(message) => self.step(message),
+                    Event::Message(message) => self.step(message)?,
                     Event::Call(call, responder) => self.call(call, responder)?,
                 }
             }
@@ -153,7 +153,7 @@ impl<B: Backend> Server<B> {
         }
     }
 
-    fn step(&mut self, message: Message) {
+    fn step(&mut self, message: Message) -> Result<(), BoxError> {
         let raft = &mut self.node.raft;
         // Without pre-vote or check-quorum, raft-rs ignores a leader from an earlier term. A node
         // that cannot win an election would never catch up, so tell the leader the current term.
@@ -166,10 +166,16 @@ impl<B: Backend> Server<B> {
                 term,
                 ..Message::default()
             });
+        } else if message.msg_type == MessageType::MsgHeartbeat
+            && message.commit > raft.raft_log.last_index()
+        {
+            // Recovery mistakes a corrupted last record for a torn one. raft-rs would panic.
+            return Err("the log has lost entries that this node acknowledged".into());
         } else {
             // A message that raft-rs rejects has no effect.
             let _ = self.node.step(message);
         }
+        Ok(())
     }
 
     fn call(&mut self, call: Call, responder: Responder) -> Result<(), BoxError> {

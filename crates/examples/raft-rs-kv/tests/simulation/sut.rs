@@ -36,9 +36,13 @@ impl<B: Backend + 'static> Application for Kv<B> {
     }
 
     async fn run(settings: PortableSettings, node: Node) -> Result<(), BoxError> {
-        let server = open::<B>(&settings, &node).inspect_err(|error| {
-            node.halt(Halt { reason: HaltReason::Corrupt, detail: error.to_string() });
-        })?;
+        // The server fails only if the disk returns an error or invalid data.
+        let halt = |error: &BoxError| {
+            if !node.has_disk_failed() {
+                node.halt(Halt { reason: HaltReason::Corrupt, detail: error.to_string() });
+            }
+        };
+        let server = open::<B>(&settings, &node).inspect_err(halt)?;
         let observer = raft_rs::observe(&node, &server.node, Some(Digest::of(&server.data)))?;
         let hooks = Hooks(node.clone(), observer);
         let (inputs, receiver) = mpsc::unbounded_channel();
@@ -51,7 +55,7 @@ impl<B: Backend + 'static> Application for Kv<B> {
                 }
             }
         });
-        server.run(receiver, hooks).await
+        server.run(receiver, hooks).await.inspect_err(halt)
     }
 }
 
