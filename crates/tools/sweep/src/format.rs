@@ -5,7 +5,10 @@ pub use textwrap::core::display_width as width;
 use textwrap::{WordSeparator, WordSplitter};
 
 /// The assumed terminal width. Commands and paths are never broken, so they may exceed it.
-const COLUMNS: usize = 80;
+pub const COLUMNS: usize = 80;
+
+/// The column where text starts after a status label.
+pub const TEXT_COLUMN: usize = 10;
 
 /// Quotes an argument for a POSIX shell, if necessary.
 #[must_use]
@@ -36,6 +39,15 @@ pub fn format_thousands(number: u64) -> String {
 #[must_use]
 pub fn format_count(number: u64, one: &str, many: &str) -> String {
     format!("{} {}", format_thousands(number), if number == 1 { one } else { many })
+}
+
+/// Truncates `text` to `chars_max` characters, and appends `..` if anything was removed.
+#[must_use]
+pub fn truncate(text: &str, chars_max: usize) -> String {
+    if text.chars().count() <= chars_max {
+        return text.to_owned();
+    }
+    text.chars().take(chars_max).chain("..".chars()).collect()
 }
 
 /// Wraps text to 80 columns. The first line starts in column `from`, after a prefix that the caller

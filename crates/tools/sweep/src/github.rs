@@ -1,11 +1,11 @@
 //! Formats the problems that a sweep found as GitHub Actions annotations, with one annotation per
-//! failure signature.
+//! problem.
 //!
 //! GitHub shows at most ten errors per step and silently drops the rest, so the tenth annotation
 //! reports how many were omitted.
 
-use crate::format::format_count;
-use crate::summary::{SweepSummary, SweepVerdict};
+use crate::problems::{Problem, problems};
+use crate::summary::SweepSummary;
 
 /// The maximum number of problems to annotate. GitHub shows only ten annotations, and the tenth is
 /// reserved for the count of omitted problems.
@@ -18,56 +18,17 @@ pub fn render_annotations(
     summary: &SweepSummary,
     file_of: &dyn Fn(&str) -> Option<String>,
 ) -> Vec<String> {
-    let mut found: Vec<(String, String, String)> = Vec::new();
-    for one in &summary.nondeterminism {
-        let message = format!("{}\n{}", one.message, one.reproduce);
-        found.push(("nondeterminism".to_owned(), one.run.scenario.clone(), message));
-    }
-    for signature in summary.failures() {
-        let seeds = format_count(signature.seeds, "seed", "seeds");
-        let message = format!("{}\n{seeds}; {}", signature.message, signature.reproduce);
-        found.push((signature.sig.clone(), signature.earliest.scenario.clone(), message));
-    }
-    for (scenario, sentence) in summary.missed_expected_failures() {
-        let title = "expected failure not found".to_owned();
-        found.push((title, scenario.name.clone(), sentence.to_owned()));
-    }
-    for scenario in &summary.scenarios {
-        let rerun = scenario.rerun.as_deref().unwrap_or_default();
-        for sentence in &scenario.unchecked {
-            let title = "recovery bound not checked".to_owned();
-            found.push((title, scenario.name.clone(), sentence.clone()));
-        }
-        for sentence in &scenario.slow {
-            let title = "recovery too slow".to_owned();
-            found.push((title, scenario.name.clone(), format!("{sentence}\n{rerun}")));
-        }
-    }
-    if summary.conclusion == SweepVerdict::Vacuous {
-        for (scenario, name) in summary.missed_coverage() {
-            let message =
-                format!("{name} was not reached in {}", format_count(scenario.run, "run", "runs"));
-            found.push(("coverage point not reached".to_owned(), scenario.name.clone(), message));
-        }
-        for scenario in summary.scenarios.iter().filter(|scenario| scenario.skipped_every_fault()) {
-            let message = scenario.ineffective_faults_message().unwrap_or_default();
-            found.push(("all faults skipped".to_owned(), scenario.name.clone(), message));
-        }
-        if let Some(canary) = summary.canary.as_ref().filter(|canary| !canary.caught) {
-            let message = format!("scenario {} has a known bug, but did not fail", canary.scenario);
-            found.push(("canary not caught".to_owned(), canary.scenario.clone(), message));
-        }
-    }
+    let found = problems(summary);
     let more = found.len().saturating_sub(MAX_ANNOTATIONS);
     let shown = found.into_iter().take(MAX_ANNOTATIONS);
     let mut lines: Vec<String> = shown
-        .map(|(title, scenario, message)| {
+        .map(|Problem { title, scenario, message, lines, .. }| {
             let planned = summary.scenarios.iter().find(|planned| planned.name == scenario);
             let file = planned.and_then(|planned| file_of(&planned.argument));
             let file = file
                 .map_or(String::new(), |file| format!(",file={},line=1", escape_property(&file)));
-            let title = escape_property(&format!("{scenario}: {title}"));
-            format!("::error title={title}{file}::{}", escape_data(&message))
+            let message = escape_data(&[vec![message], lines].concat().join("\n"));
+            format!("::error title={}{file}::{message}", escape_property(&title))
         })
         .collect();
     if more > 0 {

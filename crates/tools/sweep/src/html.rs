@@ -1,24 +1,21 @@
 //! Renders a sweep summary as a standalone HTML page.
 //!
 //! The page leads with the new and the known failures, followed by charts. It has no scripts, so
-//! the charts consist of plain elements. Passages of text are shared with the Markdown report.
+//! the charts consist of plain elements.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pulldown_cmark::{Event, Options, Parser, html::push_html};
 use squall_trace::text::format_duration;
 
+use crate::caveats;
 use crate::format::{format_count, format_thousands};
-use crate::markdown;
+use crate::problems::problems;
+use crate::record::CounterDistribution;
 use crate::summary::{FAILURE_TIME_BUCKET_MILLIS, FailureGroup, SweepSummary, SweepVerdict};
 use crate::tables::{self, CoverageRow, format_percent, ratio_as_ppm};
 
 /// The start of the page. Its content security policy forbids scripts and external resources.
 const PAGE_HEADER: &str = include_str!("html/before.html");
-
-/// The raw HTML that the Markdown report itself emits. Any other HTML comes from untrusted data and
-/// is escaped.
-const TRUSTED_HTML: [&str; 2] = ["<details><summary>Statistics per run", "</details>"];
 
 /// The number of new failures whose details are expanded initially.
 const MAX_EXPANDED: usize = 3;
@@ -39,41 +36,56 @@ pub fn render_html(summary: &SweepSummary, pages: &BTreeMap<String, String>) -> 
         SweepVerdict::Failure | SweepVerdict::Nondeterminism => "fail",
         _ => "open",
     };
-    let word = markdown::verdict_word(summary.conclusion);
+    let word = summary.conclusion.word();
     let names: Vec<&str> = summary.scenarios.iter().map(|one| &*one.name).collect();
     let title = escape(&format!("{word} squall sweep {}", names.join(" ")));
     let mut page = PAGE_HEADER.replace("{class}", class).replace("{title}", &title);
     page += &header(summary, word);
     page += "<main>\n";
-    page += &passages(summary, &[markdown::alerts, markdown::nondeterminism]);
-    if summary.conclusion == SweepVerdict::Vacuous {
-        page += &(missed_coverage(summary) + &passages(summary, &[markdown::unexercised]));
-    }
+    page += &other_problems(summary);
     page += &failures(summary, false, pages);
     page += &failures(summary, true, pages);
-    page += &passages(summary, &[markdown::unknowns]);
+    let notes = caveats::of_sweep(summary, true).into_iter();
+    let notes = notes.map(|caveat| format!("<p>{}</p>\n", escape(&caveat.full())));
+    page += &section("Notes", "", &notes.collect::<String>());
     page += &format!("<div class=\"columns\">{}{}</div>\n", outcomes(summary), recoveries(summary));
     page += &coverage(summary);
     page += &coverage_growth(summary);
     page += &coverage_by_fault(summary);
-    page += &passages(summary, markdown::NOTES);
+    page += &statistics(summary);
     page + "</main>\n"
 }
 
-/// Converts sections of the Markdown report to HTML.
-fn passages(summary: &SweepSummary, sections: &[markdown::SectionRenderer]) -> String {
-    let mut text = String::new();
-    sections.iter().for_each(|section| section(&mut text, summary));
-    let events = Parser::new_ext(&text, Options::ENABLE_TABLES).map(|event| match event {
-        Event::Html(text) if TRUSTED_HTML.iter().any(|own| text.starts_with(own)) => {
-            Event::Html(text)
-        }
-        Event::Html(text) | Event::InlineHtml(text) => Event::Text(text),
-        other => other,
+/// Renders the problems other than failed runs, which have a section of their own.
+fn other_problems(summary: &SweepSummary) -> String {
+    let others = problems(summary).into_iter().filter(|problem| !problem.is_failure);
+    let paragraphs = others.map(|problem| {
+        let (title, message) = (escape(&problem.title), escape(&problem.message));
+        let lines = problem.lines.iter().map(|line| format!("<pre>{}</pre>\n", escape(line)));
+        format!("<p><strong>{title}:</strong> {message}</p>\n{}", lines.collect::<String>())
     });
-    let mut html = String::new();
-    push_html(&mut html, events);
-    html
+    paragraphs.collect()
+}
+
+/// Renders the statistics of the sweep, and the minimum, mean and maximum of each per-run counter.
+fn statistics(summary: &SweepSummary) -> String {
+    let lines = tables::statistics(summary).into_iter();
+    let lines = lines.map(|(name, value)| format!("<tr><th>{name}<td>{}\n", escape(&value)));
+    let mut sums: BTreeMap<&str, CounterDistribution> = BTreeMap::new();
+    for (name, spread) in summary.scenarios.iter().flat_map(|scenario| &scenario.counters) {
+        sums.entry(name).and_modify(|sum| sum.add(spread)).or_insert_with(|| spread.clone());
+    }
+    let counters = sums.into_iter().map(|(name, spread)| {
+        let figures = [spread.least, spread.sum / summary.run.max(1), spread.most];
+        format!("<tr><th>{}<td>{}\n", escape(name), figures.map(format_thousands).join("<td>"))
+    });
+    let body = format!(
+        "<table>{}</table><details><summary>Statistics per run</summary>\
+         <table><tr><td><th>min<th>mean<th>max\n{}</table></details>",
+        lines.collect::<String>(),
+        counters.collect::<String>(),
+    );
+    section("Statistics", "", &body)
 }
 
 fn header(summary: &SweepSummary, word: &str) -> String {
@@ -86,13 +98,6 @@ fn header(summary: &SweepSummary, word: &str) -> String {
     if known > 0 {
         headline += &format!(" and {}", format_count(known, "known failure", "known failures"));
     }
-    let scenarios = match &summary.scenarios[..] {
-        [one] => one.name.clone(),
-        many => format!("{} scenarios", many.len()),
-    };
-    let SweepSummary { squall, build, system, system_version, .. } = summary;
-    let description =
-        format!("{scenarios} · {system} {system_version} · squall {squall} ({build})");
     let totals = [
         ("pass", "passed", summary.pass),
         ("fail", "failed", summary.fail),
@@ -111,7 +116,7 @@ fn header(summary: &SweepSummary, word: &str) -> String {
         "<header><div><h1><strong>{word}</strong> {headline} in {}</h1><p>{}</p></div>\
          <ul>{}</ul></header>\n",
         format_count(summary.run, "run", "runs"),
-        escape(&description),
+        escape(&summary.describe_subject()),
         totals.collect::<String>(),
     )
 }
@@ -378,7 +383,7 @@ fn percent(part: u64, whole: u64) -> String {
 }
 
 /// Escapes text for use in HTML content or a quoted attribute.
-fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;");
     text.replace('>', "&gt;").replace('"', "&quot;")
 }

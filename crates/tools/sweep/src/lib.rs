@@ -28,6 +28,7 @@
 //! Only [`workers`] uses processes, threads, files or the clock. This crate doesn't simulate
 //! anything itself; the worker processes do.
 
+pub mod caveats;
 pub mod environment;
 pub mod format;
 pub mod github;
@@ -37,6 +38,7 @@ pub mod knobs;
 pub mod markdown;
 pub mod merge;
 pub mod plan;
+mod problems;
 pub mod record;
 pub mod record_set;
 pub mod recovery;

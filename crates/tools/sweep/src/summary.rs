@@ -133,6 +133,22 @@ pub enum SweepVerdict {
     Pass,
 }
 
+impl SweepVerdict {
+    /// Returns the word with which reports announce the verdict, such as `PASS`.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            SweepVerdict::Nondeterminism => "NONDETERMINISTIC",
+            SweepVerdict::Failure => "FAIL",
+            SweepVerdict::Incomplete => "INCOMPLETE",
+            SweepVerdict::Unknown => "UNKNOWN",
+            SweepVerdict::Vacuous => "VACUOUS",
+            SweepVerdict::Nothing => "NOTHING RUN",
+            SweepVerdict::Pass => "PASS",
+        }
+    }
+}
+
 /// How many of a sweep's chunks (batches of seeds) have results, and which are missing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChunkStatus {
@@ -336,6 +352,11 @@ impl ScenarioSummary {
         self.faults.is_empty() && sum("faults-unsupported") > 0
     }
 
+    /// Returns the planned fault kinds that had no effect in any run.
+    pub fn ineffective_faults(&self) -> impl Iterator<Item = &str> {
+        self.faults.iter().filter(|(_, runs)| **runs == 0).map(|(kind, _)| kind.as_str())
+    }
+
     /// Returns a message that lists the planned fault kinds that had no effect in any run, or
     /// `None` if there are none.
     #[must_use]
@@ -343,8 +364,7 @@ impl ScenarioSummary {
         if self.skipped_every_fault() {
             return Some(format!("the system supports none of the faults in {}", self.name));
         }
-        let kinds = self.faults.iter().filter(|(_, runs)| **runs == 0);
-        let kinds: Vec<&str> = kinds.map(|(kind, _)| kind.as_str()).collect();
+        let kinds: Vec<&str> = self.ineffective_faults().collect();
         (!kinds.is_empty()).then(|| {
             format!("these faults had no effect in any run of {}: {}", self.name, kinds.join(", "))
         })
@@ -394,9 +414,14 @@ impl SweepSummary {
         self.signatures.iter().filter(|signature| !signature.expected)
     }
 
-    /// Returns each scenario whose expected failure didn't occur, with a message.
-    pub fn missed_expected_failures(&self) -> impl Iterator<Item = (&ScenarioSummary, &str)> {
-        self.scenarios.iter().filter_map(|scenario| Some((scenario, scenario.missed.as_deref()?)))
+    /// Describes the scenarios, the system and the build that the sweep tested.
+    pub(crate) fn describe_subject(&self) -> String {
+        let scenarios = match &self.scenarios[..] {
+            [one] => one.name.clone(),
+            many => format!("{} scenarios", many.len()),
+        };
+        let SweepSummary { squall, build, system, system_version, .. } = self;
+        format!("{scenarios} · {system} {system_version} · squall {squall} ({build})")
     }
 
     /// Removes all coverage requirements and updates the conclusion.

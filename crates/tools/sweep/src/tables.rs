@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_trace::CoveragePoint;
+use squall_trace::text::format_time;
 
-use crate::format::format_thousands;
-use crate::recovery::{AvailabilityStats, SlowestRun};
-use crate::summary::{RunId, SweepSummary};
+use crate::format::{format_count, format_thousands};
+use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
+use crate::summary::{CanaryResult, RunId, SweepSummary};
 
 /// The minimum number of failures needed to correlate them with random choices. It applies
 /// separately to each signature and scenario.
@@ -57,20 +58,6 @@ pub fn unexercised_check_lists(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str,
         }
     }
     (unexpected, exempted)
-}
-
-/// Describes the faults and operations that were skipped as unsupported, with one string per
-/// reason.
-#[must_use]
-pub fn skipped_reasons(summary: &SweepSummary) -> Vec<String> {
-    let mut reasons: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for (reason, row) in summary.scenarios.iter().flat_map(|scenario| &scenario.skipped) {
-        reasons.entry(reason).or_default().extend(row.keys().map(String::as_str));
-    }
-    let message = |(reason, what): (&str, BTreeSet<&str>)| {
-        format!("{reason}: {}", what.into_iter().collect::<Vec<_>>().join(", "))
-    };
-    reasons.into_iter().map(message).collect()
 }
 
 /// Returns a row for every coverage point. Required points come before optional ones. Among
@@ -213,26 +200,35 @@ pub fn format_percent(share: (u64, u64)) -> String {
     }
 }
 
-/// Draws `part / whole` as a bar of up to `width` characters. A nonzero part gets at least one
-/// character.
-#[must_use]
-pub fn render_bar(part: u64, whole: u64, width: u64) -> String {
-    let width_used = part.saturating_mul(width).checked_div(whole).unwrap_or(0);
-    let width_used = if part > 0 { width_used.max(1) } else { 0 };
-    "#".repeat(usize::try_from(width_used.min(width)).expect("the bar width fits in usize"))
+/// Returns labeled lines about the sweep as a whole: its self-tests, recovery times and outages.
+pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> {
+    let set = summary.set.iter().map(|(key, value)| format!(" with {key}={value}"));
+    let SweepSummary { seeds, plan, digest, .. } = summary;
+    let seeds = format!("{seeds}{}  plan {plan}  digest {digest}", set.collect::<String>());
+    let repeated = format_count(summary.repeated, "run was", "runs were");
+    let repeated =
+        format!("{repeated} repeated to check determinism, and {} differed", summary.differed);
+    let mut lines = vec![("seeds", seeds), ("rerun", repeated)];
+    if let Some(CanaryResult { scenario, sig, seed: Some(seed), .. }) = &summary.canary {
+        lines.push(("canary", format!("caught the known bug in {scenario}: {sig}, seed {seed}")));
+    }
+    if let Some(all) = RecoveryStats::from_summary(summary) {
+        let [p50, p99, max] = [all.p50, all.p99, all.max].map(format_time);
+        let count = format_count(all.count, "recovery", "recoveries");
+        lines.push(("recovery", format!("p50 {p50}  p99 {p99}  max {max}  ({count})")));
+    }
+    lines.extend(availability(summary).into_iter().map(|line| ("outage", line)));
+    lines
 }
 
 /// Returns report lines for a sweep's longest read and write outages, and for the results of its
 /// liveness probes.
-pub(crate) fn availability(summary: &SweepSummary) -> Vec<String> {
+fn availability(summary: &SweepSummary) -> Vec<String> {
     let longest = |name: &str, outage: fn(&AvailabilityStats) -> Option<SlowestRun>| {
         let each = summary.scenarios.iter().rev();
         let each = each.filter_map(|one| Some((outage(&one.availability)?, &one.name)));
         let (SlowestRun { t, seed }, scenario) = each.max_by_key(|(run, _)| run.t)?;
-        Some(format!(
-            "longest for {name}: {} ({scenario}, seed {seed})",
-            squall_trace::text::format_time(t)
-        ))
+        Some(format!("longest for {name}: {} ({scenario}, seed {seed})", format_time(t)))
     };
     let runs = |counter: &str, what: &str| {
         let each = summary.scenarios.iter().filter_map(|one| one.counters.get(counter));
@@ -255,10 +251,10 @@ pub(crate) fn coverage_growth_messages(summary: &SweepSummary) -> impl Iterator<
     let scenarios = summary.scenarios.iter().filter(|one| one.run >= MIN_RUNS_FOR_GROWTH);
     scenarios.filter_map(|scenario| {
         let [.., half, all] = scenario.coverage_growth[..] else { return None };
-let added = match all.combinations - half.combinations {
-0 => "none, so more seeds are unlikely to improve coverage".to_owned(),
-added => format!("{} of them", format_thousands(added)),
-};
+        let added = match all.combinations - half.combinations {
+            0 => "none, so more seeds are unlikely to improve coverage".to_owned(),
+            added => format!("{} of them", format_thousands(added)),
+        };
         Some(format!(
             "{} reached {} combinations of coverage points and faults; the last {} seeds added {added}",
             scenario.name,
@@ -273,13 +269,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formats_percentages_and_bars() {
+    fn formats_percentages() {
         assert_eq!(format_percent((41, 1_000)), "4.1 %");
         assert_eq!(format_percent((1, 100_000)), "<0.1 %");
         assert_eq!(format_percent((0, 5)), "0.0 %");
         assert_eq!(format_percent((5, 5)), "100.0 %");
-        assert_eq!(render_bar(1, 1_000_000, 10), "#");
-        assert_eq!(render_bar(5, 10, 10), "#####");
-        assert_eq!(render_bar(0, 0, 10), "");
     }
 }

@@ -27,7 +27,7 @@ fn local_scenario_shadows_builtin() {
     fs::create_dir(tmp.path("scenarios")).expect("cannot create directory");
     let own = "about = 'mine'\n[cluster]\nnodes = 1\n[limits]\nduration = '1s'\n";
     tmp.write("scenarios/steady.toml", own);
-    let result = tmp.run(&["run", "steady", "--seed", "1"]);
+    let result = tmp.run(&["run", "steady", "--seed", "1", "-v"]);
     assert!(
         result.stderr.contains("steady  seed 1") && result.stderr.contains("1 node"),
         "{result:?}"

@@ -8,7 +8,7 @@ use crate::test_dir::TestDir;
 const LINES: &[&str] = &[
     "squall --version",
     "squall run crashes --seed 1 --inject-bug send-before-persist-votes",
-    "squall run chaos --seed 7",
+    "squall run chaos --seed 7 -v",
     "squall run swarm --seed 7 --dry-run",
     "squall run steady --seed -1",
     "squall run steady --set net.los=1",
@@ -27,7 +27,7 @@ const LINES: &[&str] = &[
     "squall corpus add latest",
     "squall corpus verify",
     "squall sweep swarm --seeds 3 --seed 0 --inject-bug no-fsync",
-    "squall sweep chaos --seeds 2 --seed 0",
+    "squall sweep chaos --seeds 2 --seed 0 -v",
     "squall sweep plan chaos --seeds 20 --seed 0 --out plan.json",
     "squall sweep merge nosuch",
     "squall sweep status nosuch",
@@ -106,6 +106,18 @@ fn all_output_fits_80_columns() {
     }
     assert_eq!(run, lines.len(), "{screen}");
     assert!(wide.is_empty(), "these lines are too long:\n{wide}");
+}
+
+#[test]
+fn only_long_listings_on_a_terminal_are_paged() {
+    let tmp = TestDir::empty("pager");
+    let line = "export PAGER='sed s/^/paged:/'; squall list systems; squall list models | cat; \
+                squall list keys; PAGER=missing-pager squall list events";
+    let screen = tmp.run_in_terminal(line, "").stdout;
+    for expected in ["raft-rs", "\npaged:cluster.nodes", "\nmsg.send"] {
+        assert!(screen.contains(expected), "{expected}: {screen}");
+    }
+    assert!(!screen.starts_with("paged:"), "{screen}");
 }
 
 #[test]

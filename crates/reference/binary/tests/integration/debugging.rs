@@ -49,8 +49,9 @@ fn logs_of_a_failing_run_are_printed_once_and_saved() {
         assert_eq!(logged.stderr.matches(record).count(), 1, "{record}: {logged:?}");
     }
     assert!(logged.stderr.contains("DEBUG keeper::chatty: request arrives id="), "{logged:?}");
+    // The directory of a run is named after its hash.
     let hash = |run: &CompletedProcess| {
-        run.stdout.lines().find(|line| line.contains("same hash")).map(str::to_owned)
+        run.stdout.lines().find(|line| line.contains("/report.html")).map(str::to_owned)
     };
     assert!(hash(&quiet).is_some() && hash(&quiet) == hash(&logged), "{quiet:?} {logged:?}");
     // A binary without the system can only show the records that are stored in the trace.

@@ -3,8 +3,8 @@
 //! The language of a code block determines how it is checked:
 //!
 //! * `console`: each `$ ` line is run in a shell, and its stdout must match the lines that follow.
-//!   The blocks of a page share a directory. A `[...]` line matches any number of lines, and values
-//!   that depend on the build or the machine are ignored. Set `SQUALL_RECORD=1` to update the pages.
+//!   The blocks of a page share a directory. Values that depend on the build or the machine are
+//!   ignored. Set `SQUALL_RECORD=1` to update the pages.
 //! * `toml`: the block must be a valid scenario, case, scenario fragment or list of faults.
 //! * `rust`: the block is a doctest of the `squall-book` crate.
 //!
@@ -25,9 +25,6 @@ const CARGO_RUN: &str = "cargo run -p squall-cli -- ";
 /// The pages whose Rust code is quoted from the example applications.
 const QUOTING_PAGES: [&str; 3] =
     ["README.md", "crates/book/src/guide/openraft.md", "crates/book/src/guide/raft-rs.md"];
-
-/// A line that matches any number of output lines.
-const WILDCARD: &str = "[...]";
 
 /// Exit codes that indicate a broken example: an environment error, invalid input, a panic, or a
 /// missing program.
@@ -131,17 +128,8 @@ fn normalize(line: &str) -> Vec<&str> {
     words.iter().enumerate().map(mask).collect()
 }
 
-/// Returns whether the expected lines, which may contain wildcards, match the actual ones.
 fn output_matches(expected: &[&str], actual: &[&str]) -> bool {
-    match expected.split_first() {
-        None => actual.is_empty(),
-        Some((line, rest)) if line.trim() == WILDCARD => {
-            (0..=actual.len()).any(|skipped| output_matches(rest, &actual[skipped..]))
-        }
-        Some((line, rest)) => actual.split_first().is_some_and(|(first, others)| {
-            normalize(line) == normalize(first) && output_matches(rest, others)
-        }),
-    }
+    expected.iter().map(|line| normalize(line)).eq(actual.iter().map(|line| normalize(line)))
 }
 
 /// Runs the commands of a `console` block, and returns the block updated with their actual output.
@@ -162,12 +150,7 @@ fn run_block(directory: &TestDir, block: &str, errors: &mut Vec<String>) -> Stri
         if ERROR_CODES.contains(&result.code) {
             errors.push(format!("`{command}` exited with {}:\n{}", result.code, result.stderr));
         } else if !output_matches(expected, &actual) {
-            if expected.iter().any(|line| line.trim() == WILDCARD) {
-                errors
-                    .push(format!("update the output of `{command}` by hand:\n{}", result.stdout));
-            } else {
-                output = &actual;
-            }
+            output = &actual;
         }
         updated.extend([prompt].iter().chain(output).map(|line| format!("{line}\n")));
     }
@@ -204,11 +187,11 @@ fn documented_output_matches_real_output() {
 }
 
 #[test]
-fn wildcard_and_volatile_values_match() {
-    let actual = ["PASS  wall 0.25s", "a", "b", "done in 3.60s;"];
-    assert!(output_matches(&["PASS wall 1.00s", WILDCARD, "done in 0.10s;"], &actual));
-    assert!(!output_matches(&["FAIL wall 0.25s", WILDCARD], &actual));
-    assert!(!output_matches(&[WILDCARD, "a"], &actual));
+fn only_volatile_values_are_ignored() {
+    let actual = ["PASS  wall 0.25s", "done in 3.60s;"];
+    assert!(output_matches(&["PASS wall 1.00s", "done in 0.10s;"], &actual));
+    assert!(!output_matches(&["FAIL wall 0.25s", actual[1]], &actual));
+    assert!(!output_matches(&actual[..1], &actual));
 }
 
 /// Expands a `toml` code block, which may be only a fragment, into complete scenario or case files.
@@ -313,7 +296,7 @@ fn tutorial_skips_no_command_and_no_output() {
     for (language, range) in &page.blocks {
         let block = &page.text[range.clone()];
         // The nightly suite runs the installation command, which builds the binary under test.
-        let is_checked = language == "console" && !block.contains(WILDCARD);
+        let is_checked = language == "console";
         assert!(
             is_checked || block.starts_with("cargo install "),
             "{}",

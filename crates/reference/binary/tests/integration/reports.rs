@@ -31,7 +31,7 @@ fn picky(name: &str) -> TestDir {
 fn missed_required_coverage_exits_with_6() {
     let tmp = picky("require");
     let sweep = "sweep picky.toml --seeds 0..10 --out s";
-    let result = run(&tmp, &format!("{sweep} --junit ci/junit.xml --summary-md s.md"));
+    let result = run(&tmp, &format!("{sweep} -v --junit ci/junit.xml --summary-md s.md"));
     assert_eq!(result.code, 6, "{result:?}");
     let row = "  ! all-down                               0 /         0  picky\n";
     assert!(result.stdout.contains(&format!("{row}      NOT REACHED in picky\n")), "{result:?}");
@@ -40,10 +40,7 @@ fn missed_required_coverage_exits_with_6() {
     assert!(junit.contains("<testcase name=\"coverage follower-read\" classname=\"picky\"/>"));
     assert!(junit.contains("<failure message=\"all-down was not reached in 10 runs\""), "{junit}");
     let markdown = fs::read_to_string(tmp.path("s.md")).expect("cannot read the report");
-    assert!(
-        markdown.contains("| **NOT REACHED** in picky: `all-down` | picky | 0 |"),
-        "{markdown}"
-    );
+    assert!(markdown.contains("10 runs didn't reach all-down; run more seeds"), "{markdown}");
     // The requirements can be changed afterwards, without rerunning any seeds.
     assert_eq!(run(&tmp, &format!("{sweep} --no-require-coverage")).code, 0);
     assert_eq!(run(&tmp, "sweep merge s --no-require-coverage").code, 0);
@@ -101,7 +98,7 @@ fn github_output_is_enabled_in_actions() {
     assert_eq!(result.code, 100, "{result:?}");
     let errors: Vec<&str> = result.stderr.lines().filter(|l| l.starts_with("::error")).collect();
     assert!(!errors.is_empty() && errors.len() <= 10, "{result:?}");
-    assert!(errors[0].starts_with("::error title=wrong%3A linearizable/"), "{errors:?}");
+    assert!(errors[0].starts_with("::error title=linearizable/"), "{errors:?}");
     assert!(errors[0].contains(",file=wrong.toml,line=1::"), "{errors:?}");
     assert!(text.starts_with("## squall sweep: FAIL\n"), "{text}");
     for (name, value, more) in

@@ -25,7 +25,7 @@ pub(crate) fn failing(tmp: &TestDir) -> (u64, CompletedProcess) {
 #[test]
 fn passing_run_writes_no_files() {
     let tmp = TestDir::with_scenarios("steady");
-    let result = tmp.run(&["run", "steady", "--seed", "7"]);
+    let result = tmp.run(&["run", "steady", "--seed", "7", "-v"]);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.starts_with("    PASS  "), "{result:?}");
     for word in ["ops", "election", "crash", "torn", "dropped", "duplicated", "snapshot"] {
@@ -33,6 +33,37 @@ fn passing_run_writes_no_files() {
     }
     assert!(result.stderr.contains("run  steady  seed 7  "), "{result:?}");
     assert_eq!(tmp.entries(), ["scenarios"]);
+}
+
+#[test]
+fn pass_fits_6_lines_and_failure_fits_25() {
+    let tmp = TestDir::empty("short");
+    for (line, code, lines_max) in [
+        ("run swarm --seed 3", 0, 6),
+        ("sweep --seeds 0..3 --no-require-coverage", 0, 6),
+        ("run partitions --seed 1 --inject-bug no-fsync --set limits.duration=2s", 100, 25),
+        ("run partitions --seed 3 --inject-bug read-local --set limits.duration=3s", 100, 25),
+        ("sweep crashes --seeds 0..3 --inject-bug no-fsync --set limits.duration=1s", 100, 25),
+    ] {
+        let count =
+            |result: &CompletedProcess| (result.stderr.clone() + &result.stdout).lines().count();
+        let arguments: Vec<&str> = line.split(' ').collect();
+        let (brief, verbose) = (tmp.run(&arguments), tmp.run(&[&arguments[..], &["-v"]].concat()));
+        assert!(brief.code == code && count(&brief) <= lines_max, "{brief:?}");
+        assert!(count(&verbose) > count(&brief) + 3, "{verbose:?}");
+        let mut lines = brief.stdout.lines();
+        let verdict = if line.starts_with("sweep") { lines.next_back() } else { lines.next() };
+        let word = if code == 0 { "    PASS  " } else { "    FAIL  " };
+        assert!(verdict.is_some_and(|line| line.starts_with(word)), "{brief:?}");
+    }
+}
+
+#[test]
+fn pass_says_that_an_injected_bug_was_not_detected() {
+    let tmp = TestDir::empty("undetected");
+    let result = tmp.run(&["run", "steady", "--seed=1", "--inject-bug=read-local-leader"]);
+    let note = "note  the injected bug `read-local-leader` was not detected\n";
+    assert!(result.code == 0 && result.stdout.contains(note), "{result:?}");
 }
 
 #[test]
@@ -105,13 +136,13 @@ fn trace_on_stdout_moves_result_to_stderr() {
 }
 
 #[test]
-fn failure_output_is_short_and_ends_with_a_reproduction_command() {
+fn failure_output_ends_with_a_reproduction_command() {
     let tmp = TestDir::with_scenarios("failure");
     let (seed, result) = failing(&tmp);
     let lines: Vec<&str> = result.stdout.lines().collect();
-    assert!(lines.len() <= 40, "{} lines:\n{}", lines.len(), result.stdout);
     assert!(lines[0].starts_with("    FAIL  "), "{}", result.stdout);
-    for word in ["the scenario expects this failure", "same hash", "trace ", " acknowledged op "] {
+    for word in ["the scenario expects this failure", " shrink .squall/runs/", " acknowledged op "]
+    {
         assert!(result.stdout.contains(word), "{word}: {}", result.stdout);
     }
     let command = lines.last().expect("the output is not empty").trim();
@@ -124,7 +155,7 @@ fn failure_output_is_short_and_ends_with_a_reproduction_command() {
     assert_eq!(again.code, 100);
     let again = again.json();
     let hash = again["hash"].as_str().expect("expected a hash");
-    assert!(result.stdout.contains(&hash[..12]), "{hash}: {}", result.stdout);
+    assert!(result.stdout.contains(&hash[..6]), "{hash}: {}", result.stdout);
     assert_eq!(again["verified"], true);
     assert_eq!(again["expected"], true);
     let trace = again["trace"].as_str().expect("expected a path");
@@ -211,7 +242,7 @@ fn sampled_settings_are_printed_recorded_and_overridable() {
     let mut sizes = std::collections::BTreeSet::new();
     for seed in 0..8 {
         let seed = seed.to_string();
-        let result = tmp.run(&["run", "drawn.toml", "--seed", &seed, "--trace", "t.jsonl"]);
+        let result = tmp.run(&["run", "drawn.toml", "--seed", &seed, "--trace", "t.jsonl", "-v"]);
         assert_eq!(result.code, 0, "{result:?}");
         let header = std::fs::read_to_string(tmp.path("t.jsonl")).expect("cannot read the trace");
         let header: serde_json::Value =
@@ -254,8 +285,15 @@ fn stop_on_violation_gives_short_replayable_trace() {
 #[test]
 fn failure_output_includes_the_cause_from_inspect() {
     let tmp = TestDir::with_scenarios("cause");
-    let result =
-        tmp.run(&["run", "crashes", "--seed", "1", "--inject-bug", "send-before-persist-votes"]);
+    let result = tmp.run(&[
+        "run",
+        "crashes",
+        "--seed",
+        "1",
+        "--inject-bug",
+        "send-before-persist-votes",
+        "-v",
+    ]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("spec/candidacy-not-durable"), "{result:?}");
     let reason = tmp.run(&["inspect", "latest", "--why", "--format", "json"]).json();

@@ -16,7 +16,7 @@ fn shrink_produces_a_short_reproducible_case() {
     let result = tmp.run(&["shrink", "latest"]);
     assert_eq!(result.code, 0, "{result:?}");
     for word in
-        ["    done  ", "nothing more can be removed", "ranges  ", " other seeds", "reproduce  "]
+        ["    done  ", "nothing more can be removed", "timing  ", " other seeds", "reproduce  "]
     {
         assert!(result.stdout.contains(word), "{word}: {result:?}");
     }
@@ -55,7 +55,7 @@ fn stopped_search_omits_untested_ranges() {
     assert!(result.code == 0 && result.stdout.contains("a larger --budget"), "{result:?}");
     assert!(result.stdout.contains(" stopped  "), "{result:?}");
     assert!(
-        !result.stdout.contains("ranges") && !result.stdout.contains("other seeds"),
+        !result.stdout.contains("timing") && !result.stdout.contains("other seeds"),
         "{result:?}"
     );
 }

@@ -32,10 +32,10 @@ fn subprocess_adapter_is_run_and_checked() {
     let tmp = TestDir::empty("exec");
     tmp.write("s.toml", SCENARIO);
     let sut = primary();
-    let run = ["run", "s.toml", "--seed", "1", "--sut", &sut];
+    let run = ["run", "s.toml", "--seed", "1", "--sut", &sut, "-v"];
     let result = tmp.run(&run);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stderr.contains("  primary 1  "), "{result:?}");
+    assert!(result.stderr.contains("  primary 1\n"), "{result:?}");
     let result = tmp.run(&[&run[..], &["--inject-bug", "stale"]].concat());
     assert_eq!(result.code, 100, "{result:?}");
     assert!(

@@ -42,7 +42,7 @@ fn state_that_leaks_between_runs_is_nondeterminism() {
         let result = run(&tmp, "global", &format!("run steady --seed 1{flags}"));
         assert!(result.code == 8 && result.stdout.contains("diverged at event"), "{result:?}");
         assert!(
-            result.stdout.contains("FAIL  sut/panic") && result.stdout.contains("  trace  "),
+            result.stdout.contains("FAIL  sut/panic") && result.stdout.contains("/trace.jsonl.zst"),
             "{result:?}"
         );
     }
@@ -50,6 +50,6 @@ fn state_that_leaks_between_runs_is_nondeterminism() {
 
 #[test]
 fn printing_node_is_still_verified() {
-    let result = run(&TestDir::empty("supervisor-print"), "print", "run steady --seed 1");
+    let result = run(&TestDir::empty("supervisor-print"), "print", "run steady --seed 1 -v");
     assert!(result.code == 100 && result.stdout.contains("same hash"), "{result:?}");
 }

@@ -82,13 +82,13 @@ fn expected_failures_pass_the_sweep() {
         result.stdout.contains("0 failed, ") && result.stdout.contains(" failed as expected"),
         "{result:?}"
     );
-    assert!(!result.stdout.contains("reproduce"), "{result:?}");
+    assert!(!result.stdout.contains("squall run"), "{result:?}");
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(!junit.contains("<failure"), "{junit}");
-    let result = run(&tmp, "sweep other.toml --seeds 20 --seed 1 --progress none");
+    let result = run(&tmp, "sweep other.toml --seeds 20 --seed 1 --progress none -v");
     assert_eq!(result.code, 100, "{result:?}");
     assert!(
-        result.stdout.contains("! missed  other is expected to fail with election-safety/*"),
+        result.stdout.contains("other is expected to fail with election-safety/*"),
         "{result:?}"
     );
 }
@@ -281,13 +281,13 @@ fn recovery_bounds_are_enforced() {
     let bounded = |bounds: &str| {
         let text = format!("{short}\n[expect]\nrecovery = {{ {bounds} }}\n");
         tmp.write("bounded.toml", &text);
-        run(&tmp, "sweep bounded.toml --seeds 30 --seed 1 --junit j.xml")
+        run(&tmp, "sweep bounded.toml --seeds 30 --seed 1 --junit j.xml -v")
     };
     let result = bounded("p50 = \"1ms\"");
     assert_eq!(result.code, 100, "{result:?}");
-    assert!(result.stdout.contains("!   slow  bounded: p50 of "), "{result:?}");
+    assert!(result.stdout.contains("too slow in bounded\n    p50 of "), "{result:?}");
     assert!(result.stdout.contains(", above the limit of 0.001s"), "{result:?}");
-    assert!(result.stdout.contains("\n          squall run bounded.toml --seed "), "{result:?}");
+    assert!(result.stdout.contains("\n    squall run bounded.toml --seed "), "{result:?}");
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("type=\"recovery/slow\""), "{junit}");
     // The suggested command makes the slowest seed fail on its own.
@@ -306,7 +306,7 @@ fn recovery_bounds_are_enforced() {
     tmp.write("few.toml", format!("{short}\n[expect]\nrecovery = {{ p99 = \"1ms\" }}\n"));
     let result = run(&tmp, "sweep few.toml --seeds 2 --seed 1");
     assert_eq!(result.code, 6, "{result:?}");
-    assert!(result.stdout.contains("few: p99 was not checked: "), "{result:?}");
+    assert!(result.stdout.contains("in few\n    p99 was not checked: "), "{result:?}");
 }
 
 #[test]
@@ -327,7 +327,7 @@ fn hash_mismatch_in_fresh_process_is_nondeterminism() {
     // By default, seed 0 is sampled for verification and seed 3 is not.
     let result = run(&tmp, "sweep short.toml --seeds 0..5 --worker-fault differ:0");
     assert_eq!(result.code, 8, "{result:?}");
-    assert!(result.stdout.contains("NONDET  short seed 0"), "{result:?}");
+    assert!(result.stdout.contains("nondeterminism in short seed 0"), "{result:?}");
     assert_eq!(run(&tmp, "sweep short.toml --seeds 0..5 --worker-fault differ:3").code, 0);
     let all = run(&tmp, "sweep short.toml --seeds 0..5 --worker-fault differ:3 --verify all");
     assert_eq!(all.code, 8, "{all:?}");
@@ -366,10 +366,7 @@ fn passing_canary_exits_with_6() {
     let tmp = sweep_dir("canary");
     let result = run(&tmp, "sweep short.toml --seeds 0..3 --canary short.toml");
     assert_eq!(result.code, 6, "{result:?}");
-    assert!(
-        result.stdout.contains("! canary  short has a known bug, but passed all 50 seeds"),
-        "{result:?}"
-    );
+    assert!(result.stdout.contains("short has a known bug, but passed all 50 seeds"), "{result:?}");
 }
 
 #[test]

@@ -105,6 +105,7 @@ impl TestDir {
     pub(crate) fn run_in_terminal(&self, line: &str, typed: &str) -> CompletedProcess {
         let mut terminal = self.shell("exec script --quiet --return --command \"$LINE\" /dev/null");
         terminal.env("LINE", format!("stty cols 80 rows 24 -echo; {line}")).env("TERM", "xterm");
+        terminal.env("PAGER", "cat");
         let mut terminal = terminal
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -28,7 +28,7 @@ fn custom_system_is_run_and_checked() {
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stderr.contains("keeper 1"), "{result:?}");
-    let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1"]);
+    let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1", "-v"]);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("same hash"), "{result:?}");
     let last = result.stdout.lines().last().expect("the output is not empty");
@@ -90,7 +90,7 @@ fn unexercised_checks_are_reported() {
     let tmp = TestDir::empty("idle");
     let exempt = "[exempt]\nlease = 'it has no leases'\n";
     tmp.write("s.toml", format!("{SCENARIO}{exempt}"));
-    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
+    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "-v"]);
     let (_, idle) =
         result.stdout.split_once("not exercised: ").unwrap_or_else(|| panic!("{result:?}"));
     let (idle, _) = idle.split_once("exempt: ").unwrap_or_else(|| panic!("{result:?}"));
@@ -98,7 +98,7 @@ fn unexercised_checks_are_reported() {
         assert!(idle.contains(check), "{check}: {idle}");
     }
     assert!(!idle.contains("linearizable") && !idle.contains("lease"), "{idle}");
-    assert!(result.stdout.contains("          exempt: lease: it has no leases\n"), "{result:?}");
+    assert!(result.stdout.contains("note  exempt: lease: it has no leases\n"), "{result:?}");
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]);
     let checks = &result.json()["checks"];
     assert_eq!(checks["linearizable"], "exercised", "{checks}");
@@ -107,7 +107,7 @@ fn unexercised_checks_are_reported() {
     let sweep = ["sweep", "s.toml", "--seeds", "3", "--seed", "1", "--junit", "j.xml"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stdout.contains("\n  not exercised: "), "{result:?}");
+    assert!(result.stdout.contains("note  not exercised: "), "{result:?}");
     let junit = std::fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     let skipped = "<skipped message=\"not exercised: this check had nothing to verify in any of the 3 runs\"/>";
     assert!(junit.contains(skipped), "{junit}");
@@ -166,7 +166,7 @@ fn unrepeatable_failure_is_nondeterminism() {
 
     let result = run(&tmp, "forget,leak", &["sweep", "s.toml", "--seeds", "1..2", "--out", "out"]);
     assert_eq!(result.code, 8, "{result:?}");
-    for expected in ["1 failed", "1 DIFFERED", "linearizable/", "diverged at event"] {
+    for expected in ["1 failed", "\nNONDETERMINISTIC  ", "linearizable/", "diverged at event"] {
         assert!(result.stdout.contains(expected), "{expected}: {result:?}");
     }
     assert_eq!(run(&tmp, "", &["check", "out/traces/s-1.jsonl.zst"]).code, 100);
@@ -216,7 +216,7 @@ fn one_binary_tests_several_systems() {
     let arguments = ["run", "s.toml", "--seed", "1", "--sut", "raft-rs", "--trace", "t.jsonl"];
     let result = run(&tmp, "", &arguments);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stderr.contains("  raft-rs 0.7.0  "), "{result:?}");
+    assert!(result.stderr.contains("  raft-rs 0.7.0\n"), "{result:?}");
     // The trace names its system, so any binary that includes that system can replay it.
     assert_eq!(run(&tmp, "", &["replay", "t.jsonl"]).code, 0);
     assert_eq!(tmp.run(&["replay", "t.jsonl"]).code, 0);

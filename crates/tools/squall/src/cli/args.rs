@@ -27,6 +27,14 @@ pub(crate) struct OutputArgs {
     pub(crate) quiet: bool,
 }
 
+/// The `--verbose` flag.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct DetailArgs {
+    /// Also print settings, statistics and the details of every note.
+    #[arg(short, long)]
+    pub(crate) verbose: bool,
+}
+
 /// The `--seed` flag.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct SeedArgs {

@@ -228,7 +228,7 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         Command::Sweep { command, args } => match command {
             None => sweep::sweep(&args, color),
             Some(SweepCommand::Plan(args)) => sweep::plan(&args, color),
-            Some(SweepCommand::Merge(args)) => sweep::merge(&args),
+            Some(SweepCommand::Merge(args)) => sweep::merge(&args, color),
             Some(SweepCommand::Status(args)) => sweep::status(&args),
         },
         Command::Worker => sweep::worker(),

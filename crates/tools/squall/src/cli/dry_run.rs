@@ -1,8 +1,10 @@
 //! The `--dry-run` flag, which prints the faults and client operations that a seed would produce,
 //! without running the simulation.
 
+use serde_json::Value;
 use squall_scenario::Plan;
 use squall_simulator::{EffectivePlan, PlannedOp};
+use squall_sweep::caveats::Caveat;
 use squall_trace::TraceHeader;
 
 use crate::cli::output::{self, CommandError, Format};
@@ -25,7 +27,7 @@ pub(crate) fn print_dry_run(
         Format::Human => text.push_str(&render_text(plan)),
     }
     text.push('\n');
-    output::print_result(&text)?;
+    output::print_listing(&text)?;
     Ok(exit::PASS)
 }
 
@@ -38,13 +40,19 @@ fn render_text(plan: &Plan) -> String {
     for line in format::format_sampled_settings(plan) {
         text.push_str(&format!("\n  {line}"));
     }
-    for line in format::format_skipped(&scope.unsupported) {
-        text.push_str(&format!("\n  {line}"));
+    let skipped = scope.unsupported.keys().map(|skipped| (skipped.reason, &*skipped.item));
+    for caveat in Caveat::skipped(skipped, true) {
+        text.push_str(&format!("\n  {}", caveat.full()));
     }
     for (fault, number) in plan.faults.iter().zip(1..) {
         let from = squall_trace::text::format_time(fault.at);
         let to = squall_trace::text::format_time(fault.at + fault.duration);
-        let what = format::fault_or_operation(&squall_scenario::fault_to_json(fault));
+        let mut entry = squall_scenario::fault_to_json(fault);
+        let tables = entry.as_object_mut().into_iter().flat_map(|entry| entry.values_mut());
+        for table in tables.filter_map(Value::as_object_mut) {
+            table.retain(|key, _| key != "at" && key != "for");
+        }
+        let what = format::fault_or_operation(&entry);
         let skipped = scope.skip_reason(number).map_or("", |_| "  (unsupported)");
         text.push_str(&format!("\n  {from}-{to}  {what}{skipped}"));
     }

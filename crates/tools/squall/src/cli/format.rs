@@ -1,13 +1,11 @@
 //! Helpers for formatting numbers, values and wrapped text.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use squall_simulator::UnsupportedFeature;
 
 pub(crate) use squall_sweep::format::{
-    format_count, format_thousands, shell_quote, width, wrap_text,
+    COLUMNS, TEXT_COLUMN, format_count, format_thousands, shell_quote, truncate, width, wrap_text,
 };
 
 /// Maximum number of characters shown of a key or value.
@@ -41,14 +39,6 @@ pub(crate) fn format_optional(value: Option<&[u8]>) -> String {
     value.map_or("absent".to_owned(), format_bytes)
 }
 
-/// Truncates `text` to `chars_max` characters, and appends `..` if anything was removed.
-pub(crate) fn truncate(text: &str, chars_max: usize) -> String {
-    if text.chars().count() <= chars_max {
-        return text.to_owned();
-    }
-    text.chars().take(chars_max).chain("..".chars()).collect()
-}
-
 /// Quotes a path for use in a shell command.
 pub(crate) fn quote_path(path: &Path) -> String {
     shell_quote(&path.to_string_lossy())
@@ -64,9 +54,6 @@ pub(crate) fn invocation_name() -> Option<String> {
     let path = std::env::args_os().next().map(PathBuf::from)?;
     Some(path.file_stem()?.to_string_lossy().into_owned())
 }
-
-/// The assumed terminal width.
-const COLUMNS: usize = 80;
 
 /// The maximum label width, in columns, for aligning wrapped lines with the text after the label.
 /// Lines with a wider label get a fixed indent instead.
@@ -102,35 +89,43 @@ pub(crate) fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Formats a scripted fault or client operation from a scenario on one line, such as `partition at
-/// 1s for 600ms groups {n1}|{n2 n3}`.
+/// Formats a scripted fault or client operation from a scenario on one line, such as `f1 partition at
+/// 1s, for 600ms, shape halves` or `c2 get at 1s, key k0`.
 pub(crate) fn fault_or_operation(entry: &Value) -> String {
-    let Some(fields) = entry.as_object() else { return entry.to_string() };
-    let mut words = Vec::new();
-    for (key, value) in fields.iter().filter(|(key, _)| *key != "optional") {
-        match value {
-            Value::Object(inner) => {
-                words.push(key.clone());
-                words.extend(
-                    inner.iter().map(|(key, value)| format!("{key} {}", unquoted_value(value))),
-                );
+    let (mut names, mut fields) = (Vec::new(), serde_json::Map::new());
+    for (key, value) in entry.as_object().into_iter().flatten() {
+        match (key.as_str(), value) {
+            ("optional", _) => {}
+            ("id", _) => names.insert(0, unquoted_value(value)),
+            ("client", _) => names.insert(0, format!("c{value}")),
+            (_, Value::Object(inner)) if key != "when" => {
+                names.push(key.clone());
+                fields.extend(inner.clone());
             }
-            value if key == "id" => words.insert(0, unquoted_value(value)),
-            value => words.push(format!("{key} {}", unquoted_value(value))),
+            _ => drop(fields.insert(key.clone(), value.clone())),
         }
     }
-    words.join(" ")
+    format!("{} {}", names.join(" "), format_fields(&fields))
+}
+
+/// Formats the fields of a table, starting with the time. Leaves out flags that are off, and the
+/// number that seeds a fault's random choices.
+fn format_fields(fields: &serde_json::Map<String, Value>) -> String {
+    let mut fields: Vec<(&String, &Value)> = fields.iter().collect();
+    fields.retain(|(key, value)| *key != "draw" && **value != Value::Bool(false));
+    fields.sort_by_key(|(key, _)| (*key != "at", *key != "for"));
+    let field = |(key, value): (&String, &Value)| match value {
+        Value::Bool(_) => key.clone(),
+        _ => format!("{key} {}", unquoted_value(value)),
+    };
+    fields.into_iter().map(field).collect::<Vec<_>>().join(", ")
 }
 
 fn unquoted_value(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Array(list) => list.iter().map(unquoted_value).collect::<Vec<_>>().join(","),
-        Value::Object(fields) => {
-            let fields =
-                fields.iter().map(|(key, value)| format!("{key} {}", unquoted_value(value)));
-            format!("{{{}}}", fields.collect::<Vec<_>>().join(", "))
-        }
+        Value::Object(fields) => format!("{{{}}}", format_fields(fields)),
         other => other.to_string(),
     }
 }
@@ -154,22 +149,6 @@ pub(crate) fn format_sampled_settings(plan: &squall_scenario::Plan) -> Vec<Strin
         }
     }
     lines
-}
-
-/// The text that introduces a list of active workarounds.
-pub(crate) const AVOIDED_BUGS: &str =
-    "the library's known bugs, unless `node.workarounds` is false, with these workarounds";
-
-/// Formats the faults and operations that the system doesn't support, with one line per reason.
-pub(crate) fn format_skipped(skipped: &BTreeMap<UnsupportedFeature, u64>) -> Vec<String> {
-    let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (UnsupportedFeature { item: what, reason }, times) in skipped {
-        let times = if *times > 1 { format!(" ({times})") } else { String::new() };
-        reasons.entry(reason).or_default().push(format!("{what}{times}"));
-    }
-    let line =
-        |(reason, what): (&str, Vec<String>)| format!("skipped: {reason}: {}", what.join(", "));
-    reasons.into_iter().map(line).collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,9 @@
 //! A closed pipe, as in `squall ... | head`, is not an error: the remaining output is discarded and
 //! the exit code still reflects the verdict.
 
+use std::borrow::Cow;
 use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -163,10 +165,38 @@ impl Style {
 /// Writes a result to stdout. Long lines are wrapped if stdout is a terminal and the text isn't
 /// JSON.
 pub(crate) fn print_result(text: &str) -> Result<(), CommandError> {
-    match io::stdout().is_terminal() && !text.starts_with(['{', '[']) {
-        true => print_raw(&format::wrap_lines(text)),
-        false => print_raw(text),
-    }
+    print_raw(&wrap_result(text))
+}
+
+fn wrap_result(text: &str) -> Cow<'_, str> {
+    let is_wrapped = io::stdout().is_terminal() && !text.starts_with(['{', '[']);
+    if is_wrapped { format::wrap_lines(text).into() } else { text.into() }
+}
+
+/// Returns whether [`print_listing`] may use a pager.
+pub(crate) fn can_page() -> bool {
+    io::stdout().is_terminal() && !is_stdout_reserved()
+}
+
+/// Writes a result to stdout, through `$PAGER` or `less` if it is long and stdout is a terminal.
+pub(crate) fn print_listing(text: &str) -> Result<(), CommandError> {
+    const SHORT_LINES: usize = 24;
+    let is_paged = can_page() && text.lines().nth(SHORT_LINES).is_some();
+    let Some(mut pager) = is_paged.then(start_pager).flatten() else { return print_result(text) };
+    // Writing fails if the user quits the pager early.
+    let _ = pager.stdin.take().map(|mut input| input.write_all(wrap_result(text).as_bytes()));
+    let _ = pager.wait();
+    Ok(())
+}
+
+/// Starts the pager. Returns `None` if `$PAGER` is empty or the program is missing.
+fn start_pager() -> Option<Child> {
+    progress::end();
+    let line = std::env::var("PAGER").unwrap_or_else(|_| "less".to_owned());
+    let mut words = line.split_whitespace();
+    // Quit if the text fits or on Ctrl-C, keep colors, and leave the text on the screen.
+    let options = std::env::var_os("LESS").unwrap_or_else(|| "FKRX".into());
+    Command::new(words.next()?).args(words).env("LESS", options).stdin(Stdio::piped()).spawn().ok()
 }
 
 /// Writes a result to stdout without wrapping it. A closed pipe is ignored, but other errors, such as a

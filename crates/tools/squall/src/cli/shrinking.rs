@@ -405,10 +405,10 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
             text.push_str(&format!("          and {more} more\n"));
         }
     }
-    text.push_str(&format!("\n  {}\n\n", result.case.title));
+    text.push_str(&format!("\n  {}\n\n", format::wrap_text(&result.case.title, 2, 2)));
     text.push_str(&format!("{}  {}\n", label("fails"), result.shrunk.signature));
     for (position, range) in result.shrunk.timing_notes.iter().enumerate() {
-        let word = if position == 0 { "ranges" } else { "" };
+        let word = if position == 0 { "timing" } else { "" };
         text.push_str(&format!("{}  {range}\n", label(word)));
     }
     if let Some(restriction) = result.shrunk.restriction {

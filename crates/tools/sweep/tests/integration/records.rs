@@ -9,6 +9,7 @@ use squall_scenario::{Scenario, SweepExpectation};
 use squall_sweep::record::RunRecord;
 use squall_sweep::record_set::RecordError;
 use squall_sweep::summary::SweepVerdict;
+use squall_sweep::text::render_summary;
 use squall_sweep::{
     BinaryInfo, ChunkRecord, ChunkSpec, CoverageHits, FindingVerdict, PlannedScenario, RecordSet,
     SeedFinding, Seeds, Shard, SweepPlan, SweepSummary, VerifyPolicy,
@@ -159,10 +160,8 @@ fn reports_show_coverage_growth_from_100_seeds() {
         let plan = plan(&["a"], Seeds { first: 0, end: seeds }, seeds);
         let texts = (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines());
         let summary = summarize(&plan, &texts.collect::<Vec<_>>());
-        for render in [squall_sweep::text::render_summary, squall_sweep::render_markdown] {
-            let report = render(&summary);
-            assert_eq!(report.contains("combinations of coverage"), seeds == 100, "{report}");
-        }
+        let report = render_summary(&summary, "", true);
+        assert_eq!(report.contains("combinations of coverage"), seeds == 100, "{report}");
     }
 }
 
@@ -320,8 +319,8 @@ fn failures_are_grouped_by_signature() {
     assert_eq!((seen.seeds, seen.first), (37, 0));
     let canary = summary.canary.as_ref().expect("the canary was run");
     assert_eq!((canary.caught, canary.seed, canary.seeds), (true, Some(3), 4));
-    let text = squall_sweep::text::render_summary(&summary);
-    assert!(text.lines().last().is_some_and(|l| l.ends_with("squall run b --seed 7")), "{text}");
+    let text = render_summary(&summary, "", false);
+    assert!(text.contains("\n    squall run b --seed 7\n"), "{text}");
 }
 
 /// Summarizes a sweep of one scenario that expects the signature `expected` within `within` seeds.
@@ -357,30 +356,27 @@ fn expected_failures_are_counted_separately() {
     assert_eq!(one.failures().map(|s| s.sig.as_str()).collect::<Vec<_>>(), ["sut/halted"]);
     let halts = summarize_expecting("sut/halted", 10);
     assert_eq!((halts.fail, halts.expected), (2, 2));
-    assert!(halts.missed_expected_failures().next().is_none());
+    assert_eq!(halts.scenarios[0].missed, None);
 }
 
 #[test]
 fn missing_expected_failure_is_reported() {
     let missed = summarize_expecting("durability/acked-write-lost", 22);
-    let message = missed
-        .missed_expected_failures()
-        .next()
-        .expect("the expected failure should be reported as missed")
-        .1
-        .to_owned();
+    let message = missed.scenarios[0].missed.as_ref().expect("the failure is reported as missed");
     assert!(
         message.contains("is expected to fail with durability/acked-write-lost within 22"),
         "{message}"
     );
     assert_eq!(missed.conclusion, SweepVerdict::Failure);
     assert!(
-        squall_sweep::text::render_summary(&missed).contains("! missed  b is expected to fail"),
+        render_summary(&missed, "", false).contains("not found in b\n    b is expected to fail"),
         "{missed:?}"
     );
     assert!(squall_sweep::render_junit(&missed, &["sut"]).contains("expected/missed"));
     let early = summarize_expecting("durability/acked-write-lost", 23);
-    assert!(early.missed_expected_failures().any(|(_, text)| text.ends_with("run more seeds")));
+    assert!(
+        early.scenarios[0].missed.as_ref().is_some_and(|text| text.ends_with("run more seeds"))
+    );
 }
 
 #[test]
@@ -391,8 +387,10 @@ fn missing_chunks_are_listed_with_resume_command() {
     assert_eq!(summary.conclusion, SweepVerdict::Incomplete);
     assert_eq!(summary.chunks.missing, [(0, 0), (2, 2)]);
     assert_eq!(summary.chunks.resume.as_deref(), Some("RESUME"));
-    let text = squall_sweep::text::render_summary(&summary);
-    assert!(text.contains("missing  2 of 4 chunks: 0 2\n  resume  RESUME"), "{text}");
+    let text = render_summary(&summary, "", false);
+    let expected =
+        "2 of 4 chunks missing\n    no results for 0 2; resume the sweep with:\n    RESUME";
+    assert!(text.contains(expected), "{text}");
 }
 
 #[test]

@@ -96,7 +96,7 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
             let rows = args.full.then_some(limit);
             let explanation =
                 why::explain_failure(&events, &target).map_err(CommandError::bad_input)?;
-            output::print_result(&match args.format {
+            output::print_listing(&match args.format {
                 Format::Human => explanation.render(rows),
                 Format::Json => format!("{}\n", explanation.to_json()),
             })?;
@@ -104,7 +104,7 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
         (None, None) if args.lanes => {
             let wanted = args.query.as_ref().map(|_| &query);
             let rows = args.limit.unwrap_or(DEFAULT_MAX_ROWS);
-            output::print_result(&squall_report::lanes::render_lanes(&events, wanted, rows))?;
+            output::print_listing(&squall_report::lanes::render_lanes(&events, wanted, rows))?;
         }
         (None, None) => {
             let wanted = interleave(&events, &records).filter(|line| match line {
@@ -131,7 +131,7 @@ fn list<'a>(
     lines: impl Iterator<Item = EventOrLog<'a>>,
     args: &InspectArgs,
 ) -> Result<(), CommandError> {
-    let mut text = String::new();
+    let (mut text, is_paged) = (String::new(), output::can_page());
     for line in lines {
         match (line, args.format) {
             (EventOrLog::Event(event), Format::Human) => {
@@ -147,12 +147,12 @@ fn list<'a>(
             }
         }
         text.push('\n');
-        if text.len() >= CHUNK_BYTES {
+        if text.len() >= CHUNK_BYTES && !is_paged {
             output::print_result(&text)?;
             text.clear();
         }
     }
-    output::print_result(&text)
+    output::print_listing(&text)
 }
 
 /// Returns the contents of a sent message, formatted as a suffix for its line.

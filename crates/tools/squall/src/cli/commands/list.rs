@@ -70,7 +70,7 @@ pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
         }
         ListTopic::Systems => rows(registry::names_and_versions()),
     };
-    output::print_result(&text)?;
+    output::print_listing(&text)?;
     Ok(exit::PASS)
 }
 
@@ -200,6 +200,6 @@ pub(crate) fn schema(what: SchemaFormat) -> Result<u8, CommandError> {
         SchemaFormat::Server => squall_server::description_schema(),
     };
     let text = serde_json::to_string_pretty(&schema).expect("a JSON value is serializable");
-    output::print_result(&format!("{text}\n"))?;
+    output::print_listing(&format!("{text}\n"))?;
     Ok(exit::PASS)
 }

@@ -15,9 +15,10 @@ use squall_scenario::{Case, ExpectedCaseVerdict, Plan};
 use squall_simulator::RunReport;
 use squall_trace::Verdict;
 
-use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs};
+use crate::cli::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
 use crate::cli::failures::{self, SavedFailure};
 use crate::cli::find::LoadedScenario;
+use crate::cli::format::TEXT_COLUMN;
 use crate::cli::logs::{self, LogArgs};
 use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::seed::Seed;
@@ -58,6 +59,8 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) output: OutputArgs,
     #[command(flatten)]
+    detail: DetailArgs,
+    #[command(flatten)]
     log: LogArgs,
 }
 
@@ -95,7 +98,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         &[lookup::path_of(&args.scenario).as_deref()],
     )?;
     if !args.output.quiet {
-        output::eprint_line(&banner(&plan, seed, is_built_in, color));
+        output::eprint_line(&banner(&plan, seed, is_built_in, args.detail.verbose, color));
     }
     let started = Instant::now();
     let traced = args
@@ -140,6 +143,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         trace: failure.trace,
         html_report: failure.page,
         wall,
+        is_verbose: args.detail.verbose,
     };
     output::print_result(&match format {
         Format::Human => result.to_text(color.on_stdout()),
@@ -174,27 +178,26 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
     }
 }
 
-fn banner(plan: &Plan, seed: Seed, is_built_in: bool, color: Color) -> String {
+fn banner(plan: &Plan, seed: Seed, is_built_in: bool, is_verbose: bool, color: Color) -> String {
     let scenario = &plan.scenario;
     let build = record::build_info(scenario);
-    let about = format!(
-        "{}{}  seed {seed}{}  {} {}  {}, {}, duration {}",
-        scenario.name,
-        if is_built_in { " (built in)" } else { "" },
-        scenario.injected_bug.as_ref().map_or(String::new(), |bug| format!("  injected bug {bug}")),
-        build.system,
-        build.system_version,
-        format::format_count(scenario.cluster.nodes, "node", "nodes"),
-        format::format_count(scenario.cluster.clients, "client", "clients"),
-        squall_trace::text::format_time(scenario.limits.duration),
-    );
-    let label = output::label("run", Style::Plain, color.on_stderr());
-    let banner = format!("{label}  {}", format::wrap_text(&about, 10, 10));
-    match format::format_sampled_settings(plan) {
-        lines if lines.is_empty() => banner,
-        lines => {
-            let label = output::label("sampled", Style::Plain, color.on_stderr());
-            format!("{banner}\n{label}  {}", lines.join("\n          "))
-        }
+    let line = |label, text: &str| {
+        format!("{}  {text}", output::label(label, Style::Plain, color.on_stderr()))
+    };
+    let origin = if is_built_in { " (built in)" } else { "" };
+    let system = format!("{} {}", build.system, build.system_version);
+    let about = format!("{}{origin}  seed {seed}  {system}", scenario.name);
+    let mut lines = vec![line("run", &format::wrap_text(&about, TEXT_COLUMN, TEXT_COLUMN))];
+    if is_verbose {
+        let size = format!(
+            "{}, {}, duration {}",
+            format::format_count(scenario.cluster.nodes, "node", "nodes"),
+            format::format_count(scenario.cluster.clients, "client", "clients"),
+            squall_trace::text::format_time(scenario.limits.duration),
+        );
+        lines.push(line("cluster", &size));
+        let sampled = format::format_sampled_settings(plan).join("\n          ");
+        lines.extend((!sampled.is_empty()).then(|| line("sampled", &sampled)));
     }
+    lines.join("\n")
 }

@@ -82,7 +82,7 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     if args.result.format == Format::Json {
         output::print_result(&result::start_json_line(&plan, shard, jobs))?;
     }
-    output::eprint_line(&banner(&plan, &words, shard, jobs, color));
+    output::eprint_line(&banner(&plan, &words, shard, args.detail.verbose.then_some(jobs), color));
     let sink = RecordSink::open(args, &plan)?;
     let mut set = RecordSet::new(&plan);
     args.reports.apply_baseline(&mut set)?;
@@ -184,15 +184,20 @@ fn jobs(args: &SweepArgs) -> usize {
         .max(1)
 }
 
-fn banner(plan: &SweepPlan, words: &str, shard: Shard, jobs: usize, color: Color) -> String {
+/// Describes the sweep. The number of `jobs` is only given in verbose output.
+fn banner(
+    plan: &SweepPlan,
+    words: &str,
+    shard: Shard,
+    jobs: Option<usize>,
+    color: Color,
+) -> String {
     let share = if shard == Shard::UNSHARDED { String::new() } else { format!("  shard {shard}") };
-    let about = format!(
-        "{words}{share}  {}  squall {}  {} {}",
-        format::format_count(jobs as u64, "job", "jobs"),
-        plan.squall,
-        plan.system,
-        plan.system_version,
-    );
+    let mut about = format!("{words}{share}  {} {}", plan.system, plan.system_version);
+    if let Some(jobs) = jobs {
+        let jobs = format::format_count(jobs as u64, "job", "jobs");
+        about += &format!("  {jobs}  squall {}", plan.squall);
+    }
     let label = output::label("sweep", Style::Plain, color.on_stderr());
     format!("{label}  {}", format::wrap_text(&about, 10, 10))
 }
@@ -330,6 +335,8 @@ fn run(
     }
     let used = pool.join();
     let (runs, wall) = progress.end();
-    result::print_speed(runs, wall, &used);
+    if args.detail.verbose {
+        result::print_speed(runs, wall, &used);
+    }
     broken.map_or(Ok(()), Err)
 }

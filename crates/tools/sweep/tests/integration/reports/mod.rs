@@ -10,6 +10,7 @@ use std::path::Path;
 use quick_junit::TestCaseStatus;
 use serde_json::Value;
 use squall_sweep::summary::SweepVerdict;
+use squall_sweep::text::render_summary;
 use squall_sweep::{
     SweepSummary, render_html, render_junit, render_markdown, summary_schema, tables,
 };
@@ -34,20 +35,46 @@ fn annotations(summary: &SweepSummary) -> Vec<String> {
 
 #[test]
 fn text_report_matches_golden_file() {
-    golden("failing.txt", &squall_sweep::text::render_summary(&failing()));
-    golden("vacuous.txt", &squall_sweep::text::render_summary(&vacuous()));
+    golden("failing.txt", &render_summary(&failing(), "    FAIL", false));
+    golden("failing-verbose.txt", &render_summary(&failing(), "    FAIL", true));
+    golden("vacuous.txt", &render_summary(&vacuous(), " VACUOUS", false));
+}
+
+#[test]
+fn text_report_is_short_and_ends_with_the_verdict() {
+    let mut many = failing();
+    many.signatures[0].message = "word ".repeat(1_000);
+    many.signatures = vec![many.signatures[0].clone(); 40];
+    // The banner, the progress lines and the path of the report take up to 1 and 5 more lines.
+    for (mut summary, lines_max) in [(passing(), 5), (many, 20)] {
+        for number in 0..9 {
+            let mut scenario = summary.scenarios[0].clone();
+            scenario.name = format!("copy-{number}");
+            scenario.faults = (0..30).map(|kind| (format!("fault-{kind}"), 0)).collect();
+            summary.scenarios.push(scenario);
+        }
+        let text = render_summary(&summary, "VERDICT", false);
+        assert!(text.lines().count() <= lines_max, "{text}");
+        assert!(text.lines().last().is_some_and(|line| line.starts_with("VERDICT")), "{text}");
+        assert!(render_summary(&summary, "", true).contains("without effect in copy-8: fault-0"));
+    }
 }
 
 #[test]
 fn markdown_report_matches_golden_file() {
-    let text = render_markdown(&failing());
-    golden("failing.md", &text);
-    // Untrusted values must not end a table cell or code block, or be interpreted as HTML.
-    let rows = text.lines().filter(|line| line.starts_with('|'));
-    assert!(rows.clone().all(|row| !row.contains("<img")), "{text}");
-    assert!(rows.clone().any(|row| row.contains("&lt;img src=x> \\| was spent")), "{text}");
-    assert_eq!(text.matches("```").count() % 2, 0, "{text}");
+    golden("failing.md", &render_markdown(&failing()));
     golden("vacuous.md", &render_markdown(&vacuous()));
+    assert!(render_markdown(&passing()).lines().count() <= 6);
+}
+
+#[test]
+fn markdown_report_confines_untrusted_text_to_code_blocks() {
+    let mut summary = failing();
+    summary.signatures[0].sig = "<img src=x>".to_owned();
+    let text = render_markdown(&summary);
+    let parts: Vec<&str> = text.split("```").collect();
+    assert!(parts.len() % 2 == 1 && parts[1].contains("<img src=x>"), "{text}");
+    assert!(parts.iter().step_by(2).all(|outside| !outside.contains("<img")), "{text}");
 }
 
 #[test]
@@ -88,11 +115,12 @@ fn html_report_leads_with_new_failures_and_then_known_ones() {
 }
 
 #[test]
-fn markdown_is_truncated_to_github_limit() {
+fn markdown_stays_within_github_limit() {
     let mut summary = failing();
-    summary.signatures[0].explanation = vec!["ü".repeat(100_000); 10];
+    summary.signatures[0].message = "ü".repeat(100_000);
+    summary.signatures = vec![summary.signatures[0].clone(); 100];
     let text = render_markdown(&summary);
-    assert!(text.len() < 1 << 20 && text.ends_with("was truncated.\n"), "{}", text.len());
+    assert!(text.len() < 1 << 20 && text.ends_with("list 91 more.\n"), "{}", text.len());
 }
 
 #[test]
@@ -146,7 +174,7 @@ fn github_annotations_are_limited_to_ten() {
     many.signatures = vec![one; 12];
     let lines = annotations(&many);
     assert_eq!(lines.len(), 10);
-    assert!(lines[9].contains("and 3 more findings"), "{}", lines[9]);
+    assert!(lines[9].contains("and 4 more findings"), "{}", lines[9]);
 }
 
 #[test]
@@ -162,7 +190,7 @@ fn slow_recovery_appears_in_every_report() {
     let [annotation] = &annotations(&summary)[..] else {
         panic!("expected exactly one annotation")
     };
-    assert!(annotation.starts_with("::error title=chaos%3A recovery too slow,"), "{annotation}");
+    assert!(annotation.starts_with("::error title=recovery too slow in chaos,"), "{annotation}");
     for text in [annotation, &render_junit(&summary, &CHECKS), &render_markdown(&summary)] {
         assert!(text.contains(message) && text.contains(rerun), "{text}");
     }

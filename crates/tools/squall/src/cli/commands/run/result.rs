@@ -1,9 +1,9 @@
 //! Formats the result of a run as text or JSON.
 //!
-//! The text for a failure is designed to fit in 25 lines and ends with the command that reproduces
-//! it.
+//! Without `--verbose`, a pass fits in 6 lines and a failure in 25, including the banner. A failure
+//! ends with the command that reproduces it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -12,10 +12,11 @@ use squall_scenario::Plan;
 use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
+use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats};
 use squall_system::RaftEventKind;
 use squall_trace::{Verdict, Violation};
 
-use crate::cli::format::{format_count, format_thousands, wrap_text};
+use crate::cli::format::{TEXT_COLUMN, format_count, format_thousands, wrap_text};
 use crate::cli::output::detail;
 use crate::cli::record::TraceDifference;
 use crate::cli::rerun::failure_time;
@@ -28,16 +29,13 @@ const MAX_MESSAGE_CHARS: usize = 400;
 const MAX_EVIDENCE_ITEMS: usize = 4;
 
 /// Maximum number of faults and operations to list as having had no effect.
-const MAX_MISSED_STEPS: usize = 8;
+const MAX_MISSED_STEPS: usize = 3;
 
-/// The column where text starts after a status label.
-const TEXT_COLUMN: usize = 10;
+/// Maximum number of lines of a failure without `--verbose`. The banner takes another one.
+const MAX_FAILURE_LINES: usize = 24;
 
 /// The column where text starts in a detail line.
 const DETAIL_COLUMN: usize = 13;
-
-/// Maximum length of the line that lists coverage points.
-const MAX_LINE: usize = 67;
 
 /// The result of rerunning a failure to check that it is deterministic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +65,7 @@ pub(crate) struct RunResult<'a> {
     /// The command line that reproduces the run.
     pub(crate) reproduce: String,
     pub(crate) wall: Duration,
+    pub(crate) is_verbose: bool,
 }
 
 impl RunResult<'_> {
@@ -93,18 +92,24 @@ impl RunResult<'_> {
             let text = wrap_text(&format!("the run passed, but {unmet}"), TEXT_COLUMN, TEXT_COLUMN);
             return format!("{label}  {text}\n{}", self.format_next_steps());
         }
+        let label = output::verdict(&self.report.verdict, color);
+        let rest = self.format_statistics() + &self.format_caveats();
         match &self.report.verdict {
-            Verdict::Pass => self.format_pass(color),
+            Verdict::Pass => format!(
+                "{label}  {}, {}   hash {}   {}\n{rest}",
+                format_count(self.report.counters.invoked, "op", "ops"),
+                format_count(self.report.counters.faults, "fault", "faults"),
+                squall_trace::format_hash(self.report.hash),
+                self.format_times(),
+            ),
             Verdict::Unknown(reason) => format!(
-                "{}  {}\n          {}\n{}{}{}",
-                output::verdict(&self.report.verdict, color),
+                "{label}  {}\n          {}\n{rest}{}{}",
                 wrap_text(reason, TEXT_COLUMN, TEXT_COLUMN),
                 self.format_times(),
-                self.format_counts(),
                 self.format_missed_faults(),
                 self.format_next_steps()
             ),
-            Verdict::Fail(violations) => self.format_failure(violations, color),
+            Verdict::Fail(violations) => self.format_failure(&violations[0], color),
         }
     }
 
@@ -119,154 +124,95 @@ impl RunResult<'_> {
         )
     }
 
-    fn format_pass(&self, color: bool) -> String {
+    /// Summarizes the run's operations, faults, outages and coverage, if the output is verbose.
+    fn format_statistics(&self) -> String {
+        if !self.is_verbose {
+            return String::new();
+        }
         let counters = &self.report.counters;
-        format!(
-            "{}  {} ({} ok, {} failed, {} unknown), {}\n          hash {}   {}\n{}",
-            output::verdict(&self.report.verdict, color),
-            format_count(counters.invoked, "op", "ops"),
+        let operations = format!(
+            "{} ok, {} failed and {} unknown ops in {}",
             format_thousands(counters.ok),
             format_thousands(counters.failed),
             format_thousands(counters.unknown),
             format_count(self.report.events, "event", "events"),
-            squall_trace::format_hash(self.report.hash),
-            self.format_times(),
-            self.format_counts(),
-        )
+        );
+        let dropped = counters.lost + counters.cut + counters.undelivered;
+        let counts = [
+            (counters.elections, "election", "elections"),
+            (Some(counters.power_losses + counters.kills), "crash", "crashes"),
+            (Some(counters.torn_writes), "torn write", "torn writes"),
+            (Some(dropped), "message dropped", "messages dropped"),
+            (Some(counters.duplicated), "duplicated", "duplicated"),
+            (counters.snapshots_installed, "snapshot installed", "snapshots installed"),
+        ];
+        let counts =
+            counts.iter().filter_map(|(n, one, many)| Some(format_count((*n)?, one, many)));
+        let mut lines = vec![operations, counts.collect::<Vec<_>>().join(", ")];
+        let outages = longest_outages(&self.report.availability);
+        lines.extend(outages.map(|text| format!("longest outage: {text}")));
+        let own = self.report.application_coverage.iter().filter(|(_, hits)| **hits > 0);
+        let mut reached: Vec<&str> = own.map(|(name, _)| name.as_str()).collect();
+        reached.extend(self.report.coverage.iter().map(|reached| -> &str { reached.point.name() }));
+        lines.extend((!reached.is_empty()).then(|| format!("coverage: {}", reached.join(", "))));
+        let line =
+            |line: &String| format!("          {}\n", wrap_text(line, TEXT_COLUMN, TEXT_COLUMN));
+        lines.iter().map(line).collect()
     }
 
-    /// Summarizes the run's activity: elections, faults, crashes, coverage and so on.
-    fn format_counts(&self) -> String {
-        let counters = &self.report.counters;
-        let dropped = counters.lost + counters.cut + counters.undelivered;
-        let elections = counters.elections.map(|n| format_count(n, "election", "elections") + ", ");
-        let snapshots =
-            counters.snapshots_installed.map(|n| format_count(n, "snapshot", "snapshots"));
-        format!(
-            "          {}{}, {}, {},\n          {} dropped, {} duplicated{}\n{}{}{}{}{}",
-            elections.unwrap_or_default(),
-            format_count(counters.faults, "fault", "faults"),
-            format_count(counters.power_losses + counters.kills, "crash", "crashes"),
-            format_count(counters.torn_writes, "torn write", "torn writes"),
-            format_count(dropped, "message", "messages"),
-            format_thousands(counters.duplicated),
-            snapshots.map_or(String::new(), |snapshots| format!(", {snapshots} installed")),
-            self.format_availability(),
-            self.format_coverage(),
-            self.format_unexercised_checks(),
-            self.format_unreported(),
-            self.format_skipped()
-        )
+    /// Formats the workarounds and skipped faults, followed by the other violations of a failed run,
+    /// or by the checks that any other run didn't apply.
+    fn format_caveats(&self) -> String {
+        let skipped = self.report.unsupported.keys().map(|one| (one.reason, &*one.item));
+        let avoided =
+            self.workarounds().into_iter().map(|key| -> (&str, &str) { (WORKAROUNDS, key) });
+        let mut caveats = Caveat::skipped(skipped.chain(avoided), self.is_verbose);
+        if let [first, rest @ ..] = self.report.verdict.violations() {
+            let mut others: BTreeSet<String> = rest.iter().map(Violation::signature).collect();
+            others.remove(&first.signature());
+            caveats.extend(Caveat::list("also violated", others));
+        } else {
+            let bug = self.plan.scenario.injected_bug.iter();
+            let undetected = bug.map(|bug| format!("the injected bug `{bug}` was not detected"));
+            caveats.splice(..0, undetected.map(Caveat::sentence));
+            caveats.extend(self.unreported_events());
+            caveats.extend(self.unexercised_checks());
+            let notes = self.report.availability.notes.iter();
+            caveats.extend(notes.map(|note| Caveat::sentence(note.to_string())));
+        }
+        render_caveats(&caveats, self.is_verbose)
     }
 
     /// Returns a note about the violations that could not be detected because the system doesn't
-    /// report the necessary Raft events. The note lists the events that it does report.
-    fn format_unreported(&self) -> String {
+    /// report the necessary Raft events.
+    fn unreported_events(&self) -> Option<Caveat> {
         let RunReport { raft_events, undetectable, .. } = self.report;
-        if undetectable.is_empty() {
-            return String::new();
-        }
-        let lost =
-            format_count(undetectable.len() as u64, "kind of violation", "kinds of violation");
+        let count = Some(undetectable.len() as u64).filter(|count| *count > 0)?;
+        let lost = format_count(count, "kind of violation", "kinds of violation");
         let names: Vec<&str> = raft_events.iter().map(RaftEventKind::name).collect();
-        let message = match names.is_empty() {
-            true => format!("not checked: {lost}, because the system reports no Raft events"),
-            false => {
-                format!("not checked: {lost}, because the system reports only {}", names.join(", "))
-            }
+        let reason = match names.join(", ") {
+            _ if !self.is_verbose => "for lack of Raft events".to_owned(),
+            names if names.is_empty() => "because the system reports no Raft events".to_owned(),
+            names => format!("because the system reports only {names}"),
         };
-        format!("          {}\n", wrap_text(&message, TEXT_COLUMN, TEXT_COLUMN + 13))
-    }
-
-    /// Formats the longest outages, and the liveness check's notes.
-    fn format_availability(&self) -> String {
-        let availability = &self.report.availability;
-        let outages = longest_outages(availability).map(|text| format!("longest outage: {text}"));
-        let lines = outages.into_iter().chain(availability.notes.iter().map(ToString::to_string));
-        lines
-            .map(|line| format!("          {}\n", wrap_text(&line, TEXT_COLUMN, TEXT_COLUMN + 2)))
-            .collect()
-    }
-
-    /// Lists as many of the reached coverage points as fit on one line.
-    fn format_coverage(&self) -> String {
-        let own = self.report.application_coverage.iter().filter(|(_, hits)| **hits > 0);
-        let built_in = self.report.coverage.iter().map(|reached| reached.point.name());
-        let mut reached: Vec<&str> = own.map(|(name, _)| name.as_str()).collect();
-        reached.extend(built_in.map(|name| -> &str { name }));
-        if reached.is_empty() {
-            return String::new();
-        }
-        let mut text = format!(
-            "          {}: ",
-            format_count(reached.len() as u64, "coverage point", "coverage points")
-        );
-        for (shown, name) in reached.iter().enumerate() {
-            if text.len() + name.len() > MAX_LINE {
-                return text + &format!("and {} more\n", reached.len() - shown);
-            }
-            text.push_str(name);
-            text.push_str(", ");
-        }
-        text.trim_end_matches(", ").to_owned() + "\n"
+        Some(Caveat::sentence(format!("not checked: {lost}, {reason}")))
     }
 
     /// Lists the checks that had nothing to verify, because the run produced none of the events
     /// that they examine.
-    fn format_unexercised_checks(&self) -> String {
+    fn unexercised_checks(&self) -> Vec<Caveat> {
         let exempt = &self.plan.scenario.exempt;
-        let idle = self
-            .report
-            .exercised
-            .iter()
-            .filter(|(_, exercised)| !exercised)
-            .map(|(check, _)| *check);
+        let idle = self.report.exercised.iter().filter(|(_, exercised)| !exercised);
         let (exempted, unexpected): (Vec<&str>, Vec<&str>) =
-            idle.partition(|check| exempt.contains_key(*check));
-        let mut text = String::new();
-        if !unexpected.is_empty() {
-            let names = wrap_text(&unexpected.join(", "), TEXT_COLUMN + 15, TEXT_COLUMN + 15);
-            text = format!("          not exercised: {names}\n");
-        }
-        for check in exempted {
-            let message = format!("exempt: {check}: {}", exempt[check]);
-            text.push_str(&format!(
-                "          {}\n",
-                wrap_text(&message, TEXT_COLUMN, TEXT_COLUMN + 2)
-            ));
-        }
-        text
-    }
-
-    /// Lists the faults and operations that were skipped because the system doesn't support them.
-    fn format_skipped(&self) -> String {
-        let mut lines = format::format_skipped(&self.report.unsupported);
-        lines.extend(self.format_workarounds().map(|text| format!("avoided: {text}")));
-        lines
-            .iter()
-            .map(|line| format!("          {}\n", wrap_text(line, TEXT_COLUMN, TEXT_COLUMN + 10)))
-            .collect()
+            idle.map(|(check, _)| *check).partition(|check| exempt.contains_key(*check));
+        let exempted = exempted.into_iter().filter(|_| self.is_verbose);
+        let reasons = exempted.map(|check| format!("exempt: {check}: {}", exempt[check]));
+        let list = Caveat::list("not exercised", unexpected);
+        list.into_iter().chain(reasons.map(Caveat::sentence)).collect()
     }
 
     fn workarounds(&self) -> Vec<&'static str> {
         registry::sut_for(&self.plan.scenario).active_workarounds(&self.plan.scenario)
-    }
-
-    fn format_workarounds(&self) -> Option<String> {
-        let keys = self.workarounds();
-        (!keys.is_empty()).then(|| format!("{}: {}", format::AVOIDED_BUGS, keys.join(", ")))
-    }
-
-    /// Lists the skipped settings and faults without the reasons, so that a failure is not blamed on
-    /// them.
-    fn format_skipped_briefly(&self) -> String {
-        let mut items: Vec<&str> = self.report.unsupported.keys().map(|key| &*key.item).collect();
-        items.dedup();
-        if items.is_empty() {
-            return String::new();
-        }
-        let text = format!("not fully supported by this system: {}", items.join(", "));
-        detail("skipped", &wrap_text(&text, DETAIL_COLUMN, DETAIL_COLUMN))
     }
 
     /// Lists the required faults and operations that had no effect, with a hint on how to mark them
@@ -282,7 +228,7 @@ impl RunResult<'_> {
         let is_verdict = |message: &String| matches!(&self.report.verdict, Verdict::Unknown(reason) if reason.starts_with(message));
         let others = sentences.iter().filter(|message| !is_verdict(message));
         let mut text: String = others
-            .take(MAX_MISSED_STEPS)
+            .take(if self.is_verbose { usize::MAX } else { MAX_MISSED_STEPS })
             .map(|message| detail("missed", &wrap_text(message, DETAIL_COLUMN, DETAIL_COLUMN)))
             .collect();
         if !sentences.is_empty() {
@@ -291,26 +237,45 @@ impl RunResult<'_> {
         text
     }
 
-    /// Formats a failure: the signature, the message, the operations involved, other violations,
-    /// recent faults and the next steps.
-    fn format_failure(&self, violations: &[Violation], color: bool) -> String {
-        let first = &violations[0];
+    /// Formats a failure: the signature, the message, as much of the explanation as fits, and the
+    /// next steps.
+    fn format_failure(&self, first: &Violation, color: bool) -> String {
         let label = output::verdict(&self.report.verdict, color);
-        let mut head = format!("{label}  {:<40} {}", first.signature(), self.format_times());
+        let mut head = format!("{label}  {:<40} {}\n", first.signature(), self.format_times());
         if self.is_expected() {
-            head.push_str("\n          the scenario expects this failure");
+            head += "          the scenario expects this failure\n";
         }
         if let Some(bug) = registry::injected_bug(&self.plan.scenario) {
             let injected = format!("injected bug: {}: {}", bug.id, bug.description);
-            head.push_str(&format!(
-                "\n          {}",
-                wrap_text(&injected, TEXT_COLUMN, TEXT_COLUMN + 2)
-            ));
+            head += &format!("          {}\n", wrap_text(&injected, TEXT_COLUMN, TEXT_COLUMN + 2));
         }
         let message = format::truncate(&format::one_line(&first.message), MAX_MESSAGE_CHARS);
-        let indent = |line: &String| format!("  {line}").trim_end().to_owned();
-        let explanation: Vec<String> = self.explanation.iter().map(indent).collect();
+        head += &format!("\n  {}\n", wrap_text(&message, 2, 2));
+
+        let mut tail = String::new();
+        if let Verification::Diverged(difference) = &self.verified {
+            tail += &format!("\n{}\n", difference.to_text(color).trim_end());
+        }
+        tail += &format!("\n{}{}", self.format_caveats(), self.format_failure_details(first));
+        tail += &self.format_next_steps();
+
+        // A part of a timeline would be misleading, so paragraphs are left out whole.
+        for lines in self.explanation.split(String::is_empty).filter(|lines| !lines.is_empty()) {
+            let total = head.lines().count() + 1 + lines.len() + tail.lines().count();
+            if total > MAX_FAILURE_LINES && !self.is_verbose {
+                break;
+            }
+            head.push('\n');
+            head.extend(lines.iter().map(|line| format!("  {line}\n")));
+        }
+        head + &tail
+    }
+
+    /// Formats the result of the rerun and the evidence. Unless the output is
+    /// verbose, only the lines that qualify the result are included.
+    fn format_failure_details(&self, violation: &Violation) -> String {
         let verified = match self.verified {
+            Verification::FreshProcess if !self.is_verbose => return String::new(),
             Verification::FreshProcess => {
                 let hash = squall_trace::format_hash(self.report.hash);
                 format!("reproduced in a fresh process, same hash {hash}")
@@ -318,31 +283,15 @@ impl RunResult<'_> {
             Verification::Skipped => "no (--no-verify)".to_owned(),
             Verification::Diverged(_) => "no, the system is nondeterministic".to_owned(),
         };
-        let difference = match &self.verified {
-            Verification::Diverged(difference) => difference.to_text(color).trim_end().to_owned(),
-            _ => String::new(),
-        };
-        let paragraphs = [
-            head,
-            format!("  {}", wrap_text(&message, 2, 2)),
-            explanation.join("\n"),
-            other_violations(violations)
-                .map_or(String::new(), |more| format!("  {}", wrap_text(&more, 2, 2))),
-            difference,
-            detail("verified", &verified)
-                + &self.format_missed_faults()
-                + &self.format_skipped_briefly()
-                + &self.format_workarounds().map_or(String::new(), |text| {
-                    detail("avoided", &wrap_text(&text, DETAIL_COLUMN, DETAIL_COLUMN))
-                })
-                + &evidence(first)
-                + &longest_outages(&self.report.availability)
-                    .map_or(String::new(), |text| detail("outage", &text))
-                + &detail("notation", crate::check::NOTATION)
-                + &self.format_next_steps(),
-        ];
-        let shown: Vec<String> = paragraphs.into_iter().filter(|text| !text.is_empty()).collect();
-        shown.join("\n\n")
+        let mut text = detail("verified", &verified);
+        if self.is_verbose {
+            text += &self.format_missed_faults();
+            text += &evidence(violation);
+            let outages = longest_outages(&self.report.availability);
+            text.extend(outages.map(|text| detail("outage", &text)));
+            text += &detail("notation", crate::check::NOTATION);
+        }
+        text
     }
 
     /// Formats the paths of the saved files and the commands for inspecting and reproducing the
@@ -351,14 +300,16 @@ impl RunResult<'_> {
         let mut text = String::new();
         if let Some(path) = &self.trace {
             let (path, program) = (format::quote_path(path), registry::command_name());
-            text += &detail("trace", &path);
+            let has_failed = !self.report.verdict.violations().is_empty();
+            if !has_failed {
+                text += &detail("trace", &path);
+            }
             if let Some(page) = &self.html_report {
                 text += &detail("report", &format::quote_path(page));
             }
-            if let Verdict::Fail(_) = &self.report.verdict {
+            if has_failed {
                 text += &detail("inspect", &format!("{program} inspect {path} --why"));
                 text += &detail("shrink", &format!("{program} shrink {path}"));
-                text += &detail("keep", &format!("{program} corpus add {path}"));
             }
         }
         text + &detail("reproduce", &self.reproduce)
@@ -468,30 +419,6 @@ fn evidence(violation: &Violation) -> String {
         }
     }
     if parts.is_empty() { String::new() } else { detail("evidence", &parts.join("   ")) }
-}
-
-/// Summarizes the violations after the first one, or returns `None` if there are no others.
-fn other_violations(violations: &[Violation]) -> Option<String> {
-    let first = violations[0].signature();
-    let mut signatures: Vec<String> =
-        violations.iter().map(Violation::signature).filter(|other| *other != first).collect();
-    signatures.dedup();
-    signatures.truncate(3);
-    let more = format_thousands(violations.len() as u64 - 1);
-    match (violations.len(), signatures.is_empty()) {
-        (1, _) => None,
-        (2, _) => Some(format!("One other violation in this run: {}.", violations[1].signature())),
-        (_, true) => {
-            Some(format!("Other violations in this run: {more}, all with the same signature."))
-        }
-        (total, _) if total == signatures.len() + 1 => {
-            Some(format!("Other violations in this run: {}.", signatures.join(", ")))
-        }
-        _ => Some(format!(
-            "Other violations in this run: {more}, including {}.",
-            signatures.join(", ")
-        )),
-    }
 }
 
 /// Converts a fault that had no effect to JSON.

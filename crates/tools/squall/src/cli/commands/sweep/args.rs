@@ -7,7 +7,7 @@ use clap::{Args as ClapArgs, ValueEnum};
 use squall_sweep::{Shard, VerifyPolicy};
 
 use super::reports::SweepReportArgs;
-use crate::cli::args::{FormatArgs, OverrideArgs, parse_duration};
+use crate::cli::args::{DetailArgs, FormatArgs, OverrideArgs, parse_duration};
 use crate::cli::seed::{self, Seed};
 use crate::lookup;
 
@@ -130,6 +130,8 @@ pub(crate) struct SweepArgs {
     pub(crate) reports: SweepReportArgs,
     #[command(flatten)]
     pub(crate) result: FormatArgs,
+    #[command(flatten)]
+    pub(crate) detail: DetailArgs,
 }
 
 impl SweepArgs {
@@ -168,6 +170,8 @@ pub(crate) struct MergeArgs {
     pub(crate) reports: SweepReportArgs,
     #[command(flatten)]
     pub(crate) result: FormatArgs,
+    #[command(flatten)]
+    pub(crate) detail: DetailArgs,
 }
 
 /// Arguments of `squall sweep status`.

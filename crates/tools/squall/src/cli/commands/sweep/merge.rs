@@ -1,6 +1,7 @@
 //! The `squall sweep merge` and `squall sweep status` commands, which combine the saved results of
 //! a sweep's shards.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -8,11 +9,11 @@ use squall_sweep::{RecordSet, Shard, SweepPlan};
 
 use super::args::{MergeArgs, SweepStatusArgs};
 use super::{result, store};
-use crate::cli::output::{self, CommandError};
+use crate::cli::output::{self, Color, CommandError};
 use crate::cli::{exit, format};
 
 /// Runs `squall sweep merge` and returns its exit code.
-pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
+pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> {
     let (plan, path) = plan(args.plan.as_deref(), &args.from)?;
     args.reports.check()?;
     super::plan::check_same_programs(&plan)?;
@@ -35,8 +36,12 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<u8, CommandError> {
             Some(format!("only {} of {all} chunks have results (--allow-partial)", counted.len()));
     }
     args.reports.apply_requirements(&mut summary);
-    output::print_result(&result::format_sweep_summary(&summary, args.result.format))?;
+    if args.from[0].is_dir() {
+        result::write_html(&args.from[0], &summary, &BTreeMap::new(), args.detail);
+    }
     args.reports.write(&summary, true);
+    let (format, color) = (args.result.format, color.on_stdout());
+    output::print_result(&result::format_sweep_summary(&summary, format, args.detail, color))?;
     Ok(result::exit_code(&summary, false))
 }
 

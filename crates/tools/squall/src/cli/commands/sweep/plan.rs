@@ -12,7 +12,7 @@ use super::args::{PlanArgs, PlanContentArgs};
 use super::worker::WorkerFault;
 use crate::cli::output::{self, Color, CommandError};
 use crate::cli::seed::Seed;
-use crate::cli::{destination, exit, find, format, record, registry, saved_runs, supervisor};
+use crate::cli::{destination, exit, find, record, registry, saved_runs, supervisor};
 
 /// The default number of seeds.
 const DEFAULT_SEED_COUNT: u64 = 1000;
@@ -70,9 +70,10 @@ impl NewPlan {
     /// Returns a one-line description of the plan, such as `2 scenarios x 1000 seeds starting at 17
     /// (random)`.
     pub(crate) fn describe(&self) -> String {
-        let scenarios =
-            format::format_count(self.plan.scenarios.len() as u64, "scenario", "scenarios");
-        format!("{scenarios} x {}", self.seeds)
+        match &self.plan.scenarios[..] {
+            [one] => format!("{}  {}", one.name, self.seeds),
+            many => format!("{} scenarios x {}", many.len(), self.seeds),
+        }
     }
 }
 

@@ -1,10 +1,10 @@
 //! Shows the progress of a sweep on stderr, as a bar on a terminal or as occasional lines
 //! otherwise.
 //!
-//! The first few failures of each signature are printed as they are found. The rest appear only in
-//! the summary.
+//! The first failure of the first few signatures is printed when it is found. The rest appear only
+//! in the summary.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
@@ -22,6 +22,9 @@ const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a seed must run before it is listed as slow below the progress bar.
 const SLOW: Duration = Duration::from_secs(3);
 
+/// Maximum number of signatures to announce while the sweep runs.
+const MAX_ANNOUNCED: usize = 3;
+
 /// Maximum number of slow seeds to list.
 const MAX_SLOW: usize = 3;
 
@@ -37,7 +40,7 @@ pub(crate) struct SweepProgress {
     /// The number of runs whose results have been saved.
     done: u64,
     expectations: Expectations,
-    signatures: BTreeMap<String, u64>,
+    signatures: BTreeSet<String>,
     failing: u64,
 }
 
@@ -72,7 +75,7 @@ impl SweepProgress {
             resumed: found,
             done: found,
             expectations,
-            signatures: BTreeMap::new(),
+            signatures: BTreeSet::new(),
             failing: 0,
         }
     }
@@ -94,32 +97,24 @@ impl SweepProgress {
     pub(crate) fn count_resumed_failures(&mut self, record: &ChunkRecord) {
         for finding in self.expectations.unexpected_findings(record) {
             self.failing += 1;
-            *self.signatures.entry(finding.sig).or_default() += 1;
+            self.signatures.insert(finding.sig);
         }
     }
 
     fn report_finding(&mut self, finding: &SeedFinding) {
         let (word, style, what) = match finding.verdict {
             FindingVerdict::Fail if self.expectations.is_expected(finding) => return,
-            FindingVerdict::Fail => ("FAIL", Style::Failure, finding.sig.as_str()),
+            FindingVerdict::Fail => ("found", Style::Failure, finding.sig.as_str()),
             FindingVerdict::Nondeterministic => {
                 ("NONDET", Style::Failure, finding.message.as_str())
             }
             FindingVerdict::Unknown => return,
         };
-        let nth = self.signatures.entry(what.to_owned()).or_default();
-        *nth += 1;
-        let nth = *nth;
         self.failing += 1;
-        if nth > 3 && !is_power_of_ten(nth) {
-            return;
+        if self.signatures.insert(what.to_owned()) && self.signatures.len() <= MAX_ANNOUNCED {
+            let label = output::label(word, style, self.color);
+            self.println(&format!("{label}  {what} in {} seed {}", finding.scenario, finding.seed));
         }
-        let (scenario, seed) = (&finding.scenario, finding.seed);
-        let label = output::label(word, style, self.color);
-        let at = finding
-            .t
-            .map_or(String::new(), |t| format!("  sim {}", squall_trace::text::format_time(t)));
-        self.println(&format!("{label}  {scenario:<15} seed {seed}  {what}  {}{at}", ordinal(nth)));
     }
 
     /// Prints a line above the progress bar.
@@ -212,20 +207,6 @@ fn format_slow_seeds(busy: &[WorkerActivity]) -> String {
     if slow.is_empty() { String::new() } else { format!("\n          running {}", slow.join("  ")) }
 }
 
-fn is_power_of_ten(number: u64) -> bool {
-    number.checked_ilog10().is_some_and(|exponent| 10_u64.pow(exponent) == number)
-}
-
-fn ordinal(number: u64) -> String {
-    let ending = match (number % 10, number % 100) {
-        (1, n) if n != 11 => "st",
-        (2, n) if n != 12 => "nd",
-        (3, n) if n != 13 => "rd",
-        _ => "th",
-    };
-    format!("{number}{ending}")
-}
-
 /// Formats a duration as `0:08` or `1:02:03`.
 fn format_clock_time(time: Duration) -> String {
     let seconds = time.as_secs();
@@ -241,16 +222,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formats_ordinals_and_clock_times() {
-        let ordinals: Vec<String> = [1, 2, 3, 4, 11, 12, 21, 112].map(ordinal).to_vec();
-        assert_eq!(ordinals, ["1st", "2nd", "3rd", "4th", "11th", "12th", "21st", "112th"]);
+    fn formats_clock_times() {
         assert_eq!(format_clock_time(Duration::from_secs(8)), "0:08");
         assert_eq!(format_clock_time(Duration::from_secs(3723)), "1:02:03");
-        assert!(
-            is_power_of_ten(100)
-                && !is_power_of_ten(20)
-                && !is_power_of_ten(101)
-                && is_power_of_ten(10)
-        );
     }
 }

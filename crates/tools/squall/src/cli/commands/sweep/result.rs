@@ -1,5 +1,6 @@
 //! Prints the result of a sweep and determines its exit code.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use squall_sweep::{
 
 use super::args::SweepArgs;
 use super::{RecordSink, reports, store, traces};
-use crate::cli::output::{self, Color, CommandError, Format};
+use crate::cli::args::DetailArgs;
+use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::signals::Signals;
 use crate::cli::{exit, format, html};
 
@@ -99,34 +101,37 @@ pub(crate) fn finish_sweep(
     if stop.was_interrupted() && !summary.chunks.missing.is_empty() {
         output::eprint_line(" stopped  by a signal; completed chunks have been saved");
     }
-    match sink {
-        RecordSink::Stdout => {
-            output::eprint_line(format_sweep_summary(&summary, args.result.format).trim_end());
+    if let (RecordSink::Store(store), false) = (sink, args.worker) {
+        let saved = traces::save(store, set, &summary, args, color, signals);
+        if saved.hash_mismatches > 0 {
+            summary.conclusion = SweepVerdict::Nondeterminism;
+            summary.repeated += saved.hash_mismatches;
+            summary.differed += saved.hash_mismatches;
         }
-        RecordSink::Store(store) => {
-            let shrink = args.shrink.then_some(color);
-            if !args.worker {
-                let saved = traces::save(store, set, &summary, shrink, signals);
-                if saved.hash_mismatches > 0 {
-                    summary.conclusion = SweepVerdict::Nondeterminism;
-                    summary.repeated += saved.hash_mismatches;
-                    summary.differed += saved.hash_mismatches;
-                }
-                let page = store.directory().join(html::PAGE);
-                reports::write_report(
-                    &page,
-                    &squall_sweep::render_html(&summary, &saved.html_report_paths),
-                );
-                if summary.conclusion != SweepVerdict::Pass {
-                    output::eprint_line(&format!("  report  {}", format::quote_path(&page)));
-                }
-            }
-            output::print_result(&format_sweep_summary(&summary, args.result.format))?;
-        }
+        write_html(store.directory(), &summary, &saved.html_report_paths, args.detail);
     }
     // In a distributed sweep, only the merge step reports to GitHub.
     args.reports.write(&summary, !args.worker);
+    let render = |color| format_sweep_summary(&summary, args.result.format, args.detail, color);
+    match sink {
+        RecordSink::Stdout => output::eprint_line(render(color.on_stderr()).trim_end()),
+        RecordSink::Store(_) => output::print_result(&render(color.on_stdout()))?,
+    }
     Ok(exit_code(&summary, args.worker))
+}
+
+/// Writes the sweep's HTML report to `directory`. `pages` maps signatures to their own reports.
+pub(crate) fn write_html(
+    directory: &Path,
+    summary: &SweepSummary,
+    pages: &BTreeMap<String, String>,
+    detail: DetailArgs,
+) {
+    let page = directory.join(html::PAGE);
+    reports::write_report(&page, &squall_sweep::render_html(summary, pages));
+    if summary.conclusion != SweepVerdict::Pass || detail.verbose {
+        output::eprint_line(&format!("  report  {}", format::quote_path(&page)));
+    }
 }
 
 /// Returns the command line that resumes an incomplete sweep.
@@ -141,9 +146,20 @@ pub(crate) fn resume_command(plan: &SweepPlan, file: &Path, out: &Path) -> Strin
 }
 
 /// Formats the summary as text or JSON.
-pub(crate) fn format_sweep_summary(summary: &SweepSummary, format: Format) -> String {
+pub(crate) fn format_sweep_summary(
+    summary: &SweepSummary,
+    format: Format,
+    detail: DetailArgs,
+    color: bool,
+) -> String {
+    let style = match summary.conclusion {
+        SweepVerdict::Pass => Style::Success,
+        SweepVerdict::Failure | SweepVerdict::Nondeterminism => Style::Failure,
+        _ => Style::Warning,
+    };
+    let label = output::label(summary.conclusion.word(), style, color);
     match format {
-        Format::Human => squall_sweep::text::render_summary(summary),
+        Format::Human => squall_sweep::text::render_summary(summary, &label, detail.verbose),
         Format::Json => format!("{}\n", serde_json::to_string(summary).expect("plain data")),
     }
 }

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use squall_sweep::summary::{FailureGroup, RunId};
 use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
 
+use super::args::SweepArgs;
 use super::store::ResultsDir;
 use crate::cli::output::{self, Color};
 use crate::cli::signals::Signals;
@@ -31,13 +32,14 @@ pub(crate) struct SavedTraces {
     pub(crate) html_report_paths: BTreeMap<String, String>,
 }
 
-/// Writes the failure traces and HTML reports that don't exist yet. If `shrink` is set, also saves
+/// Writes the failure traces and HTML reports that don't exist yet. With `--shrink`, also saves
 /// a minimized test case next to each trace. The first failure becomes the `latest` run.
 pub(crate) fn save(
     store: &ResultsDir,
     set: &RecordSet<'_>,
     summary: &SweepSummary,
-    shrink: Option<Color>,
+    args: &SweepArgs,
+    color: Color,
     signals: &Signals,
 ) -> SavedTraces {
     // A signal to the process group also kills the nodes of a subprocess system. That changes the
@@ -87,9 +89,11 @@ pub(crate) fn save(
         if path.with_file_name(&page).is_file() {
             saved.html_report_paths.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
         }
-        let name = format::quote_path(&path);
-        output::eprint_line(&format!("   trace  {name}  {}", signature.sig));
-        if let Some(color) = shrink {
+        if args.detail.verbose || args.shrink {
+            let name = format::quote_path(&path);
+            output::eprint_line(&format!("   trace  {name}  {}", signature.sig));
+        }
+        if args.shrink {
             // An error while shrinking doesn't change the sweep's verdict.
             match shrinking::shrink_saved_trace(&path, true, color) {
                 Ok(small) => output::eprint_line(small.trim_end()),

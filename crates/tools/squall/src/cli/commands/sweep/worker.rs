@@ -14,6 +14,7 @@ use std::process::{Command, abort};
 
 use squall_scenario::Scenario;
 use squall_simulator::RunReport;
+use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::RunRecord;
 use squall_sweep::{
     ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
@@ -196,7 +197,7 @@ impl Worker<'_> {
         }
         copy_report(&mut run, hash, &report);
         let workarounds = registry::sut_for(&plan.scenario).active_workarounds(&plan.scenario);
-        run.skipped.extend(workarounds.into_iter().map(|key| (key.into(), format::AVOIDED_BUGS)));
+        run.skipped.extend(workarounds.into_iter().map(|key| (key.into(), WORKAROUNDS)));
         Ok(run)
     }
 

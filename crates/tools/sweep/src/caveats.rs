@@ -1,0 +1,133 @@
+//! Caveats: facts that weaken a result without changing its verdict, such as a skipped fault.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::format::{COLUMNS, TEXT_COLUMN, wrap_text};
+use crate::summary::SweepSummary;
+use crate::tables;
+
+/// The reason under which a run lists its active workarounds, next to its skipped faults.
+pub const WORKAROUNDS: &str =
+    "the library's known bugs, unless `node.workarounds` is false, with these workarounds";
+
+/// The maximum number of lines that caveats take without `--verbose`.
+const MAX_LINES: usize = 4;
+
+/// A sentence, or a labeled list that can be shortened.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Caveat {
+    label: String,
+    items: Vec<String>,
+}
+
+impl Caveat {
+    /// Creates a caveat that is never shortened.
+    #[must_use]
+    pub fn sentence(text: impl Into<String>) -> Self {
+        Caveat { label: text.into(), items: Vec::new() }
+    }
+
+    /// Creates a labeled list, or returns `None` if there are no items.
+    pub fn list(label: &str, items: impl IntoIterator<Item = impl Into<String>>) -> Option<Self> {
+        let items: Vec<String> = items.into_iter().map(Into::into).collect();
+        (!items.is_empty()).then(|| Caveat { label: format!("{label}: "), items })
+    }
+
+    /// Describes the workarounds and the unsupported features in `(reason, item)` pairs. The
+    /// reasons are only given if `is_verbose` is set.
+    pub fn skipped<'a>(
+        pairs: impl IntoIterator<Item = (&'a str, &'a str)>,
+        is_verbose: bool,
+    ) -> Vec<Self> {
+        let mut lists: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+        for (reason, item) in pairs {
+            let label = match (reason == WORKAROUNDS, is_verbose) {
+                (true, true) => format!("avoided: {reason}"),
+                (true, false) => "library bugs avoided by node.workarounds".to_owned(),
+                (false, true) => format!("skipped: {reason}"),
+                (false, false) => "skipped as unsupported".to_owned(),
+            };
+            lists.entry(label).or_default().insert(item);
+        }
+        lists.into_iter().filter_map(|(label, items)| Caveat::list(&label, items)).collect()
+    }
+
+    /// Formats the caveat with all of its items.
+    #[must_use]
+    pub fn full(&self) -> String {
+        format!("{}{}", self.label, self.items.join(", "))
+    }
+
+    /// Formats the caveat with as many items as fit on a line after a status label.
+    #[must_use]
+    pub fn brief(&self) -> String {
+        let with = |shown: usize| match self.items.len() - shown {
+            0 => self.full(),
+            more if shown == 0 => format!("{}{more} (listed by -v)", self.label),
+            more => format!("{}{} and {more} more", self.label, self.items[..shown].join(", ")),
+        };
+        let mut candidates = (1..=self.items.len()).rev().map(with);
+        candidates.find(|line| line.len() <= COLUMNS - TEXT_COLUMN).unwrap_or_else(|| with(0))
+    }
+}
+
+/// Formats caveats for a terminal. Unless `is_verbose` is set, they take at most four lines, so the
+/// most important ones must come first.
+#[must_use]
+pub fn render_caveats(caveats: &[Caveat], is_verbose: bool) -> String {
+    let line = |text: &str| format!("    note  {}\n", wrap_text(text, TEXT_COLUMN, TEXT_COLUMN));
+    let render = |caveat: &Caveat| line(&if is_verbose { caveat.full() } else { caveat.brief() });
+    let with = |shown: usize| {
+        let text: String = caveats[..shown].iter().map(render).collect();
+        match caveats.len() - shown {
+            0 => text,
+            more => text + &line(&format!("-v shows {more} more")),
+        }
+    };
+    let mut candidates = (0..=caveats.len()).rev().map(with);
+    candidates.find(|text| is_verbose || text.lines().count() <= MAX_LINES).unwrap_or_default()
+}
+
+/// Returns the caveats of a sweep, most important first.
+pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> {
+    let scenarios = || summary.scenarios.iter();
+    let undetected = scenarios().filter_map(|scenario| scenario.undetected_bug_message());
+    let stopped = summary.stopped.iter().map(|reason| format!("stopped: {reason}"));
+    let mut caveats: Vec<Caveat> = undetected.chain(stopped).map(Caveat::sentence).collect();
+
+    let known = summary.signatures.iter().filter(|group| group.expected);
+    caveats.extend(Caveat::list("known failures", known.map(|group| &group.sig)));
+
+    let skipped = scenarios().flat_map(|scenario| &scenario.skipped);
+    let pairs = skipped.flat_map(|(reason, items)| items.keys().map(|item| (&**reason, &**item)));
+    caveats.extend(Caveat::skipped(pairs, is_verbose));
+
+    caveats.extend(scenarios().filter_map(|scenario| {
+        let label = format!("faults without effect in {}", scenario.name);
+        Caveat::list(&label, scenario.ineffective_faults())
+    }));
+
+    let (unexercised, exempted) = tables::unexercised_check_lists(summary);
+    caveats.extend(Caveat::list("not exercised", unexercised));
+    if is_verbose {
+        let exempt = |(check, reason)| Caveat::sentence(format!("exempt: {check}: {reason}"));
+        caveats.extend(exempted.into_iter().map(exempt));
+    }
+    caveats
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brief_caveats_fit_four_lines_and_count_what_they_omit() {
+        let names = (0..30).map(|number| format!("check-{number}"));
+        let caveats = vec![Caveat::list("not exercised", names).expect("it has items"); 6];
+        let line =
+            "    note  not exercised: check-0, check-1, check-2, check-3, check-4 and 25 more\n";
+        assert_eq!(render_caveats(&caveats[..4], false), line.repeat(4));
+        assert_eq!(render_caveats(&caveats, false), line.repeat(3) + "    note  -v shows 3 more\n");
+        assert_eq!(render_caveats(&caveats, true).matches("check-29").count(), 6);
+    }
+}

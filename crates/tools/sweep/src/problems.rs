@@ -1,0 +1,128 @@
+//! The reasons why a sweep didn't pass, in the form that all reports share.
+
+use squall_trace::text::format_time;
+
+use crate::format::format_count;
+use crate::summary::{FailureGroup, NondeterministicRun, SweepSummary, SweepVerdict};
+
+/// The maximum number of characters shown of a failure's message. The HTML report has all of it.
+const MAX_MESSAGE_CHARS: usize = 300;
+
+/// One reason why a sweep didn't pass.
+#[derive(Default)]
+pub(crate) struct Problem {
+    /// The kind of problem and where it occurred, such as `recovery too slow in chaos`.
+    pub(crate) title: String,
+    /// The scenario that the problem belongs to, if any.
+    pub(crate) scenario: String,
+    pub(crate) message: String,
+    /// Lines that must not be wrapped: evidence, followed by the command to run next.
+    pub(crate) lines: Vec<String>,
+    /// Whether the problem is a group of failed runs.
+    pub(crate) is_failure: bool,
+}
+
+impl Problem {
+    fn new(kind: &str, scenario: &str, message: &str) -> Self {
+        let (title, scenario) = (format!("{kind} in {scenario}"), scenario.to_owned());
+        Problem { title, scenario, message: message.to_owned(), ..Problem::default() }
+    }
+
+    fn with_lines(self, lines: impl IntoIterator<Item = String>) -> Self {
+        Problem { lines: lines.into_iter().collect(), ..self }
+    }
+}
+
+/// Returns the problems of a sweep, most severe first.
+pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
+    let mut found: Vec<Problem> = summary.nondeterminism.iter().map(nondeterminism).collect();
+    found.extend(summary.failures().map(failure));
+    for scenario in &summary.scenarios {
+        let new = |kind, message: &String| Problem::new(kind, &scenario.name, message);
+        let slow = scenario.slow.iter().map(|message| new("recovery too slow", message));
+        found.extend(slow.map(|problem| problem.with_lines(scenario.rerun.clone())));
+        found.extend(scenario.missed.iter().map(|text| new("expected failure not found", text)));
+        found.extend(scenario.unchecked.iter().map(|text| new("recovery bound not checked", text)));
+    }
+    found.extend(missing_chunks(summary));
+    found.extend(summary.unknowns.iter().map(|group| Problem {
+        title: format_count(group.seeds, "inconclusive run", "inconclusive runs"),
+        message: group.reason.clone(),
+        lines: vec![group.reproduce.clone()],
+        ..Problem::default()
+    }));
+    if let Some(canary) = summary.canary.as_ref().filter(|canary| !canary.caught) {
+        let message = format!(
+            "{} has a known bug, but passed all {} seeds, so the other passes can't be trusted",
+            canary.scenario, canary.seeds
+        );
+        found.push(Problem::new("canary not caught", &canary.scenario, &message));
+    }
+    for scenario in summary.scenarios.iter().filter(|scenario| scenario.skipped_every_fault()) {
+        let message = "the system supports none of the faults";
+        found.push(Problem::new("all faults skipped", &scenario.name, message));
+    }
+    // Failed or missing runs explain missing coverage, so it would only distract from them.
+    if summary.conclusion == SweepVerdict::Vacuous {
+        found.extend(missed_coverage(summary));
+    }
+    found
+}
+
+fn nondeterminism(found: &NondeterministicRun) -> Problem {
+    let evidence = found.diverged.iter().flat_map(|diverged| {
+        let line = |line: &Option<String>| line.clone().unwrap_or("(end of trace)".into());
+        [
+            format!("diverged at event {} (sim {})", diverged.seq, format_time(diverged.t)),
+            format!("first   {}", line(&diverged.first)),
+            format!("second  {}", line(&diverged.second)),
+        ]
+    });
+    let mut problem = Problem::new("nondeterminism", &found.run.scenario, &found.message);
+    problem.title += &format!(" seed {}", found.run.seed);
+    problem.with_lines(evidence.chain([found.reproduce.clone()]))
+}
+
+fn failure(group: &FailureGroup) -> Problem {
+    let scenarios = match group.scenarios.len() {
+        1 => group.earliest.scenario.clone(),
+        count => format!("{count} scenarios"),
+    };
+    let runs = format_count(group.seeds, "run", "runs");
+    Problem {
+        title: format!("{} in {runs} of {scenarios}", group.sig),
+        scenario: group.earliest.scenario.clone(),
+        message: crate::format::truncate(&group.message, MAX_MESSAGE_CHARS),
+        lines: vec![group.reproduce.clone()],
+        is_failure: true,
+    }
+}
+
+fn missing_chunks(summary: &SweepSummary) -> Option<Problem> {
+    let chunks = &summary.chunks;
+    let range = |(first, last): &(u64, u64)| match first == last {
+        true => format!("{first}"),
+        false => format!("{first}-{last}"),
+    };
+    let ranges: Vec<String> = chunks.missing.iter().map(range).collect();
+    Some(Problem {
+        lines: vec![chunks.resume.clone()?],
+        title: format!("{} of {} chunks missing", chunks.planned - chunks.found, chunks.planned),
+        message: format!("no results for {}; resume the sweep with:", ranges.join(" ")),
+        ..Problem::default()
+    })
+}
+
+fn missed_coverage(summary: &SweepSummary) -> Vec<Problem> {
+    let missed = summary.missed_coverage();
+    let scenarios = missed.chunk_by(|one, other| one.0.name == other.0.name).map(|points| {
+        let (scenario, names) = (points[0].0, points.iter().map(|(_, name)| *name));
+        let message = format!(
+            "{} didn't reach {}; run more seeds, or pass `--no-require-coverage`",
+            format_count(scenario.run, "run", "runs"),
+            names.collect::<Vec<_>>().join(", "),
+        );
+        Problem::new("required coverage not reached", &scenario.name, &message)
+    });
+    scenarios.collect()
+}
