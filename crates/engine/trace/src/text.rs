@@ -467,6 +467,14 @@ pub fn format_time(nanos: Nanos) -> String {
     format!("{}.{:03}s", nanos / SECOND, nanos % SECOND / 1_000_000)
 }
 
+/// Formats parts per million as an exact percentage: `20%`, `0.0001%`.
+#[must_use]
+pub fn format_ppm(parts: impl Into<u64>) -> String {
+    let parts = parts.into();
+    let number = format!("{}.{:04}", parts / 10_000, parts % 10_000);
+    format!("{}%", number.trim_end_matches('0').trim_end_matches('.'))
+}
+
 /// Formats the non-empty fields, for example as `{n1 n2}|{n3}, every 50ms`.
 impl fmt::Display for FaultDetail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -498,7 +506,7 @@ fn applies_to_node(setting: &str, node: NodeId) -> bool {
     setting.split_once('_').is_some_and(|(name, _)| name == format!("n{node}"))
 }
 
-/// Formats a parameter with its unit, for example as `every 50ms`, `n1 -20ppm` or
+/// Formats a parameter with its unit, for example as `every 50ms`, `n1 -0.2%` or
 /// `snapshot-every 60`.
 fn format_parameter(name: &str, value: &FaultParameter) -> String {
     match (name.rsplit_once('_'), value) {
@@ -506,7 +514,18 @@ fn format_parameter(name: &str, value: &FaultParameter) -> String {
             let sign = if *nanos < 0 { "-" } else { "" };
             format!("{name} {sign}{}", format_duration(nanos.unsigned_abs()))
         }
-        (Some((name, "ppm")), FaultParameter::Number(rate)) => format!("{name} {rate:+}ppm"),
+        (Some((name, "ppm")), FaultParameter::Number(rate)) => {
+            // A node's clock can be fast or slow, whereas a probability has no sign.
+            let is_clock = name.starts_with('n') && name[1..].parse::<NodeId>().is_ok();
+            let sign = if *rate < 0 {
+                "-"
+            } else if is_clock {
+                "+"
+            } else {
+                ""
+            };
+            format!("{name} {sign}{}", format_ppm(rate.unsigned_abs()))
+        }
         (_, FaultParameter::Number(number)) => format!("{name} {number}"),
         (_, FaultParameter::Flag(flag)) => format!("{name} {flag}"),
         (_, FaultParameter::Nodes(nodes)) => format!("{name} {nodes}"),
@@ -524,6 +543,15 @@ mod tests {
         assert_eq!(message_fields(&summary(MessageKind::Append)), "index 9 (term 2)");
         let rejection = summary(MessageKind::AppendResponse).with_reject(true);
         assert_eq!(message_fields(&rejection), "index 9, log term 2, rejected");
+    }
+
+    #[test]
+    fn rates_are_shown_as_percentages() {
+        let rates =
+            [("loss_ppm", 200_000), ("n1_ppm", 1), ("n2_ppm", -1_000_000), ("corrupt_ppm", 0)];
+        let add = |detail: FaultDetail, (name, rate)| detail.with_number(name, rate);
+        let detail = rates.into_iter().fold(FaultDetail::default(), add);
+        assert_eq!(detail.to_string(), "loss 20%, n1 +0.0001%, n2 -100%, corrupt 0%");
     }
 
     #[test]

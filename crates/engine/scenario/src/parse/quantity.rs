@@ -6,6 +6,7 @@
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::{Delay, Ppm};
+pub use squall_trace::text::format_ppm;
 
 /// A probability of 1, in parts per million.
 pub const PPM_ONE: Ppm = 1_000_000;
@@ -70,12 +71,6 @@ pub fn parse_ppm(text: &str) -> Option<Ppm> {
     };
     let parts = scaled(digits.trim_end(), whole)?;
     Ppm::try_from(parts).ok().filter(|parts| *parts <= PPM_ONE)
-}
-
-/// Formats a probability in parts per million, such as `20000ppm`.
-#[must_use]
-pub fn format_ppm(parts: Ppm) -> String {
-    format!("{parts}ppm")
 }
 
 /// Serializes a seed. TOML integers are signed, so the largest seeds are written as strings.

@@ -1,13 +1,14 @@
 //! Injection of network faults: partitions, clogs, held messages, flapping partitions and changed
 //! link conditions.
 
-use squall_environment::RngStream;
 use squall_environment::partition::DirectedLink;
+use squall_environment::{LinkConditions, RngStream};
 use squall_scenario::{
     Clog, FaultTarget, Flap, Hold, LinkSelector, Links, MessageSelector, Partition,
 };
+use squall_system::options::Delay;
 use squall_system::{Nanos, NodeSet};
-use squall_trace::{FaultDetail, FaultId};
+use squall_trace::{FaultDetail, FaultId, FaultParameter};
 
 use super::conditions::Action;
 use super::{Inject, Injection, Injector, StartResult};
@@ -63,20 +64,39 @@ impl Inject for Links {
             Some(shape) => {
                 injector.links_of(shape, &mut injection.stream).map(|(l, d)| (Some(l), d))?
             }
-            None => (None, FaultDetail::new("all links")),
+            None => (None, FaultDetail::new("on all links")),
         };
         for (key, value) in self.kinds.iter().map(MessageSelector::key_and_value) {
             detail = detail.with_text(key, value.to_owned());
         }
         let scope = injector.world.transport.scope(links, &self.kinds);
         injector.world.network_mut().set_conditions(injection.number, &scope, self.quality);
-        injector.fault_started(injection.number, "links", detail);
+        injector.fault_started(injection.number, "links", with_conditions(detail, self.quality));
         Ok(())
     }
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().clear_conditions(number);
     }
+}
+
+/// Adds the overridden link conditions to the description of a fault.
+fn with_conditions(mut detail: FaultDetail, conditions: LinkConditions) -> FaultDetail {
+    let LinkConditions { delay, loss, duplicate, reorder, corrupt, bandwidth, in_order } =
+        conditions;
+    let numbers = [
+        ("max-delay_ns", delay.map(Delay::longest)),
+        ("loss_ppm", loss.map(u64::from)),
+        ("duplicate_ppm", duplicate.map(u64::from)),
+        ("reorder_ppm", reorder.map(u64::from)),
+        ("corrupt_ppm", corrupt.map(u64::from)),
+        ("bytes-per-second", bandwidth),
+    ];
+    for (name, value) in numbers.into_iter().filter_map(|(name, value)| Some((name, value?))) {
+        detail = detail.with_number(name, value);
+    }
+    detail.settings.extend(in_order.map(|flag| ("in-order".into(), FaultParameter::Flag(flag))));
+    detail
 }
 
 impl Inject for Clog {

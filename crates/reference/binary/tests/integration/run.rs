@@ -164,6 +164,21 @@ fn failure_output_ends_with_a_reproduction_command() {
 }
 
 #[test]
+fn link_fault_is_displayed_with_its_conditions() {
+    let tmp = TestDir::empty("link-conditions");
+    let fault = "links = { at = '300ms', for = '100ms', loss = 0.2, delay = '30ms' }";
+    tmp.write("s.toml", format!("about = 'Lossy.'\nlimits.duration = '500ms'\n[[fault]]\n{fault}"));
+    let plan = tmp.run(&["run", "s.toml", "--seed=1", "--dry-run"]);
+    assert!(plan.stdout.contains("loss 20%"), "{plan:?}");
+    assert_eq!(tmp.run(&["run", "s.toml", "--seed=1", "--trace=t.jsonl"]).code, 0);
+    let events = tmp.run(&["inspect", "t.jsonl", "k:fault.start"]);
+    assert!(
+        events.stdout.contains("(links): on all links, max-delay 30ms, loss 20%"),
+        "{events:?}"
+    );
+}
+
+#[test]
 fn reproduce_command_includes_overrides() {
     let tmp = TestDir::with_scenarios("overrides");
     let arguments = ["run", "steady", "--seed", "5", "--format", "json"];
