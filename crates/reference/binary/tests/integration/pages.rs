@@ -23,8 +23,8 @@ use crate::test_dir::{CompletedProcess, TestDir};
 const CARGO_RUN: &str = "cargo run -p squall-cli -- ";
 
 /// The pages whose Rust code is quoted from the example applications.
-const QUOTING_PAGES: [&str; 3] =
-    ["README.md", "crates/book/src/guide/openraft.md", "crates/book/src/guide/raft-rs.md"];
+const QUOTING_PAGES: [&str; 2] =
+    ["crates/book/src/guide/openraft.md", "crates/book/src/guide/raft-rs.md"];
 
 /// Exit codes that indicate a broken example: an environment error, invalid input, a panic, or a
 /// missing program.
