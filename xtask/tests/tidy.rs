@@ -6,7 +6,7 @@ use std::path::Path;
 use toml::{Table, Value};
 use xshell::Shell;
 
-use crate::repo;
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// The directories under `crates`, from the bottom layer to the top.
 const LAYERS: [&str; 6] = ["sdk", "engine", "tools", "reference", "examples", "third-party"];
@@ -58,7 +58,7 @@ fn dependencies_point_downward() {
     let sh = Shell::new().unwrap();
     let mut crates = Vec::new();
     for (layer, name) in LAYERS.iter().enumerate() {
-        for dir in sh.read_dir(repo::root().join(Path::new("crates").join(name))).unwrap() {
+        for dir in sh.read_dir(Path::new(ROOT).join(Path::new("crates").join(name))).unwrap() {
             if !dir.join("Cargo.toml").exists() {
                 continue;
             }
@@ -170,7 +170,7 @@ fn import_violations(modules: &Modules) -> Vec<String> {
 
 #[test]
 fn commands_are_independent_and_imports_are_acyclic() {
-    let (mut modules, cli) = (Modules::new(), repo::root().join("crates/tools/squall/src/cli"));
+    let (mut modules, cli) = (Modules::new(), Path::new(ROOT).join("crates/tools/squall/src/cli"));
     read_modules(&Shell::new().unwrap(), &cli, "crate::cli", &mut modules);
     assert!(modules.contains_key("crate::cli::commands::sweep::plan"));
     assert_eq!(import_violations(&modules), [""; 0]);
