@@ -7,7 +7,6 @@ use std::borrow::Cow;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use squall_trace::Verdict;
@@ -254,41 +253,4 @@ pub(crate) fn eprint_line(line: &str) {
 pub(crate) fn eprint_unwrapped(line: &str) {
     let _hidden = progress::suspend();
     let _ = writeln!(io::stderr(), "{line}");
-}
-
-/// Minimum time between redraws of a status line.
-const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
-
-/// A line on stderr that is redrawn in place to show progress. It is only displayed on a terminal.
-pub(crate) struct StatusLine {
-    is_shown: bool,
-    drawn: Instant,
-}
-
-impl StatusLine {
-    /// Creates a status line that replaces the default progress display. Nothing is drawn if
-    /// `is_quiet` is set.
-    pub(crate) fn new(is_quiet: bool) -> Self {
-        progress::end();
-        StatusLine { is_shown: !is_quiet && io::stderr().is_terminal(), drawn: Instant::now() }
-    }
-
-    pub(crate) fn is_shown(&self) -> bool {
-        self.is_shown
-    }
-
-    /// Redraws the line with the result of `text`, unless it was redrawn very recently.
-    pub(crate) fn draw(&mut self, text: impl FnOnce() -> String) {
-        if self.is_shown && self.drawn.elapsed() >= REDRAW_INTERVAL {
-            self.drawn = Instant::now();
-            let _ = write!(io::stderr(), "\r          {:<68}", format::truncate(&text(), 66));
-        }
-    }
-
-    /// Erases the line.
-    pub(crate) fn clear(&self) {
-        if self.is_shown {
-            let _ = write!(io::stderr(), "\r{:78}\r", "");
-        }
-    }
 }

@@ -2,7 +2,7 @@
 //!
 //! A command that runs for more than two seconds shows its progress in a status line on the
 //! terminal until it prints a result. The same text is included in the message for an interrupt.
-//! Sweeps, `shrink` and `crash-test` draw their own progress instead.
+//! `shrink` and `crash-test` provide their own text, and sweeps draw a progress bar instead.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -95,6 +95,15 @@ static IS_DRAWN: Mutex<bool> = Mutex::new(false);
 /// Set once the command starts printing its result, which disables the status line.
 static IS_FINISHED: AtomicBool = AtomicBool::new(false);
 
+/// The text that replaces the default description of the progress.
+static TEXT: Mutex<Option<String>> = Mutex::new(None);
+
+/// Shows `text` in the status line, even if the command has already printed a result.
+pub(crate) fn show(text: String) {
+    *TEXT.lock().unwrap_or_else(PoisonError::into_inner) = Some(text);
+    IS_FINISHED.store(false, Ordering::Relaxed);
+}
+
 /// Starts the thread that draws the status line, if stderr is a terminal.
 pub(crate) fn start() {
     if !io::stderr().is_terminal() {
@@ -105,12 +114,13 @@ pub(crate) fn start() {
         thread::sleep(SHOWN_AFTER);
         loop {
             let mut is_drawn = IS_DRAWN.lock().unwrap_or_else(PoisonError::into_inner);
-            if IS_FINISHED.load(Ordering::Relaxed) {
-                return;
+            if !IS_FINISHED.load(Ordering::Relaxed) {
+                let text = TEXT.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let seconds = started.elapsed().as_secs();
+                let line = text.unwrap_or_else(|| format!("{seconds}s{}", describe()));
+                let _ = write!(io::stderr(), "\r          {:<68}", format::truncate(&line, 66));
+                *is_drawn = true;
             }
-            let line = format!("{}s{}", started.elapsed().as_secs(), describe());
-            let _ = write!(io::stderr(), "\r          {:<68}", format::truncate(&line, 66));
-            *is_drawn = true;
             drop(is_drawn);
             thread::sleep(REDRAW_INTERVAL);
         }
@@ -126,7 +136,7 @@ pub(crate) fn suspend() -> MutexGuard<'static, bool> {
     is_drawn
 }
 
-/// Erases the status line permanently.
+/// Erases the status line, and hides it until the next call to [`show`].
 pub(crate) fn end() {
     IS_FINISHED.store(true, Ordering::Relaxed);
     drop(suspend());

@@ -4,6 +4,7 @@
 //! interrupted search loses little. The final case is verified in a fresh process before it is
 //! reported.
 
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -15,10 +16,10 @@ use squall_simulator::shrink::{
 
 use crate::cli::args::parse_duration;
 use crate::cli::case::CaseOutcome;
-use crate::cli::output::{Color, CommandError, StatusLine, Style};
+use crate::cli::output::{Color, CommandError, Style};
 use crate::cli::signals::Signals;
 use crate::cli::{
-    case, destination, exit, find, format, html, output, registry, saved_runs, traces,
+    case, destination, exit, find, format, html, output, progress, registry, saved_runs, traces,
 };
 use crate::lookup;
 
@@ -115,12 +116,18 @@ pub(crate) fn shrink_and_save(
     let started = Instant::now();
     let mut written = started;
     let mut write_error = None;
-    let mut line = ShrinkDisplay::new(quiet, color.on_stderr());
-    line.begin(&failure.signature, &failure.plan);
+    if !quiet {
+        let label = output::label("shrink", Style::Plain, color.on_stderr());
+        let (name, seed) = (&failure.plan.scenario.name, failure.plan.seed);
+        output::eprint_line(&format!("{label}  {name}  seed {seed}  {}", failure.signature));
+    }
+    let mut last_pass = "";
     // Reserve a tenth of the time for verification and the HTML report.
     let search = budget.wall / 10 * 9;
     let mut keep_going = |progress: &ShrinkProgress<'_>| {
-        line.show(progress);
+        if !quiet {
+            show_progress(progress, &mut last_pass);
+        }
         if is_file && progress.is_new_best && written.elapsed() > SAVE_INTERVAL {
             written = Instant::now();
             let case = candidate_case(&failure.title, progress.signature, progress.best);
@@ -135,7 +142,7 @@ pub(crate) fn shrink_and_save(
         &mut |plan, observer| run_shrink_candidate(&failure, plan, observer),
         &mut keep_going,
     );
-    line.end();
+    progress::end();
     if let Some(stop) = write_error {
         return Err(stop);
     }
@@ -316,51 +323,13 @@ fn save_other_failures(
 }
 
 /// Shows shrinking progress on stderr: a status line on a terminal, or one line per pass otherwise.
-struct ShrinkDisplay {
-    is_quiet: bool,
-    color: bool,
-    step: &'static str,
-    line: StatusLine,
-}
-
-impl ShrinkDisplay {
-    fn new(is_quiet: bool, color: bool) -> Self {
-        ShrinkDisplay { is_quiet, color, step: "", line: StatusLine::new(is_quiet) }
-    }
-
-    /// Prints the scenario, seed and signature that are being shrunk.
-    fn begin(&self, signature: &str, plan: &Plan) {
-        if !self.is_quiet {
-            let label = output::label("shrink", Style::Plain, self.color);
-            output::eprint_line(&format!(
-                "{label}  {}  seed {}  {signature}",
-                plan.scenario.name, plan.seed
-            ));
-        }
-    }
-
-    /// Updates the progress display.
-    fn show(&mut self, progress: &ShrinkProgress<'_>) {
-        if self.is_quiet {
-            return;
-        }
-        let ShrinkProgress { pass: step, runs, failing_runs: failing, size, .. } = progress;
-        if self.line.is_shown() {
-            self.line.draw(|| {
-                format!("[{step}] {}, {runs} runs, {failing} failing", format_run_size(size))
-            });
-        } else if self.step != *step {
-            self.step = step;
-            output::eprint_line(&format!(
-                "          {step}: {} after {runs} runs",
-                format_run_size(size)
-            ));
-        }
-    }
-
-    /// Erases the status line.
-    fn end(&self) {
-        self.line.clear();
+fn show_progress(progress: &ShrinkProgress<'_>, last_pass: &mut &'static str) {
+    let ShrinkProgress { pass, runs, failing_runs, size, .. } = progress;
+    let size = format_run_size(size);
+    if std::io::stderr().is_terminal() {
+        progress::show(format!("[{pass}] {size}, {runs} runs, {failing_runs} failing"));
+    } else if std::mem::replace(last_pass, pass) != *pass {
+        output::eprint_line(&format!("          {pass}: {size} after {runs} runs"));
     }
 }
 

@@ -16,7 +16,8 @@ use squall_sweep::Shard;
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, parse_duration};
 use crate::cli::find::LoadedScenario;
-use crate::cli::output::{self, Color, CommandError, Format, StatusLine, Style, label};
+use crate::cli::output::{self, Color, CommandError, Format, Style, label};
+use crate::cli::progress;
 use crate::cli::seed::Seed;
 use crate::cli::signals::Signals;
 use crate::cli::{destination, exit, failures, find, format, record, registry, saved_runs};
@@ -101,13 +102,14 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
         shard: (args.shard.index() + 1, args.shard.count()),
     };
     let started = Instant::now();
-    let mut line = StatusLine::new(args.output.quiet);
     let mut keep_going = |runs: u64| {
-        line.draw(|| format!("{} crash points", format::format_thousands(runs)));
+        if !args.output.quiet {
+            progress::show(format!("{} crash points", format::format_thousands(runs)));
+        }
         !signals.received()
     };
     let found = squall_simulator::crash_test::crash_test(&plan, extent, &mut run, &mut keep_going);
-    line.clear();
+    progress::end();
     let kept = found
         .failures
         .iter()
