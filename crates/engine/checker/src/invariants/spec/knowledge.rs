@@ -238,6 +238,8 @@ pub(super) struct Knowledge {
     /// The node's latest timer event. It is cleared by the first heartbeat that it causes, so that
     /// each round of heartbeats is counted once.
     pub(super) timer: Option<u64>,
+    /// The node's latest timer event, whether or not it has caused a heartbeat.
+    pub(super) last_timer: Option<u64>,
     pub(super) turns_without_disk_io: TurnsWithoutDiskIo,
     pub(super) election_timer: ElectionTimer,
     pub(super) leadership: Leadership,

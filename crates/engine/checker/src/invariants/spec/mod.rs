@@ -459,7 +459,7 @@ impl Specification {
             EventKind::Start { node, .. } => self.start_node(*node, Moment::of(event)),
             EventKind::Timer { node, .. } => {
                 let knowledge = &mut self.knowledge[*node];
-                knowledge.timer = Some(event.seq);
+                (knowledge.timer, knowledge.last_timer) = (Some(event.seq), Some(event.seq));
                 knowledge.election_timer.input(Moment::of(event), false);
             }
             EventKind::Request { node, id } => {

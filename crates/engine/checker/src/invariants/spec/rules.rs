@@ -242,11 +242,14 @@ impl Step<'_> {
     /// candidate, after hearing from the leader of its own term.
     ///
     /// The node may still send messages during the turn in which it handles that message, so only a
-    /// message in a later turn is a violation.
+    /// message in a later turn is a violation. A timer can overtake the messages that wait for a
+    /// busy node, so its turn doesn't show that they were handled.
     fn check_step_down(&mut self) {
         let is_input = self.is_caused_by_input();
+        let is_timer = self.knowledge.last_timer == Some(self.turn);
         let Some(pending_step_down) = &mut self.knowledge.pending_step_down else { return };
         if !is_input
+            || is_timer && pending_step_down.handled_by.is_none()
             || self.turn < pending_step_down.seq
             || *pending_step_down.handled_by.get_or_insert(self.turn) == self.turn
         {

@@ -68,6 +68,18 @@ fn later_term_deposes_a_leader_by_its_next_turn() {
 }
 
 #[test]
+fn timers_may_overtake_a_message_with_a_later_term() {
+    let mut cluster = led();
+    cluster.campaign(2, 2, 3).sync(2).deliver(2, 1, ack(2, 0));
+    for _ in 0..2 {
+        cluster.tick(1).send(1, 2, heartbeat(1, 0)).send(1, 3, heartbeat(1, 0)).conforms();
+    }
+    // Messages are handled in order, so this turn shows that the first one was handled too.
+    cluster.deliver(2, 1, ack(2, 0)).send(1, 3, heartbeat(1, 0));
+    cluster.tick(1).send(1, 3, heartbeat(1, 0)).breaks("term-ignored");
+}
+
+#[test]
 fn durable_state_has_been_synced() {
     led().offer(2, 2).claim_durable(2).breaks("sync-skipped");
     fresh().campaign(1, 1, 2).claim_durable(1).breaks("sync-skipped");
