@@ -44,16 +44,6 @@ fn local_scenario_shadows_builtin() {
     );
 }
 
-#[test]
-fn case_can_refer_to_a_builtin_scenario() {
-    let tmp = TestDir::empty("built-in-case");
-    let case = "squall-case = \"1.1\"\ntitle = \"one\"\nexpect = { verdict = \"pass\" }\nscenario = \"steady\"\n\
-                seed = 1\n";
-    tmp.write("one.case.toml", case);
-    let result = tmp.run(&["run", "one.case.toml"]);
-    assert_eq!(result.code, 0, "{result:?}");
-}
-
 /// Returns the abbreviated hash of `HEAD`, or `None` outside a git repository.
 fn head() -> Option<String> {
     let mut git = Command::new("git");

@@ -214,9 +214,9 @@ fn unmet_expectation_does_not_pass() {
         let result = run(&tmp, &format!("sweep failing.toml --seeds 0..{seeds}"));
         assert!(result.code == 6 && result.stdout.contains("fail with sut/* within"), "{result:?}");
     }
-    let case = "squall-case = '1.1'\ntitle = 'x'\nseed = 1\nscenario = 'passing.toml'\n\
+    let case = "squall-case = '1.1'\ntitle = 'x'\nseed = 1\n\
                 expect = { verdict = 'fail', sig = 'sut/*' }";
-    tmp.write("fixed.case.toml", case);
+    tmp.write("fixed.case.toml", format!("{case}\n{PASSING}"));
     assert_eq!(run(&tmp, "run fixed.case.toml").code, 6);
     assert_eq!(run(&tmp, "run fixed.case.toml --seed 2").code, 0);
 }

@@ -5,6 +5,9 @@
 
 use squall_trace::Verdict;
 
+/// By shell convention, a process killed by signal `n` exits with this code plus `n`.
+pub(crate) const SIGNAL_EXIT_BASE: i32 = 128;
+
 /// Every run passed.
 pub(crate) const PASS: u8 = 0;
 /// An operating system call failed, such as writing a file or starting a process.

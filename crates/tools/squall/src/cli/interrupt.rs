@@ -13,7 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use crate::cli::signals::SIGNAL_EXIT_BASE;
+use crate::cli::exit::SIGNAL_EXIT_BASE;
 use crate::cli::{output, progress};
 
 /// The files that are currently being written.

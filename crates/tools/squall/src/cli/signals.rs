@@ -8,10 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::flag;
 
+use crate::cli::exit::SIGNAL_EXIT_BASE;
 use crate::cli::supervisor;
-
-/// By shell convention, a process killed by signal `n` exits with this code plus `n`.
-pub(crate) const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Records whether SIGINT or SIGTERM has been received.
 #[derive(Clone, Debug, Default)]

@@ -24,8 +24,8 @@ use serde::{Deserialize, Serialize};
 use signal_hook::iterator::Signals;
 use squall_scenario::Plan;
 
+use crate::cli::exit::SIGNAL_EXIT_BASE;
 use crate::cli::output::{self, Color, Format, Style};
-use crate::cli::signals::SIGNAL_EXIT_BASE;
 use crate::cli::{exit, format};
 
 /// The environment variable that tells the child process the path of its status file.
