@@ -73,15 +73,23 @@ func TestRealFilesAndSocketsEndTheRun(t *testing.T) {
 	if err := overlay.Build("-o", probe, "./testdata/probe"); err != nil {
 		t.Fatal(err)
 	}
-	for bug, want := range map[string]string{"file": "real file `data`", "directory": "real file `data`", "socket": "real socket"} {
+	for bug, want := range map[string]string{
+		"file": "real file `data`", "directory": "real file `data`", "rename": "real file `data`", "symlink": "real file `data`",
+		"remove": "real file `kept`", "remove-all": "real file `kept`", "truncate": "real file `kept`", "socket": "real socket",
+	} {
 		process := exec.Command(probe)
 		process.Dir, process.Stdin = t.TempDir(), strings.NewReader(fmt.Sprintf(`{"boot":{"seed":"1","bug":%q}}`+"\n", bug))
+		kept := filepath.Join(process.Dir, "kept")
+		if err := os.WriteFile(kept, []byte("contents"), 0o600); err != nil {
+			t.Fatal(err)
+		}
 		output, err := process.Output()
 		if err != nil || !strings.Contains(string(output), `"reason":"unsupported"`) || !strings.Contains(string(output), want) {
 			t.Errorf("%s: got %s, %v", bug, output, err)
 		}
-		if files, _ := os.ReadDir(process.Dir); len(files) > 0 {
-			t.Errorf("%s: the program created %v", bug, files)
+		contents, _ := os.ReadFile(kept)
+		if files, _ := os.ReadDir(process.Dir); len(files) != 1 || string(contents) != "contents" {
+			t.Errorf("%s: the program changed the directory to %v", bug, files)
 		}
 	}
 }

@@ -220,6 +220,9 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 }
 
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration, membersIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+	if index > 0 && index == s.latestMeta().Index && s.reporter.node.WorksAround(skipSameSnapshot.Key) {
+		return nil, raft.ErrNothingNewToSnapshot
+	}
 	s.created++
 	id := fmt.Sprintf("%d-%d-%d.%d", term, index, s.reporter.node.Incarnation, s.created)
 	meta := raft.SnapshotMeta{Version: version, ID: id, Index: index, Term: term, Configuration: members, ConfigurationIndex: membersIndex}

@@ -24,11 +24,12 @@ var (
 	refuseStuckTarget  = squall.Workaround("refuse-stuck-target", "Refuses a leadership transfer to a node that an earlier transfer is still waiting for.")
 	transferBeforeExit = squall.Workaround("transfer-before-exit", "Makes a leader transfer its leadership instead of removing or demoting itself.")
 	muteStalledLeader  = squall.Workaround("mute-stalled-leader", "Stops a leader's heartbeats while its disk hangs. They would otherwise prevent an election.")
+	skipSameSnapshot   = squall.Workaround("skip-same-snapshot", "Refuses to take the latest snapshot again, which the library does forever while the log is empty.")
 
 	// workarounds lists those that apply to every application.
 	workarounds = []squall.Option{
 		bufferPipeline, queueHeartbeats, screenSnapshots, trimAppends, resetLog, refuseStuckTarget, transferBeforeExit,
-		muteStalledLeader,
+		muteStalledLeader, skipSameSnapshot,
 	}
 )
 

@@ -28,6 +28,11 @@ var runtimeSource string
 // A patch replaces text that occurs exactly once in a file of the standard library.
 type patch struct{ file, old, new string }
 
+// refuseWrite patches the function that starts with header to return err instead of changing the file at path.
+func refuseWrite(file, header, path, err string) patch {
+	return patch{file, header, fmt.Sprintf("%s\n\tif runtime.SquallRefusesWrite(%s) { return %s }", header, path, err)}
+}
+
 var patches = []patch{
 	// Run all goroutines on the main thread, without the monitor that preempts them.
 	{"runtime/proc.go", `const haveSysmon = GOARCH != "wasm"`, "const haveSysmon = false"},
@@ -46,8 +51,15 @@ var patches = []patch{
 	// Refuse calls whose effects would be outside the simulation.
 	{"syscall/syscall_linux.go", "func Open(path string, mode int, perm uint32) (fd int, err error) {", `func Open(path string, mode int, perm uint32) (fd int, err error) {
 	if mode&(O_ACCMODE|O_CREAT) != O_RDONLY && runtime.SquallRefusesWrite(path) { return -1, EPERM }`},
-	{"syscall/syscall_linux.go", "func Mkdir(path string, mode uint32) (err error) {", `func Mkdir(path string, mode uint32) (err error) {
-	if runtime.SquallRefusesWrite(path) { return EPERM }`},
+	refuseWrite("syscall/syscall_linux.go", "func Mkdir(path string, mode uint32) (err error) {", "path", "EPERM"),
+	refuseWrite("syscall/syscall_linux.go", "func Unlink(path string) error {", "path", "EPERM"),
+	refuseWrite("syscall/syscall_linux.go", "func Rmdir(path string) error {", "path", "EPERM"),
+	refuseWrite("syscall/syscall_linux.go", "func Rename(oldpath string, newpath string) (err error) {", "newpath", "EPERM"),
+	refuseWrite("syscall/syscall_linux.go", "func Link(oldpath string, newpath string) (err error) {", "newpath", "EPERM"),
+	refuseWrite("syscall/syscall_linux.go", "func Symlink(oldpath string, newpath string) (err error) {", "newpath", "EPERM"),
+	refuseWrite("syscall/syscall_linux.go", "func Chmod(path string, mode uint32) (err error) {", "path", "EPERM"),
+	refuseWrite("os/file_unix.go", "func Truncate(name string, size int64) error {", "name", "ErrPermission"),
+	refuseWrite("os/removeall_at.go", "func removeAll(path string) error {", "path", "ErrPermission"),
 	{"os/root_unix.go", "func rootOpenFileNolog(root *Root, name string, flag int, perm FileMode) (*File, error) {", `func rootOpenFileNolog(root *Root, name string, flag int, perm FileMode) (*File, error) {
 	if flag&(syscall.O_ACCMODE|O_CREATE) != O_RDONLY && runtime.SquallRefusesWrite(joinPath(root.Name(), name)) { return nil, ErrPermission }`},
 	{"syscall/syscall_unix.go", "func Socket(domain, typ, proto int) (fd int, err error) {", `func Socket(domain, typ, proto int) (fd int, err error) {

@@ -107,16 +107,25 @@ func (p *Program) Run(t testing.TB, scenario string, seed uint64, flags ...strin
 	return Result{Passed: err == nil, Failed: exited && exit.ExitCode() == exitFailed, Output: string(output)}
 }
 
-// Check runs the seeds from 0 up to count, and ends the test at the first one that doesn't pass.
+// Check runs the seeds from 0 up to count, and ends the test at the first one that doesn't pass. It logs
+// the active workarounds, and the settings and faults that were skipped.
 func (p *Program) Check(t testing.TB, scenario string, count uint64, flags ...string) {
 	t.Helper()
 	first, count, err := selectSeeds(count, os.Getenv)
 	if err != nil {
 		t.Fatal(err)
 	}
+	logged := map[string]bool{}
 	for i := range count {
-		if result := p.Run(t, scenario, first+i, flags...); !result.Passed {
+		result := p.Run(t, scenario, first+i, append([]string{"--verbose"}, flags...)...)
+		if !result.Passed {
 			t.Fatalf("seed %d did not pass; to repeat it, run SQUALL_SEED=%[1]d go test -run '^%s$'\n%s", first+i, t.Name(), result.Output)
+		}
+		for note := range strings.SplitSeq(result.Output, "    note  ") {
+			if (strings.HasPrefix(note, "avoided: ") || strings.HasPrefix(note, "skipped: ")) && !logged[note] {
+				logged[note] = true
+				t.Log(strings.Join(strings.Fields(note), " "))
+			}
 		}
 	}
 }

@@ -30,6 +30,16 @@ func main() {
 			os.WriteFile("data", nil, 0o600)
 		case node.HasBug("directory"):
 			os.MkdirAll("data", 0o700)
+		case node.HasBug("remove"):
+			os.Remove("kept")
+		case node.HasBug("remove-all"):
+			os.RemoveAll("kept")
+		case node.HasBug("rename"):
+			os.Rename("kept", "data")
+		case node.HasBug("truncate"):
+			os.Truncate("kept", 0)
+		case node.HasBug("symlink"):
+			os.Symlink("kept", "data")
 		case node.HasBug("socket"):
 			syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 		}
