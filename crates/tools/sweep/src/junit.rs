@@ -213,13 +213,8 @@ fn check_name(signature: &FailureGroup) -> &str {
 /// Formats a failure's description, ending with the command that reproduces it.
 fn failure_description(signature: &FailureGroup, scenario: &ScenarioSummary) -> String {
     let seeds = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
-    let head = format!(
-        "{}\n{}: {}",
-        signature.message,
-        signature.sig,
-        format_count(seeds, "seed", "seeds")
-    );
-    let mut lines = vec![head];
+    let count = format!("{}: {}", signature.sig, format_count(seeds, "seed", "seeds"));
+    let mut lines = vec![signature.message.clone(), count];
     lines.extend(signature.explanation.iter().cloned());
     lines.push(signature.reproduce.clone());
     lines.join("\n")

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{FormattedDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use squall_sweep::workers::WorkerActivity;
 use squall_sweep::{ChunkRecord, Expectations, FindingVerdict, SeedFinding};
 
@@ -136,12 +136,8 @@ impl SweepProgress {
             ProgressDisplay::None => {}
             ProgressDisplay::Bar(bar) => {
                 bar.set_position(now);
-                let left = (self.total - now) as f64 / rate.max(0.001);
-                let eta = if rate > 0.0 {
-                    format_clock_time(Duration::from_secs_f64(left))
-                } else {
-                    "?".into()
-                };
+                let left = Duration::try_from_secs_f64((self.total - now) as f64 / rate);
+                let eta = left.map_or("?".to_owned(), |left| FormattedDuration(left).to_string());
                 let slow = format_slow_seeds(busy);
                 let rate = format::format_rate(rate);
                 bar.set_message(format!("{rate} seeds/s  eta {eta}   {failing}{slow}"));
@@ -154,7 +150,7 @@ impl SweepProgress {
                     return;
                 }
                 (*at, *share) = (Instant::now(), tenth);
-                let (total, elapsed) = (self.total, format_clock_time(elapsed));
+                let (total, elapsed) = (self.total, FormattedDuration(elapsed));
                 let rate = format::format_rate(rate);
                 output::eprint_line(&format!(
                     "progress: {now}/{total} seeds, {rate}/s, {failing}, elapsed {elapsed}"
@@ -205,25 +201,4 @@ fn format_slow_seeds(busy: &[WorkerActivity]) -> String {
         })
         .collect();
     if slow.is_empty() { String::new() } else { format!("\n          running {}", slow.join("  ")) }
-}
-
-/// Formats a duration as `0:08` or `1:02:03`.
-fn format_clock_time(time: Duration) -> String {
-    let seconds = time.as_secs();
-    let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    match hours {
-        0 => format!("{minutes}:{seconds:02}"),
-        _ => format!("{hours}:{minutes:02}:{seconds:02}"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn formats_clock_times() {
-        assert_eq!(format_clock_time(Duration::from_secs(8)), "0:08");
-        assert_eq!(format_clock_time(Duration::from_secs(3723)), "1:02:03");
-    }
 }
