@@ -25,11 +25,12 @@ var (
 	transferBeforeExit = squall.Workaround("transfer-before-exit", "Makes a leader transfer its leadership instead of removing or demoting itself.")
 	muteStalledLeader  = squall.Workaround("mute-stalled-leader", "Stops a leader's heartbeats while its disk hangs. They would otherwise prevent an election.")
 	skipSameSnapshot   = squall.Workaround("skip-same-snapshot", "Refuses to take the latest snapshot again, which the library does forever while the log is empty.")
+	voteForStrangers   = squall.Workaround("vote-for-strangers", "Lets a node vote for a candidate that its outdated configuration doesn't list as a voter.")
 
 	// workarounds lists those that apply to every application.
 	workarounds = []squall.Option{
 		bufferPipeline, queueHeartbeats, screenSnapshots, trimAppends, resetLog, refuseStuckTarget, transferBeforeExit,
-		muteStalledLeader, skipSameSnapshot,
+		muteStalledLeader, skipSameSnapshot, voteForStrangers,
 	}
 )
 
@@ -57,6 +58,10 @@ func (t *transport) submit(rpc raft.RPC) raft.RPCResponse {
 			trimmed.LeaderCommitIndex = min(request.LeaderCommitIndex, request.PrevLogEntry+uint64(len(request.Entries)))
 			rpc.Command = &trimmed
 		}
+	case *raft.RequestVoteRequest:
+		r.vouchFor(&request.RPCHeader)
+	case *raft.RequestPreVoteRequest:
+		r.vouchFor(&request.RPCHeader)
 	case *raft.InstallSnapshotRequest:
 		if !screens {
 			break
@@ -69,6 +74,14 @@ func (t *transport) submit(rpc raft.RPC) raft.RPCResponse {
 		}
 	}
 	return respond(rpc, t.enqueue)
+}
+
+// vouchFor gives a candidate the ID of a known voter. The library uses the ID only to check the membership,
+// and records a vote by the candidate's address.
+func (r *reporter) vouchFor(candidate *raft.RPCHeader) {
+	if len(r.members.Voters) > 0 && r.node.WorksAround(voteForStrangers.Key) {
+		candidate.ID = []byte(serverID(r.members.Voters[0]))
+	}
 }
 
 // isMuted reports whether [muteStalledLeader] withholds the node's appends and heartbeats.

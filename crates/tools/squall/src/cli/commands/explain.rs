@@ -219,16 +219,10 @@ fn unknown_term(word: &str) -> CommandError {
     let hint = match signatures::hint(word) {
         _ if !keys.is_empty() => format!("; did you mean a key such as `{}`?", keys.join("` or `")),
         hint if hint.is_empty() => {
-            let codes: Vec<&str> = squall_scenario::diagnostic::DIAGNOSTIC_CODES
-                .iter()
-                .map(|(code, _)| *code)
-                .collect();
-            let codes = codes.join(" ");
-            format!(
-                "; expected an error code ({codes}), check/NAME, CHECK/KIND, exit/CODE, \
-                     coverage/NAME, bug/ID, a scenario key such as cluster.nodes, or an event \
-                     kind such as raft.commit"
-            )
+            "; expected an error code such as S001, check/NAME, CHECK/KIND, exit/CODE, \
+             coverage/NAME, bug/ID, a scenario key such as cluster.nodes, or an event kind such as \
+             raft.commit"
+                .to_owned()
         }
         hint => hint,
     };
