@@ -26,7 +26,7 @@ pub(crate) fn set(variable: &str, crates: &[&str]) {
 /// Returns the package directory. This is read at run time rather than with `env!`, because the
 /// compiled build script may be reused in another checkout.
 pub(crate) fn package() -> PathBuf {
-    env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_PKG_VERSION").into()
+    env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR").into()
 }
 
 /// Returns the revision recorded by `cargo package`, if this is a packaged crate.
@@ -49,10 +49,11 @@ fn from_git(root: &Path, crates: &[&str]) -> Option<String> {
     let mut sources: Vec<String> =
         ["Cargo.toml", "Cargo.lock", "scenarios"].map(str::to_owned).to_vec();
     sources.extend(crates.iter().map(|directory| format!("crates/{directory}")));
-    let mut status = vec!["status", "--porcelain", "--"];
-    status.extend(sources.iter().map(String::as_str));
-    let changes = git(root, &status)?;
-    let watched = sources.iter().map(|source| root.join(source));
+    let sources: Vec<&str> = sources.iter().map(String::as_str).collect();
+    let changes = git(root, &[&["status", "--porcelain", "--"], &*sources].concat())?;
+    // Tests save their runs in these directories, which must not cause a rebuild.
+    let tracked = git(root, &[&["ls-files", "--"], &*sources].concat())?;
+    let watched = tracked.lines().map(|file| root.join(file));
     for path in watched.chain(heads(root)).filter(|path| path.exists()) {
         println!("cargo::rerun-if-changed={}", path.display());
     }
