@@ -83,7 +83,8 @@ fn escape_html(text: &str) -> String {
 
 /// Compresses `text` with gzip and encodes it as base64. The output is deterministic.
 pub(crate) fn compress_and_encode(text: &str) -> String {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    // The default level makes a large report a fifth smaller, but takes over twice as long.
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::new(3));
     encoder.write_all(text.as_bytes()).expect("writing to a Vec cannot fail");
     BASE64_STANDARD.encode(encoder.finish().expect("writing to a Vec cannot fail"))
 }
