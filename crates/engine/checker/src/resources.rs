@@ -6,7 +6,7 @@
 //! cluster alone for a while, on a network so fast that an exchange of messages which sustains
 //! itself runs hundreds of times per election timeout.
 //!
-//! The idle period is divided into [`WINDOWS`] windows. A node fails the check only if it reaches
+//! The idle period is divided into five windows. A node fails the check only if it reaches
 //! the same limit in every one of them, so finite background work, such as a compaction, is allowed
 //! to be of any size.
 
