@@ -19,6 +19,10 @@ const PROJECTS: [(&str, &[&str], &str); 5] = [
     ("raft-rs", &["--raft-rs"], "sweep"),
 ];
 
+/// A regression test that every generated system passes.
+const CASE: &str =
+    "squall-case = '1.1'\ntitle = 'One node'\nexpect.verdict = 'pass'\nseed = 1\ncluster.nodes = 1";
+
 pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
     let scratch = repo::scratch(sh, "workflows")?;
     let (clone, root) = (scratch.join("squall"), repo::root());
@@ -50,8 +54,7 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
         let _root = sh.push_env("CARGO_INSTALL_ROOT", &tools);
         let _path = sh.push_env("PATH", format!("{}/bin:{search}", tools.display()));
         cmd!(sh, "{squall} init {arguments...} --squall {url} .").run()?;
-        let golden = clone.join("traces/golden/chaos.jsonl.zst");
-        sh.copy_file(golden, sh.create_dir("traces")?)?;
+        sh.write_file("traces/one-node.case.toml", CASE)?;
         cmd!(sh, "git init -q").run()?;
         cmd!(sh, "git -c user.name=a -c user.email=a@b commit -q --allow-empty -m first").run()?;
         run_job(sh, Path::new(".github/workflows/squall.yml"), job)

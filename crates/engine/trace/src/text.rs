@@ -533,6 +533,17 @@ fn format_parameter(name: &str, value: &FaultParameter) -> String {
     }
 }
 
+/// Quotes an argument for a POSIX shell, if necessary.
+#[must_use]
+pub fn shell_quote(argument: &str) -> String {
+    let plain = |c: char| c.is_ascii_alphanumeric() || "_-./=:,@%+".contains(c);
+    if !argument.is_empty() && argument.chars().all(plain) {
+        argument.to_owned()
+    } else {
+        format!("'{}'", argument.replace('\'', r"'\''"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use squall_report::SuggestedCommands;
 use squall_scenario::SweepExpectation;
-use squall_trace::text::format_log_line;
+use squall_trace::text::{format_log_line, shell_quote};
 
 use crate::expectation::Requirement;
 use crate::recording::{self, REPORT_FILE, TRACE_FILE};
@@ -250,14 +250,6 @@ fn describe_nondeterminism(report: &SimulationReport) -> String {
         text += &format!("\n  one run    {first}\n  another    {second}\n");
     }
     text
-}
-
-/// Quotes an argument for a POSIX shell if it contains special characters.
-fn shell_quote(argument: &str) -> String {
-    if argument.chars().all(|c| c.is_ascii_alphanumeric() || "_-./=:,@%+".contains(c)) {
-        return argument.to_owned();
-    }
-    format!("'{}'", argument.replace('\'', r"'\''"))
 }
 
 /// The seeds and scenario of a test, after applying the environment variables.

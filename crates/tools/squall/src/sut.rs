@@ -74,7 +74,7 @@ impl Sut {
     }
 
     /// Sets the command that starts this system's Squall binary, such as `cargo run --release --`.
-    /// Failure messages use it to suggest `inspect` and `shrink` commands.
+    /// The commands that failed tests and the binary itself suggest start with it.
     #[must_use]
     pub fn with_command(mut self, command: &str) -> Self {
         self.command = Some(command.to_owned());

@@ -1,4 +1,4 @@
-//! Helpers for shell quoting, number formatting and line wrapping.
+//! Helpers for number formatting and line wrapping.
 
 use textwrap::core::Word;
 pub use textwrap::core::display_width as width;
@@ -9,17 +9,6 @@ pub const COLUMNS: usize = 80;
 
 /// The column where text starts after a status label.
 pub const TEXT_COLUMN: usize = 10;
-
-/// Quotes an argument for a POSIX shell, if necessary.
-#[must_use]
-pub fn shell_quote(argument: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "_-./=:,@%+".contains(c);
-    if !argument.is_empty() && argument.chars().all(plain) {
-        argument.to_owned()
-    } else {
-        format!("'{}'", argument.replace('\'', r"'\''"))
-    }
-}
 
 /// Formats a number with thousands separators, such as `41,377`.
 #[must_use]

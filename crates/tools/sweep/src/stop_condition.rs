@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::format::format_thousands;
 use crate::{ChunkRecord, ChunkSpec, Expectations, RecordSet, SweepPlan};
 
 /// The reason a sweep stopped before running all of its seeds.
@@ -119,18 +118,14 @@ impl StopCondition {
         let all = self.order.len();
         if let Some(full) = self.cutoff {
             let noun = if self.signatures_max == 1 { "signature" } else { "signatures" };
-            let reason = format!(
-                "after {} {noun} (--max-fail): {full} of {all} chunks",
-                format_thousands(self.signatures_max)
-            );
+            let reason = format!("after {} {noun} (--max-fail)", self.signatures_max);
             let reason = (full < all).then_some(reason);
             return (self.order[..full].to_vec(), reason);
         }
         if self.stopped == Some(StopReason::Budget) {
             let done: Vec<u64> =
                 self.order.iter().copied().filter(|chunk| set.contains(*chunk)).collect();
-            let reason =
-                format!("the --budget of {budget} ran out after {} of {all} chunks", done.len());
+            let reason = format!("the --budget of {budget} ran out");
             let reason = (done.len() < all).then_some(reason);
             return (done, reason);
         }

@@ -1,7 +1,9 @@
 //! Renders a sweep summary as terminal text, ending with its verdict.
 
 use crate::caveats::{self, render_caveats};
-use crate::format::{TEXT_COLUMN, format_count, format_thousands, shell_quote, wrap_text};
+use squall_trace::text::shell_quote;
+
+use crate::format::{TEXT_COLUMN, format_count, format_thousands, wrap_text};
 use crate::plan::SweepPlan;
 use crate::problems::{Problem, problems};
 use crate::summary::SweepSummary;

@@ -46,8 +46,9 @@ fn main() -> std::process::ExitCode {
         (true, false) => || panic!("too much gossip"),
         (true, true) => || panic!("too much gossip"),
     };
+    let keeper = Sut::new::<Keeper>("keeper", "1", move |_| options).with_models(&[&bank::Bank]);
     squall::main([
-        Sut::new::<Keeper>("keeper", "1", move |_| options).with_models(&[&bank::Bank]),
+        if makes("cargo") { keeper.with_command("cargo run --") } else { keeper },
         squall_bugs::reference_node(),
         Sut::new::<TokioNode<quorum::Quorum>>("quorum", "1", move |_| quorum::Options {
             skip_write_back: asks_once,

@@ -41,6 +41,20 @@ fn repository_corpus_verifies() {
 }
 
 #[test]
+fn drift_names_a_changed_system() {
+    let (tmp, path) = with_case("other-version");
+    let text = fs::read_to_string(tmp.path(&path)).unwrap();
+    let text = text.replace(&text.split_once("hash = \"").unwrap().1[..12], "000000000000");
+    for (version, cause) in
+        [("raft-rs 0.7", "the trace changed"), ("raft-rs 0.6", "from raft-rs 0.6")]
+    {
+        tmp.write(&path, text.replace("raft-rs 0.7", version));
+        let result = tmp.run(&["corpus", "verify"]);
+        assert!(result.stdout.contains("DRIFTED") && result.stdout.contains(cause), "{result:?}");
+    }
+}
+
+#[test]
 fn added_case_is_self_contained() {
     let (tmp, path) = with_case("case");
     assert!(path.starts_with("traces/known-bugs/raftexample-"), "{path}");

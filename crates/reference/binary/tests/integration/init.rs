@@ -202,11 +202,13 @@ fn system_workflow_extracts_reproduce_command() {
         fs::read_to_string(tmp.path("oar").join(WORKFLOW)).expect("cannot read the workflow");
     let filter =
         text.lines().find(|line| line.contains("sed -nE")).expect("the workflow has a sed filter");
-    let sweep = "squall sweep partitions --seeds 0..1 --set workload.read=local > sweep.txt";
+    let sweep = "squall sweep partitions --seeds 1..2 --set limits.duration=1s \
+                 --inject-bug read-local | sed 's/ squall / cargo run --release -- /' > sweep.txt";
     let result = CompletedProcess::from_output(
         tmp.shell(&format!("{sweep}; {filter}")).output().expect("sh"),
     );
-    let expected = "cargo run --release -- run partitions --seed 0 --set workload.read=local\n";
+    let expected = "cargo run --release -- run partitions --seed 1 --set limits.duration=1s \
+                    --inject-bug read-local\n";
     assert_eq!(result.stdout, expected, "{result:?}");
 }
 

@@ -80,8 +80,7 @@ fn fixed_failure_exits_with_7() {
     let result = tmp.run(&["replay", "forged.jsonl"]);
     assert_eq!(result.code, 7, "{result:?}");
     assert!(
-        result.stdout.contains("does not reproduce")
-            && result.stdout.contains("the verdict is now"),
+        result.stdout.contains("does not reproduce") && result.stdout.contains("now pass"),
         "{result:?}"
     );
 }
@@ -147,6 +146,6 @@ fn cleanup_spares_recent_and_protected_runs() {
     let result = tmp.run(&[&run[..], &longer[..]].concat());
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stderr.contains("cleanup  6 old runs removed"), "{result:?}");
-    let left = std::fs::read_dir(&runs).expect("runs").count();
-    assert_eq!((left, marked.exists()), (21, true));
+    let left = std::fs::read_dir(&runs).expect("runs").flatten().filter(|run| run.path().is_dir());
+    assert_eq!((left.count(), marked.exists()), (21, true));
 }

@@ -36,6 +36,21 @@ fn custom_system_is_run_and_checked() {
 }
 
 #[test]
+fn cases_run_only_on_their_own_system() {
+    let tmp = TestDir::empty("own-system");
+    tmp.write("s.toml", SCENARIO);
+    let result = run(&tmp, "forget,cargo", &["run", "s.toml", "--seed", "1"]);
+    assert!(result.stdout.contains("reproduce  cargo run -- run s.toml"), "{result:?}");
+    for expect in ["fail", "pass"] {
+        let added = run(&tmp, "forget", &["corpus", "add", "latest", "--expect", expect]);
+        let case = added.stdout.split_whitespace().nth(1).unwrap_or_else(|| panic!("{added:?}"));
+        let result = tmp.run(&["replay", case]);
+        assert!(result.code == 2 && result.stderr.contains("`keeper`"), "{result:?}");
+        assert_eq!(run(&tmp, "forget", &["replay", case]).code, 100);
+    }
+}
+
+#[test]
 fn custom_model_is_generated_and_checked() {
     let tmp = TestDir::empty("bank");
     tmp.write("s.toml", SCENARIO.replace("[workload]\n", "[workload]\nmodel = 'bank'\n"));

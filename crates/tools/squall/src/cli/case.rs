@@ -202,17 +202,20 @@ pub(crate) fn verdict_label(report: &RunReport) -> String {
     report.verdict.signature().unwrap_or_else(|| report.verdict.name().to_owned())
 }
 
-/// Returns a parenthesized remark if the trace hash differs from the one stored in the case, and an
-/// empty string otherwise.
+/// Returns a further line of output if the trace hash differs from the one stored in the case, and
+/// an empty string otherwise.
 pub(crate) fn hash_change_note(case: &Case, report: &RunReport) -> String {
-    let now = squall_trace::format_hash(report.hash);
-    match &case.recorded {
-        Some(recorded) if recorded.hash != now => format!(
-            "  (the trace changed since squall {} recorded it: hash was {}, now {now})",
-            recorded.squall, recorded.hash
-        ),
-        _ => String::new(),
-    }
+    let now = origin(&case.scenario, report.hash, report.events);
+    let cause = match &case.recorded {
+        Some(then) if then.system != now.system && then.hash != now.hash => {
+            format!("the system changed from {} to {}", then.system, now.system)
+        }
+        Some(then) if then.hash != now.hash => {
+            format!("the trace changed since squall {} recorded it", then.squall)
+        }
+        _ => return String::new(),
+    };
+    format!("\n          {cause}")
 }
 
 #[cfg(test)]

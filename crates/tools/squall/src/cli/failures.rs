@@ -42,7 +42,6 @@ pub(crate) fn save(
         return SavedFailure { is_same, explanation, trace: None, page: None };
     }
     if is_run {
-        saved_runs::set_latest(saved_runs::Latest::Run);
         saved_runs::remove_old();
     }
     let input = recording.into_report(html::commands(&trace, reproduce));

@@ -136,6 +136,10 @@ pub(crate) fn parse_case(
 ) -> Result<Case, CommandError> {
     let case = squall_scenario::parse_case_bytes(file, bytes, overrides);
     let mut case = case.map_err(|errors| CommandError::diagnostics(&errors, color))?;
+    if let Some((system, _)) = case.recorded.as_ref().and_then(|run| run.system.split_once(' ')) {
+        registry::select_recorded_system(&mut case.scenario, system)
+            .map_err(|error| CommandError::bad_input(format!("{file}: {error}")))?;
+    }
     registry::check(&case.scenario)?;
     check_settings(file, bytes, overrides, &case.scenario, color)?;
     case.scenario.add_declared_options(&registry::contract(&case.scenario).settings);

@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 pub(crate) use squall_sweep::format::{
-    COLUMNS, TEXT_COLUMN, format_count, format_thousands, shell_quote, truncate, width, wrap_text,
+    COLUMNS, TEXT_COLUMN, format_count, format_thousands, truncate, width, wrap_text,
 };
+pub(crate) use squall_trace::text::shell_quote;
 
 /// Maximum number of characters shown of a key or value.
 const MAX_VALUE_SHOWN: usize = 16;
@@ -50,9 +51,9 @@ pub(crate) fn slugify(text: &str) -> String {
 }
 
 /// Returns the name that this binary was invoked as.
-pub(crate) fn invocation_name() -> Option<String> {
-    let path = std::env::args_os().next().map(PathBuf::from)?;
-    Some(path.file_stem()?.to_string_lossy().into_owned())
+pub(crate) fn invocation_name() -> String {
+    let path = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    path.file_stem().map_or("squall".into(), |name| name.to_string_lossy().into_owned())
 }
 
 /// The maximum label width, in columns, for aligning wrapped lines with the text after the label.
@@ -77,7 +78,7 @@ fn wrap_line(line: &str) -> String {
         column if column > MAX_NAME || column == from && is_named => (words, from + 4),
         column => (text, column),
     };
-    let is_command = invocation_name().is_some_and(|name| text.starts_with(&format!("{name} ")));
+    let is_command = text.starts_with(&format!("{} ", super::registry::command_name()));
     match width(line) <= COLUMNS || is_command {
         true => line.to_owned(),
         false => format!("{head}{}", wrap_text(words, from, indent)),

@@ -24,13 +24,18 @@ pub(crate) fn save_for_case(
     source: &Path,
     color: Color,
 ) -> Option<PathBuf> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let stem = name.strip_suffix(".case.toml").or(name.strip_suffix(".toml")).unwrap_or(&name);
-    let file = path.with_file_name(format!("{stem}.html"));
+    let file = page_of_case(path);
     if destination::is_same_file(&file, source) {
         return None;
     }
     save(&from_case(path, text.as_bytes(), color).inspect_err(CommandError::warn).ok()?, file)
+}
+
+/// Returns the default path of a case's report.
+pub(crate) fn page_of_case(path: &Path) -> PathBuf {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let stem = name.strip_suffix(".case.toml").or(name.strip_suffix(".toml")).unwrap_or(&name);
+    path.with_file_name(format!("{stem}.html"))
 }
 
 /// Writes a report to `file`. Prints a warning and returns `None` if that fails.

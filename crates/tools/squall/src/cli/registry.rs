@@ -16,9 +16,6 @@ use crate::{InjectedBug, Sut, demo};
 pub(crate) mod server;
 pub(crate) mod subprocess;
 
-/// The command name to print if the name of the executable is unknown.
-const COMMAND: &str = "squall";
-
 /// The demo system, which every binary includes. By default, a sweep runs it with an injected bug
 /// as a self-test (the canary), to confirm that failures are detected.
 static DEMO: LazyLock<Sut> = LazyLock::new(demo::sut);
@@ -110,8 +107,8 @@ pub(crate) fn names_and_versions() -> impl Iterator<Item = (&'static str, &'stat
     all().iter().map(|program| (program.name(), program.version()))
 }
 
-/// Updates a scenario loaded from a trace so that it selects `recorded`, the system that produced
-/// the trace. This is needed because a scenario omits `sut` if it ran on its binary's default
+/// Updates a scenario from a trace or case so that it selects `recorded`, the system that produced
+/// the run. This is needed because a scenario omits `sut` if it ran on its binary's default
 /// system, and this binary may have a different default.
 ///
 /// Returns an error if this binary doesn't include that system.
@@ -154,9 +151,10 @@ pub(crate) fn injected_bug(scenario: &Scenario) -> Option<&'static InjectedBug> 
     sut_for(scenario).injected_bug(scenario.injected_bug.as_ref()?).ok()
 }
 
-/// Returns the name under which this binary was invoked, for printing commands.
+/// Returns the command that starts this binary, for printing commands.
 pub(crate) fn command_name() -> String {
-    format::invocation_name().unwrap_or_else(|| COMMAND.to_owned())
+    let declared = SYSTEMS.get().and_then(|systems| systems[0].command());
+    declared.map_or_else(format::invocation_name, str::to_owned)
 }
 
 /// Returns the command line that reproduces a run.

@@ -114,18 +114,16 @@ pub(crate) fn resolve(target: &str) -> Result<PathBuf, CommandError> {
     }
     if target == LATEST {
         let trace = latest_trace()?;
-        let is_current = modified(Path::new(LATEST_FILE)) >= modified(&trace);
-        return Ok(match fs::read_to_string(LATEST_FILE).ok().filter(|_| is_current) {
-            Some(case) if Path::new(&case).is_file() => case.into(),
-            Some(case) if case.is_empty() => {
-                output::eprint_line(&format!(
-                    "warning: the last run saved no failure, so `latest` is an earlier run: {}",
-                    trace.display()
-                ));
-                trace
-            }
-            _ => trace,
-        });
+        let is_current = modified(Path::new(SHRUNK_FILE)) >= modified(&trace);
+        let case = fs::read_to_string(SHRUNK_FILE).ok().map(PathBuf::from);
+        let latest = case.filter(|case| is_current && case.is_file()).unwrap_or(trace);
+        if modified(Path::new(UNSAVED_FILE)) > modified(&latest) {
+            output::eprint_line(&format!(
+                "warning: the last run saved no failure, so `latest` is an earlier run: {}",
+                latest.display()
+            ));
+        }
+        return Ok(latest);
     }
     // A shorter prefix is easily mistaken for a seed, and a longer one is the displayed run hash.
     let found = all_saved_runs().into_iter().find(|(id, _)| target.starts_with(id));
@@ -158,28 +156,20 @@ fn latest_trace() -> Result<PathBuf, CommandError> {
 
 const LATEST: &str = "latest";
 
-/// The file that records what has happened since the most recent run was saved. It holds the path
-/// of a shrunk case, or nothing if a later run saved no failure.
-const LATEST_FILE: &str = ".squall/runs/latest";
+/// The file that holds the path of the most recently shrunk case.
+const SHRUNK_FILE: &str = ".squall/runs/latest";
 
-/// The result of a command, as far as it affects the meaning of `latest`.
-#[derive(Clone, Copy)]
-pub(crate) enum Latest<'a> {
-    /// A run that was saved in the runs directory.
-    Run,
-    /// A shrunk case at this path.
-    Case(&'a Path),
-    /// A run or sweep that saved no failure.
-    Unsaved,
+/// An empty file that every run and sweep touches before it saves a failure.
+const UNSAVED_FILE: &str = ".squall/runs/unsaved";
+
+/// Makes `latest` refer to a shrunk case. Does nothing unless the runs directory exists.
+pub(crate) fn mark_shrunk(case: &Path) {
+    let _ = fs::write(SHRUNK_FILE, case.to_string_lossy().as_bytes());
 }
 
-/// Records the result of the current command. Does nothing unless the runs directory exists.
-pub(crate) fn set_latest(latest: Latest<'_>) {
-    let _ = match latest {
-        Latest::Run => fs::remove_file(LATEST_FILE),
-        Latest::Case(path) => fs::write(LATEST_FILE, path.to_string_lossy().as_bytes()),
-        Latest::Unsaved => fs::write(LATEST_FILE, ""),
-    };
+/// Makes `latest` warn, unless a failure is saved afterwards.
+pub(crate) fn mark_unsaved() {
+    let _ = File::create(UNSAVED_FILE);
 }
 
 /// The number of most recent runs to retain.

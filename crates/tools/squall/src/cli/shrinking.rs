@@ -121,12 +121,12 @@ pub(crate) fn shrink_and_save(
         let (name, seed) = (&failure.plan.scenario.name, failure.plan.seed);
         output::eprint_line(&format!("{label}  {name}  seed {seed}  {}", failure.signature));
     }
-    let mut last_pass = "";
+    let mut shown = started;
     // Reserve a tenth of the time for verification and the HTML report.
     let search = budget.wall / 10 * 9;
     let mut keep_going = |progress: &ShrinkProgress<'_>| {
         if !quiet {
-            show_progress(progress, &mut last_pass);
+            show_progress(progress, &mut shown);
         }
         if is_file && progress.is_new_best && written.elapsed() > SAVE_INTERVAL {
             written = Instant::now();
@@ -162,7 +162,7 @@ pub(crate) fn shrink_and_save(
     let text = write(&path, &case, &shrunk.timing_notes)?;
     let page = is_file.then(|| html::save_for_case(&path, &text, source, color)).flatten();
     if is_file {
-        saved_runs::set_latest(saved_runs::Latest::Case(&path));
+        saved_runs::mark_shrunk(&path);
     }
     let sibling = if is_file { &path } else { source };
     let other_failures = save_other_failures(&failure, &shrunk, sibling, source)?;
@@ -322,13 +322,14 @@ fn save_other_failures(
     Ok(written)
 }
 
-/// Shows shrinking progress on stderr: a status line on a terminal, or one line per pass otherwise.
-fn show_progress(progress: &ShrinkProgress<'_>, last_pass: &mut &'static str) {
+/// Shows shrinking progress on stderr: a status line on a terminal, or a line every 10 s otherwise.
+fn show_progress(progress: &ShrinkProgress<'_>, shown: &mut Instant) {
     let ShrinkProgress { pass, runs, failing_runs, size, .. } = progress;
     let size = format_run_size(size);
     if std::io::stderr().is_terminal() {
         progress::show(format!("[{pass}] {size}, {runs} runs, {failing_runs} failing"));
-    } else if std::mem::replace(last_pass, pass) != *pass {
+    } else if shown.elapsed() >= Duration::from_secs(10) {
+        *shown = Instant::now();
         output::eprint_line(&format!("          {pass}: {size} after {runs} runs"));
     }
 }

@@ -4,7 +4,7 @@ use clap::Command;
 use clap_complete::Shell;
 
 use crate::cli::output::{self, CommandError};
-use crate::cli::{exit, registry};
+use crate::cli::{exit, format};
 
 /// Returns a copy of the command without its hidden subcommands.
 fn without_hidden_commands(squall: &Command) -> Command {
@@ -18,7 +18,7 @@ pub(crate) fn completions(squall: &Command, shell: Shell) -> Result<u8, CommandE
     clap_complete::generate(
         shell,
         &mut without_hidden_commands(squall),
-        registry::command_name(),
+        format::invocation_name(),
         &mut text,
     );
     output::print_raw(&String::from_utf8_lossy(&text))?;

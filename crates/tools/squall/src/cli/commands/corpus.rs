@@ -198,10 +198,13 @@ pub(crate) fn add(
 /// checks that it reached.
 ///
 /// Nothing is stored for a case that should pass but still fails, because fixing the bug will
-/// change its run.
+/// change its run. A case that should pass always names its system, so that no other can pass it.
 fn record_run(case: &mut Case, outcome: CaseOutcome, report: &RunReport) {
     let origin = case::origin(&case.scenario, report.hash, report.events);
     case.recorded = (outcome == CaseOutcome::AsExpected).then_some(origin);
+    if matches!(case.expect, ExpectedCaseVerdict::Pass { .. }) && case.scenario.sut.is_none() {
+        case.scenario.sut = Some(registry::default_sut().name().to_owned());
+    }
     if report.verdict == Verdict::Pass {
         case::add_guard(case, report);
     }
@@ -556,7 +559,8 @@ fn render_text(verified: &VerifiedFile, color: bool) -> String {
         CaseOutcome::Nondeterministic => ("NONDET", Style::Failure),
     };
     let next = next.as_ref().map_or(String::new(), |command| format!("          {command}\n"));
-    format!("{}  {path}  {message}\n{next}", output::label(label, style, color))
+    let message = format::wrap_lines(&format!("          {message}"));
+    format!("{}  {path}\n{message}\n{next}", output::label(label, style, color))
 }
 
 fn json_line(verified: &VerifiedFile) -> String {

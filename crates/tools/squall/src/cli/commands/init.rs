@@ -50,7 +50,7 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "NAME", value_parser = parse_crate_name)]
     system: Option<String>,
     /// Create a commented description of a server binary, for `--sut server:server.toml`.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "squall")]
     server: bool,
     /// Create a workflow that checks the histories recorded by your own tests, and an example
     /// history.

@@ -126,13 +126,13 @@ impl ReplayResult<'_> {
             );
         }
         if *code == exit::NOT_REPRODUCED {
-            return format!(
+            return format::wrap_lines(&format!(
                 "{}  does not reproduce: expected {was}, but the verdict is now \
                      {now}\n          {built}; first difference at event {} (sim {})\n{again}",
                 output::label("NO-REPRO", Style::Warning, color),
                 difference.seq,
                 squall_trace::text::format_time(difference.at),
-            );
+            ));
         }
         let head = difference.to_text(color);
         format!("{head}          the verdict was {was} and is now {now}; {built}\n{again}")
@@ -252,11 +252,7 @@ fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: boo
         (CaseOutcome::NotReached, _) => {
             let unreached = case::unreached_guards(case, report).join(", ");
             let text = format!("the case passes, but no longer reaches {unreached}");
-            (
-                "VACUOUS",
-                Style::Warning,
-                format!("{}\n          {same}", format::wrap_text(&text, 10, 10)),
-            )
+            ("VACUOUS", Style::Warning, format!("{text}\n          {same}"))
         }
         (CaseOutcome::Unknown, _) => {
             ("UNKNOWN", Style::Warning, format!("expected {expect}, {same}"))
@@ -266,7 +262,7 @@ fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: boo
             ("NONDET", Style::Failure, text)
         }
     };
-    format!("{}  {text}\n", output::label(word, style, color))
+    format::wrap_lines(&format!("{}  {text}\n", output::label(word, style, color)))
 }
 
 fn json_line(

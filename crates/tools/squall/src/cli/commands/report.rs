@@ -19,8 +19,8 @@ pub(crate) struct ReportArgs {
     /// A trace, case or history file, a run directory, a run ID, or `latest`.
     #[arg(value_name = "TARGET")]
     target: String,
-    /// The output file, or `-` for stdout. Defaults to report.html, which is written next to the trace for a run in
-    /// .squall/runs, and to the current directory otherwise.
+    /// The output file, or `-` for stdout. Defaults to a file next to a trace or case in
+    /// .squall/runs, and to report.html in the current directory otherwise.
     #[arg(short, long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// Rerun the trace and include the system's log records: a level such as `debug`, or a filter
@@ -49,8 +49,11 @@ pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError
     } else {
         from_history(&path, &bytes, &args.history)?
     };
-    let sibling = path.parent().filter(|directory| directory.starts_with(saved_runs::DIRECTORY));
-    let sibling = sibling.map_or(PathBuf::from(html::PAGE), |directory| directory.join(html::PAGE));
+    let sibling = match path.starts_with(saved_runs::DIRECTORY) {
+        true if is_case => html::page_of_case(&path),
+        true => path.with_file_name(html::PAGE),
+        false => PathBuf::from(html::PAGE),
+    };
     let file = args.out.as_ref().unwrap_or(&sibling);
     destination::prepare_output_path(&[Some(file)], &[Some(&path)])?;
     saved_runs::write_atomically(file, |out| squall_report::write_report(&subject, out))?;

@@ -108,7 +108,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         Some(recording) => (recording.report.clone(), recording.explanation()),
         None => (logs::printing(|| registry::run(&plan, &mut |_| {})), Vec::new()),
     };
-    saved_runs::set_latest(saved_runs::Latest::Unsaved);
+    saved_runs::mark_unsaved();
     crate::error::check_setup(&report)?;
     let wall = started.elapsed();
     logs::print_backtrace(&report);

@@ -52,7 +52,7 @@ pub(crate) fn save(
         }
         is_stopped
     };
-    saved_runs::set_latest(saved_runs::Latest::Unsaved);
+    saved_runs::mark_unsaved();
     let first = summary.failures().min_by_key(|signature| &signature.first);
     if let Some(FailureGroup { first: RunId { seed, scenario }, sig, .. }) = first
         && let Some(hash) = hash(set, scenario, *seed)

@@ -34,6 +34,9 @@ jobs:
             target
           key: target-${{ runner.os }}-${{ runner.arch }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: cargo test
+      - name: Run the regression corpus
+        if: ${{ hashFiles('traces/**') != '' }}
+        run: cargo run --release -- corpus verify
       - name: Use different seeds for every commit
         if: ${{ github.event_name == 'pull_request' }}
         run: cargo run --release -- sweep swarm scenarios/*.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
@@ -53,7 +56,7 @@ jobs:
           touch sweep.txt
           {
             echo 'commands<<END'
-            sed -nE 's/^ +(reproduce +)?[a-z0-9_-]+ (run [A-Za-z0-9 ._/=,-]+)$/cargo run --release -- \2/p' sweep.txt
+            sed -nE 's/^ +(reproduce +)?(cargo run --release -- run [A-Za-z0-9 ._/=,-]+)$/\2/p' sweep.txt
             echo 'END'
           } >> "$GITHUB_OUTPUT"
 
