@@ -19,7 +19,7 @@ pub fn summarize(message: &Message) -> MessageSummary {
         Some(metadata) => (metadata.index, metadata.term),
         None => (message.index, message.log_term),
     };
-    let (kind, name) = message_type(message.msg_type);
+    let (kind, name) = message_type(message.get_msg_type());
     let is_response = matches!(kind, AppendResponse | VoteResponse | PreVoteResponse);
     let has_position = matches!(kind, Append | Vote | PreVote | Snapshot);
     let used = |value: u64, is_always_used: bool| (is_always_used || value != 0).then_some(value);
