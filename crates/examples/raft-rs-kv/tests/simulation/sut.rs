@@ -3,9 +3,9 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
+use ::raft_rs_kv::*;
 use raft::eraftpb::{self, ConfChangeType, Entry, Message};
 use raft::{RawNode, Ready};
-use raft_rs_kv::*;
 use squall::raft_rs::{self, Observer, RaftMessage};
 use squall::system::*;
 use squall::tokio::{Application, Node, TokioNode};
