@@ -73,10 +73,9 @@ fn run_job(sh: &Shell, file: &Path, job: &str) -> Result<()> {
     let scripts = scripts(&workflow["jobs"][job]);
     ensure!(!scripts.is_empty(), "the job `{job}` in {} has no commands", file.display());
     for script in scripts {
-        let script =
-            script.replace("--budget 3m", "--budget 5s").replace("--budget 2h", "--budget 5s");
         // A short sweep can't reach all of the required coverage.
-        let script = script.replace("--budget", "--chunk 10 --no-require-coverage --budget");
+        let short = "--seeds 2 --no-require-coverage ";
+        let script = script.replace("--seeds 100000 ", short).replace("--seeds 10000000 ", short);
         cmd!(sh, "bash -e -o pipefail -c {script}").envs(variables.iter().copied()).run()?;
     }
     Ok(())
