@@ -30,7 +30,8 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
         install(sh, name, &prefix)?;
         let out = repo::scratch(sh, name)?;
         let sweep = cmd!(sh, "{squall} sweep {scenario} --sut server:{name}.toml --seeds {seeds}");
-        let (code, output) = repo::verdict(sweep.args(["--verify=all", "--out"]).arg(out))?;
+        let (code, output) =
+            repo::verdict(sweep.args(["--verify=all", "--format=json", "--out"]).arg(out))?;
         let expected = if signatures.is_empty() { 0 } else { repo::VIOLATION };
         let has_all = signatures.iter().all(|signature| output.contains(signature));
         ensure!(code == expected && has_all, "{name}: expected {signatures:?}, but got\n{output}");
