@@ -78,7 +78,7 @@ fn wrap_line(line: &str) -> String {
         column if column > MAX_NAME || column == from && is_named => (words, from + 4),
         column => (text, column),
     };
-    let is_command = text.starts_with(&format!("{} ", super::registry::command_name()));
+    let is_command = [&*invocation_name(), "cargo"].contains(&text.split(' ').next().unwrap_or(""));
     match width(line) <= COLUMNS || is_command {
         true => line.to_owned(),
         false => format!("{head}{}", wrap_text(words, from, indent)),
