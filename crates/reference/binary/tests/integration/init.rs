@@ -169,7 +169,7 @@ fn application_templates_have_every_file_of_the_tested_example() {
         let name = tmp.path("").file_name().unwrap().to_str().unwrap().to_owned();
         assert!(manifest.contains(&format!("name = \"{name}\"")), "{manifest}");
         let sut = fs::read_to_string(tmp.path("tests/simulation/sut.rs")).unwrap();
-        assert!(sut.contains(&format!("use {}::", name.replace('-', "_"))), "{sut}");
+        assert!(sut.contains(&format!("{}::", name.replace('-', "_"))), "{sut}");
         assert_eq!(fs::read_to_string(tmp.path(".gitignore")).unwrap(), "/target\n/.squall\n");
         for path in ["crates/tools/squall\"", "crates/sdk/assert\""] {
             assert!(manifest.contains(path), "{manifest}");

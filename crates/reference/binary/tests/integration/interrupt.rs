@@ -217,8 +217,7 @@ fn interrupted_shrink_saves_best_case() {
     assert!(seed.is_some(), "expected a failing seed");
     let shrink = ["shrink", "t.jsonl", "-o", "small.toml", "--budget", "10m"];
     let running = RunGuard::start(&tmp, "interrupted-shrink", &shrink);
-    let result =
-        running.interrupt("-INT", |running| running.read("stderr").contains("operations:"));
+    let result = running.interrupt("-INT", |_| tmp.path("small.toml").exists());
     assert!(result.code == 130 || result.code == 0, "{result:?}");
     let replayed = tmp.run(&["replay", "small.toml"]);
     assert_eq!(replayed.code, 100, "{replayed:?}");
