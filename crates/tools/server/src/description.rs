@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
+use squall_posix::net::address_of;
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Diagnostic, Diagnostics, Scenario};
 use squall_system::options::{MILLISECOND, OptionKind, SECOND};
@@ -33,14 +33,6 @@ const ENVIRONMENT: [(&str, &str); 3] =
 /// The placeholders in commands, environment variables and files.
 const NODE_PLACEHOLDERS: [Placeholder; 5] = [Id, Ip, Nodes, Cluster, Here];
 
-/// The last byte of node 0's address, if there were such a node.
-const ADDRESS_BASE: u8 = 10;
-
-/// Returns a node's address. It is a loopback address, for which servers don't require TLS.
-pub(crate) fn address_of(node: NodeId) -> Ipv4Addr {
-    Ipv4Addr::new(127, 0, 0, ADDRESS_BASE + node as u8)
-}
-
 /// Returns the value of `{id}` or `{ip}` for a node, or `None` for any other placeholder.
 pub(crate) fn describe_node(node: NodeId, placeholder: Placeholder) -> Option<String> {
     match placeholder {
@@ -48,11 +40,6 @@ pub(crate) fn describe_node(node: NodeId, placeholder: Placeholder) -> Option<St
         Ip => Some(address_of(node).to_string()),
         _ => None,
     }
-}
-
-pub(crate) fn node_at(address: Ipv4Addr) -> Option<NodeId> {
-    let [127, 0, 0, last] = address.octets() else { return None };
-    last.checked_sub(ADDRESS_BASE).filter(|node| *node > 0).map(NodeId::from)
 }
 
 system_options! {

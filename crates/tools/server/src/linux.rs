@@ -10,7 +10,6 @@ mod http;
 mod journal;
 mod kernel;
 mod log;
-mod net;
 mod node;
 mod process;
 mod sys;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::json;
+use squall_posix::net::{End, Network, address_of};
 use squall_system::diagnostics::{self, Level, format_truncated};
 use squall_system::{Nanos, Op, Output, Refusal, Reply, RequestId};
 
@@ -15,10 +16,9 @@ use super::descriptor::{Description, Object, Protocol, Socket, SocketState};
 use super::fs::FileSystem;
 use super::kernel::{Kernel, SharedRandom};
 use super::log::Log;
-use super::net::{End, Network};
 use super::process::{Exit, Process};
 use crate::CLIENT_LOG_TARGET;
-use crate::description::{Launch, address_of};
+use crate::description::Launch;
 use crate::operations::{CHANGED, MemberChange, escape, success, unescape, unknown};
 
 /// The length at which an unfinished line is an error.

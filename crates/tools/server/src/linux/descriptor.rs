@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 use std::rc::{Rc, Weak};
 
+use squall_posix::net::{End, Network, Readiness};
 use squall_system::Nanos;
 
 use super::journal::InodeId;
-use super::net::{End, Network, Readiness};
 
 /// An open file description, which duplicates of a descriptor share.
 pub(super) type Shared = Rc<RefCell<Description>>;

@@ -7,12 +7,11 @@
 use std::net::SocketAddrV4;
 use std::sync::Arc;
 
+use squall_posix::net::{End, Network, address_of};
 use squall_system::diagnostics::{self, Level};
 use squall_system::{Nanos, NodeId, NodeSet, Op, Refusal, Reply, RequestId};
 
-use super::net::{End, Network};
 use crate::CLIENT_LOG_TARGET;
-use crate::description::address_of;
 use crate::operations::{CHANGED, MemberChange, Operations, unknown};
 
 /// The size at which a response is abandoned.

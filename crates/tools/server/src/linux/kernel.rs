@@ -10,6 +10,7 @@ use std::io;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
 
+use squall_posix::net::Network;
 use squall_system::options::{MICROSECOND, MILLISECOND};
 use squall_system::{DiskError, FileEffect, Nanos, Random};
 
@@ -17,7 +18,6 @@ use super::descriptor::{self, Description, Object, Shared};
 use super::fs::{Change, FileSystem, MOUNT_POINT, PlannedChange};
 use super::journal::InodeId;
 use super::log::Log;
-use super::net::Network;
 use super::process::{BadAddress, Exit, Process, Stop, Tracee};
 
 /// The process ID that the program sees, which is also the ID of its main thread.

@@ -5,6 +5,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use squall_posix::net::{Network, Packet};
 use squall_system::{
     AdminRequest, BootContext, ConfChange, Contract, DiskFailure, Effect, Effects, Halt,
     HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Random, Refusal, Reply,
@@ -18,7 +19,6 @@ use super::http::HttpClient;
 use super::journal::Record;
 use super::kernel::{Kernel, SharedRandom};
 use super::log::Log;
-use super::net::{Network, Packet};
 use super::process::{Exit, Process};
 use crate::description::Interface;
 use crate::operations::MemberChange;

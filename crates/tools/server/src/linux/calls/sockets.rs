@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use libc::*;
+use squall_posix::net;
 
 use super::descriptors::Buffers;
 use super::{errno, unsupported};
@@ -169,7 +170,7 @@ impl Kernel {
         let (connection, blocks) = (self.net.connection(end), flags & O_NONBLOCK == 0);
         match connection.error {
             _ if is_new && !blocks => errno(EINPROGRESS),
-            Some(error) => errno(error),
+            Some(error) => errno(error.errno()),
             None if !connection.is_established() && blocks => self.block(call, flags, None),
             None if !connection.is_established() => errno(EALREADY),
             None if is_new || blocks || call.attempt != Attempt::First => Ok(0),
@@ -229,7 +230,7 @@ impl Kernel {
         let [_, level, name, address, len, _] = call.args;
         let value = match (level as i32, name as i32, socket.state) {
             (SOL_SOCKET, SO_ERROR, SocketState::Connected(end)) => {
-                self.net.connection(end).error.unwrap_or(0)
+                self.net.connection(end).error.map_or(0, net::Error::errno)
             }
             (SOL_SOCKET, SO_TYPE, _) if socket.protocol == Protocol::Udp => SOCK_DGRAM,
             (SOL_SOCKET, SO_TYPE, _) => SOCK_STREAM,
@@ -280,8 +281,8 @@ impl Kernel {
         }
         match socket.state {
             SocketState::Connected(end) => match self.net.write(end, bytes) {
-                Err(EAGAIN) => return self.block(call, flags, None),
-                result => result.map_err(Break::Errno)?,
+                Err(net::Error::WouldBlock) => return self.block(call, flags, None),
+                result => result.map_err(|error| Break::Errno(error.errno()))?,
             },
             SocketState::Datagrams { local, .. } if socket.protocol == Protocol::Netlink => {
                 // The response is only the end of a list, with the request's sequence number.
@@ -356,7 +357,7 @@ impl Kernel {
                 };
                 if let Some(error) = connection.error.filter(|_| len == 0 && !connection.is_at_end)
                 {
-                    return errno(error);
+                    return errno(error.errno());
                 } else if len as u64 >= needed || connection.is_at_end || connection.error.is_some()
                 {
                     let bytes = connection.readable.make_contiguous()[..len].to_vec();

@@ -16,8 +16,6 @@ use std::sync::Arc;
 use squall_system::options::MILLISECOND;
 use squall_system::{MessageKind, MessageSummary, Nanos, NodeId};
 
-use crate::description::{address_of, node_at};
-
 const MAX_SEGMENT_BYTES: usize = 32 << 10;
 /// The amount of unacknowledged data at which a connection stops being writable.
 const SEND_BUFFER_BYTES: usize = 256 << 10;
@@ -34,7 +32,50 @@ const MAX_RETRANSMIT: Nanos = 800 * MILLISECOND;
 
 const FIRST_EPHEMERAL_PORT: u16 = 49152;
 
-/// A packet between two nodes that run a server.
+/// The last byte of node 0's address, if there were such a node.
+const ADDRESS_BASE: u8 = 10;
+
+/// Returns a node's address. It is a loopback address, for which servers don't require TLS.
+pub fn address_of(node: NodeId) -> Ipv4Addr {
+    Ipv4Addr::new(127, 0, 0, ADDRESS_BASE + node as u8)
+}
+
+/// Returns the node whose address is `address`, if the cluster is large enough.
+pub fn node_at(address: Ipv4Addr) -> Option<NodeId> {
+    let [127, 0, 0, last] = address.octets() else { return None };
+    last.checked_sub(ADDRESS_BASE).filter(|node| *node > 0).map(NodeId::from)
+}
+
+/// The reason why an operation on a connection has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// Nothing was listening at the remote address.
+    #[error("connection refused")]
+    Refused,
+    /// The peer has aborted the connection, or has restarted.
+    #[error("connection reset by peer")]
+    Reset,
+    /// The outgoing stream has ended.
+    #[error("broken pipe")]
+    BrokenPipe,
+    /// The connection is not established yet, or its send buffer is full.
+    #[error("operation would block")]
+    WouldBlock,
+}
+
+impl Error {
+    /// Returns the `errno` value of this error on Linux.
+    pub fn errno(self) -> i32 {
+        match self {
+            Error::Refused => 111,
+            Error::Reset => 104,
+            Error::BrokenPipe => 32,
+            Error::WouldBlock => 11,
+        }
+    }
+}
+
+/// A packet between two nodes.
 #[derive(Clone)]
 pub struct Packet {
     incarnation: u64,
@@ -76,7 +117,8 @@ enum Segment {
 }
 
 impl Packet {
-    pub(super) fn summary(&self) -> MessageSummary {
+    /// Returns the name and size under which traces record the packet.
+    pub fn summary(&self) -> MessageSummary {
         let (name, len) = match &self.body {
             Body::Restarted => ("Restarted", 0),
             Body::Datagram { bytes, .. } => ("Udp", bytes.len()),
@@ -118,7 +160,7 @@ impl fmt::Display for Packet {
 
 /// Identifies one end of a connection within its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct End {
+pub struct End {
     peer: NodeId,
     /// The connection's ID, which the client chooses and never reuses.
     id: u64,
@@ -127,27 +169,51 @@ pub(super) struct End {
 
 /// The `poll` events that are true of a descriptor.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Readiness {
-    pub(super) events: u32,
+pub struct Readiness {
+    /// A combination of the constants of this type, which have the values of Linux.
+    pub events: u32,
     /// A counter that increases whenever an edge-triggered `epoll` must report the descriptor
     /// again.
-    pub(super) edges: u64,
+    pub edges: u64,
 }
 
 impl Readiness {
-    pub(super) fn new(is_readable: bool, is_writable: bool, edges: u64) -> Self {
-        let events =
-            (i32::from(is_readable) * libc::EPOLLIN) | (i32::from(is_writable) * libc::EPOLLOUT);
-        Readiness { events: events as u32, edges }
+    /// A read would not block.
+    pub const READABLE: u32 = 0x1;
+    /// A write would not block.
+    pub const WRITABLE: u32 = 0x4;
+    /// An error is pending.
+    pub const ERROR: u32 = 0x8;
+    /// Both directions have ended.
+    pub const HUNG_UP: u32 = 0x10;
+    /// The incoming stream has ended.
+    pub const READ_CLOSED: u32 = 0x2000;
+
+    /// Creates the readiness of a descriptor that has neither failed nor ended.
+    pub fn new(is_readable: bool, is_writable: bool, edges: u64) -> Self {
+        Readiness { events: 0, edges }
+            .with(Readiness::READABLE, is_readable)
+            .with(Readiness::WRITABLE, is_writable)
+    }
+
+    /// Adds `event` if `condition` holds.
+    #[must_use]
+    pub fn with(mut self, event: u32, condition: bool) -> Self {
+        if condition {
+            self.events |= event;
+        }
+        self
     }
 }
 
 /// The state of one end of a connection.
-pub(super) struct Connection {
-    pub(super) local: SocketAddrV4,
-    pub(super) remote: SocketAddrV4,
-    /// The `errno` with which the connection has failed.
-    pub(super) error: Option<i32>,
+pub struct Connection {
+    /// The address of this end.
+    pub local: SocketAddrV4,
+    /// The address of the other end.
+    pub remote: SocketAddrV4,
+    /// The error with which the connection has failed.
+    pub error: Option<Error>,
     /// The peer's incarnation, or `None` until the connection is established.
     peer_incarnation: Option<u64>,
     /// Whether the application has closed this end. It lingers until its data is acknowledged.
@@ -166,9 +232,10 @@ pub(super) struct Connection {
     received: u64,
     /// The segments that arrived early, by offset, each with its `is_last` flag.
     early: BTreeMap<u64, (Arc<[u8]>, bool)>,
-    pub(super) readable: VecDeque<u8>,
+    /// The bytes that have arrived in order, and that the application has not read yet.
+    pub readable: VecDeque<u8>,
     /// Whether no more bytes will be added to `readable`.
-    pub(super) is_at_end: bool,
+    pub is_at_end: bool,
     ack_at: Option<Nanos>,
 }
 
@@ -195,7 +262,8 @@ impl Connection {
         }
     }
 
-    pub(super) fn is_established(&self) -> bool {
+    /// Returns whether the peer has accepted the connection.
+    pub fn is_established(&self) -> bool {
         self.peer_incarnation.is_some()
     }
 
@@ -207,21 +275,20 @@ impl Connection {
         !self.unacknowledged.is_empty() || self.sent_end == Some(self.acknowledged)
     }
 
-    pub(super) fn readiness(&self) -> Readiness {
+    /// Returns the events that `poll` reports for this end.
+    pub fn readiness(&self) -> Readiness {
         let has_failed = self.error.is_some();
         let is_over = has_failed || self.is_at_end;
         let is_readable = is_over || !self.readable.is_empty();
-        let mut readiness =
-            Readiness::new(is_readable, has_failed || self.is_writable(), self.edges);
         let is_hung_up = has_failed || self.is_at_end && self.sent_end.is_some();
-        readiness.events |= ((i32::from(is_over) * libc::EPOLLRDHUP)
-            | (i32::from(is_hung_up) * libc::EPOLLHUP)
-            | (i32::from(has_failed) * libc::EPOLLERR)) as u32;
-        readiness
+        Readiness::new(is_readable, has_failed || self.is_writable(), self.edges)
+            .with(Readiness::READ_CLOSED, is_over)
+            .with(Readiness::HUNG_UP, is_hung_up)
+            .with(Readiness::ERROR, has_failed)
     }
 
     fn fail(&mut self) {
-        let error = if self.is_established() { libc::ECONNRESET } else { libc::ECONNREFUSED };
+        let error = if self.is_established() { Error::Reset } else { Error::Refused };
         self.error.get_or_insert(error);
         (self.retransmit_at, self.ack_at) = (None, None);
         self.edges += 1;
@@ -273,17 +340,19 @@ impl Connection {
 }
 
 /// The connections or datagrams that have arrived at a bound address.
-pub(super) struct Queue<T> {
-    pub(super) items: VecDeque<T>,
-    pub(super) edges: u64,
+pub struct Queue<T> {
+    /// The items, oldest first.
+    pub items: VecDeque<T>,
+    /// The number of items that have ever arrived.
+    pub edges: u64,
 }
 
 /// The queues of the bound addresses of one protocol.
-pub(super) struct Ports<T>(BTreeMap<SocketAddrV4, Queue<T>>);
+pub struct Ports<T>(BTreeMap<SocketAddrV4, Queue<T>>);
 
 impl<T> Ports<T> {
     /// Creates the queue for an address. Returns `false` if the address is in use.
-    pub(super) fn bind(&mut self, address: SocketAddrV4) -> bool {
+    pub fn bind(&mut self, address: SocketAddrV4) -> bool {
         let overlaps = |other: &SocketAddrV4| {
             let is_wildcard = other.ip().is_unspecified() || address.ip().is_unspecified();
             other.port() == address.port() && (is_wildcard || other.ip() == address.ip())
@@ -296,45 +365,49 @@ impl<T> Ports<T> {
     }
 
     /// Removes the queue for an address, and returns its items.
-    pub(super) fn unbind(&mut self, address: SocketAddrV4) -> VecDeque<T> {
+    pub fn unbind(&mut self, address: SocketAddrV4) -> VecDeque<T> {
         self.0.remove(&address).map(|queue| queue.items).unwrap_or_default()
     }
 
-    pub(super) fn get(&self, address: SocketAddrV4) -> &Queue<T> {
+    /// Returns the queue for an address, which must be bound.
+    pub fn get(&self, address: SocketAddrV4) -> &Queue<T> {
         &self.0[&address]
     }
 
     /// Returns the queue that receives the traffic for an address.
-    pub(super) fn route(&mut self, to: SocketAddrV4) -> Option<&mut Queue<T>> {
+    pub fn route(&mut self, to: SocketAddrV4) -> Option<&mut Queue<T>> {
         let wildcard = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, to.port());
         self.0.get_mut(&if self.0.contains_key(&to) { to } else { wildcard })
     }
 }
 
 /// All sockets of a node.
-pub(super) struct Network {
+pub struct Network {
     node: NodeId,
     /// The number of nodes in the simulation.
-    pub(super) nodes: NodeId,
+    pub nodes: NodeId,
     /// The time after which a connection with unacknowledged data is reset, or 0 for never.
-    pub(super) reset_after: Nanos,
+    pub reset_after: Nanos,
     incarnation: u64,
     now: Nanos,
     connections: BTreeMap<End, Connection>,
     /// Every connection that has been accepted, so that a duplicate `Syn` cannot reopen it.
     accepted: BTreeSet<End>,
-    pub(super) listeners: Ports<End>,
-    pub(super) datagrams: Ports<(SocketAddrV4, Arc<[u8]>)>,
+    /// The connections that wait to be accepted.
+    pub listeners: Ports<End>,
+    /// The datagrams that wait to be received, each with its sender.
+    pub datagrams: Ports<(SocketAddrV4, Arc<[u8]>)>,
     connections_opened: u64,
     ports_assigned: u16,
     /// The number of packets that have arrived, from any node. Any of them may make a socket ready.
-    pub(super) packets_received: u64,
+    pub packets_received: u64,
     /// The packets for other nodes.
-    pub(super) outgoing: Vec<(NodeId, Packet)>,
+    pub outgoing: Vec<(NodeId, Packet)>,
 }
 
 impl Network {
-    pub(super) fn new(node: NodeId, nodes: NodeId, incarnation: u64) -> Self {
+    /// Creates the stack of a node that has just started. `incarnation` counts its earlier starts.
+    pub fn new(node: NodeId, nodes: NodeId, incarnation: u64) -> Self {
         let peers = (1..=nodes).filter(|peer| *peer != node && incarnation > 0);
         Network {
             node,
@@ -355,26 +428,30 @@ impl Network {
         }
     }
 
-    pub(super) fn address(&self) -> Ipv4Addr {
+    /// Returns the address of this node.
+    pub fn address(&self) -> Ipv4Addr {
         address_of(self.node)
     }
 
     /// Returns the node that has an address, or `None` if the address is unreachable.
-    pub(super) fn owner(&self, address: Ipv4Addr) -> Option<NodeId> {
+    pub fn owner(&self, address: Ipv4Addr) -> Option<NodeId> {
         let is_own = address == Ipv4Addr::LOCALHOST || address.is_unspecified();
         if is_own { Some(self.node) } else { node_at(address).filter(|node| *node <= self.nodes) }
     }
 
-    pub(super) fn ephemeral_port(&mut self) -> u16 {
+    /// Assigns the next port from the ephemeral range.
+    pub fn ephemeral_port(&mut self) -> u16 {
         self.ports_assigned = self.ports_assigned.wrapping_add(1);
         FIRST_EPHEMERAL_PORT | self.ports_assigned
     }
 
-    pub(super) fn connection(&self, end: End) -> &Connection {
+    /// Returns the state of an end, which must not have been closed.
+    pub fn connection(&self, end: End) -> &Connection {
         &self.connections[&end]
     }
 
-    pub(super) fn connection_mut(&mut self, end: End) -> &mut Connection {
+    /// Returns the mutable state of an end, which must not have been closed.
+    pub fn connection_mut(&mut self, end: End) -> &mut Connection {
         self.connections.get_mut(&end).expect("the connection is open")
     }
 
@@ -384,7 +461,7 @@ impl Network {
     }
 
     /// Starts to open a connection. Returns `None` if the address is unreachable.
-    pub(super) fn connect(&mut self, mut to: SocketAddrV4) -> Option<End> {
+    pub fn connect(&mut self, mut to: SocketAddrV4) -> Option<End> {
         let end = self.new_end(self.owner(*to.ip())?);
         if to.ip().is_unspecified() {
             to.set_ip(Ipv4Addr::LOCALHOST);
@@ -399,7 +476,7 @@ impl Network {
     }
 
     /// Creates both ends of a connection within this node.
-    pub(super) fn pair(&mut self) -> [End; 2] {
+    pub fn pair(&mut self) -> [End; 2] {
         let (client, unnamed) =
             (self.new_end(self.node), SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0));
         [client, End { is_client: false, ..client }].map(|end| {
@@ -408,13 +485,17 @@ impl Network {
         })
     }
 
-    /// Sends all of `bytes`, or returns an `errno`.
-    pub(super) fn write(&mut self, end: End, bytes: &[u8]) -> Result<(), i32> {
+    /// Sends all of `bytes`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the outgoing stream has ended, or if the connection is not writable.
+    pub fn write(&mut self, end: End, bytes: &[u8]) -> Result<(), Error> {
         let connection = self.connection_mut(end);
         if connection.error.is_some() || connection.sent_end.is_some() {
-            return Err(libc::EPIPE);
+            return Err(Error::BrokenPipe);
         } else if !connection.is_writable() {
-            return Err(libc::EAGAIN);
+            return Err(Error::WouldBlock);
         }
         let start = connection.unacknowledged.len();
         connection.unacknowledged.extend(bytes);
@@ -423,7 +504,7 @@ impl Network {
     }
 
     /// Ends the outgoing stream.
-    pub(super) fn shut_down(&mut self, end: End) {
+    pub fn shut_down(&mut self, end: End) {
         let connection = self.connection_mut(end);
         if connection.is_established()
             && connection.error.is_none()
@@ -436,7 +517,7 @@ impl Network {
     }
 
     /// Closes one end of a connection. As on Linux, the connection is reset if it has unread data.
-    pub(super) fn close(&mut self, end: End) {
+    pub fn close(&mut self, end: End) {
         let connection = self.connection_mut(end);
         connection.is_closed = true;
         match connection.is_established() && connection.readable.is_empty() {
@@ -455,7 +536,7 @@ impl Network {
     }
 
     /// Resets the connections to a peer that is down.
-    pub(super) fn peer_is_down(&mut self, peer: NodeId) {
+    pub fn peer_is_down(&mut self, peer: NodeId) {
         // On a real network, the peer's host would send resets.
         self.packets_received += 1;
         let ends: Vec<End> =
@@ -464,7 +545,7 @@ impl Network {
     }
 
     /// Sends a datagram. Returns `false` if the address is unreachable.
-    pub(super) fn send_datagram(&mut self, port: u16, to: SocketAddrV4, bytes: &[u8]) -> bool {
+    pub fn send_datagram(&mut self, port: u16, to: SocketAddrV4, bytes: &[u8]) -> bool {
         let Some(node) = self.owner(*to.ip()) else { return false };
         let from =
             SocketAddrV4::new(if node == self.node { *to.ip() } else { self.address() }, port);
@@ -502,7 +583,8 @@ impl Network {
         if to == self.node { self.receive(to, packet) } else { self.outgoing.push((to, packet)) }
     }
 
-    pub(super) fn receive(&mut self, peer: NodeId, Packet { incarnation, body }: Packet) {
+    /// Handles a packet from `peer`.
+    pub fn receive(&mut self, peer: NodeId, Packet { incarnation, body }: Packet) {
         self.packets_received += 1;
         for (_, connection) in self.connections.iter_mut().filter(|(end, _)| end.peer == peer) {
             if connection.error.is_none()
@@ -587,7 +669,7 @@ impl Network {
     }
 
     /// Sets the monotonic time, fires the timers that are due, and discards finished connections.
-    pub(super) fn advance(&mut self, now: Nanos) {
+    pub fn advance(&mut self, now: Nanos) {
         self.now = now;
         // A closed end waits for the peer's end of stream, so that the peer sees no reset.
         self.connections.retain(|_, connection| {
@@ -622,7 +704,7 @@ impl Network {
     }
 
     /// Returns the time at which [`advance`](Self::advance) must next be called.
-    pub(super) fn deadline(&self) -> Option<Nanos> {
+    pub fn deadline(&self) -> Option<Nanos> {
         self.connections.values().flat_map(|end| [end.retransmit_at, end.ack_at]).flatten().min()
     }
 }

@@ -1,0 +1,7 @@
+//! The simulated operating system services that Squall's hosts share.
+//!
+//! A *host* runs a program that was not written for the simulator, such as a server binary or a
+//! tokio application. The modules of this crate implement what such a program expects from Linux,
+//! on top of the simulator's packets and effects. They do no I/O, and compile on every platform.
+
+pub mod net;
