@@ -2,7 +2,7 @@
 //!
 //! The network may lose, duplicate and reorder packets, so a connection numbers its bytes and
 //! retransmits them until they are acknowledged. The end of the stream counts as one more byte.
-//! Packets that a node sends to itself arrive at once, so pipes are connections too.
+//! Packets that a node sends to itself arrive at once.
 //!
 //! Every packet names the sender's incarnation. A node that hears from a newer incarnation of a
 //! peer resets its connections to the older one, and a node that restarts announces itself for that
@@ -22,6 +22,8 @@ const SEND_BUFFER_BYTES: usize = 256 << 10;
 /// The amount of unread data at which a socket discards further packets.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 const MAX_QUEUED_DATAGRAMS: usize = 1024;
+/// The number of connections that can wait to be accepted.
+const MAX_BACKLOG: usize = 4096;
 const HEADER_BYTES: usize = 40;
 
 /// How long an acknowledgment waits for data that could carry it.
@@ -113,6 +115,8 @@ enum Segment {
     },
     /// Acknowledges the `Syn` and this many bytes.
     Ack(u64),
+    /// The receiver, which has been discarding data, has room again.
+    WindowUpdate,
     Reset,
 }
 
@@ -127,6 +131,7 @@ impl Packet {
                 Segment::Data { bytes, .. } if bytes.is_empty() => ("TcpFin", 0),
                 Segment::Data { bytes, .. } => ("TcpData", bytes.len()),
                 Segment::Ack(_) => ("TcpAck", 0),
+                Segment::WindowUpdate => ("TcpWindow", 0),
                 Segment::Reset => ("TcpReset", 0),
             },
         };
@@ -151,7 +156,7 @@ impl fmt::Display for Packet {
                         write!(f, ", offset {offset}: \"{}\"", bytes.escape_ascii())
                     }
                     Segment::Ack(count) => write!(f, ", {count} bytes received"),
-                    Segment::Reset => Ok(()),
+                    Segment::WindowUpdate | Segment::Reset => Ok(()),
                 }
             }
         }
@@ -236,6 +241,8 @@ pub struct Connection {
     pub readable: VecDeque<u8>,
     /// Whether no more bytes will be added to `readable`.
     pub is_at_end: bool,
+    /// Whether a segment has found `readable` full since the last window update.
+    has_discarded: bool,
     ack_at: Option<Nanos>,
 }
 
@@ -258,6 +265,7 @@ impl Connection {
             early: BTreeMap::new(),
             readable: VecDeque::new(),
             is_at_end: false,
+            has_discarded: false,
             ack_at: None,
         }
     }
@@ -269,6 +277,28 @@ impl Connection {
 
     fn is_writable(&self) -> bool {
         self.is_established() && self.unacknowledged.len() < SEND_BUFFER_BYTES
+    }
+
+    /// Returns the number of bytes that fit into the send buffer.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the outgoing stream has ended, or if the connection is not writable.
+    pub fn send_room(&self) -> Result<usize, Error> {
+        if self.error.is_some() || self.sent_end.is_some() {
+            Err(Error::BrokenPipe)
+        } else if self.is_writable() {
+            Ok(SEND_BUFFER_BYTES - self.unacknowledged.len())
+        } else {
+            Err(Error::WouldBlock)
+        }
+    }
+
+    /// Returns at most `len` of the readable bytes, without removing them.
+    pub fn peek(&self, len: usize) -> Vec<u8> {
+        let (front, back) = self.readable.as_slices();
+        let front = &front[..len.min(front.len())];
+        [front, &back[..back.len().min(len - front.len())]].concat()
     }
 
     fn has_unacknowledged(&self) -> bool {
@@ -308,6 +338,8 @@ impl Connection {
     fn on_data(&mut self, offset: u64, bytes: Arc<[u8]>, is_last: bool) {
         if self.readable.len() < RECEIVE_BUFFER_BYTES {
             self.early.insert(offset, (bytes, is_last));
+        } else {
+            self.has_discarded = true;
         }
         while let Some(first) =
             self.early.first_entry().filter(|first| *first.key() <= self.received)
@@ -439,6 +471,11 @@ impl Network {
         if is_own { Some(self.node) } else { node_at(address).filter(|node| *node <= self.nodes) }
     }
 
+    /// Returns the address from which this node sends to `destination`.
+    pub fn source_for(&self, destination: Ipv4Addr) -> Ipv4Addr {
+        if self.owner(destination) == Some(self.node) { destination } else { self.address() }
+    }
+
     /// Assigns the next port from the ephemeral range.
     pub fn ephemeral_port(&mut self) -> u16 {
         self.ports_assigned = self.ports_assigned.wrapping_add(1);
@@ -461,28 +498,28 @@ impl Network {
     }
 
     /// Starts to open a connection. Returns `None` if the address is unreachable.
-    pub fn connect(&mut self, mut to: SocketAddrV4) -> Option<End> {
+    pub fn connect(&mut self, to: SocketAddrV4) -> Option<End> {
+        self.connect_from(SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0), to)
+    }
+
+    /// Like [`connect`](Self::connect), for a socket that is bound to `from`. An unspecified address
+    /// or port is chosen automatically.
+    pub fn connect_from(&mut self, mut from: SocketAddrV4, mut to: SocketAddrV4) -> Option<End> {
         let end = self.new_end(self.owner(*to.ip())?);
         if to.ip().is_unspecified() {
             to.set_ip(Ipv4Addr::LOCALHOST);
         }
-        let ip = if end.peer == self.node { *to.ip() } else { self.address() };
-        let from = SocketAddrV4::new(ip, self.ephemeral_port());
+        if from.ip().is_unspecified() || end.peer != self.node {
+            from.set_ip(self.source_for(*to.ip()));
+        }
+        if from.port() == 0 {
+            from.set_port(self.ephemeral_port());
+        }
         let retransmit_at = Some(self.now + MIN_RETRANSMIT);
         self.connections
             .insert(end, Connection { retransmit_at, ..Connection::new(from, to, None) });
         self.send(end, Segment::Syn { from, to });
         Some(end)
-    }
-
-    /// Creates both ends of a connection within this node.
-    pub fn pair(&mut self) -> [End; 2] {
-        let (client, unnamed) =
-            (self.new_end(self.node), SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0));
-        [client, End { is_client: false, ..client }].map(|end| {
-            self.connections.insert(end, Connection::new(unnamed, unnamed, Some(self.incarnation)));
-            end
-        })
     }
 
     /// Sends all of `bytes`.
@@ -492,15 +529,23 @@ impl Network {
     /// Fails if the outgoing stream has ended, or if the connection is not writable.
     pub fn write(&mut self, end: End, bytes: &[u8]) -> Result<(), Error> {
         let connection = self.connection_mut(end);
-        if connection.error.is_some() || connection.sent_end.is_some() {
-            return Err(Error::BrokenPipe);
-        } else if !connection.is_writable() {
-            return Err(Error::WouldBlock);
-        }
+        connection.send_room()?;
         let start = connection.unacknowledged.len();
         connection.unacknowledged.extend(bytes);
         self.transmit(end, start);
         Ok(())
+    }
+
+    /// Removes and returns at most `len` of the readable bytes.
+    pub fn read(&mut self, end: End, len: usize) -> Vec<u8> {
+        let connection = self.connection_mut(end);
+        let bytes = connection.peek(len);
+        connection.readable.drain(..bytes.len());
+        if connection.has_discarded && connection.readable.len() < RECEIVE_BUFFER_BYTES / 2 {
+            connection.has_discarded = false;
+            self.send(end, Segment::WindowUpdate);
+        }
+        bytes
     }
 
     /// Ends the outgoing stream.
@@ -526,6 +571,12 @@ impl Network {
         }
     }
 
+    /// Closes one end of a connection and resets it, even if it has unsent data.
+    pub fn reset(&mut self, end: End) {
+        self.connection_mut(end).is_closed = true;
+        self.abort(end);
+    }
+
     fn abort(&mut self, end: End) {
         let connection = self.connection_mut(end);
         let must_notify = connection.is_established() && connection.error.is_none();
@@ -547,8 +598,7 @@ impl Network {
     /// Sends a datagram. Returns `false` if the address is unreachable.
     pub fn send_datagram(&mut self, port: u16, to: SocketAddrV4, bytes: &[u8]) -> bool {
         let Some(node) = self.owner(*to.ip()) else { return false };
-        let from =
-            SocketAddrV4::new(if node == self.node { *to.ip() } else { self.address() }, port);
+        let from = SocketAddrV4::new(self.source_for(*to.ip()), port);
         self.emit(node, Body::Datagram { from, to, bytes: bytes.into() });
         true
     }
@@ -620,6 +670,10 @@ impl Network {
         if !self.accepted.contains(&end)
             && let Some(listener) = self.listeners.route(connection.local)
         {
+            if listener.items.len() >= MAX_BACKLOG {
+                // The client will try again.
+                return;
+            }
             listener.items.push_back(end);
             listener.edges += 1;
             self.accepted.insert(end);
@@ -652,6 +706,7 @@ impl Network {
         match segment {
             Segment::Syn { .. } | Segment::Reset => {}
             Segment::Ack(count) => connection.on_ack(count, now),
+            Segment::WindowUpdate => self.transmit(end, 0),
             Segment::Data { offset, bytes, is_last, ack } => {
                 let is_ordinary =
                     offset == connection.received && (1..MAX_SEGMENT_BYTES).contains(&bytes.len());

@@ -47,17 +47,17 @@ mod linux {
                 thread::sleep(Duration::from_secs(3600));
             }
             "escape" => escape(other),
-            "spin" => {
-                while !IS_TERMINATED.load(SeqCst) {
-                    std::hint::spin_loop();
-                }
-            }
+            "spin" => drop(thread::Builder::new().name("spinner".to_owned()).spawn(spin)),
+            "fault" => fault_forever(),
+            "compute" => return compute(),
             "yield" => loop {
                 thread::yield_now();
             },
-            "child" => drop(process::Command::new("/bin/true").status()),
-            // SAFETY: The call has no preconditions.
-            "alarm" => drop(unsafe { libc::alarm(1) }),
+            "watch" => {
+                // SAFETY: The call has no preconditions.
+                unsafe { libc::inotify_init1(0) };
+                process::exit(1);
+            }
             "abort" => drop(thread::spawn(|| {
                 println!("fatal: out of luck");
                 process::abort()
@@ -65,6 +65,40 @@ mod linux {
             _ => {}
         }
         serve(mode);
+    }
+
+    /// Waits for a flag that nobody sets, without leaving this function.
+    fn spin() {
+        // SAFETY: The loop only reads the flag.
+        unsafe {
+            std::arch::asm!("2: pause", "cmp byte ptr [{}], 0", "je 2b", in(reg) &IS_TERMINATED);
+        }
+    }
+
+    fn fault_forever() {
+        extern "C" fn ignore(_: i32) {}
+        // SAFETY: The handler does nothing, and returns to the instruction that has failed.
+        unsafe {
+            libc::signal(libc::SIGILL, ignore as *const () as usize);
+            std::arch::asm!("ud2");
+        }
+    }
+
+    /// Works for a long time without waiting, first without system calls and then with many.
+    fn compute() {
+        let mut remaining = 1_u64 << 30;
+        // SAFETY: The loop only changes the counter. It is in memory, so the registers repeat.
+        unsafe { std::arch::asm!("2: dec qword ptr [{}]", "jnz 2b", in(reg) &mut remaining) };
+        let mut log = File::open(std::env::current_exe().unwrap()).unwrap();
+        let replayed = (0..310_000).filter(|_| log.read_exact(&mut [0]).is_ok()).count();
+        println!("replayed {replayed} records");
+    }
+
+    /// Stands in for the function behind `std::random_device` in a C++ program.
+    #[unsafe(export_name = "_ZNSt13random_device9_M_getvalEv")]
+    #[unsafe(naked)]
+    extern "C" fn random_device() -> u32 {
+        std::arch::naked_asm!("rdrand eax", ".fill 32, 1, 0x90", "ret")
     }
 
     fn serve(mode: &str) {
@@ -223,7 +257,7 @@ mod linux {
         // SAFETY: The instruction has no preconditions.
         let counter = unsafe { std::arch::x86_64::_rdtsc() };
         println!("order {}", order.lock().unwrap());
-        println!("random {bytes:?} {}", RandomState::new().hash_one(0));
+        println!("random {bytes:?} {} {}", RandomState::new().hash_one(0), random_device());
         println!(
             "{:?} {counter} {:p} {:p} {}",
             SystemTime::now(),
@@ -251,15 +285,11 @@ mod linux {
             let names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
             let (len, mut start) = (fs::metadata("link")?.len(), [0; 6]);
             File::open("link")?.read_exact_at(&mut start, 0)?;
-            println!(
-                "{names:?} {len} {} {}",
-                start.escape_ascii(),
-                fs::exists("/squall/tmp/scratch")?
-            );
+            println!("{names:?} {len} {} {}", start.escape_ascii(), fs::exists("/tmp/scratch")?);
             return Ok(());
         }
         fs::create_dir_all("old/inner")?;
-        for name in ["old/inner/b", "old/inner/a", "old/inner/gone", "/squall/tmp/scratch"] {
+        for name in ["old/inner/b", "old/inner/a", "old/inner/gone", "/tmp/scratch"] {
             fs::write(name, "discarded")?;
         }
         let file = File::create("log")?;
@@ -309,7 +339,7 @@ mod linux {
             TcpStream::connect("192.0.2.1:80").map(drop),
             fs::write(path, "overwritten"),
             fs::remove_file(path),
-            fs::read("/proc/uptime").map(drop),
+            fs::read("/proc/interrupts").map(drop),
             fs::read(format!("{path}.link")).map(drop),
         ];
         println!("{:?}", attempts.map(|result| result.map_err(|error| error.kind())));

@@ -28,7 +28,7 @@ use crate::template::{Pattern, Template};
 
 /// The environment of a server, unless its description overrides these variables.
 const ENVIRONMENT: [(&str, &str); 3] =
-    [("HOME", "/squall/data"), ("PATH", "/usr/local/bin:/usr/bin:/bin"), ("TMPDIR", "/squall/tmp")];
+    [("HOME", "/squall/data"), ("PATH", "/usr/local/bin:/usr/bin:/bin"), ("TMPDIR", "/tmp")];
 
 /// The placeholders in commands, environment variables and files.
 const NODE_PLACEHOLDERS: [Placeholder; 5] = [Id, Ip, Nodes, Cluster, Here];
@@ -99,10 +99,6 @@ struct DescriptionFile {
     /// The names and contents of files in /squall/config, with the same placeholders as `command`.
     #[serde(default)]
     files: BTreeMap<String, Text>,
-    /// Whether an attempt to start a child process fails with EAGAIN, instead of ending the run
-    /// with an error. Set this if the server works without its children.
-    #[serde(default)]
-    refuse_children: bool,
     /// The log lines that reveal a node's role, so that faults can target the leader.
     log: Option<LogTable>,
     /// Reads a key. `ok` must capture {value} or {value:base64}, and `absent` is required.
@@ -218,7 +214,6 @@ pub(crate) struct Description {
     files: Vec<(String, Template)>,
     pub(crate) election_timeout: Nanos,
     pub(crate) min_nodes: u64,
-    refuses_children: bool,
     pub(crate) roles: Vec<(Role, Pattern)>,
     pub(crate) interface: Interface,
 }
@@ -241,7 +236,6 @@ pub(crate) struct Launch {
     pub(crate) arguments: Vec<String>,
     pub(crate) environment: Vec<(String, String)>,
     pub(crate) files: Vec<(String, String)>,
-    pub(crate) refuses_children: bool,
 }
 
 /// A server binary with its description. It is cheap to clone.
@@ -375,7 +369,6 @@ impl Server {
             arguments: command.arguments.iter().map(|argument| argument.fill(&value)).collect(),
             environment: defaults.chain(self.0.environment.iter().map(fill)).collect(),
             files: self.0.files.iter().map(fill).collect(),
-            refuses_children: self.0.refuses_children,
         }
     }
 }
@@ -458,7 +451,6 @@ impl Reader {
             files,
             election_timeout: self.election_timeout(&file.election_timeout),
             min_nodes: file.min_nodes.as_ref().map_or(1, |count| self.min_nodes(count)),
-            refuses_children: file.refuse_children,
             roles: roles
                 .filter_map(|(role, text)| Some((role, self.template(text?, &[Term]).into())))
                 .collect(),

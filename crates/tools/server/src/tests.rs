@@ -1,5 +1,7 @@
 //! Runs the `server-fixture` example in the simulator.
 
+mod conformance;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
@@ -52,7 +54,11 @@ impl Drop for Directory {
 }
 
 fn fixture_path() -> String {
-    let path = std::env::current_exe().unwrap().with_file_name("../examples/server-fixture");
+    example_path("server-fixture")
+}
+
+fn example_path(name: &str) -> String {
+    let path = std::env::current_exe().unwrap().with_file_name("../examples").join(name);
     path.canonicalize().expect("`cargo test` builds the example").display().to_string()
 }
 
@@ -319,7 +325,7 @@ fn client_program_performs_the_operations() {
         Some("durability/acked-write-lost")
     );
     for (client, expected) in
-        [("chatter", "the client program wrote `hello`"), ("alarm", "the client program failed")]
+        [("chatter", "the client program wrote `hello`"), ("watch", "the client program failed")]
     {
         let error = trial_error(&description("rename", client));
         assert!(error.contains(expected), "{error}");
@@ -330,7 +336,7 @@ fn client_program_performs_the_operations() {
 fn server_cannot_reach_the_host() {
     let (directory, listener) = (Directory::new(), TcpListener::bind("127.0.0.1:0").unwrap());
     let path = directory.write("precious", "intact");
-    std::os::unix::fs::symlink("/proc/uptime", path.with_extension("link")).unwrap();
+    std::os::unix::fs::symlink("/proc/interrupts", path.with_extension("link")).unwrap();
     let target = format!("{} {}", listener.local_addr().unwrap(), path.display());
     run(&fixture(&["escape", &target]), 1, "", &[]).assert_logged(
         "[Err(ConnectionRefused), Err(NetworkUnreachable), Err(ReadOnlyFilesystem), \
@@ -342,20 +348,46 @@ fn server_cannot_reach_the_host() {
 #[test]
 fn trial_names_what_the_runner_cannot_do() {
     for (mode, expected) in [
-        ("child", "tried to start a child process"),
-        ("alarm", "used the system call `alarm`"),
+        ("watch", "exited with status 1 (Squall does not simulate `inotify_init1`)"),
         ("abort", "killed by signal 6 after it logged: fatal: out of luck"),
-        ("spin", "probably in a spin loop"),
-        ("yield", "polls in a spin loop"),
+        ("yield", "calls `sched_yield` again and again"),
+        ("fault", "faults with signal 4 again and again"),
     ] {
         let error = trial_error(&description(&[mode]));
+        assert!(error.contains(expected), "{error}");
+    }
+    let error = trial_error(&description(&["spin"]));
+    for expected in ["thread 101 (`spinner`)", "5linux4spin", "is in a spin loop"] {
         assert!(error.contains(expected), "{error}");
     }
     let script = Directory::new();
     let script = format!("command = [{:?}]{INTERFACE}", script.write("script", "#!/bin/sh\n"));
     assert!(trial_error(&script).contains("cannot execute"));
-    let refusing = load(&format!("refuse-children = true\n{}", description(&["child"]))).unwrap();
-    assert_eq!(run(&refusing, 1, "", &[]).report.verdict, Verdict::Pass);
+}
+
+#[test]
+fn long_computation_is_not_an_endless_loop() {
+    // As the setup, the computation is not repeated after a restart.
+    let text = format!("setup = [{:?}, 'compute']\n{}", fixture_path(), description(&["rename"]));
+    run(&load(&text).unwrap(), 1, "", &[]).assert_logged("replayed 310000 records");
+}
+
+#[test]
+fn server_can_be_the_child_of_a_launch_script() {
+    let launched_by = |script: &str| {
+        let script = script.replace("SERVER", &format!("{} rename", fixture_path()));
+        load(&format!("command = ['/bin/sh', '-c', {script:?}]{INTERFACE}")).unwrap()
+    };
+    let faults = "fault = [{ crash = { at = '100ms', for = '10ms', node = 'n1', how = 'stop' } },\n\
+                           { crash = { at = '200ms', for = '10ms', node = 'n1', how = 'power' } }]";
+    let scenario = |server: &Server| run(server, 1, faults, &[]);
+    for script in ["SERVER; exit 1", "trap 'kill $!; wait; exit' TERM; SERVER & wait"] {
+        let run = scenario(&launched_by(script));
+        run.assert_logged("stopping gracefully");
+        assert_eq!(run.report.verdict, Verdict::Pass);
+    }
+    let daemon = scenario(&launched_by("SERVER &"));
+    assert!(daemon.log.iter().any(|line| line.contains("must stay in the foreground")));
 }
 
 #[test]

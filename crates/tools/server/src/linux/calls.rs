@@ -1,94 +1,143 @@
-//! The system calls, and the table that assigns each one to its handler.
+//! The handlers of the system calls.
 //!
-//! A call that is not in the table ends the run with an error. Letting it through could make the
-//! run nondeterministic, or let the server reach the host.
+//! A handler is a method of [`Kernel`] whose parameters are the [`Call`] and then the call's own
+//! arguments, each with a type that implements [`Argument`]. The [`table`] assigns the handlers to
+//! the calls' numbers.
+//!
+//! A call either behaves as on Linux, or fails as it would on a Linux without that feature.
 
+mod aio;
 mod descriptors;
+mod exec;
 mod files;
+mod io;
+mod locks;
 mod machine;
+mod mappings;
+mod messages;
 mod paths;
 mod polling;
+mod processes;
+mod signals;
 mod sockets;
+mod table;
 mod threads;
+mod time;
 
+pub(super) use aio::AioContext;
 use squall_system::Nanos;
 use squall_system::diagnostics::{self, Level};
-use squall_system::options::SECOND;
+pub(super) use table::untraced_calls;
 
-use super::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait};
-use super::process::Exit;
+use super::abi::{Argument, Fd, Pointer, Time};
+use super::descriptor::Shared;
+use super::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait, errno, host_result};
 
-/// The calls that fail with `ENOSYS`. Runtimes fall back to other calls on older kernels.
-const ABSENT: &[(i64, &str)] = &[
-    (libc::SYS_clone3, "clone3"),
-    (libc::SYS_close_range, "close_range"),
-    (libc::SYS_copy_file_range, "copy_file_range"),
-    (libc::SYS_epoll_pwait2, "epoll_pwait2"),
-    (libc::SYS_faccessat2, "faccessat2"),
-    (libc::SYS_get_mempolicy, "get_mempolicy"),
-    (libc::SYS_inotify_init1, "inotify_init1"),
-    (libc::SYS_io_uring_setup, "io_uring_setup"),
-    (libc::SYS_membarrier, "membarrier"),
-    (libc::SYS_openat2, "openat2"),
-    (libc::SYS_pidfd_open, "pidfd_open"),
-    (libc::SYS_preadv2, "preadv2"),
-    (libc::SYS_pwritev2, "pwritev2"),
-    (libc::SYS_recvmmsg, "recvmmsg"),
-    (libc::SYS_rseq, "rseq"),
-    (libc::SYS_sendfile, "sendfile"),
-    (libc::SYS_sendmmsg, "sendmmsg"),
-    (libc::SYS_splice, "splice"),
-    (libc::SYS_statx, "statx"),
-    (libc::SYS_sync_file_range, "sync_file_range"),
-    (libc::SYS_timerfd_create, "timerfd_create"),
-];
+/// The number of distinct missing calls that are named in notes.
+const MAX_MISSING_CALLS: usize = 32;
 
-/// The names of unsupported calls that servers are known to make, for error messages.
-const UNSUPPORTED: &[(i64, &str)] = &[
-    (libc::SYS_alarm, "alarm"),
-    (libc::SYS_io_setup, "io_setup"),
-    (libc::SYS_memfd_create, "memfd_create"),
-    (libc::SYS_setitimer, "setitimer"),
-    (libc::SYS_shmget, "shmget"),
-    (libc::SYS_signalfd4, "signalfd4"),
-    (libc::SYS_symlink, "symlink"),
-    (libc::SYS_symlinkat, "symlinkat"),
-    (libc::SYS_timer_create, "timer_create"),
-];
+/// An entry in the table of system calls. `Arguments` is a tuple of the handler's parameter types.
+trait Handler<Arguments> {
+    fn handle(&self, kernel: &mut Kernel, call: Call) -> CallResult;
 
-/// A group of handlers. Returns `None` for a call of another group.
-type Group = fn(&mut Kernel, Call) -> Option<CallResult>;
+    fn is_traced(&self) -> bool {
+        true
+    }
+}
 
-const GROUPS: [Group; 7] = [
-    Kernel::thread_call,
-    Kernel::polling_call,
-    Kernel::descriptor_call,
-    Kernel::socket_call,
-    Kernel::file_call,
-    Kernel::path_call,
-    Kernel::machine_call,
-];
+macro_rules! handler_with {
+    ($($argument:ident at $index:literal),*) => {
+        impl<Method, $($argument: Argument),*> Handler<($($argument,)*)> for Method
+        where
+            Method: Fn(&mut Kernel, Call, $($argument),*) -> CallResult,
+        {
+            fn handle(&self, kernel: &mut Kernel, call: Call) -> CallResult {
+                self(kernel, call, $($argument::from_register(call.args[$index])),*)
+            }
+        }
+    };
+}
+
+handler_with!();
+handler_with!(A at 0);
+handler_with!(A at 0, B at 1);
+handler_with!(A at 0, B at 1, C at 2);
+handler_with!(A at 0, B at 1, C at 2, D at 3);
+handler_with!(A at 0, B at 1, C at 2, D at 3, E at 4);
+handler_with!(A at 0, B at 1, C at 2, D at 3, E at 4, F at 5);
+
+/// The treatment of a call that needs no handler of its own.
+enum Treatment {
+    /// The host runs the call without stopping the thread. It only concerns the caller's own
+    /// memory, registers or signal mask.
+    Untraced,
+    /// The call always has this result on the simulated machine.
+    Returns(u64),
+    /// The call always fails with this error, for example because it needs privileges.
+    Fails(i32),
+    /// The call fails with `ENOSYS`, for which runtimes are known to have a fallback.
+    Optional,
+    /// The call fails with `ENOSYS`, and a note in the log says so.
+    Missing,
+}
+
+impl Handler<Treatment> for Treatment {
+    fn handle(&self, kernel: &mut Kernel, call: Call) -> CallResult {
+        match *self {
+            Treatment::Untraced => Err(Break::Native),
+            Treatment::Returns(value) => Ok(value),
+            Treatment::Fails(error) => errno(error),
+            Treatment::Optional => {
+                let name = call_name(call.number);
+                diagnostics::log(Level::Debug, "squall", format_args!("{name} failed with ENOSYS"));
+                errno(libc::ENOSYS)
+            }
+            Treatment::Missing => kernel.report_missing(call_name(call.number)),
+        }
+    }
+
+    fn is_traced(&self) -> bool {
+        !matches!(self, Treatment::Untraced)
+    }
+}
+
+/// Returns a call's name in backquotes, for a message.
+pub(super) fn call_name(number: i64) -> String {
+    table::name(number).map_or_else(|| format!("system call {number}"), |name| format!("`{name}`"))
+}
+
+/// The work that remains once a call, or the call that it has delegated to, has a result.
+pub(super) enum FollowUp {
+    /// Moves the input of a `sendfile` past the bytes that have been written.
+    Copy(io::Copy),
+    /// Reports the result of one operation of an `io_submit`, and starts the next.
+    Submit(aio::Submission),
+}
 
 impl Kernel {
     /// Handles one attempt of a call.
     pub(super) fn handle(&mut self, call: Call) -> CallResult {
-        if let Some(result) = GROUPS.iter().find_map(|group| group(self, call)) {
-            return result;
-        }
-        let name_in = |table: &[(i64, &'static str)]| {
-            table.iter().find(|(number, _)| *number == call.number).map(|(_, name)| *name)
-        };
-        if let Some(name) = name_in(ABSENT) {
-            diagnostics::log(Level::Debug, "squall", format_args!("`{name}` failed with ENOSYS"));
-            return errno(libc::ENOSYS);
-        }
-        unsupported(&match name_in(UNSUPPORTED) {
-            Some(name) => format!("the system call `{name}`"),
-            None => format!("system call number {}", call.number),
-        })
+        table::handle(self, call)
     }
 
-    /// Makes a call wait for a descriptor. Returns `expired` instead if its `timeout` has passed.
+    /// Continues a call with its `outcome`, which is a result or a negative error number.
+    pub(super) fn follow_up(&mut self, call: Call, work: FollowUp, outcome: i64) -> CallResult {
+        match work {
+            FollowUp::Copy(copy) => self.finish_copy(call, copy, host_result(outcome)?),
+            FollowUp::Submit(submission) => self.finish_operation(call, submission, outcome),
+        }
+    }
+
+    /// Fails a call with `ENOSYS`, because Squall doesn't simulate `feature`.
+    fn report_missing(&mut self, feature: String) -> CallResult {
+        if self.missing_calls.len() < MAX_MISSING_CALLS && !self.missing_calls.contains(&feature) {
+            self.log.note(&format!("Squall does not simulate {feature}, so it failed with ENOSYS"));
+            self.missing_calls.insert(feature);
+        }
+        errno(libc::ENOSYS)
+    }
+
+    /// Makes a call wait for any I/O. Returns `expired` instead if its `timeout` has passed.
     fn wait_for_io(
         &self,
         call: Call,
@@ -99,37 +148,43 @@ impl Kernel {
         if call.attempt == Attempt::Expired || timeout == Some(0) {
             return expired;
         }
-        Err(Break::Wait(
-            Wait::Io { restarts },
-            timeout.map(|timeout| self.now().saturating_add(timeout)),
-        ))
+        Err(Break::Wait(Wait::Io { restarts }, self.deadline_after(timeout)))
     }
 
-    /// Reads a `timespec` if `unit` is 1 and a `timeval` if it is 1000. Returns `None` for a null
-    /// address.
-    fn read_time(&self, address: u64, unit: Nanos) -> CallResult<Option<Nanos>> {
-        if address == 0 {
-            return Ok(None);
-        }
-        let [seconds, fraction] = self.process.read_words(address)?;
-        Ok(Some(seconds.saturating_mul(SECOND).saturating_add(fraction.saturating_mul(unit))))
+    /// Makes a call wait for one descriptor, or fail with `EAGAIN` once its `timeout` has passed.
+    fn block(&mut self, call: Call, open: &Open, timeout: Option<Nanos>) -> CallResult {
+        let is_blocking = open.description.borrow().flags & libc::O_NONBLOCK == 0;
+        self.thread_mut(call).call_state.held = Some((open.fd, open.description.clone()));
+        self.wait_for_io(
+            call,
+            if is_blocking { timeout } else { Some(0) },
+            true,
+            errno(libc::EAGAIN),
+        )
     }
 
-    /// Writes the words of a struct, and returns 0.
-    fn return_words(&self, address: u64, words: &[u64]) -> CallResult {
-        self.process.write_words(address, words)?;
-        Ok(0)
+    fn open_descriptor(&self, call: Call, fd: Fd) -> CallResult<Open> {
+        Ok(Open { fd, description: self.description(call, fd)? })
+    }
+
+    fn deadline_after(&self, timeout: Option<Nanos>) -> Option<Nanos> {
+        timeout.map(|timeout| self.now().saturating_add(timeout))
     }
 }
 
-fn errno<T>(errno: i32) -> CallResult<T> {
-    Err(Break::Errno(errno))
+/// A descriptor with its description.
+struct Open {
+    fd: Fd,
+    description: Shared,
 }
 
-/// Ends the run, because the server has used a `feature` that Squall doesn't simulate.
-fn unsupported<T>(feature: &str) -> CallResult<T> {
-    Err(Break::Exit(Exit::Unsupported(format!(
-        "the program used {feature}, which Squall does not simulate; turn off the feature that \
-         needs it"
-    ))))
+/// Reads a time or a duration. Returns `None` for a null pointer.
+fn read_time<T: Time>(call: Call, pointer: Pointer<T>) -> CallResult<Option<Nanos>> {
+    let time = call.memory.read_optional(pointer)?;
+    time.map(|time| time.to_nanos().ok_or(Break::Errno(libc::EINVAL))).transpose()
+}
+
+/// Fails with `EINVAL` if `flags` has a bit that is not in `known`.
+fn check_flags(flags: i32, known: i32) -> CallResult<()> {
+    if flags & !known == 0 { Ok(()) } else { errno(libc::EINVAL) }
 }

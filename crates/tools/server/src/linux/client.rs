@@ -1,6 +1,6 @@
 //! The client program, which performs operations on a server that has no HTTP interface.
 //!
-//! Each node runs one as a second traced process, which shares the node's network. It reads one
+//! Each node runs one on a second machine, which shares the node's network. It reads one
 //! line of JSON per operation from its standard input, and writes one per result to its standard
 //! output.
 
@@ -8,15 +8,17 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::json;
-use squall_posix::net::{End, Network, address_of};
+use squall_posix::net::{Network, address_of};
 use squall_system::diagnostics::{self, Level, format_truncated};
 use squall_system::{Nanos, Op, Output, Refusal, Reply, RequestId};
 
-use super::descriptor::{Description, Object, Protocol, Socket, SocketState};
+use super::clock::EPOCH;
+use super::descriptor::Object;
 use super::fs::FileSystem;
 use super::kernel::{Kernel, SharedRandom};
 use super::log::Log;
-use super::process::{Exit, Process};
+use super::pipe::PipeEnd;
+use super::process::Exit;
 use crate::CLIENT_LOG_TARGET;
 use crate::description::Launch;
 use crate::operations::{CHANGED, MemberChange, escape, success, unescape, unknown};
@@ -52,10 +54,12 @@ fn present<'de, D: serde::Deserializer<'de>>(
 }
 
 pub(super) struct ClientProgram {
-    /// The program's process. It has an empty network, except while it borrows the node's.
+    /// The program's machine. It has an empty network, except while it borrows the node's.
     pub(super) kernel: Kernel,
-    /// Squall's end of the program's standard input and output.
-    pipe: End,
+    /// Squall's end of the program's standard input.
+    input: PipeEnd,
+    /// Squall's end of the program's standard output.
+    output: PipeEnd,
     unfinished: Vec<u8>,
     last_id: u64,
     /// The requests in flight, each with its operation unless it is a membership change.
@@ -63,28 +67,20 @@ pub(super) struct ClientProgram {
 }
 
 impl ClientProgram {
-    pub(super) fn start(
-        launch: &Launch,
-        now: Nanos,
-        net: &mut Network,
-        mut random: SharedRandom,
-    ) -> Result<Self, Exit> {
-        let process = Process::start(launch, now, &mut random)?;
-        let mut fs = FileSystem::temporary(process.0.clock.read(libc::CLOCK_REALTIME))?;
+    pub(super) fn start(launch: &Launch, now: Nanos, random: SharedRandom) -> Result<Self, Exit> {
+        let mut fs = FileSystem::temporary(EPOCH + now)?;
         fs.add_config_files(&launch.files)?;
         let log = Log::new(CLIENT_LOG_TARGET);
-        let mut kernel = Kernel::new(process, fs, Network::new(0, 0, 0), log, random);
-        let [pipe, end] = net.pair();
-        let socket = Socket {
-            protocol: Protocol::Unix,
-            state: SocketState::Connected(end),
-            read_timeout: None,
-        };
-        let standard = Description::shared(Object::Socket(socket), libc::O_RDWR);
-        kernel.descriptors.extend([(0, standard.clone()), (1, standard)]);
+        let mut kernel = Kernel::new(now, fs, Network::new(0, 0, 0), log, random)?;
+        kernel.start(launch)?;
+        let (standard_input, input) = PipeEnd::pair();
+        let (output, standard_output) = PipeEnd::pair();
+        kernel.redirect(libc::STDIN_FILENO, Object::Pipe(standard_input), libc::O_RDONLY);
+        kernel.redirect(libc::STDOUT_FILENO, Object::Pipe(standard_output), libc::O_WRONLY);
         Ok(ClientProgram {
             kernel,
-            pipe,
+            input,
+            output,
             unfinished: Vec::new(),
             last_id: 0,
             pending: BTreeMap::new(),
@@ -92,11 +88,7 @@ impl ClientProgram {
     }
 
     /// Passes an operation to the program. Returns the reply if the program isn't reading them.
-    pub(super) fn perform(
-        &mut self,
-        net: &mut Network,
-        (id, op): (RequestId, Op),
-    ) -> Option<Reply> {
+    pub(super) fn perform(&mut self, id: RequestId, op: Op) -> Option<Reply> {
         let mut line = json!({ "f": op.kind().name(), "key": escape(op.key()) });
         if let Some(value) = op.value() {
             line["value"] = escape(value).into();
@@ -104,30 +96,28 @@ impl ClientProgram {
         if let Some(expect) = op.expected_value() {
             line["expect"] = expect.map(|expect| escape(expect)).into();
         }
-        self.send(net, line, (id, Some(op)))
+        self.send(line, (id, Some(op)))
     }
 
     /// Like [`perform`](Self::perform), for a membership change.
-    pub(super) fn change(
-        &mut self,
-        net: &mut Network,
-        (id, change): (RequestId, MemberChange),
-    ) -> Option<Reply> {
+    pub(super) fn change(&mut self, id: RequestId, change: MemberChange) -> Option<Reply> {
         let (f, ip) = (if change.adds { "add" } else { "remove" }, address_of(change.node));
-        self.send(net, json!({ "f": f, "node": change.node, "ip": ip }), (id, None))
+        self.send(json!({ "f": f, "node": change.node, "ip": ip }), (id, None))
     }
 
     fn send(
         &mut self,
-        net: &mut Network,
         mut line: serde_json::Value,
         request: (RequestId, Option<Op>),
     ) -> Option<Reply> {
         self.last_id += 1;
         line["id"] = self.last_id.into();
-        if net.write(self.pipe, format!("{line}\n").as_bytes()).is_err() {
+        if self.input.room_for(1).is_err() {
             return Some(Reply::Failed(Refusal::Overloaded));
         }
+        // A long line may exceed the pipe's capacity.
+        self.input.write(format!("{line}\n").as_bytes());
+        self.kernel.scheduler.notify();
         self.pending.insert(self.last_id, request);
         None
     }
@@ -135,19 +125,27 @@ impl ClientProgram {
     /// Runs the program on the node's network.
     pub(super) fn run(&mut self, net: &mut Network) {
         std::mem::swap(net, &mut self.kernel.net);
-        self.kernel.run();
+        loop {
+            self.kernel.run();
+            let output = self.output.read(u64::MAX).unwrap_or_default();
+            if output.is_empty() || self.unfinished.len() > MAX_LINE_BYTES {
+                break;
+            }
+            self.unfinished.extend(output);
+            // The program may be waiting for room in the pipe.
+            self.kernel.scheduler.notify();
+        }
         std::mem::swap(net, &mut self.kernel.net);
     }
 
     /// Returns the replies that the program has written, or the reason why it has failed.
-    pub(super) fn receive(&mut self, net: &mut Network) -> Result<Vec<(RequestId, Reply)>, Exit> {
+    pub(super) fn receive(&mut self) -> Result<Vec<(RequestId, Reply)>, Exit> {
         if let Some(exit) = self.kernel.exit.clone() {
             return Err(Exit::Unsupported(format!(
                 "the client program failed: {}",
                 self.kernel.explain(exit)
             )));
         }
-        self.unfinished.extend(net.connection_mut(self.pipe).readable.drain(..));
         let complete =
             self.unfinished.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
         let len =

@@ -1,8 +1,8 @@
-//! The clocks of a traced process.
+//! The clocks of a machine.
 //!
 //! Programs read the time far more often than they make system calls, so a ptrace stop for each
-//! read would dominate the cost of a run. Instead, the time is kept in a page that the process
-//! shares with Squall, and the vDSO's `clock_gettime` is redirected to code that reads this page.
+//! read would dominate the cost of a run. Instead, the time is kept in a page that all processes
+//! share with Squall, and the vDSO's `clock_gettime` is redirected to code that reads this page.
 //!
 //! Each read advances the clock slightly, so that a loop that waits for the clock terminates. The
 //! clock can therefore be ahead of the node's simulated time, by an amount that the scheduler
@@ -18,11 +18,16 @@ use squall_system::options::SECOND;
 
 use super::sys::{self, PAGE_BYTES, SharedPage};
 
-/// The address of the shared pages in the process: the clock, the code, and a buffer for paths.
+/// The address of the shared pages in every process: the clock, the code, and a buffer for the
+/// arguments of calls that the host runs.
 pub(super) const SHARED_ADDRESS: u64 = 0x6f00_0000;
 pub(super) const CODE_ADDRESS: u64 = SHARED_ADDRESS + PAGE_BYTES as u64;
 pub(super) const BUFFER_ADDRESS: u64 = CODE_ADDRESS + PAGE_BYTES as u64;
-pub(super) const SHARED_BYTES: u64 = 4 * PAGE_BYTES as u64;
+pub(super) const BUFFER_BYTES: u64 = 1 << 20;
+pub(super) const SHARED_BYTES: u64 = BUFFER_ADDRESS - SHARED_ADDRESS + BUFFER_BYTES;
+
+/// An address in the shared pages that is followed by half a page of zeros.
+pub(super) const ZEROS_ADDRESS: u64 = SHARED_ADDRESS + PAGE_BYTES as u64 / 2;
 
 /// The wall-clock time at which a run starts: midnight UTC on 1 January 2027. The time of day in a
 /// server's log is thus the virtual time.
@@ -39,8 +44,12 @@ const MONOTONIC: usize = 0;
 const WALL_OFFSET: usize = 1;
 const READS_LEFT: usize = 2;
 
-/// The machine code of `clock_gettime(edi: clock, rsi: *timespec)`.
+/// The machine code of `clock_gettime(edi: clock, rsi: *timespec)`. It makes a system call for
+/// the clocks that measure CPU time, and for unusual ones.
 const CODE: &[&[u8]] = &[
+    &[0x83, 0xff, 0x07, 0x77, 0x3b], //        cmp edi, CLOCK_BOOTTIME; ja slow
+    &[0x8d, 0x47, 0xfe],             //        lea eax, [rdi - CLOCK_PROCESS_CPUTIME_ID]
+    &[0x83, 0xf8, 0x01, 0x76, 0x33], //        cmp eax, 1; jbe slow
     &[0xb9, 0x00, 0x00, 0x00, 0x6f], //        mov ecx, SHARED_ADDRESS
     &[0x48, 0xff, 0x49, 0x10],       //        dec qword [rcx + READS_LEFT]
     &[0x78, 0x28],                   //        js slow
@@ -59,14 +68,14 @@ const CODE: &[&[u8]] = &[
     &[0x0f, 0x05, 0xc3],             //        syscall; ret
 ];
 
-/// The monotonic clock and the wall clock of one process. Only the wall clock jumps.
+/// The monotonic clock and the wall clock of one machine. Only the wall clock jumps.
 pub(super) struct Clock {
     file: File,
     page: SharedPage,
     /// The node's simulated time, on the monotonic clock's scale.
     simulated: Nanos,
-    /// The sum of all jumps since the process started.
-    pub(super) jumped: i64,
+    /// The sum of all jumps since the machine started.
+    jumped: i64,
 }
 
 impl Clock {
@@ -79,7 +88,7 @@ impl Clock {
         Ok(clock)
     }
 
-    /// Returns the file that the process must map at [`SHARED_ADDRESS`].
+    /// Returns the file that each process must map at [`SHARED_ADDRESS`].
     pub(super) fn file(&self) -> &File {
         &self.file
     }
@@ -97,7 +106,7 @@ impl Clock {
         self.jumped += by;
     }
 
-    /// Charges the process for `work` nanoseconds of CPU time.
+    /// Lets `work` nanoseconds of CPU time pass.
     pub(super) fn advance(&self, work: Nanos) {
         self.page.word(MONOTONIC).fetch_add(work, Relaxed);
         self.page.word(READS_LEFT).store(READS_PER_CALL, Relaxed);
@@ -110,7 +119,8 @@ impl Clock {
 
     /// Returns the time on the clock with the given `CLOCK_*` ID.
     pub(super) fn read(&self, id: i32) -> Nanos {
-        let is_wall = matches!(id, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE);
+        let is_wall =
+            matches!(id, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI);
         self.now().wrapping_add(if is_wall { self.page.word(WALL_OFFSET).load(Relaxed) } else { 0 })
     }
 

@@ -1,45 +1,69 @@
-//! The objects that a process's file descriptors refer to.
+//! File descriptors, and the objects that they refer to.
 //!
-//! Every descriptor also exists on the host, so that the host assigns the numbers and implements
-//! duplication. For a socket or an epoll instance, the host's object is only a placeholder.
+//! Descriptors exist only in Squall. As on Linux, an object is closed when the last reference to its
+//! description is dropped, whether that is a descriptor, a message in flight or a waiting call.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::net::SocketAddrV4;
 use std::rc::{Rc, Weak};
 
-use squall_posix::net::{End, Network, Readiness};
-use squall_system::Nanos;
+use libc::*;
+use squall_posix::net::Readiness;
 
+use super::abi::Fd;
 use super::journal::InodeId;
+use super::kernel::{Break, Call, CallResult, Kernel};
+use super::outside::OutsideFile;
+use super::pipe::PipeEnd;
+use super::process::{ProcessId, ThreadId};
+use super::signal::SignalSet;
+use super::socket::Socket;
+use super::timer::TimerDescriptor;
+
+/// The flags of `open` that are not part of a description.
+const CREATION_FLAGS: i32 = O_CLOEXEC | O_CREAT | O_EXCL | O_NOCTTY | O_TRUNC;
+
+/// The number of epoll instances through which an event can pass.
+const MAX_EPOLL_DEPTH: u32 = 4;
 
 /// An open file description, which duplicates of a descriptor share.
 pub(super) type Shared = Rc<RefCell<Description>>;
 
 pub(super) struct Description {
+    /// A number that no other description on the machine has.
+    pub(super) id: u64,
     pub(super) object: Object,
     /// The access mode and status flags, such as `O_NONBLOCK`.
     pub(super) flags: i32,
 }
 
+impl Description {
+    pub(super) fn is_readable(&self) -> bool {
+        self.flags & O_PATH == 0 && self.flags & O_ACCMODE != O_WRONLY
+    }
+
+    pub(super) fn is_writable(&self) -> bool {
+        self.flags & O_PATH == 0 && self.flags & O_ACCMODE != O_RDONLY
+    }
+}
+
 pub(super) enum Object {
-    /// A file or directory of the host, which can only be read.
-    Host {
-        path: String,
-    },
+    File(OpenFile),
+    Outside(OutsideFile),
     /// Standard output or standard error.
     Log,
     Null,
+    Zero,
     Random,
-    File(OpenFile),
+    /// The file through which a thread is renamed.
+    ThreadName(ThreadId),
+    Pipe(PipeEnd),
     Socket(Socket),
-    /// An eventfd.
-    Counter {
-        count: u64,
-        is_semaphore: bool,
-        edges: u64,
-    },
-    Epoll(BTreeMap<i32, Interest>),
+    Counter(Counter),
+    Timer(Rc<RefCell<TimerDescriptor>>),
+    /// A signalfd.
+    Signals(SignalSet),
+    Epoll(Interests),
 }
 
 /// An open file or directory of the node's own file system.
@@ -51,37 +75,24 @@ pub(super) struct OpenFile {
     pub(super) _handle: Rc<()>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Protocol {
-    Tcp,
-    Udp,
-    Unix,
-    Pipe,
-    /// A route socket, which reports that the machine has no interfaces, addresses or routes.
-    Netlink,
+/// An eventfd.
+pub(super) struct Counter {
+    pub(super) count: u64,
+    pub(super) is_semaphore: bool,
+    pub(super) edges: u64,
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Socket {
-    pub(super) protocol: Protocol,
-    pub(super) state: SocketState,
-    /// The value of `SO_RCVTIMEO`.
-    pub(super) read_timeout: Option<Nanos>,
+impl Counter {
+    pub(super) const MAX: u64 = u64::MAX - 1;
+
+    pub(super) fn add(&mut self, amount: u64) {
+        self.count = self.count.saturating_add(amount);
+        self.edges += 1;
+    }
 }
 
-#[derive(Clone, Copy)]
-pub(super) enum SocketState {
-    New,
-    /// A TCP socket that has an address, but is neither listening nor connected.
-    Bound(SocketAddrV4),
-    Listening(SocketAddrV4),
-    Connected(End),
-    /// A bound UDP socket, with its default destination.
-    Datagrams {
-        local: SocketAddrV4,
-        peer: Option<SocketAddrV4>,
-    },
-}
+/// The interests of an epoll instance, by descriptor and the ID of its description.
+pub(super) type Interests = BTreeMap<(Fd, u64), Interest>;
 
 /// A descriptor that an epoll instance watches.
 pub(super) struct Interest {
@@ -93,72 +104,159 @@ pub(super) struct Interest {
     pub(super) reported: Option<u64>,
 }
 
-impl Interest {
-    /// Returns the events to report for the target, if there are any.
-    pub(super) fn pending(&self, net: &Network) -> Option<Readiness> {
-        let requested = self.events? | (libc::EPOLLERR | libc::EPOLLHUP) as u32;
-        let Readiness { events, edges } = self.target.upgrade()?.try_borrow().ok()?.readiness(net);
-        let is_repeat = requested & libc::EPOLLET as u32 != 0 && self.reported == Some(edges);
-        (events & requested != 0 && !is_repeat)
-            .then_some(Readiness { events: events & requested, edges })
+#[derive(Clone)]
+pub(super) struct Descriptor {
+    pub(super) description: Shared,
+    pub(super) closes_on_exec: bool,
+}
+
+/// The descriptors of one process.
+#[derive(Clone, Default)]
+pub(super) struct DescriptorTable {
+    open: BTreeMap<Fd, Descriptor>,
+    /// A number below which all descriptors are in use.
+    first_candidate: Fd,
+}
+
+impl DescriptorTable {
+    pub(super) fn get(&self, fd: Fd) -> CallResult<&Descriptor> {
+        self.open.get(&fd).ok_or(Break::Errno(EBADF))
+    }
+
+    pub(super) fn get_mut(&mut self, fd: Fd) -> CallResult<&mut Descriptor> {
+        self.open.get_mut(&fd).ok_or(Break::Errno(EBADF))
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Fd, &Descriptor)> {
+        self.open.iter().map(|(fd, descriptor)| (*fd, descriptor))
+    }
+
+    pub(super) fn insert(&mut self, fd: Fd, description: Shared, closes_on_exec: bool) {
+        self.open.insert(fd, Descriptor { description, closes_on_exec });
+        while self.open.contains_key(&self.first_candidate) {
+            self.first_candidate += 1;
+        }
+    }
+
+    fn remove(&mut self, fd: Fd) -> Option<Descriptor> {
+        let descriptor = self.open.remove(&fd)?;
+        self.first_candidate = self.first_candidate.min(fd);
+        Some(descriptor)
+    }
+
+    /// Returns the lowest unused number from `min` on.
+    fn lowest_free(&self, min: Fd) -> Fd {
+        let start = min.max(self.first_candidate);
+        let used = self.open.range(start..).zip(start..).take_while(|((fd, _), next)| *fd == next);
+        start + used.count() as Fd
     }
 }
 
-impl Description {
-    pub(super) fn shared(object: Object, flags: i32) -> Shared {
-        Rc::new(RefCell::new(Description { object, flags }))
+impl Kernel {
+    pub(super) fn new_description(&mut self, object: Object, flags: i32) -> Shared {
+        self.descriptions_created += 1;
+        let id = self.descriptions_created;
+        Rc::new(RefCell::new(Description { id, object, flags: flags & !CREATION_FLAGS }))
     }
 
-    pub(super) fn readiness(&self, net: &Network) -> Readiness {
-        match &self.object {
-            Object::Socket(socket) => match socket.state {
-                SocketState::Connected(end) if socket.protocol == Protocol::Pipe => {
-                    let mut readiness = net.connection(end).readiness();
-                    if self.flags & libc::O_ACCMODE == libc::O_RDONLY {
-                        readiness.events &= !libc::EPOLLOUT as u32;
-                    }
-                    readiness
-                }
-                SocketState::Connected(end) => net.connection(end).readiness(),
-                SocketState::Listening(local) => {
-                    let queue = net.listeners.get(local);
-                    Readiness::new(!queue.items.is_empty(), false, queue.edges)
-                }
-                SocketState::Datagrams { local, .. } => {
-                    let queue = net.datagrams.get(local);
-                    Readiness::new(!queue.items.is_empty(), true, queue.edges)
-                }
-                SocketState::New | SocketState::Bound(_) => {
-                    Readiness::new(false, socket.protocol == Protocol::Udp, 0)
-                }
-            },
-            Object::Counter { count, edges, .. } => Readiness::new(*count > 0, true, *edges),
+    /// Returns the description that one of the caller's descriptors refers to.
+    pub(super) fn description(&self, call: Call, fd: Fd) -> CallResult<Shared> {
+        match &self.thread(call).call_state.held {
+            Some((held, description)) if *held == fd => Ok(description.clone()),
+            _ => Ok(self.process(call).descriptors.get(fd)?.description.clone()),
+        }
+    }
+
+    /// Creates a descriptor for an object. `flags` are those of `open`.
+    pub(super) fn install(&mut self, call: Call, object: Object, flags: i32) -> CallResult {
+        let description = self.new_description(object, flags);
+        self.add_descriptor(call, description, 0, flags & O_CLOEXEC != 0).map(|fd| fd as u64)
+    }
+
+    /// Creates the lowest unused descriptor from `min` on.
+    pub(super) fn add_descriptor(
+        &mut self,
+        call: Call,
+        description: Shared,
+        min: Fd,
+        closes_on_exec: bool,
+    ) -> CallResult<Fd> {
+        let fd = self.free_descriptor(call, min)?;
+        self.process_mut(call).descriptors.insert(fd, description, closes_on_exec);
+        Ok(fd)
+    }
+
+    /// Returns the lowest unused descriptor from `min` on, unless that exceeds the caller's limit.
+    pub(super) fn free_descriptor(&self, call: Call, min: Fd) -> CallResult<Fd> {
+        let fd = self.process(call).descriptors.lowest_free(min);
+        if self.is_within_limit(call, fd) { Ok(fd) } else { Err(Break::Errno(EMFILE)) }
+    }
+
+    pub(super) fn is_within_limit(&self, call: Call, fd: Fd) -> bool {
+        let limit = self.process(call).limits[RLIMIT_NOFILE as usize].soft;
+        u64::try_from(fd).is_ok_and(|fd| fd < limit)
+    }
+
+    /// Closes a descriptor. Returns `false` if it was not open.
+    pub(super) fn close_descriptor(&mut self, id: ProcessId, fd: Fd) -> bool {
+        let closed = self.processes.get_mut(&id).and_then(|own| own.descriptors.remove(fd));
+        let Some(Descriptor { description, .. }) = closed else { return false };
+        self.locks.release_on_close(id, &description.borrow());
+        drop(description);
+        self.close_dropped_sockets();
+        self.scheduler.notify();
+        true
+    }
+
+    /// Returns the events that are true of a description, as the thread `observer` sees it.
+    pub(super) fn readiness(&self, description: &Description, observer: ThreadId) -> Readiness {
+        self.nested_readiness(description, observer, 0)
+    }
+
+    /// Returns the events that an epoll instance must report for an interest, if there are any.
+    pub(super) fn pending_events(
+        &self,
+        interest: &Interest,
+        observer: ThreadId,
+        depth: u32,
+    ) -> Option<Readiness> {
+        let requested = interest.events? | Readiness::ERROR | Readiness::HUNG_UP;
+        let target = interest.target.upgrade().filter(|_| depth <= MAX_EPOLL_DEPTH)?;
+        let Readiness { events, edges } =
+            self.nested_readiness(&*target.try_borrow().ok()?, observer, depth + 1);
+        let is_repeat = requested & EPOLLET as u32 != 0 && interest.reported == Some(edges);
+        let events = events & requested;
+        (events != 0 && !is_repeat).then_some(Readiness { events, edges })
+    }
+
+    fn nested_readiness(&self, own: &Description, observer: ThreadId, depth: u32) -> Readiness {
+        let readiness = match &own.object {
+            Object::Socket(socket) => socket.readiness(&self.net),
+            Object::Pipe(end) => end.readiness(),
+            Object::Counter(Counter { count, edges, .. }) => {
+                Readiness::new(*count > 0, *count < Counter::MAX, *edges)
+            }
+            Object::Timer(timer) => timer.borrow().readiness(),
+            Object::Signals(wanted) => {
+                let pending = self.pending_signals(observer).within(*wanted);
+                Readiness::new(!pending.is_empty(), false, self.signals_sent)
+            }
             Object::Epoll(interests) => {
-                let pending = || interests.values().filter_map(|interest| interest.pending(net));
-                Readiness::new(
-                    pending().next().is_some(),
-                    false,
-                    pending().map(|ready| ready.edges + 1).sum(),
-                )
+                let pending =
+                    interests.values().filter_map(|own| self.pending_events(own, observer, depth));
+                let edges: u64 = pending.map(|ready| ready.edges + 1).sum();
+                Readiness::new(edges > 0, false, edges)
             }
             Object::Log => Readiness::new(false, true, 0),
-            Object::Host { .. } | Object::Null | Object::Random | Object::File(_) => {
-                Readiness::new(true, true, 0)
-            }
-        }
-    }
-}
-
-/// Drops one descriptor's reference to a description, and closes its socket if it was the last.
-pub(super) fn release(description: Shared, net: &mut Network) {
-    let object = Rc::into_inner(description).map(|last| last.into_inner().object);
-    let Some(Object::Socket(socket)) = object else { return };
-    match socket.state {
-        SocketState::New | SocketState::Bound(_) => {}
-        SocketState::Listening(local) => {
-            net.listeners.unbind(local).into_iter().for_each(|end| net.close(end));
-        }
-        SocketState::Connected(end) => net.close(end),
-        SocketState::Datagrams { local, .. } => drop(net.datagrams.unbind(local)),
+            Object::File(_)
+            | Object::Outside(_)
+            | Object::Null
+            | Object::Zero
+            | Object::Random
+            | Object::ThreadName(_) => Readiness::new(true, true, 0),
+        };
+        readiness
+            .with(EPOLLRDNORM as u32, readiness.events & Readiness::READABLE != 0)
+            .with(EPOLLWRNORM as u32, readiness.events & Readiness::WRITABLE != 0)
     }
 }

@@ -13,13 +13,13 @@ use squall_system::{
 };
 
 use super::client::ClientProgram;
-use super::clock::EPOCH;
+use super::clock::{Clock, EPOCH};
 use super::fs::{Change, FileSystem};
 use super::http::HttpClient;
 use super::journal::Record;
 use super::kernel::{Kernel, SharedRandom};
 use super::log::Log;
-use super::process::{Exit, Process};
+use super::process::Exit;
 use crate::description::Interface;
 use crate::operations::MemberChange;
 use crate::{LOG_TARGET, ServerConfig};
@@ -43,8 +43,6 @@ pub struct ServerNode {
     ask_at: Option<Nanos>,
     /// The members as far as this node knows, and the number of its questions since an answer.
     members: (NodeSet, u32),
-    /// The node's local time at its latest input.
-    now: Nanos,
     /// The monotonic time for which [`WAKE`] is set.
     wake_at: Option<Nanos>,
     /// The packets and replies that have not left the node yet.
@@ -87,33 +85,33 @@ impl System for ServerNode {
         };
         let launch = |command| config.server.launch(command, boot.id, members);
         let mut fs = mount(config, &boot, effects)?;
-        let (server, mut random) =
-            (launch(command), SharedRandom(Rc::new(RefCell::new(boot.random))));
+        let server = launch(command);
+        let random = SharedRandom(Rc::new(RefCell::new(boot.random)));
         fs.add_config_files(&server.files).map_err(runner_error)?;
-        let (net, mut log) =
-            (Network::new(boot.id, config.nodes, boot.incarnation), Log::new(LOG_TARGET));
+        let new_network = || Network::new(boot.id, config.nodes, boot.incarnation);
+        let mut log = Log::new(LOG_TARGET);
         log.roles = description.roles.clone();
         let setup = description.setup.as_ref().filter(|_| !fs.is_formatted()).map(launch);
-        let (first, now) = setup.as_ref().map_or((&server, boot.now), |setup| (setup, 0));
-        let process = Process::start(first, now, &mut random).map_err(runner_error)?;
-        let (mut kernel, mut submission) =
-            (Kernel::new(process, fs, net, log, random.clone()), Vec::new());
-        if setup.is_some() {
+        let mut kernel =
+            Kernel::new(0, fs, new_network(), log, random.clone()).map_err(runner_error)?;
+        let mut submission = Vec::new();
+        if let Some(setup) = setup {
+            kernel.start(&setup).map_err(runner_error)?;
             submission = kernel.run_to_completion().map_err(|exit| {
                 runner_error(Exit::Unsupported(format!("`setup` failed: {}", kernel.explain(exit))))
             })?;
-            kernel.net = Network::new(boot.id, config.nodes, boot.incarnation);
-            let process = Process::start(&server, boot.now, &mut random).map_err(runner_error)?;
-            kernel.replace_process(process).map_err(runner_error)?;
+            kernel.net = new_network();
+            kernel.clock = Clock::new(0).map_err(runner_error)?;
         }
+        kernel.clock.synchronize(boot.now);
+        kernel.start(&server).map_err(runner_error)?;
         kernel.net.reset_after = config.options.reset_after;
         let client = match &description.interface {
             Interface::Http(operations) => {
                 Client::Http(HttpClient::new(Arc::clone(operations), boot.id))
             }
             Interface::Program(command, _) => {
-                let program =
-                    ClientProgram::start(&launch(command), boot.now, &mut kernel.net, random);
+                let program = ClientProgram::start(&launch(command), boot.now, random);
                 Client::Program(Box::new(program.map_err(runner_error)?))
             }
         };
@@ -133,7 +131,6 @@ impl System for ServerNode {
             phase: Phase::Mounting,
             ask_at,
             members: (members, 0),
-            now: boot.now,
             wake_at: None,
             outputs: Vec::new(),
             held: None,
@@ -141,8 +138,7 @@ impl System for ServerNode {
     }
 
     fn handle(&mut self, now: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
-        self.now = now;
-        self.kernels().for_each(|kernel| kernel.process.clock.synchronize(now));
+        self.kernels().for_each(|kernel| kernel.clock.synchronize(now));
         self.kernel.net.advance(self.kernel.now());
         match input {
             Input::Timer(_) => self.wake_at = None,
@@ -156,7 +152,7 @@ impl System for ServerNode {
             Input::Stop if self.phase == Phase::Mounting => effects.halt(Halt::stopped()),
             Input::Stop => {
                 self.phase = Phase::Stopping;
-                let _ = self.kernel.signal(None, libc::SIGTERM);
+                self.kernel.request_stop();
             }
             Input::Link { .. } | Input::Delivery { .. } | Input::DiskFailed(_) => {}
         }
@@ -191,12 +187,12 @@ impl System for ServerNode {
         // A timer that fires too early is harmless, and cheaper than replacing it on every turn.
         if let Some(deadline) = deadline.filter(|at| self.wake_at.is_none_or(|set| *at < set)) {
             self.wake_at = Some(deadline);
-            effects.set_timer(WAKE, self.kernel.process.clock.until(deadline), false);
+            effects.set_timer(WAKE, self.kernel.clock.until(deadline), false);
         }
     }
 
     fn clock_jumped(&mut self, by: i64) {
-        self.kernels().for_each(|kernel| kernel.process.clock.jump(by));
+        self.kernels().for_each(|kernel| kernel.clock.jump(by));
     }
 
     fn status(&self) -> NodeStatus {
@@ -269,9 +265,9 @@ impl ServerNode {
             }
             (Client::Http(client), _, Some(change)) => client.change(net, (id, change), deadline),
             (Client::Program(client), Request::Op { op, .. }, _) => {
-                return client.perform(net, (id, op));
+                return client.perform(id, op);
             }
-            (Client::Program(client), _, Some(change)) => return client.change(net, (id, change)),
+            (Client::Program(client), _, Some(change)) => return client.change(id, change),
             _ => return Some(Reply::Failed(Refusal::Unsupported)),
         }
         None
@@ -307,11 +303,7 @@ impl ServerNode {
             self.members.1 = 0;
             let launch = server.launch(&server.description().join, self.id, self.members.0);
             kernel.fs.add_config_files(&launch.files)?;
-            let mut process = Process::start(&launch, 0, &mut kernel.random)?;
-            // The network's timers refer to the monotonic clock, so it must not move.
-            process.0.clock.jump(kernel.process.clock.jumped);
-            process.0.clock.synchronize(self.now);
-            kernel.replace_process(process)?;
+            kernel.start(&launch)?;
         } else if self.ask_at.is_some_and(|at| at <= now) {
             let timeout = server.description().election_timeout;
             let peer =
@@ -346,7 +338,7 @@ impl ServerNode {
                 Client::Http(client) => replies.extend(client.receive(net, now)),
                 Client::Program(client) => {
                     client.run(net);
-                    match client.receive(net) {
+                    match client.receive() {
                         Ok(received) => replies.extend(received),
                         Err(failure) => self.kernel.exit = Some(failure),
                     }

@@ -1,44 +1,43 @@
-//! A traced process, whose threads run one at a time from one system call to the next.
-//!
-//! A seccomp filter stops a thread when it enters a system call. The tracer then either skips the
-//! call and supplies a result, lets the host run it, or runs other calls in its place.
+//! Processes and threads, from their start until their parent has learned of their exit.
 
-use std::fs::File;
+use std::collections::BTreeMap;
 use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
-use std::rc::Rc;
+use std::ops::Range;
 
-use squall_system::{Nanos, Random};
+use libc::{CLD_EXITED, CLD_KILLED, SIGCHLD, SIGTERM};
+use squall_system::Nanos;
 
-use super::affinity::Pin;
-use super::clock::{BUFFER_ADDRESS, CODE_ADDRESS, Clock, SHARED_ADDRESS, SHARED_BYTES};
-use super::sys::{self, PAGE_BYTES, Pid, Registers};
-use super::watchdog::{CPU_LIMIT, Watchdog};
+use super::abi::{Address, Fd, Limit, Pointer};
+use super::calls::AioContext;
+use super::descriptor::{DescriptorTable, Object};
+use super::fs::MOUNT_POINT;
+use super::futex::RobustList;
+use super::journal::InodeId;
+use super::kernel::{Blocked, CallState, Kernel, Wait};
+use super::signal::{Actions, SignalInfo, SignalQueue, Target};
+use super::timer::{SignalTimer, TimerId};
+use super::tracee::{HostProcess, Tracee};
 use crate::description::Launch;
 
-/// The calls that never stop a thread, because they only concern the process's own memory and
-/// signal state. A successful `execve` is reported as an event.
-const UNTRACED: &[i64] = &[
-    libc::SYS_brk,
-    libc::SYS_execve,
-    libc::SYS_madvise,
-    libc::SYS_mprotect,
-    libc::SYS_mremap,
-    libc::SYS_munmap,
-    libc::SYS_rt_sigprocmask,
-    libc::SYS_rt_sigreturn,
-    libc::SYS_sigaltstack,
-];
+/// A thread's ID, as the program sees it.
+pub(super) type ThreadId = i32;
 
-/// The length of the `syscall` instruction.
-const SYSCALL_BYTES: u64 = 2;
+/// A process's ID, which is also the ID of its main thread.
+pub(super) type ProcessId = ThreadId;
 
-/// The largest buffer that is copied out of a process at once.
-pub(super) const MAX_COPY_BYTES: u64 = 64 << 20;
+/// The parent of the processes that Squall starts, and of orphans. It doesn't really exist.
+pub(super) const INIT: ProcessId = 1;
 
-/// The reason why a process has ended.
+/// The ID of the first process.
+const FIRST_ID: ProcessId = 100;
+
+/// The number of kinds of resource limit.
+const RESOURCES: usize = 16;
+
+/// The length to which the name of a thread is truncated.
+const MAX_NAME_BYTES: usize = 15;
+
+/// The reason why a process or a machine has ended.
 #[derive(Clone, Debug)]
 pub(super) enum Exit {
     Status(i32),
@@ -47,466 +46,350 @@ pub(super) enum Exit {
     Unsupported(String),
 }
 
-impl Exit {
-    fn from_wait_status(status: i32) -> Self {
-        match libc::WIFSIGNALED(status) {
-            true => Exit::Signal(libc::WTERMSIG(status)),
-            false => Exit::Status(libc::WEXITSTATUS(status)),
-        }
-    }
-}
-
 impl From<io::Error> for Exit {
     fn from(error: io::Error) -> Self {
         Exit::Unsupported(format!("Squall lost control of the server's process: {error}"))
     }
 }
 
-/// An error indicating that the process passed an invalid address.
-pub(super) struct BadAddress;
-
-/// The reason why a thread has stopped running.
-pub(super) enum Stop {
-    /// The thread has entered a system call.
-    Call { number: i64, args: [u64; 6] },
-    /// The process has replaced its program.
-    Exec,
-    /// The thread has read the time stamp counter.
-    Tick,
+/// A change in the state of a process, as its parent learns of it.
+#[derive(Clone, Copy)]
+pub(super) struct ChildEvent {
+    /// One of the `CLD_*` codes.
+    pub(super) code: i32,
+    /// The exit status or the signal.
+    pub(super) status: i32,
 }
 
-/// One stopped thread.
-pub(super) struct Tracee {
-    id: Pid,
-    /// The registers with which the thread will resume.
-    registers: Registers,
-    is_modified: bool,
-    /// Whether the thread is stopped at the entry of a call, which the host has yet to run.
-    is_entering: bool,
-    /// The signals to deliver when the thread resumes.
-    signals: Vec<i32>,
+/// The place of a process among the others.
+#[derive(Clone, Copy)]
+pub(super) struct Family {
+    pub(super) parent: ProcessId,
+    pub(super) group: ProcessId,
+    pub(super) session: ProcessId,
 }
 
-impl Tracee {
-    fn new(id: Pid) -> io::Result<Self> {
-        let registers = sys::registers(id)?;
-        Ok(Tracee { id, registers, is_modified: false, is_entering: false, signals: Vec::new() })
-    }
-
-    /// Skips the current call, and makes it return `result`.
-    pub(super) fn complete(&mut self, result: i64) {
-        (self.registers.orig_rax, self.registers.rax) = (u64::MAX, result as u64);
-        self.is_modified = true;
-    }
-
-    /// Skips the current call, and makes the thread enter it again.
-    pub(super) fn restart(&mut self) {
-        self.registers.rip -= SYSCALL_BYTES;
-        self.complete(self.registers.orig_rax as i64);
-    }
-
-    pub(super) fn queue_signal(&mut self, signal: i32) {
-        self.signals.push(signal);
-    }
-
-    pub(super) fn blocks(&self, signal: i32) -> bool {
-        sys::blocked_signals(self.id).is_ok_and(|mask| mask >> (signal - 1) & 1 == 1)
-    }
-}
-
-/// A running program. Dropping it kills the process.
 pub(super) struct Process {
-    id: Pid,
-    /// The threads other than the main thread.
-    others: Vec<Pid>,
-    pub(super) clock: Clock,
-    pub(super) refuses_children: bool,
-    /// Whether the current program has the shared pages mapped.
-    has_clock: bool,
-    watchdog: Watchdog,
-    _pin: Option<Rc<Pin>>,
+    pub(super) host: HostProcess,
+    /// The main thread, if it has exited before the others.
+    pub(super) exited_main: Option<Tracee>,
+    /// The path of the program.
+    pub(super) program: String,
+    pub(super) family: Family,
+    /// The signal that the process receives when its parent exits, or 0.
+    pub(super) orphan_signal: i32,
+    /// Whether the process adopts its orphaned descendants.
+    pub(super) is_reaper: bool,
+    /// A stop or a continuation that the parent has not waited for yet.
+    pub(super) event: Option<ChildEvent>,
+
+    /// The process whose memory this one uses. It differs from its own ID after a `vfork`.
+    pub(super) address_space: ProcessId,
+    /// Whether the process may have a mapping that it shares with another.
+    pub(super) has_shared_memory: bool,
+    /// The writable shared mappings of files, oldest first.
+    pub(super) mappings: Vec<(Range<Address>, InodeId)>,
+
+    pub(super) descriptors: DescriptorTable,
+    pub(super) working_directory: String,
+    pub(super) umask: u32,
+    pub(super) limits: [Limit; RESOURCES],
+    pub(super) niceness: i32,
+
+    pub(super) actions: Actions,
+    /// Whether the host may have removed the handler for `SIGSEGV`. It does that if a thread reads
+    /// the time stamp counter, which faults, while it blocks that signal.
+    pub(super) may_lack_fault_handler: bool,
+    /// The signals for the process that every thread has blocked so far.
+    pub(super) signals: SignalQueue,
+    pub(super) timers: BTreeMap<TimerId, SignalTimer>,
+    pub(super) aio_contexts: BTreeMap<Address, AioContext>,
+
+    pub(super) cpu_time: Nanos,
+    /// The CPU time of the children that the process has waited for.
+    pub(super) children_cpu_time: Nanos,
 }
 
 impl Process {
-    /// Starts a program, and returns it with its main thread.
-    pub(super) fn start(
-        launch: &Launch,
-        now: Nanos,
-        random: &mut dyn Random,
-    ) -> Result<(Process, Tracee), Exit> {
-        sys::raise_file_limit();
-        let (clock, pin) = (Clock::new(now)?, Pin::acquire());
-        // Under the real filter, a process whose `execve` fails could neither say so nor exit.
-        let allow_all = libc::sock_filter {
-            code: libc::BPF_RET as u16,
-            jt: 0,
-            jf: 0,
-            k: libc::SECCOMP_RET_ALLOW,
-        };
-        kill(spawn(launch, vec![allow_all])?, &[]);
-        let id = spawn(launch, filter())?;
-        let watchdog = Watchdog::start(id).inspect_err(|_| kill(id, &[]))?;
-        let mut process = Process {
-            id,
-            others: Vec::new(),
-            clock,
-            refuses_children: launch.refuses_children,
-            has_clock: false,
-            watchdog,
-            _pin: pin,
-        };
-        sys::set_trace_options(id)?;
-        let main = Tracee::new(id)?;
-        process.prepare_program(&main, random)?;
-        Ok((process, main))
-    }
-
-    /// Runs a thread until it next needs the tracer.
-    pub(super) fn run(
-        &mut self,
-        thread: &mut Tracee,
-        random: &mut dyn Random,
-    ) -> Result<Stop, Exit> {
-        for signal in thread.signals.drain(..) {
-            sys::send_signal(self.id, thread.id, signal)?;
-        }
-        let mut signal = 0;
-        loop {
-            if std::mem::take(&mut thread.is_modified) {
-                sys::set_registers(thread.id, &thread.registers)?;
-            }
-            sys::resume(thread.id, std::mem::take(&mut signal))?;
-            let status = self.wait(thread.id)?;
-            thread.registers = sys::registers(thread.id)?;
-            thread.is_entering = status >> 16 == libc::PTRACE_EVENT_SECCOMP;
-            if thread.is_entering && !self.has_clock {
-                self.map_clock(thread)?;
-                thread.restart();
-            } else if thread.is_entering {
-                let Registers { orig_rax, rdi, rsi, rdx, r10, r8, r9, .. } = thread.registers;
-                let args = [rdi, rsi, rdx, r10, r8, r9];
-                return Ok(Stop::Call { number: orig_rax as i64, args });
-            } else if status >> 16 == libc::PTRACE_EVENT_EXEC {
-                self.prepare_program(thread, random)?;
-                return Ok(Stop::Exec);
-            } else if libc::WSTOPSIG(status) == libc::SIGSEGV && self.emulate_counter(thread) {
-                return Ok(Stop::Tick);
-            } else {
-                signal = libc::WSTOPSIG(status);
-            }
+    /// Creates a process that leads a session of its own, and has no descriptors.
+    fn new(id: ProcessId, host: HostProcess, program: String) -> Self {
+        Process {
+            host,
+            exited_main: None,
+            program,
+            family: Family { parent: INIT, group: id, session: id },
+            orphan_signal: 0,
+            is_reaper: false,
+            event: None,
+            address_space: id,
+            has_shared_memory: false,
+            mappings: Vec::new(),
+            descriptors: DescriptorTable::default(),
+            working_directory: format!("{MOUNT_POINT}/data"),
+            umask: 0o022,
+            limits: std::array::from_fn(default_limit),
+            niceness: 0,
+            actions: Actions::default(),
+            may_lack_fault_handler: false,
+            signals: SignalQueue::default(),
+            timers: BTreeMap::new(),
+            aio_contexts: BTreeMap::new(),
+            cpu_time: 0,
+            children_cpu_time: 0,
         }
     }
 
-    /// Waits for a thread to stop, and returns its wait status unless the process has ended.
-    fn wait(&mut self, thread: Pid) -> Result<i32, Exit> {
-        let status = self.watchdog.wait(thread)?;
-        if !libc::WIFSTOPPED(status) {
-            Err(Exit::from_wait_status(status))
-        } else if status >> 16 == libc::PTRACE_EVENT_EXIT {
-            Err(Exit::from_wait_status(sys::event_detail(thread)? as i32))
-        } else if libc::WSTOPSIG(status) == libc::SIGSTOP {
-            Err(Exit::Unsupported(format!(
-                "a thread ran for {} s without making a system call, probably in a spin loop. \
-                 Squall runs one thread at a time, so configure the server to block while it waits",
-                CPU_LIMIT.as_secs()
-            )))
-        } else {
-            Ok(status)
+    /// Returns a child of this process, whose own ID is `parent`.
+    pub(super) fn fork(&self, parent: ProcessId, child: ProcessId, host: HostProcess) -> Process {
+        Process {
+            family: Family { parent, ..self.family },
+            has_shared_memory: self.has_shared_memory,
+            mappings: self.mappings.clone(),
+            descriptors: self.descriptors.clone(),
+            working_directory: self.working_directory.clone(),
+            umask: self.umask,
+            limits: self.limits,
+            niceness: self.niceness,
+            actions: self.actions.clone(),
+            may_lack_fault_handler: self.may_lack_fault_handler,
+            ..Process::new(child, host, self.program.clone())
+        }
+    }
+}
+
+fn default_limit(resource: usize) -> Limit {
+    let limit = match resource as _ {
+        libc::RLIMIT_STACK => 8 << 20,
+        libc::RLIMIT_NOFILE => 65536,
+        libc::RLIMIT_CORE | libc::RLIMIT_NICE | libc::RLIMIT_RTPRIO => 0,
+        _ => libc::RLIM_INFINITY,
+    };
+    Limit { soft: limit, hard: limit }
+}
+
+pub(super) struct Thread {
+    pub(super) tracee: Tracee,
+    pub(super) process: ProcessId,
+    pub(super) name: String,
+    pub(super) blocked: Option<Blocked>,
+    pub(super) call_state: CallState,
+    /// Whether a signal has stopped the thread's process.
+    pub(super) is_stopped: bool,
+    pub(super) signals: SignalQueue,
+    /// The futex to clear and wake when the thread exits.
+    pub(super) exit_futex: Pointer<u32>,
+    pub(super) robust_list: Pointer<RobustList>,
+    pub(super) cpu_time: Nanos,
+}
+
+impl Thread {
+    pub(super) fn new(tracee: Tracee, process: ProcessId, name: &str) -> Self {
+        Thread {
+            tracee,
+            process,
+            name: thread_name(name.as_bytes()),
+            blocked: None,
+            call_state: CallState::default(),
+            is_stopped: false,
+            signals: SignalQueue::default(),
+            exit_futex: Pointer::default(),
+            robust_list: Pointer::default(),
+            cpu_time: 0,
         }
     }
 
-    /// Makes a thread that is stopped in a system call run the call `number` on the host, and
-    /// returns the result. The caller must then complete or restart the original call.
-    pub(super) fn execute(
-        &mut self,
-        thread: &mut Tracee,
-        number: i64,
-        args: &[u64],
-    ) -> Result<i64, Exit> {
-        self.enter(thread, number, args)?;
-        self.finish(thread)
+    pub(super) fn rename(&mut self, name: &[u8]) {
+        self.name = thread_name(name);
     }
 
-    /// Runs a `clone` call that creates a thread. Returns the new thread, or the call's negative
-    /// error number.
-    pub(super) fn create_thread(
-        &mut self,
-        thread: &mut Tracee,
-        args: &[u64],
-    ) -> Result<Result<Tracee, i64>, Exit> {
-        self.enter(thread, libc::SYS_clone, args)?;
-        sys::finish_call(thread.id)?;
-        if self.wait(thread.id)? >> 16 != libc::PTRACE_EVENT_CLONE {
-            return Ok(Err(sys::registers(thread.id)?.rax as i64));
-        }
-        let id = sys::event_detail(thread.id)? as Pid;
-        self.others.push(id);
-        sys::wait(id)?;
-        self.finish(thread)?;
-        Ok(Ok(Tracee::new(id)?))
+    pub(super) fn is_runnable(&self) -> bool {
+        self.blocked.is_none() && !self.is_stopped
     }
+}
 
-    /// Lets a thread that is stopped in `exit` terminate. The main thread stays stopped instead,
-    /// because the process's memory is accessed through it.
-    pub(super) fn end_thread(&mut self, thread: &Tracee) {
-        if thread.id != self.id {
-            let _ = sys::resume(thread.id, 0);
-            reap(thread.id);
-            self.others.retain(|id| *id != thread.id);
-        }
-    }
+fn thread_name(name: &[u8]) -> String {
+    String::from_utf8_lossy(&name[..name.len().min(MAX_NAME_BYTES)]).into_owned()
+}
 
-    /// Stops a thread at the entry of the call `number`.
-    fn enter(&mut self, thread: &mut Tracee, number: i64, args: &[u64]) -> Result<(), Exit> {
-        let mut r = thread.registers;
-        let slots = [&mut r.rdi, &mut r.rsi, &mut r.rdx, &mut r.r10, &mut r.r8, &mut r.r9];
-        slots.into_iter().zip(args).for_each(|(slot, arg)| *slot = *arg);
-        if std::mem::take(&mut thread.is_entering) {
-            r.orig_rax = number as u64;
-            return Ok(sys::set_registers(thread.id, &r)?);
-        }
-        (r.rip, r.rax, r.orig_rax) = (r.rip - SYSCALL_BYTES, number as u64, u64::MAX);
-        sys::set_registers(thread.id, &r)?;
-        sys::resume(thread.id, 0)?;
-        self.wait(thread.id).map(drop)
-    }
+/// A process that has exited, and that its parent has not waited for yet.
+pub(super) struct Zombie {
+    pub(super) family: Family,
+    pub(super) event: ChildEvent,
+    pub(super) cpu_time: Nanos,
+}
 
-    fn finish(&mut self, thread: &Tracee) -> Result<i64, Exit> {
-        sys::finish_call(thread.id)?;
-        self.wait(thread.id)?;
-        Ok(sys::registers(thread.id)?.rax as i64)
-    }
-
-    /// Maps the shared pages, in place of a program's first traced call.
-    fn map_clock(&mut self, thread: &mut Tracee) -> Result<(), Exit> {
-        let (path, unused_stack) = (reopen_path(self.clock.file()), thread.registers.rsp - 512);
-        let saved = self.read(unused_stack, 64).unwrap_or_default();
-        let _ = self.write(unused_stack, format!("{path}\0").as_bytes());
-        let fd = self.execute(thread, libc::SYS_open, &[unused_stack, libc::O_RDWR as u64])? as u64;
-        let _ = self.write(unused_stack, &saved);
-        let access = (libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC) as u64;
-        let flags = (libc::MAP_SHARED | libc::MAP_FIXED_NOREPLACE) as u64;
-        let args = [SHARED_ADDRESS, SHARED_BYTES, access, flags, fd, 0];
-        self.has_clock = self.execute(thread, libc::SYS_mmap, &args)? as u64 == SHARED_ADDRESS;
-        if !self.has_clock {
-            let problem = "cannot share a clock with the server; check that /proc is mounted, and \
-                           that the security policy allows executable shared memory";
-            return Err(Exit::Unsupported(problem.to_owned()));
-        }
-        self.execute(thread, libc::SYS_close, &[fd]).map(drop)
-    }
-
-    /// Replaces the two sources of nondeterminism that the kernel gives to a new program: the
-    /// random bytes in its auxiliary vector, and the vDSO.
-    fn prepare_program(&mut self, thread: &Tracee, random: &mut dyn Random) -> Result<(), Exit> {
-        self.has_clock = false;
-        let vector = std::fs::read(format!("/proc/{}/auxv", self.id))?;
-        for entry in vector.chunks_exact(16) {
-            let (kind, address) = (integer(entry, 0, 8), integer(entry, 8, 8));
-            if kind == libc::AT_RANDOM {
-                sys::write_memory(self.id, address, &random_bytes(random, 16))?;
-            } else if kind == libc::AT_SYSINFO_EHDR {
-                let mut image = vec![0; 4 * PAGE_BYTES];
-                sys::read_memory(self.id, address, &mut image)?;
-                for (name, offset) in exported_symbols(&image) {
-                    if let Some(code) = vdso_replacement(name) {
-                        sys::patch_code(thread.id, address + offset, code)?;
-                    }
-                }
-            }
-        }
+impl Kernel {
+    /// Starts a program as the main process, in place of all earlier processes.
+    pub(super) fn start(&mut self, launch: &Launch) -> Result<(), Exit> {
+        self.kill_all_processes();
+        self.last_id = FIRST_ID - 1;
+        self.exit = None;
+        self.main = self.spawn(launch)?;
         Ok(())
     }
 
-    /// Emulates `RDTSC` or `RDTSCP` as a 1 GHz counter. Returns `false` if the thread is stopped at
-    /// another instruction.
-    fn emulate_counter(&self, thread: &mut Tracee) -> bool {
-        let registers = &mut thread.registers;
-        match self.read(registers.rip, 3).as_deref() {
-            Ok([0x0f, 0x31, _]) => registers.rip += 2,
-            Ok([0x0f, 0x01, 0xf9]) => (registers.rip, registers.rcx) = (registers.rip + 3, 0),
-            _ => return false,
+    /// Starts a program in a new session. It has no input, and its output goes to the log.
+    fn spawn(&mut self, launch: &Launch) -> Result<ProcessId, Exit> {
+        let (host, tracee) = HostProcess::start(launch, &self.clock, &mut self.random)?;
+        let id = self.next_id();
+        let program = host.program()?;
+        let mut process = Process::new(id, host, program);
+        let input = self.new_description(Object::Null, libc::O_RDONLY);
+        let output = self.new_description(Object::Log, libc::O_WRONLY);
+        process.descriptors.insert(libc::STDIN_FILENO, input, false);
+        process.descriptors.insert(libc::STDOUT_FILENO, output.clone(), false);
+        process.descriptors.insert(libc::STDERR_FILENO, output, false);
+        let name = launch.program.file_name().unwrap_or_default().to_string_lossy();
+        self.processes.insert(id, process);
+        self.threads.insert(id, Thread::new(tracee, id, &name));
+        Ok(id)
+    }
+
+    /// Replaces one of the standard descriptors of the main process.
+    pub(super) fn redirect(&mut self, fd: Fd, object: Object, flags: i32) {
+        let description = self.new_description(object, flags);
+        if let Some(process) = self.processes.get_mut(&self.main) {
+            process.descriptors.insert(fd, description, false);
         }
-        (registers.rax, registers.rdx) = (self.clock.now() & 0xffff_ffff, self.clock.now() >> 32);
-        thread.is_modified = true;
-        true
     }
 
-    pub(super) fn has_descriptor(&self, fd: i32) -> bool {
-        std::fs::symlink_metadata(format!("/proc/{}/fd/{fd}", self.id)).is_ok()
+    pub(super) fn next_id(&mut self) -> ThreadId {
+        self.last_id += 1;
+        self.last_id
     }
 
-    pub(super) fn read(&self, address: u64, len: u64) -> Result<Vec<u8>, BadAddress> {
-        let mut bytes = vec![0; len.min(MAX_COPY_BYTES) as usize];
-        let is_read =
-            len == 0 || sys::read_memory(self.id, address, &mut bytes).ok() == Some(bytes.len());
-        if is_read { Ok(bytes) } else { Err(BadAddress) }
+    /// Returns the IDs of a process's threads, starting with the main thread.
+    pub(super) fn threads_of(&self, process: ProcessId) -> Vec<ThreadId> {
+        let own = self.threads.iter().filter(|(_, thread)| thread.process == process);
+        own.map(|(id, _)| *id).collect()
     }
 
-    pub(super) fn read_words<const N: usize>(&self, address: u64) -> Result<[u64; N], BadAddress> {
-        let bytes = self.read(address, 8 * N as u64)?;
-        Ok(std::array::from_fn(|index| integer(&bytes, 8 * index, 8)))
+    /// Returns the family of a process, which may be a zombie.
+    pub(super) fn family_of(&self, id: ProcessId) -> Option<Family> {
+        let zombie = || self.zombies.get(&id).map(|zombie| zombie.family);
+        self.processes.get(&id).map(|process| process.family).or_else(zombie)
     }
 
-    pub(super) fn read_u32(&self, address: u64) -> Result<u32, BadAddress> {
-        Ok(integer(&self.read(address, 4)?, 0, 4) as u32)
+    /// Returns all processes, including zombies.
+    pub(super) fn families(&self) -> impl Iterator<Item = (ProcessId, Family)> {
+        let zombies = self.zombies.iter().map(|(id, zombie)| (*id, zombie.family));
+        self.processes.iter().map(|(id, process)| (*id, process.family)).chain(zombies)
     }
 
-    /// Reads a C string of less than one page.
-    pub(super) fn read_string(&self, address: u64) -> Result<Vec<u8>, BadAddress> {
-        let mut bytes = vec![0; PAGE_BYTES];
-        let len = sys::read_memory(self.id, address, &mut bytes).map_err(|_| BadAddress)?;
-        bytes.truncate(bytes[..len].iter().position(|byte| *byte == 0).ok_or(BadAddress)?);
-        Ok(bytes)
+    /// Asks the main process to exit, as a service manager would.
+    pub(super) fn request_stop(&mut self) {
+        self.is_stopping = true;
+        self.send_signal(Target::Process(self.main), SignalInfo::from_process(SIGTERM, INIT));
     }
 
-    pub(super) fn write(&self, address: u64, bytes: &[u8]) -> Result<(), BadAddress> {
-        let is_written = bytes.is_empty()
-            || sys::write_memory(self.id, address, bytes).ok() == Some(bytes.len());
-        if is_written { Ok(()) } else { Err(BadAddress) }
+    pub(super) fn kill_all_processes(&mut self) {
+        self.threads.clear();
+        self.processes.clear();
+        self.zombies.clear();
+        self.locks.clear();
+        self.close_dropped_sockets();
     }
 
-    /// Writes consecutive words, unless `address` is null.
-    pub(super) fn write_words(&self, address: u64, words: &[u64]) -> Result<(), BadAddress> {
-        let bytes: Vec<u8> = words.iter().flat_map(|word| word.to_le_bytes()).collect();
-        if address == 0 { Ok(()) } else { self.write(address, &bytes) }
+    /// Ends a process with all of its threads, and tells its parent.
+    pub(super) fn end_process(&mut self, id: ProcessId, exit: Exit) {
+        let event = match exit {
+            Exit::Status(status) => ChildEvent { code: CLD_EXITED, status },
+            Exit::Signal(status) => ChildEvent { code: CLD_KILLED, status },
+            Exit::Unsupported(_) => {
+                self.exit.get_or_insert(exit);
+                return;
+            }
+        };
+        for thread in self.threads_of(id) {
+            self.remove_thread(thread);
+        }
+        let Some(process) = self.processes.remove(&id) else { return };
+        let family = process.family;
+        let cpu_time = process.cpu_time.saturating_add(process.children_cpu_time);
+        drop(process);
+        self.locks.release_all(id);
+        self.release_vfork_parent(id);
+        self.scheduler.notify();
+        if id == self.main {
+            return self.end_main_process(exit);
+        }
+        self.report_exit(id, Zombie { family, event, cpu_time });
+        self.find_parent_for_children(id, family.parent);
+        if self.processes.is_empty() {
+            self.exit.get_or_insert(Exit::Signal(SIGTERM));
+        }
     }
 
-    /// Writes a 32-bit integer, unless `address` is null.
-    pub(super) fn write_u32(&self, address: u64, value: u32) -> Result<(), BadAddress> {
-        if address == 0 { Ok(()) } else { self.write(address, &value.to_le_bytes()) }
+    /// Stops the machine, as the exit of a container's first process does.
+    fn end_main_process(&mut self, exit: Exit) {
+        let others: Vec<ProcessId> = self.processes.keys().copied().collect();
+        if self.is_stopping && matches!(exit, Exit::Signal(SIGTERM)) && !others.is_empty() {
+            // A launch script has not passed the request on. The server still gets to shut down.
+            self.find_parent_for_children(self.main, INIT);
+            for id in others {
+                self.send_signal(Target::Process(id), SignalInfo::from_process(SIGTERM, INIT));
+            }
+            return;
+        } else if matches!(exit, Exit::Status(0)) && !others.is_empty() && !self.is_stopping {
+            self.log.note(
+                "the command has exited, which kills its child processes; a server must stay in \
+                 the foreground",
+            );
+        }
+        self.exit.get_or_insert(exit);
     }
 
-    /// Copies a path into the process for the next [`execute`](Self::execute), and returns its
-    /// address.
-    pub(super) fn stage_path(&self, path: &str) -> Result<u64, BadAddress> {
-        self.write(BUFFER_ADDRESS, format!("{path}\0").as_bytes()).map(|()| BUFFER_ADDRESS)
+    fn report_exit(&mut self, id: ProcessId, zombie: Zombie) {
+        let parent = zombie.family.parent;
+        let info = SignalInfo::from_child(id, zombie.event);
+        if self.processes.get(&parent).is_some_and(|parent| parent.actions.keeps_zombies()) {
+            self.zombies.insert(id, zombie);
+        }
+        self.send_signal(Target::Process(parent), info);
     }
-}
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        kill(self.id, &self.others);
+    /// Tells the parent of a process that it has been stopped or continued.
+    pub(super) fn report_event(&mut self, id: ProcessId, event: ChildEvent) {
+        let Some(process) = self.processes.get_mut(&id) else { return };
+        process.event = Some(event);
+        let parent = process.family.parent;
+        self.scheduler.notify_of_signal();
+        let action = self.processes.get(&parent).map(|parent| parent.actions.get(SIGCHLD));
+        if action.is_some_and(|action| !action.has(libc::SA_NOCLDSTOP)) {
+            self.send_signal(Target::Process(parent), SignalInfo::from_child(id, event));
+        }
     }
-}
 
-/// Starts a program, and waits until it has stopped before its first instruction.
-fn spawn(launch: &Launch, filter: Vec<libc::sock_filter>) -> Result<Pid, Exit> {
-    let mut command = Command::new(&launch.program);
-    command.arg0(launch.program.file_name().unwrap_or_default()).args(&launch.arguments);
-    command.env_clear().envs(launch.environment.iter().cloned()).current_dir("/");
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let id = sys::spawn(&mut command, filter).map_err(|error| match error.raw_os_error() {
-        Some(libc::EPERM | libc::EINVAL | libc::ENOSYS) => format!(
-            "cannot trace a process: {error}. Squall needs Linux 5.11 or later, ptrace, seccomp and \
-             permission to disable address randomization. In Docker, pass \
-             `--security-opt seccomp=unconfined`. Don't run Squall under `strace -f`"
-        ),
-        _ => format!(
-            "cannot execute {}: {error}; it must be an executable x86-64 program, or a script whose \
-             interpreter exists",
-            launch.program.display()
-        ),
-    });
-    let id = id.map_err(Exit::Unsupported)?;
-    let status = sys::wait(id)?;
-    if libc::WIFSTOPPED(status) { Ok(id) } else { Err(Exit::from_wait_status(status)) }
-}
-
-fn kill(process: Pid, others: &[Pid]) {
-    let _ = sys::send_signal(process, process, libc::SIGKILL);
-    // The kernel reports the main thread's exit only after all other threads have been reaped.
-    for &thread in others.iter().chain([&process]) {
-        // A thread that is already stopped at its exit event ignores the signal.
-        let _ = sys::resume(thread, 0);
-        reap(thread);
+    /// Passes the children of a process that has exited to the nearest reaper from `ancestor` up.
+    fn find_parent_for_children(&mut self, exited: ProcessId, mut ancestor: ProcessId) {
+        while let Some(process) = self.processes.get(&ancestor).filter(|own| !own.is_reaper) {
+            ancestor = process.family.parent;
+        }
+        let children = self.families().filter(|(_, family)| family.parent == exited);
+        for id in children.map(|(id, _)| id).collect::<Vec<_>>() {
+            if let Some(mut zombie) = self.zombies.remove(&id) {
+                zombie.family.parent = ancestor;
+                self.report_exit(id, zombie);
+            } else if let Some(child) = self.processes.get_mut(&id) {
+                child.family.parent = ancestor;
+                let signal = child.orphan_signal;
+                self.send_signal(Target::Process(id), SignalInfo::from_process(signal, exited));
+            }
+        }
     }
-}
 
-fn reap(thread: Pid) {
-    while sys::wait(thread).is_ok_and(|status| libc::WIFSTOPPED(status)) {
-        let _ = sys::resume(thread, 0);
+    /// Resumes the thread that has created `child` with `vfork`, if there is one.
+    pub(super) fn release_vfork_parent(&mut self, child: ProcessId) {
+        for parent in self.blocked_calls(|_, blocked| blocked.wait == Wait::Vfork(child)) {
+            self.conclude(parent.call, Ok(child as u64));
+        }
     }
-}
 
-/// Returns a path through which a child process can open one of this process's files.
-pub(super) fn reopen_path(file: &File) -> String {
-    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
-}
-
-pub(super) fn random_bytes(random: &mut dyn Random, len: usize) -> Vec<u8> {
-    std::iter::repeat_with(|| random.next_u64().to_le_bytes()).flatten().take(len).collect()
-}
-
-/// Decodes the little-endian integer of `len` bytes at `offset`. Returns 0 if it is out of bounds.
-pub(super) fn integer(bytes: &[u8], offset: usize, len: usize) -> u64 {
-    let mut word = [0; 8];
-    if let Some(bytes) = bytes.get(offset..offset + len) {
-        word[..len].copy_from_slice(bytes);
+    /// Removes a thread from the machine, but not from the host, and wakes those that wait for its
+    /// exit.
+    pub(super) fn remove_thread(&mut self, id: ThreadId) -> Option<Thread> {
+        let thread = self.threads.remove(&id)?;
+        self.release_futexes(id, &thread);
+        Some(thread)
     }
-    u64::from_le_bytes(word)
-}
-
-/// Returns the name and offset of each dynamic symbol in an ELF image.
-fn exported_symbols(image: &[u8]) -> Vec<(&[u8], u64)> {
-    const DYNAMIC_SYMBOLS: usize = 11;
-    let field = |offset, len| integer(image, offset, len) as usize;
-    let section = |index: usize| field(0x28, 8) + index * field(0x3a, 2);
-    let mut sections = (0..field(0x3c, 2)).map(section);
-    let Some(table) = sections.find(|header| field(header + 4, 4) == DYNAMIC_SYMBOLS) else {
-        return Vec::new();
-    };
-    let (start, names) = (field(table + 0x18, 8), field(section(field(table + 0x28, 4)) + 0x18, 8));
-    let symbol = |entry: usize| {
-        let name = image.get(names + field(entry, 4)..)?.split(|byte| *byte == 0).next()?;
-        Some((name, integer(image, entry + 8, 8)))
-    };
-    (start..start + field(table + 0x20, 8)).step_by(24).filter_map(symbol).collect()
-}
-
-/// Returns the code that replaces a vDSO function: `mov eax, VALUE` and three more bytes.
-fn vdso_replacement(name: &[u8]) -> Option<[u8; 8]> {
-    const JUMP: [u8; 3] = [0xff, 0xe0, 0x90];
-    const SYSCALL: [u8; 3] = [0x0f, 0x05, 0xc3];
-    const RETURN: [u8; 3] = [0xc3, 0x90, 0x90];
-    let (value, [x, y, z]) = match name {
-        b"__vdso_clock_gettime" => (CODE_ADDRESS as i64, JUMP),
-        b"__vdso_gettimeofday" => (libc::SYS_gettimeofday, SYSCALL),
-        b"__vdso_time" => (libc::SYS_time, SYSCALL),
-        b"__vdso_getcpu" => (libc::SYS_getcpu, SYSCALL),
-        b"__vdso_getrandom" => ((-libc::ENOSYS).into(), RETURN),
-        _ => return None,
-    };
-    let [a, b, c, d] = (value as u32).to_le_bytes();
-    Some([0xb8, a, b, c, d, x, y, z])
-}
-
-/// Returns the seccomp program, which stops at every call except for [`UNTRACED`] ones and private
-/// mappings.
-fn filter() -> Vec<libc::sock_filter> {
-    use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET, BPF_W};
-    const X86_64: u32 = 0xc000_003e;
-    let instruction = |code: u32, k, jt, jf| libc::sock_filter { code: code as u16, jt, jf, k };
-    let load = |offset| instruction(BPF_LD | BPF_W | BPF_ABS, offset, 0, 0);
-    let unless_equal = |value, skip| instruction(BPF_JMP | BPF_JEQ, value, 0, skip);
-    let finish = |action| instruction(BPF_RET, action, 0, 0);
-    // The offsets in `struct seccomp_data`.
-    let (number, architecture, fourth_argument) = (0, 4, 40);
-    let mut program = vec![
-        load(architecture),
-        instruction(BPF_JMP | BPF_JEQ, X86_64, 1, 0),
-        finish(libc::SECCOMP_RET_KILL_PROCESS),
-        load(number),
-    ];
-    for &call in UNTRACED {
-        program.extend([unless_equal(call as u32, 1), finish(libc::SECCOMP_RET_ALLOW)]);
-    }
-    program.extend([
-        unless_equal(libc::SYS_mmap as u32, 3),
-        load(fourth_argument),
-        instruction(BPF_JMP | BPF_JSET, libc::MAP_SHARED as u32, 1, 0),
-        finish(libc::SECCOMP_RET_ALLOW),
-        finish(libc::SECCOMP_RET_TRACE),
-    ]);
-    program
 }

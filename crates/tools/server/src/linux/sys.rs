@@ -28,15 +28,13 @@ fn check(result: impl Into<c_long>) -> io::Result<c_long> {
     }
 }
 
-/// Starts `command` as a tracee of the calling thread, with a seccomp `filter`. The process stops
-/// before its first instruction.
+/// Starts `command` as a tracee of the calling thread. The process stops before its first
+/// instruction.
 ///
 /// The process inherits nothing that could vary between runs: it has a fixed address space layout,
 /// default signal actions, no extra descriptors and no access to the time stamp counter.
-pub(super) fn spawn(command: &mut Command, filter: Vec<libc::sock_filter>) -> io::Result<Pid> {
-    let prepare = move || {
-        let program =
-            libc::sock_fprog { len: filter.len() as u16, filter: filter.as_ptr().cast_mut() };
+pub(super) fn spawn(command: &mut Command) -> io::Result<Pid> {
+    let prepare = || {
         // SAFETY: The pointers refer to values that outlive the calls.
         unsafe {
             check(libc::setsid())?;
@@ -60,9 +58,7 @@ pub(super) fn spawn(command: &mut Command, filter: Vec<libc::sock_filter>) -> io
                 0_i64,
             ))?;
             check(libc::prctl(libc::PR_SET_TSC, c_long::from(libc::PR_TSC_SIGSEGV)))?;
-            check(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1_i64, 0_i64, 0_i64, 0_i64))?;
-            let mode = c_long::from(libc::SECCOMP_MODE_FILTER);
-            check(libc::prctl(libc::PR_SET_SECCOMP, mode, &raw const program)).map(drop)
+            check(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1_i64, 0_i64, 0_i64, 0_i64)).map(drop)
         }
     };
     // SAFETY: `prepare` only makes system calls. It neither allocates nor takes locks.
@@ -100,10 +96,10 @@ pub(super) fn resume(thread: Pid, signal: i32) -> io::Result<()> {
     unsafe { ptrace(libc::PTRACE_CONT as _, thread, 0, signal as usize as _) }
 }
 
-/// Resumes a stopped thread until its current system call returns.
-pub(super) fn finish_call(thread: Pid) -> io::Result<()> {
+/// Like [`resume`], but the thread also stops when it enters or leaves any system call.
+pub(super) fn resume_until_call(thread: Pid, signal: i32) -> io::Result<()> {
     // SAFETY: The data is an integer.
-    unsafe { ptrace(libc::PTRACE_SYSCALL as _, thread, 0, ptr::null_mut()) }
+    unsafe { ptrace(libc::PTRACE_SYSCALL as _, thread, 0, signal as usize as _) }
 }
 
 pub(super) fn registers(thread: Pid) -> io::Result<Registers> {
@@ -130,7 +126,7 @@ pub(super) fn event_detail(thread: Pid) -> io::Result<u64> {
 }
 
 /// Returns the signals that a stopped thread blocks. Bit 0 stands for signal 1.
-pub(super) fn blocked_signals(thread: Pid) -> io::Result<u64> {
+pub(super) fn signal_mask(thread: Pid) -> io::Result<u64> {
     const PTRACE_GETSIGMASK: u32 = 0x420a;
     let mut mask = 0_u64;
     // SAFETY: The request writes as many bytes as the address argument specifies.
@@ -138,10 +134,38 @@ pub(super) fn blocked_signals(thread: Pid) -> io::Result<u64> {
     Ok(mask)
 }
 
-/// Overwrites eight bytes of a stopped thread's memory, even if they are read-only.
-pub(super) fn patch_code(thread: Pid, address: u64, code: [u8; 8]) -> io::Result<()> {
-    // SAFETY: The data is an integer.
-    unsafe { ptrace(libc::PTRACE_POKETEXT as _, thread, address, usize::from_le_bytes(code) as _) }
+pub(super) fn set_signal_mask(thread: Pid, mut mask: u64) -> io::Result<()> {
+    const PTRACE_SETSIGMASK: u32 = 0x420b;
+    // SAFETY: The request reads as many bytes as the address argument specifies.
+    unsafe { ptrace(PTRACE_SETSIGMASK, thread, 8, (&raw mut mask).cast()) }
+}
+
+/// Replaces the `siginfo_t` of the signal at which a thread is stopped.
+pub(super) fn set_signal_info(thread: Pid, info: &[u8]) -> io::Result<()> {
+    assert_eq!(info.len(), size_of::<libc::siginfo_t>());
+    // SAFETY: The request only reads a `siginfo_t`.
+    unsafe { ptrace(libc::PTRACE_SETSIGINFO as _, thread, 0, info.as_ptr() as _) }
+}
+
+/// Returns the contents of a stopped thread's floating-point and vector registers.
+pub(super) fn vector_registers(thread: Pid) -> io::Result<Vec<u8>> {
+    const NT_X86_XSTATE: u64 = 0x202;
+    let mut state = vec![0_u8; 4 * PAGE_BYTES];
+    let mut buffer = libc::iovec { iov_base: state.as_mut_ptr().cast(), iov_len: state.len() };
+    // SAFETY: The request updates `buffer`, and writes only to the memory that it describes.
+    unsafe {
+        ptrace(libc::PTRACE_GETREGSET as _, thread, NT_X86_XSTATE, (&raw mut buffer).cast())
+    }?;
+    Ok(state)
+}
+
+/// Returns the position of the first occurrence of `needle` in `haystack`.
+pub(super) fn find_bytes(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+    let start = haystack.as_ptr();
+    // SAFETY: Both pointers are valid for their lengths.
+    let found =
+        unsafe { libc::memmem(start.cast(), haystack.len(), needle.as_ptr().cast(), needle.len()) };
+    found.addr().checked_sub(start.addr())
 }
 
 /// Waits until a thread stops or exits, and returns its wait status.

@@ -1,61 +1,112 @@
-//! Detects a thread that runs without making system calls.
+//! Tells a long computation from a thread that will never make another system call.
 //!
 //! Only one thread runs at a time, so a thread that spins until another one makes progress would
-//! spin forever. The watchdog interrupts it with `SIGSTOP`, which a program cannot block. This only
-//! ever ends a run, so the use of real time doesn't make completed runs nondeterministic.
+//! spin forever. Once a thread has run for a while, the watchdog interrupts it regularly with
+//! `SIGSTOP`, which the program can neither block nor observe. If its registers and the process's
+//! memory are ever the same as at an earlier interruption, it is provably in an endless loop.
+//! Otherwise, it may continue up to [`CPU_LIMIT`].
+//!
+//! This only ever ends a run, so the use of real time doesn't make completed runs nondeterministic.
 
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::File;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::sys::{self, Pid};
+use super::abi::Wire;
+use super::kernel::MEMORY_BYTES;
+use super::memory::Memory;
+use super::sys::{self, PAGE_BYTES, Pid, Registers};
 
 /// The CPU time that a thread may use between two system calls.
-pub(super) const CPU_LIMIT: Duration = Duration::from_secs(2);
+const CPU_LIMIT: Duration = Duration::from_secs(30);
 
+/// How often the watchdog looks at the running thread.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The number of intervals after which a thread that uses no CPU time counts as stuck.
-const MAX_INTERVALS: u32 = 600;
+/// How often it interrupts a thread that has run for a whole [`INTERVAL`].
+const SAMPLING_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The CPU time between two interruptions that shows that the thread has run in between.
+const MIN_PROGRESS: Duration = Duration::from_millis(1);
+
+/// The reason why a thread must not continue.
+pub(super) enum Runaway {
+    Spinning,
+    TooLong,
+    TooLarge,
+}
+
+impl fmt::Display for Runaway {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let advice = "Squall runs one thread at a time, so configure the server to block while it \
+                      waits";
+        match self {
+            Runaway::Spinning => write!(f, "is in a spin loop without system calls. {advice}"),
+            Runaway::TooLong => write!(
+                f,
+                "ran for {} s without making a system call, probably in a spin loop. {advice}",
+                CPU_LIMIT.as_secs()
+            ),
+            Runaway::TooLarge => write!(
+                f,
+                "made its process use more than the machine's {} GiB of memory. Configure the \
+                 server to use less",
+                MEMORY_BYTES >> 30
+            ),
+        }
+    }
+}
+
+/// The running thread, packed into one word. The host's IDs have at most 22 bits.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Running(u64);
+
+impl Running {
+    const NONE: Running = Running(0);
+    const ID_BITS: u32 = 22;
+
+    fn new(sequence: u64, process: Pid, thread: Pid) -> Self {
+        Running((sequence << Self::ID_BITS | process as u64) << Self::ID_BITS | thread as u64)
+    }
+
+    fn thread(self) -> Pid {
+        (self.0 % (1 << Self::ID_BITS)) as Pid
+    }
+
+    fn process(self) -> Pid {
+        Running(self.0 >> Self::ID_BITS).thread()
+    }
+}
 
 pub(super) struct Watchdog {
-    /// A sequence number in the upper half and the running thread in the lower half, or 0.
     running: Arc<AtomicU64>,
-    sequence: u32,
+    sequence: u64,
     thread: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
 }
 
 impl Watchdog {
-    pub(super) fn start(process: Pid) -> io::Result<Self> {
-        let running = Arc::new(AtomicU64::new(0));
-        let (watched, (sender, stop)) = (Arc::clone(&running), mpsc::channel());
-        let thread = thread::Builder::new().spawn(move || {
-            let (mut last, mut since, mut intervals) = (0, Duration::ZERO, 0);
-            while stop.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                let (current, used) = (watched.load(Relaxed), sys::cpu_time(process));
-                let used = used.unwrap_or(since);
-                intervals += 1;
-                if current == 0 || current != last {
-                    (last, since, intervals) = (current, used, 0);
-                } else if used >= since + CPU_LIMIT || intervals >= MAX_INTERVALS {
-                    let _ = sys::send_signal(process, current as Pid, libc::SIGSTOP);
-                }
-            }
-        })?;
+    pub(super) fn start() -> io::Result<Self> {
+        let running = Arc::new(AtomicU64::new(Running::NONE.0));
+        let watched = Arc::clone(&running);
+        let (sender, stop) = mpsc::channel();
+        let thread = thread::Builder::new().spawn(move || interrupt_runaways(&watched, &stop))?;
         Ok(Watchdog { running, sequence: 0, thread: Some((sender, thread)) })
     }
 
-    /// Waits for `thread` to stop, and returns its wait status.
-    pub(super) fn wait(&mut self, thread: Pid) -> io::Result<i32> {
-        self.sequence = self.sequence.wrapping_add(1);
-        self.running.store(u64::from(self.sequence) << 32 | thread as u64, Relaxed);
-        let status = sys::wait(thread);
-        self.running.store(0, Relaxed);
-        status
+    /// Watches a thread until the returned value is dropped.
+    pub(super) fn watch(&mut self, process: Pid, thread: Pid) -> Watch<'_> {
+        self.sequence += 1;
+        self.running.store(Running::new(self.sequence, process, thread).0, Relaxed);
+        Watch { running: &self.running, process, thread, samples: None }
     }
 }
 
@@ -66,4 +117,117 @@ impl Drop for Watchdog {
             let _ = thread.join();
         }
     }
+}
+
+fn interrupt_runaways(running: &AtomicU64, stop: &Receiver<()>) {
+    let mut previous = Running::NONE;
+    let mut interval = INTERVAL;
+    while stop.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+        let current = Running(running.load(Relaxed));
+        let is_suspect =
+            current != Running::NONE && (current == previous || is_too_large(current.process()));
+        if is_suspect {
+            let _ = sys::send_signal(current.process(), current.thread(), libc::SIGSTOP);
+        }
+        interval = if is_suspect { SAMPLING_INTERVAL } else { INTERVAL };
+        previous = current;
+    }
+}
+
+fn is_too_large(process: Pid) -> bool {
+    let sizes = std::fs::read_to_string(format!("/proc/{process}/statm")).unwrap_or_default();
+    let resident_pages = sizes.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok());
+    resident_pages.is_some_and(|pages| pages > MEMORY_BYTES / PAGE_BYTES as u64)
+}
+
+/// One stretch of a thread's execution between two system calls.
+pub(super) struct Watch<'a> {
+    running: &'a AtomicU64,
+    process: Pid,
+    thread: Pid,
+    samples: Option<Samples>,
+}
+
+struct Samples {
+    /// The process's CPU time at the first interruption.
+    start: Duration,
+    /// The CPU time before which interruptions are ignored.
+    next: Duration,
+    /// The hashes of the registers that the thread has had. Those that it has had repeatedly have
+    /// the hash of the memory at that moment.
+    states: BTreeMap<u64, Option<u64>>,
+}
+
+impl Watch<'_> {
+    /// Decides whether the thread, which the watchdog has interrupted, may continue.
+    pub(super) fn examine(&mut self, registers: &Registers) -> Option<Runaway> {
+        if is_too_large(self.process) {
+            return Some(Runaway::TooLarge);
+        }
+        let used = sys::cpu_time(self.process)?;
+        let first = || Samples { start: used, next: used, states: BTreeMap::new() };
+        let samples = self.samples.get_or_insert_with(first);
+        let elapsed = used.saturating_sub(samples.start);
+        if elapsed >= CPU_LIMIT {
+            return Some(Runaway::TooLong);
+        } else if used < samples.next {
+            return None;
+        }
+        samples.next = used + MIN_PROGRESS;
+        let state = hash_registers(self.thread, registers);
+        let Some(earlier) = samples.states.get(&state).copied() else {
+            samples.states.insert(state, None);
+            return None;
+        };
+        let memory = hash_memory(Memory(self.process)).ok()?;
+        if earlier == Some(memory) {
+            return Some(Runaway::Spinning);
+        } else if samples.states.values().flatten().any(|other| *other != memory) {
+            // The thread makes progress in memory. Hashing that is slow, so back off.
+            samples.states.clear();
+            samples.next = used + elapsed;
+        }
+        samples.states.insert(state, Some(memory));
+        None
+    }
+}
+
+impl Drop for Watch<'_> {
+    fn drop(&mut self) {
+        self.running.store(Running::NONE.0, Relaxed);
+    }
+}
+
+fn hash_registers(thread: Pid, registers: &Registers) -> u64 {
+    let Registers { rip, eflags, rax, rbx, rcx, rdx, rsi, rdi, rbp, rsp, .. } = *registers;
+    let Registers { r8, r9, r10, r11, r12, r13, r14, r15, .. } = *registers;
+    let mut hasher = DefaultHasher::new();
+    [rip, eflags, rax, rbx, rcx, rdx, rsi, rdi, rbp, rsp].hash(&mut hasher);
+    [r8, r9, r10, r11, r12, r13, r14, r15].hash(&mut hasher);
+    sys::vector_registers(thread).ok().hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Hashes the writable pages that a process has touched.
+fn hash_memory(memory: Memory) -> io::Result<u64> {
+    const PAGE: u64 = PAGE_BYTES as u64;
+    const PRESENT_OR_SWAPPED: u64 = 0b11 << 62;
+    const PAGES_PER_READ: u64 = 1 << 16;
+
+    let page_map = File::open(format!("/proc/{}/pagemap", memory.0))?;
+    let mut hasher = DefaultHasher::new();
+    for region in memory.regions().iter().filter(|region| region.permissions.contains('w')) {
+        let end = region.end / PAGE;
+        for first in (region.start / PAGE..end).step_by(PAGES_PER_READ as usize) {
+            let mut entries = vec![0; (end - first).min(PAGES_PER_READ) as usize * u64::BYTES];
+            page_map.read_exact_at(&mut entries, first * u64::BYTES as u64)?;
+            let entries = entries.chunks_exact(u64::BYTES).filter_map(u64::decode);
+            for (page, _) in (first..).zip(entries).filter(|(_, own)| own & PRESENT_OR_SWAPPED != 0)
+            {
+                let contents = memory.read_bytes(page * PAGE, PAGE).unwrap_or_default();
+                (page, crc32fast::hash(&contents)).hash(&mut hasher);
+            }
+        }
+    }
+    Ok(hasher.finish())
 }

@@ -1,261 +1,231 @@
-//! The calls that apply to any kind of descriptor: reading, writing, duplicating and closing.
-
-use std::rc::Rc;
+//! The calls that create, duplicate, inspect and close descriptors.
 
 use libc::*;
 
-use super::errno;
-use crate::linux::descriptor::{Description, Object, Protocol, Shared, Socket, SocketState};
-use crate::linux::kernel::{Break, Call, CallResult, Kernel};
-use crate::linux::process::{MAX_COPY_BYTES, integer, random_bytes};
+use super::check_flags;
+use crate::linux::abi::{Address, Fd, Pointer, Stat};
+use crate::linux::descriptor::{Counter, Description, Object};
+use crate::linux::kernel::{Call, CallResult, Kernel, errno};
+use crate::linux::outside::device_status;
+use crate::linux::pipe::PipeEnd;
 
-/// The address and length of each part of a buffer in the process.
-pub(super) struct Buffers(Vec<(u64, u64)>);
+/// The device number of pipes, sockets and other objects without a name.
+const ANONYMOUS_DEVICE: u64 = 3;
 
-impl Buffers {
-    pub(super) fn single(address: u64, len: u64) -> Self {
-        Buffers(vec![(address, len)])
-    }
-
-    /// Returns the number of bytes that one call transfers at most.
-    pub(super) fn len(&self) -> u64 {
-        self.0.iter().map(|(_, len)| *len).fold(0, u64::saturating_add).min(MAX_COPY_BYTES)
-    }
-}
+/// The status flags that `F_SETFL` can change.
+const CHANGEABLE_FLAGS: i32 = O_APPEND | O_DIRECT | O_NOATIME | O_NONBLOCK;
 
 impl Kernel {
-    #[allow(non_upper_case_globals, reason = "the names are libc's")]
-    pub(super) fn descriptor_call(&mut self, call: Call) -> Option<CallResult> {
-        let [a, b, c, d, ..] = call.args;
-        Some(match call.number {
-            SYS_read => self.read(call, &Buffers::single(b, c), None),
-            SYS_pread64 => self.read(call, &Buffers::single(b, c), Some(d)),
-            SYS_readv => self.buffers(b, c).and_then(|buffers| self.read(call, &buffers, None)),
-            SYS_preadv => self.buffers(b, c).and_then(|buffers| self.read(call, &buffers, Some(d))),
-            SYS_write => self.write(call, &Buffers::single(b, c), None),
-            SYS_pwrite64 => self.write(call, &Buffers::single(b, c), Some(d)),
-            SYS_writev => self.buffers(b, c).and_then(|buffers| self.write(call, &buffers, None)),
-            SYS_pwritev => {
-                self.buffers(b, c).and_then(|buffers| self.write(call, &buffers, Some(d)))
-            }
-            SYS_close => {
-                self.forget(a as i32);
-                Err(Break::Native)
-            }
-            SYS_dup | SYS_dup2 | SYS_dup3 => self.duplicate(call),
-            SYS_fcntl => self.control(call),
-            SYS_ioctl => self.control_device(a, b as u32, c),
-            SYS_pipe => self.open_pair(call, Protocol::Pipe, a, 0),
-            SYS_pipe2 => self.open_pair(call, Protocol::Pipe, a, b as i32),
-            SYS_eventfd2 => {
-                let is_semaphore = b as i32 & EFD_SEMAPHORE != 0;
-                let counter = Object::Counter { count: (a as u32).into(), is_semaphore, edges: 0 };
-                self.open_placeholder(call, counter, b as i32)
-            }
-            _ => return None,
-        })
+    pub(super) fn sys_close(&mut self, call: Call, fd: Fd) -> CallResult {
+        if self.close_descriptor(call.process, fd) { Ok(0) } else { errno(EBADF) }
     }
 
-    pub(super) fn description(&self, fd: u64) -> CallResult<Shared> {
-        self.descriptors.get(&(fd as i32)).cloned().ok_or(Break::Errno(EBADF))
-    }
-
-    /// Creates a descriptor for an object that the host doesn't have. `flags` may contain
-    /// `O_CLOEXEC` and `O_NONBLOCK`.
-    pub(super) fn open_placeholder(
+    pub(super) fn sys_close_range(
         &mut self,
         call: Call,
-        object: Object,
-        flags: i32,
+        first: u32,
+        last: u32,
+        flags: u32,
     ) -> CallResult {
-        let fd = self.execute(call, SYS_eventfd2, &[0, (flags & O_CLOEXEC | O_NONBLOCK) as u64])?;
-        self.descriptors
-            .insert(fd as i32, Description::shared(object, O_RDWR | flags & O_NONBLOCK));
-        Ok(fd)
-    }
-
-    /// Creates a pipe or a pair of sockets, and writes the two descriptors to `address`.
-    pub(super) fn open_pair(
-        &mut self,
-        call: Call,
-        protocol: Protocol,
-        address: u64,
-        flags: i32,
-    ) -> CallResult {
-        self.execute(call, SYS_pipe2, &[address, (flags & O_CLOEXEC | O_NONBLOCK) as u64])?;
-        let fds = [self.process.read_u32(address)?, self.process.read_u32(address + 4)?];
-        let modes = if protocol == Protocol::Pipe { [O_RDONLY, O_WRONLY] } else { [O_RDWR; 2] };
-        for ((fd, mode), end) in fds.into_iter().zip(modes).zip(self.net.pair()) {
-            let socket =
-                Socket { protocol, state: SocketState::Connected(end), read_timeout: None };
-            self.descriptors.insert(
-                fd as i32,
-                Description::shared(Object::Socket(socket), mode | flags & O_NONBLOCK),
-            );
+        if first > last || flags & !CLOSE_RANGE_CLOEXEC != 0 {
+            return errno(EINVAL);
+        }
+        let open = self.process(call).descriptors.iter().map(|(fd, _)| fd);
+        for fd in open.filter(|fd| (first..=last).contains(&(*fd as u32))).collect::<Vec<_>>() {
+            if flags == CLOSE_RANGE_CLOEXEC {
+                self.set_close_on_exec(call, fd, true)?;
+            } else {
+                self.close_descriptor(call.process, fd);
+            }
         }
         Ok(0)
     }
 
-    fn duplicate(&mut self, call: Call) -> CallResult {
-        let description = self.description(call.args[0])?;
-        let fd = self.execute(call, call.number, &call.args)?;
-        self.forget(fd as i32);
-        self.descriptors.insert(fd as i32, description);
-        Ok(fd)
+    pub(super) fn sys_dup(&mut self, call: Call, fd: Fd) -> CallResult {
+        self.sys_fcntl(call, fd, F_DUPFD, 0)
     }
 
-    fn control(&mut self, call: Call) -> CallResult {
-        let [fd, command, value, ..] = call.args;
-        let description = self.description(fd)?;
-        match command as i32 {
-            F_DUPFD | F_DUPFD_CLOEXEC => self.duplicate(call),
-            F_GETFD | F_SETFD | F_GETLK | F_OFD_GETLK => Err(Break::Native),
+    pub(super) fn sys_dup2(&mut self, call: Call, old: Fd, new: Fd) -> CallResult {
+        if old == new {
+            return self.description(call, old).and(Ok(new as u64));
+        }
+        self.sys_dup3(call, old, new, 0)
+    }
+
+    pub(super) fn sys_dup3(&mut self, call: Call, old: Fd, new: Fd, flags: i32) -> CallResult {
+        check_flags(flags, O_CLOEXEC)?;
+        if old == new {
+            return errno(EINVAL);
+        } else if !self.is_within_limit(call, new) {
+            return errno(EBADF);
+        }
+        let description = self.description(call, old)?;
+        self.close_descriptor(call.process, new);
+        self.process_mut(call).descriptors.insert(new, description, flags & O_CLOEXEC != 0);
+        Ok(new as u64)
+    }
+
+    pub(super) fn sys_fcntl(&mut self, call: Call, fd: Fd, command: i32, value: u64) -> CallResult {
+        let description = self.description(call, fd)?;
+        match command {
+            F_DUPFD | F_DUPFD_CLOEXEC if !self.is_within_limit(call, value as Fd) => errno(EINVAL),
+            F_DUPFD | F_DUPFD_CLOEXEC => {
+                let closes_on_exec = command == F_DUPFD_CLOEXEC;
+                Ok(self.add_descriptor(call, description, value as Fd, closes_on_exec)? as u64)
+            }
+            F_GETFD => Ok(self.process(call).descriptors.get(fd)?.closes_on_exec.into()),
+            F_SETFD => self.set_close_on_exec(call, fd, value as i32 & FD_CLOEXEC != 0),
             F_GETFL => Ok(description.borrow().flags as u64),
             F_SETFL => {
-                let (flags, changeable) =
-                    (&mut description.borrow_mut().flags, O_APPEND | O_NONBLOCK);
-                *flags = *flags & !changeable | value as i32 & changeable;
+                let flags = &mut description.borrow_mut().flags;
+                *flags = *flags & !CHANGEABLE_FLAGS | value as i32 & CHANGEABLE_FLAGS;
                 Ok(0)
             }
-            F_SETLK | F_SETLKW => {
-                self.lock(call, &[fd, F_SETLK as u64, value], command as i32 == F_SETLKW)
+            F_GETLK | F_SETLK | F_SETLKW | F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW => {
+                self.lock_record(call, &description, command, Pointer::new(value))
             }
-            F_OFD_SETLK | F_OFD_SETLKW => {
-                self.lock(call, &[fd, F_OFD_SETLK as u64, value], command as i32 == F_OFD_SETLKW)
+            F_GETPIPE_SZ | F_SETPIPE_SZ => {
+                self.scheduler.notify();
+                match &description.borrow().object {
+                    Object::Pipe(end) if command == F_GETPIPE_SZ => Ok(end.capacity() as u64),
+                    Object::Pipe(end) => Ok(end.resize(value as u32 as usize)? as u64),
+                    _ => errno(EBADF),
+                }
             }
             _ => errno(EINVAL),
         }
     }
 
-    /// Takes or releases a file lock on the host, with `args` that never block.
-    pub(super) fn lock(&mut self, call: Call, args: &[u64], waits: bool) -> CallResult {
-        // A lock on one of the host's files would be shared with other runs.
-        if !matches!(self.description(args[0])?.borrow().object, Object::File(_)) {
-            return Ok(0);
-        }
-        match self.execute(call, call.number, args) {
-            Err(Break::Errno(EAGAIN)) if waits => self.wait_for_io(call, None, true, Ok(0)),
-            result => result.inspect(|_| self.has_new_io = true),
-        }
+    fn set_close_on_exec(&mut self, call: Call, fd: Fd, closes_on_exec: bool) -> CallResult {
+        self.process_mut(call).descriptors.get_mut(fd)?.closes_on_exec = closes_on_exec;
+        Ok(0)
     }
 
-    fn control_device(&mut self, fd: u64, request: u32, argument: u64) -> CallResult {
-        let description = self.description(fd)?;
-        let Description { object, flags } = &mut *description.borrow_mut();
-        match (request as Ioctl, object) {
-            (FIOCLEX | FIONCLEX, _) => return Err(Break::Native),
-            (FIONBIO, _) if self.process.read_u32(argument)? == 0 => *flags &= !O_NONBLOCK,
-            (FIONBIO, _) => *flags |= O_NONBLOCK,
-            (FIONREAD, Object::Socket(Socket { state: SocketState::Connected(end), .. })) => {
-                self.process
-                    .write_u32(argument, self.net.connection(*end).readable.len() as u32)?;
+    pub(super) fn sys_ioctl(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        request: u32,
+        value: Pointer<i32>,
+    ) -> CallResult {
+        let description = self.description(call, fd)?;
+        let Description { object, flags, .. } = &mut *description.borrow_mut();
+        match request as Ioctl {
+            FIOCLEX => return self.set_close_on_exec(call, fd, true),
+            FIONCLEX => return self.set_close_on_exec(call, fd, false),
+            FIONBIO if call.memory.read(value)? == 0 => *flags &= !O_NONBLOCK,
+            FIONBIO => *flags |= O_NONBLOCK,
+            FIONREAD => {
+                let unread = match object {
+                    Object::Socket(socket) => socket.unread_bytes(&self.net) as u64,
+                    Object::Pipe(end) => end.unread_bytes() as u64,
+                    Object::File(file) => {
+                        self.file_status(file.inode).len.wrapping_sub(file.offset)
+                    }
+                    Object::Outside(file) => file.status.len.wrapping_sub(file.offset),
+                    _ => return errno(ENOTTY),
+                };
+                call.memory.write(value, &(unread as i32))?;
             }
             _ => return errno(ENOTTY),
         }
         Ok(0)
     }
 
-    /// Reads an array of `iovec`s.
-    pub(super) fn buffers(&self, address: u64, count: u64) -> CallResult<Buffers> {
-        if count > UIO_MAXIOV as u64 {
-            return errno(EINVAL);
+    pub(super) fn sys_pipe(&mut self, call: Call, fds: Pointer<[Fd; 2]>) -> CallResult {
+        self.sys_pipe2(call, fds, 0)
+    }
+
+    pub(super) fn sys_pipe2(
+        &mut self,
+        call: Call,
+        fds: Pointer<[Fd; 2]>,
+        flags: i32,
+    ) -> CallResult {
+        check_flags(flags, O_CLOEXEC | O_NONBLOCK)?;
+        let (reader, writer) = PipeEnd::pair();
+        let ends = [(Object::Pipe(reader), O_RDONLY), (Object::Pipe(writer), O_WRONLY)];
+        self.install_pair(call, ends, flags, fds)
+    }
+
+    /// Creates descriptors for two objects, each with its access mode, and writes them to `fds`.
+    pub(super) fn install_pair(
+        &mut self,
+        call: Call,
+        ends: [(Object, i32); 2],
+        flags: i32,
+        fds: Pointer<[Fd; 2]>,
+    ) -> CallResult {
+        let first = self.free_descriptor(call, 0)?;
+        let second = self.free_descriptor(call, first + 1)?;
+        call.memory.write(fds, &[first, second])?;
+        for (object, mode) in ends {
+            self.install(call, object, mode | flags)?;
         }
-        let array = self.process.read(address, 16 * count)?;
-        Ok(Buffers(
-            array.chunks_exact(16).map(|part| (integer(part, 0, 8), integer(part, 8, 8))).collect(),
-        ))
+        Ok(0)
     }
 
-    /// Returns the contents of `buffers`.
-    pub(super) fn gather(&self, buffers: &Buffers) -> CallResult<Vec<u8>> {
-        let mut bytes = Vec::new();
-        for &(address, len) in &buffers.0 {
-            bytes.append(
-                &mut self.process.read(address, len.min(MAX_COPY_BYTES - bytes.len() as u64))?,
-            );
-        }
-        Ok(bytes)
+    pub(super) fn sys_eventfd(&mut self, call: Call, count: u32) -> CallResult {
+        self.sys_eventfd2(call, count, 0)
     }
 
-    /// Copies as much of `bytes` into `buffers` as fits, and returns that length.
-    pub(super) fn scatter(&self, buffers: &Buffers, bytes: &[u8]) -> CallResult {
-        let mut rest = bytes;
-        for &(address, len) in &buffers.0 {
-            let part;
-            (part, rest) = rest.split_at(rest.len().min(len as usize));
-            self.process.write(address, part)?;
-        }
-        Ok((bytes.len() - rest.len()) as u64)
+    pub(super) fn sys_eventfd2(&mut self, call: Call, count: u32, flags: i32) -> CallResult {
+        check_flags(flags, EFD_CLOEXEC | EFD_NONBLOCK | EFD_SEMAPHORE)?;
+        let is_semaphore = flags & EFD_SEMAPHORE != 0;
+        let counter = Counter { count: count.into(), is_semaphore, edges: 0 };
+        self.install(call, Object::Counter(counter), O_RDWR | flags & !EFD_SEMAPHORE)
     }
 
-    /// Makes a call wait for a descriptor, unless `flags` contains `O_NONBLOCK`.
-    pub(super) fn block(&self, call: Call, flags: i32, timeout: Option<u64>) -> CallResult {
-        let timeout = if flags & O_NONBLOCK == 0 { timeout } else { Some(0) };
-        self.wait_for_io(call, timeout, true, errno(EAGAIN))
-    }
-
-    fn read(&mut self, call: Call, buffers: &Buffers, position: Option<u64>) -> CallResult {
-        let description = self.description(call.args[0])?;
-        let Description { object, flags } = &mut *description.borrow_mut();
-        match object {
-            _ if *flags & O_ACCMODE == O_WRONLY => errno(EBADF),
-            Object::Host { .. } => Err(Break::Native),
-            Object::Null | Object::Log => Ok(0),
-            Object::Random => {
-                let bytes = random_bytes(&mut self.random, buffers.len() as usize);
-                self.scatter(buffers, &bytes)
-            }
-            Object::File(file) => {
-                let inode = self.fs.inode(file.inode);
-                if inode.is_directory() {
-                    return errno(EISDIR);
-                }
-                let len = self.scatter(
-                    buffers,
-                    &inode.read(position.unwrap_or(file.offset), buffers.len())?,
-                )?;
-                file.offset += if position.is_none() { len } else { 0 };
-                Ok(len)
-            }
-            Object::Socket(socket) => {
-                self.receive(call, (*socket, *flags), buffers, 0).map(|(len, _)| len)
-            }
-            Object::Counter { count: 0, .. } => self.block(call, *flags, None),
-            Object::Counter { count, is_semaphore, .. } => {
-                let taken = if *is_semaphore { 1 } else { *count };
-                *count -= taken;
-                self.scatter(buffers, &taken.to_le_bytes())
-            }
-            Object::Epoll(_) => errno(EINVAL),
+    pub(super) fn sys_lseek(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        distance: i64,
+        whence: i32,
+    ) -> CallResult {
+        match &mut self.description(call, fd)?.borrow_mut().object {
+            Object::File(file) => self.seek_file(file, distance, whence),
+            Object::Outside(file) => file.seek(distance, whence),
+            Object::Pipe(_) | Object::Socket(_) | Object::Log => errno(ESPIPE),
+            _ => Ok(0),
         }
     }
 
-    fn write(&mut self, call: Call, buffers: &Buffers, position: Option<u64>) -> CallResult {
-        let (description, bytes) = (self.description(call.args[0])?, self.gather(buffers)?);
-        let mut guard = description.borrow_mut();
-        let Description { object, flags } = &mut *guard;
-        match object {
-            _ if *flags & O_ACCMODE == O_RDONLY => return errno(EBADF),
-            Object::Host { .. } | Object::Epoll(_) => return errno(EINVAL),
-            Object::Null | Object::Random => {}
-            Object::Log => {
-                let now = self.now();
-                self.log.write(&bytes, now);
+    pub(super) fn sys_fstat(&mut self, call: Call, fd: Fd, result: Pointer<Stat>) -> CallResult {
+        let status = self.status_of(&self.description(call, fd)?.borrow());
+        call.memory.write(result, &status)?;
+        Ok(0)
+    }
+
+    pub(in crate::linux) fn status_of(&self, description: &Description) -> Stat {
+        let anonymous = |mode| Stat::new(ANONYMOUS_DEVICE, description.id, mode);
+        match &description.object {
+            Object::File(file) => self.file_status(file.inode),
+            Object::Outside(file) => file.status,
+            Object::Null | Object::Zero | Object::Random | Object::ThreadName(_) => {
+                device_status(&description.object)
             }
-            Object::File(file) => {
-                let (inode, flags) = (file.inode, *flags);
-                let end = (flags & O_APPEND != 0).then(|| self.fs.inode(inode).len);
-                let offset = end.or(position).unwrap_or(file.offset);
-                let advances = position.is_none().then(|| Rc::downgrade(&description));
-                drop(guard);
-                return self.write_file(call, (inode, flags), offset, bytes, advances);
-            }
-            Object::Socket(socket) => return self.send(call, socket, *flags, &bytes, None),
-            Object::Counter { count, edges, .. } => {
-                (*count, *edges) = (count.saturating_add(integer(&bytes, 0, 8)), *edges + 1);
-                self.has_new_io = true;
+            Object::Pipe(_) | Object::Log => anonymous(S_IFIFO | 0o600),
+            Object::Socket(_) => anonymous(S_IFSOCK | 0o777),
+            Object::Counter(_) | Object::Timer(_) | Object::Signals(_) | Object::Epoll(_) => {
+                anonymous(0o600)
             }
         }
-        Ok(bytes.len() as u64)
+    }
+
+    pub(super) fn sys_getdents64(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        buffer: Address,
+        capacity: u32,
+    ) -> CallResult {
+        let records = match &mut self.description(call, fd)?.borrow_mut().object {
+            Object::File(file) => self.list_directory(file, capacity as usize)?,
+            Object::Outside(file) => self.list_outside(file, capacity as usize)?,
+            _ => return errno(ENOTDIR),
+        };
+        call.memory.write_bytes(buffer, &records)?;
+        Ok(records.len() as u64)
     }
 }

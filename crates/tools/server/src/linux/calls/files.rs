@@ -1,90 +1,111 @@
-//! The calls for open files and directories.
+//! The calls for open files and directories of the node's own file system.
 
-use std::cell::RefCell;
 use std::ops::Bound;
-use std::rc::Weak;
+use std::rc::Rc;
 
 use libc::*;
-use squall_system::options::SECOND;
 
-use super::errno;
-use super::machine::USER;
-use crate::linux::descriptor::{Description, Object, Protocol};
-use crate::linux::fs::Change;
+use super::mappings::Mapping;
+use crate::linux::abi::{
+    Address, DirectoryEntry, Fd, FileSystemStat, Pointer, Stat, Time, Timespec,
+};
+use crate::linux::descriptor::{Object, OpenFile, Shared};
+use crate::linux::disk::Continuation;
+use crate::linux::fs::{Change, MOUNT_POINT, ROOT};
 use crate::linux::journal::{InodeId, Record};
-use crate::linux::kernel::{Break, Call, CallResult, Continuation, Kernel};
+use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
 
 /// The maximum length of a file, including holes. The simulated disk may hold less.
 const MAX_FILE_BYTES: u64 = 1 << 40;
 
-/// The words of `struct statfs` for an ext4 file system of 64 GiB that is half full.
-pub(super) const FILE_SYSTEM: [u64; 15] =
-    [0xef53, 4096, 1 << 24, 1 << 23, 1 << 23, 1 << 20, 1 << 19, 0, 255, 4096, 0, 0, 0, 0, 0];
+/// The device number of the node's own file system.
+const DEVICE: u64 = 1;
+
+/// Describes an ext4 file system of 64 GiB that is half full.
+pub(super) fn file_system_status() -> FileSystemStat {
+    FileSystemStat {
+        magic: EXT4_SUPER_MAGIC as u64,
+        block_bytes: 4096,
+        blocks: 1 << 24,
+        free_blocks: 1 << 23,
+        available_blocks: 1 << 23,
+        inodes: 1 << 20,
+        free_inodes: 1 << 19,
+        max_name_bytes: 255,
+        fragment_bytes: 4096,
+        ..FileSystemStat::default()
+    }
+}
 
 impl Kernel {
-    #[allow(non_upper_case_globals, reason = "the names are libc's")]
-    pub(super) fn file_call(&mut self, call: Call) -> Option<CallResult> {
-        let [a, b, c, d, ..] = call.args;
-        Some(match call.number {
-            SYS_fsync | SYS_fdatasync => self.sync_file(call),
-            SYS_sync | SYS_syncfs => self.sync(call, self.fs.all()),
-            SYS_msync => self.sync_mapping(call),
-            SYS_mmap => self.map(call),
-            SYS_lseek => self.seek(a, b as i64, c as i32),
-            SYS_ftruncate => self
-                .writable_file(a)
-                .and_then(|inode| self.resize(call, inode, b, Continuation::Return(0))),
-            SYS_fallocate => self.allocate(call, b as i32, c.saturating_add(d)),
-            SYS_fstat => self.stat_descriptor(a, b),
-            SYS_fstatfs => self.return_words(b, &FILE_SYSTEM),
-            SYS_getdents64 => self.list(a, b, c as u32 as usize),
-            SYS_flock => self.lock(call, &[a, b | LOCK_NB as u64], b as i32 & LOCK_NB == 0),
-            SYS_fchmod => self.own_file(a).and_then(|inode| self.set_mode(call, inode, b)),
-            SYS_fadvise64 | SYS_readahead | SYS_fchown => Ok(0),
-            _ => return None,
-        })
-    }
-
     /// Returns the inode of a descriptor, which must belong to the node's own file system.
-    fn own_file(&self, fd: u64) -> CallResult<InodeId> {
-        match &self.description(fd)?.borrow().object {
+    fn own_file(&self, call: Call, fd: Fd) -> CallResult<InodeId> {
+        match &self.description(call, fd)?.borrow().object {
             Object::File(file) => Ok(file.inode),
             _ => errno(EINVAL),
         }
     }
 
-    fn writable_file(&self, fd: u64) -> CallResult<InodeId> {
-        let is_read_only = self.description(fd)?.borrow().flags & O_ACCMODE == O_RDONLY;
-        if is_read_only { errno(EBADF) } else { self.own_file(fd) }
+    fn writable_file(&self, call: Call, fd: Fd) -> CallResult<InodeId> {
+        let is_writable = self.description(call, fd)?.borrow().is_writable();
+        if is_writable { self.own_file(call, fd) } else { errno(EBADF) }
     }
 
-    /// Writes to a file. `advances` is the description whose offset moves past the data.
+    /// Returns the absolute path of an open file, unless it has been removed.
+    pub(in crate::linux) fn file_path(&self, file: &OpenFile) -> Option<String> {
+        Some(format!("{MOUNT_POINT}{}", self.fs.path_from(ROOT, file.inode)?))
+    }
+
+    pub(super) fn read_file(&self, file: &OpenFile, offset: u64, len: u64) -> CallResult<Vec<u8>> {
+        let inode = self.fs.inode(file.inode);
+        if inode.is_directory() { errno(EISDIR) } else { Ok(inode.read(offset, len)?) }
+    }
+
+    /// Writes to a file, at `position` or else at the description's offset. `extra_flags` count as
+    /// flags of the description.
     pub(super) fn write_file(
         &mut self,
         call: Call,
-        (inode, flags): (InodeId, i32),
-        offset: u64,
+        shared: &Shared,
+        position: Option<u64>,
         data: Vec<u8>,
-        advances: Option<Weak<RefCell<Description>>>,
+        extra_flags: i32,
     ) -> CallResult {
+        let description = shared.borrow();
+        let Object::File(file) = &description.object else { return errno(EINVAL) };
+        let inode = file.inode;
+        let flags = description.flags | extra_flags;
+        let end = (flags & O_APPEND != 0).then(|| self.fs.inode(inode).len);
+        let offset = end.or(position).unwrap_or(file.offset);
+        drop(description);
         let written = data.len() as u64;
         if written == 0 {
             return Ok(0);
         } else if offset > MAX_FILE_BYTES {
             return errno(EFBIG);
         }
-        let next = advances.map_or(Continuation::Return(written), |description| {
-            Continuation::Advance { description, offset: offset + written, written }
-        });
+        let next = match position {
+            Some(_) => Continuation::Return(written),
+            None => {
+                let description = Rc::downgrade(shared);
+                Continuation::Advance { description, offset: offset + written, written }
+            }
+        };
         let syncs = flags & O_DSYNC != 0 && self.fs.inode(inode).is_durable();
         self.request_change(call, Change::Write { inode, offset, data, syncs }, next)
     }
 
-    fn sync_file(&mut self, call: Call) -> CallResult {
-        if matches!(self.description(call.args[0])?.borrow().object, Object::Host { .. }) {
+    /// Handles `fsync` and `fdatasync`.
+    pub(super) fn sys_fsync(&mut self, call: Call, fd: Fd) -> CallResult {
+        if matches!(self.description(call, fd)?.borrow().object, Object::Outside(_)) {
             return Ok(0);
         }
-        self.sync(call, vec![self.own_file(call.args[0])?])
+        self.sync(call, vec![self.own_file(call, fd)?])
+    }
+
+    /// Handles `sync` and `syncfs`.
+    pub(super) fn sys_sync(&mut self, call: Call) -> CallResult {
+        self.sync(call, self.fs.all())
     }
 
     fn sync(&mut self, call: Call, mut inodes: Vec<InodeId>) -> CallResult {
@@ -95,49 +116,53 @@ impl Kernel {
         self.request_change(call, Change::Sync(inodes), Continuation::Return(0))
     }
 
-    fn map(&mut self, call: Call) -> CallResult {
-        let [_, len, access, flags, fd, _] = call.args;
-        let is_writable = access as i32 & PROT_WRITE != 0 && flags as i32 & MAP_ANONYMOUS == 0;
-        let Some(inode) = self.own_file(fd).ok().filter(|_| is_writable) else {
-            return Err(Break::Native);
-        };
-        let address = self.execute(call, SYS_mmap, &call.args)?;
-        self.fs.watch(inode)?;
-        self.mappings.retain(|(range, _)| range.start != address);
-        self.mappings.push((address..address + len, inode));
+    pub(super) fn map_own_file(
+        &mut self,
+        call: Call,
+        file: &OpenFile,
+        mapping: Mapping,
+    ) -> CallResult {
+        let cache = self.fs.inode(file.inode).cache.try_clone()?;
+        let address = self.map_file(call, &cache, mapping)?;
+        if mapping.is_shared() && mapping.access & PROT_WRITE != 0 {
+            self.fs.watch(file.inode)?;
+            let mappings = &mut self.process_mut(call).mappings;
+            mappings.retain(|(range, _)| range.start != address);
+            mappings.push((address..address + mapping.len, file.inode));
+        }
         Ok(address)
     }
 
-    fn sync_mapping(&mut self, call: Call) -> CallResult {
-        let [address, _, flags, ..] = call.args;
+    pub(super) fn sys_msync(
+        &mut self,
+        call: Call,
+        address: Address,
+        _len: u64,
+        flags: i32,
+    ) -> CallResult {
         let mut inodes = self.fs.mapped();
         // An unknown address belongs to a mapping that `mremap` has moved.
-        if let Some((_, mapped)) = self.mappings.iter().rfind(|(range, _)| range.contains(&address))
-        {
+        let mut mappings = self.process(call).mappings.iter();
+        if let Some((_, mapped)) = mappings.rfind(|(range, _)| range.contains(&address)) {
             inodes.retain(|inode| inode == mapped);
         }
-        if flags as i32 & MS_SYNC == 0 { Ok(0) } else { self.sync(call, inodes) }
+        if flags & MS_SYNC == 0 { Ok(0) } else { self.sync(call, inodes) }
     }
 
-    fn seek(&mut self, fd: u64, distance: i64, whence: i32) -> CallResult {
-        let description = self.description(fd)?;
-        match &mut description.borrow_mut().object {
-            Object::Host { .. } => Err(Break::Native),
-            Object::Null | Object::Random => Ok(0),
-            Object::File(file) => {
-                let len = self.fs.inode(file.inode).len;
-                let origin = match whence {
-                    SEEK_SET => 0,
-                    SEEK_CUR => file.offset,
-                    SEEK_END => len,
-                    _ => return errno(EINVAL),
-                };
-                file.offset = origin.checked_add_signed(distance).ok_or(Break::Errno(EINVAL))?;
-                file.listed.take_if(|_| whence == SEEK_SET);
-                Ok(file.offset)
-            }
-            _ => errno(ESPIPE),
-        }
+    pub(super) fn seek_file(&self, file: &mut OpenFile, distance: i64, whence: i32) -> CallResult {
+        let origin = match whence {
+            SEEK_SET => 0,
+            SEEK_CUR => file.offset,
+            SEEK_END => self.fs.inode(file.inode).len,
+            _ => return errno(EINVAL),
+        };
+        file.offset = origin.checked_add_signed(distance).ok_or(Break::Errno(EINVAL))?;
+        file.listed.take_if(|_| whence == SEEK_SET);
+        Ok(file.offset)
+    }
+
+    pub(super) fn sys_ftruncate(&mut self, call: Call, fd: Fd, len: u64) -> CallResult {
+        self.resize(call, self.writable_file(call, fd)?, len, Continuation::Return(0))
     }
 
     pub(super) fn resize(
@@ -155,9 +180,17 @@ impl Kernel {
         self.request_change(call, Change::Metadata(Record::Resize { inode, len }), next)
     }
 
-    /// Preallocates a file up to `end` with a hole, which takes no space on the simulated disk.
-    fn allocate(&mut self, call: Call, mode: i32, end: u64) -> CallResult {
-        let inode = self.writable_file(call.args[0])?;
+    /// Preallocates a range with a hole, which takes no space on the simulated disk.
+    pub(super) fn sys_fallocate(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        mode: i32,
+        offset: u64,
+        len: u64,
+    ) -> CallResult {
+        let inode = self.writable_file(call, fd)?;
+        let end = offset.saturating_add(len);
         match mode {
             0 if end > self.fs.inode(inode).len => {
                 self.resize(call, inode, end, Continuation::Return(0))
@@ -167,69 +200,65 @@ impl Kernel {
         }
     }
 
-    pub(super) fn set_mode(&mut self, call: Call, inode: InodeId, permissions: u64) -> CallResult {
-        let mode = self.fs.inode(inode).mode & S_IFMT | permissions as u32 & 0o7777;
-        self.request_change(
-            call,
-            Change::Metadata(Record::SetMode { inode, mode }),
-            Continuation::Return(0),
-        )
+    pub(super) fn sys_fchmod(&mut self, call: Call, fd: Fd, permissions: u32) -> CallResult {
+        self.set_mode(call, self.own_file(call, fd)?, permissions)
     }
 
-    pub(super) fn stat_descriptor(&self, fd: u64, address: u64) -> CallResult {
-        let kind = match &self.description(fd)?.borrow().object {
-            Object::Host { .. } => return Err(Break::Native),
-            Object::File(file) => return self.stat_inode(file.inode, address),
-            Object::Null | Object::Random => S_IFCHR,
-            Object::Socket(socket) if socket.protocol != Protocol::Pipe => S_IFSOCK,
-            Object::Socket(_) | Object::Log => S_IFIFO,
-            Object::Counter { .. } | Object::Epoll(_) => 0,
-        };
-        self.return_words(address, &status([fd, 1, (kind | 0o600).into(), 0, 0]))
+    pub(super) fn set_mode(&mut self, call: Call, inode: InodeId, permissions: u32) -> CallResult {
+        let mode = self.fs.inode(inode).mode & S_IFMT | permissions & 0o7777;
+        let change = Change::Metadata(Record::SetMode { inode, mode });
+        self.request_change(call, change, Continuation::Return(0))
     }
 
-    pub(super) fn stat_inode(&self, id: InodeId, address: u64) -> CallResult {
+    pub(super) fn sys_fstatfs(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        result: Pointer<FileSystemStat>,
+    ) -> CallResult {
+        self.description(call, fd)?;
+        call.memory.write(result, &file_system_status())?;
+        Ok(0)
+    }
+
+    pub(super) fn file_status(&self, id: InodeId) -> Stat {
         let inode = self.fs.inode(id);
         let len = if inode.is_directory() { 4096 } else { inode.len };
-        self.return_words(
-            address,
-            &status([id, inode.links, inode.mode.into(), len, inode.modified]),
-        )
+        let modified = Timespec::from_nanos(inode.modified);
+        Stat {
+            links: inode.links,
+            len,
+            sectors: len.div_ceil(512),
+            accessed: modified,
+            modified,
+            changed: modified,
+            ..Stat::new(DEVICE, id, inode.mode)
+        }
     }
 
-    /// Lists a directory in alphabetical order, as `linux_dirent64` records.
-    fn list(&mut self, fd: u64, address: u64, capacity: usize) -> CallResult {
-        let description = self.description(fd)?;
-        let object = &mut description.borrow_mut().object;
-        let file = match object {
-            Object::Host { .. } => return Err(Break::Native),
-            Object::File(file) if self.fs.inode(file.inode).is_directory() => file,
-            _ => return errno(ENOTDIR),
-        };
-        let (start, mut records) =
-            (file.listed.clone().map_or(Bound::Unbounded, Bound::Excluded), Vec::new());
-        for (name, id) in self.fs.inode(file.inode).entries.range((start, Bound::Unbounded)) {
-            let len = (20 + name.len()).next_multiple_of(8);
-            let end = records.len() + len;
-            if end > capacity {
+    /// Returns the next `linux_dirent64` records of a directory, in alphabetical order.
+    pub(super) fn list_directory(
+        &self,
+        file: &mut OpenFile,
+        capacity: usize,
+    ) -> CallResult<Vec<u8>> {
+        let directory = self.fs.inode(file.inode);
+        if !directory.is_directory() {
+            return errno(ENOTDIR);
+        }
+        let start = file.listed.clone().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut records = Vec::new();
+        for (name, id) in directory.entries.range((start, Bound::Unbounded)) {
+            // The `DT_*` types are the upper bits of the mode.
+            let kind = (self.fs.inode(*id).mode >> 12) as u8;
+            let header = DirectoryEntry { inode: *id, next_offset: *id, record_bytes: 0, kind };
+            let record = header.with_name(name.as_bytes());
+            if records.len() + record.len() > capacity {
                 break;
             }
-            records.extend([id.to_le_bytes(); 2].concat());
-            records.extend((len as u16).to_le_bytes());
-            records.push(if self.fs.inode(*id).is_directory() { DT_DIR } else { DT_REG });
-            records.extend(name.as_bytes());
-            records.resize(end, 0);
+            records.extend(record);
             file.listed = Some(name.clone());
         }
-        self.process.write(address, &records)?;
-        Ok(records.len() as u64)
+        Ok(records)
     }
-}
-
-/// Returns the words of a `struct stat`.
-fn status([inode, links, mode, len, modified]: [u64; 5]) -> Vec<u64> {
-    let mut words = vec![1, inode, links, mode | USER << 32, USER, 0, len, 4096, len.div_ceil(512)];
-    words.extend([modified / SECOND, modified % SECOND].repeat(3));
-    words.extend([0; 3]);
-    words
 }

@@ -1,94 +1,317 @@
-//! The calls that describe the machine and the process, which are the same on every host.
+//! The calls that describe the machine, the user and a process's limits. Their results are the same
+//! on every host.
 
 use libc::*;
-use squall_system::options::{MILLISECOND, SECOND};
+use squall_system::options::SECOND;
 
-use super::errno;
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, PID};
-use crate::linux::process::{MAX_COPY_BYTES, random_bytes};
+use super::processes::id_or_caller;
+use super::signals::check_signal;
+use crate::linux::abi::{Address, Limit, Pointer, USER, structs};
+use crate::linux::kernel::{Break, Call, CallResult, Kernel, MEMORY_BYTES, errno, random_bytes};
+use crate::linux::memory::MAX_COPY_BYTES;
+use crate::linux::process::{Process, ProcessId};
+use crate::linux::special::{HOST_NAME, RELEASE};
 
-/// The user and group of the process and its files: `nobody`.
-pub(super) const USER: u64 = 65534;
+/// The ID with which a call leaves a user or group unchanged.
+const UNCHANGED: u32 = u32::MAX;
 
-const MEMORY_BYTES: u64 = 4 << 30;
+/// The set of the machine's processors. With more than one, many runtimes spin before they block.
+const PROCESSORS: u64 = 0b1;
 
-impl Kernel {
-    #[allow(non_upper_case_globals, reason = "the names are libc's")]
-    pub(super) fn machine_call(&mut self, call: Call) -> Option<CallResult> {
-        let ([a, b, c, d, ..], wall) = (call.args, self.wall_time());
-        Some(match call.number {
-            SYS_clock_gettime => {
-                let time = self.process.clock.read(a as i32);
-                self.return_words(b, &[time / SECOND, time % SECOND])
-            }
-            SYS_clock_getres => self.return_words(b, &[0, 1]),
-            SYS_gettimeofday => self.return_words(a, &[wall / SECOND, wall % SECOND / 1000]),
-            SYS_time => self.return_words(a, &[wall / SECOND]).and(Ok(wall / SECOND)),
-            SYS_times => self.return_words(a, &[0; 4]).and(Ok(self.now() / (10 * MILLISECOND))),
-            SYS_getrusage => self.return_words(b, &[0; 18]),
-            SYS_getrandom => self.fill_randomly(a, b),
-            SYS_getpid | SYS_getpgrp | SYS_getpgid | SYS_getsid | SYS_setsid => Ok(PID.into()),
-            SYS_getppid => Ok(1),
-            SYS_getuid | SYS_geteuid | SYS_getgid | SYS_getegid => Ok(USER),
-            SYS_umask => Ok(0o022),
-            SYS_getpriority => Ok(20),
-            // With more than one processor, many runtimes spin before they block.
-            SYS_sched_getaffinity => self.return_words(c, &[1]).and(Ok(8)),
-            SYS_getcpu => self.return_zeros(&[a, b]),
-            SYS_sched_getparam => self.return_zeros(&[b]),
-            SYS_sysinfo => {
-                let mut info = [0; 14];
-                (info[0], info[4], info[5], info[13]) =
-                    (self.now() / SECOND, MEMORY_BYTES, MEMORY_BYTES / 2, 1);
-                self.return_words(a, &info)
-            }
-            SYS_uname => self.describe_system(a),
-            SYS_getrlimit => self.return_words(b, &[limit(a); 2]),
-            SYS_prlimit64 => self.return_words(d, &[limit(b); 2]),
-            SYS_prctl if matches!(a as i32, PR_SET_NAME | PR_GET_NAME) => Err(Break::Native),
-            SYS_prctl => errno(EINVAL),
-            SYS_arch_prctl | SYS_set_robust_list => Err(Break::Native),
-            SYS_getgroups
-            | SYS_mlock
-            | SYS_mlockall
-            | SYS_munlock
-            | SYS_munlockall
-            | SYS_sched_get_priority_max
-            | SYS_sched_get_priority_min
-            | SYS_sched_getscheduler
-            | SYS_sched_setaffinity
-            | SYS_sched_setscheduler
-            | SYS_setpgid
-            | SYS_setpriority
-            | SYS_setrlimit => Ok(0),
-            _ => return None,
-        })
+structs! {
+    /// `struct sysinfo`.
+    struct SystemInfo {
+        uptime: u64,
+        loads: [u64; 3],
+        total_memory: u64,
+        free_memory: u64,
+        shared_memory: u64,
+        buffer_memory: u64,
+        total_swap: u64,
+        free_swap: u64,
+        processes: u16,
+        padding: [u16; 3],
+        total_high_memory: u64,
+        free_high_memory: u64,
+        memory_unit: u32,
+        end_padding: u32,
     }
 
-    fn fill_randomly(&mut self, address: u64, len: u64) -> CallResult {
-        let bytes = random_bytes(&mut self.random, len.min(MAX_COPY_BYTES) as usize);
-        self.process.write(address, &bytes)?;
-        Ok(bytes.len() as u64)
+    /// `struct __user_cap_header_struct`.
+    struct CapabilityHeader {
+        version: u32,
+        process: ProcessId,
     }
 
-    fn return_zeros(&self, addresses: &[u64]) -> CallResult {
-        addresses.iter().try_for_each(|address| self.process.write_u32(*address, 0))?;
-        Ok(0)
-    }
-
-    fn describe_system(&self, address: u64) -> CallResult {
-        let fields = ["Linux", "localhost", "6.1.0", "#1", "x86_64", "(none)"];
-        self.process
-            .write(address, fields.map(|field| format!("{field:\0<65}")).concat().as_bytes())?;
-        Ok(0)
+    /// `struct __user_cap_data_struct`.
+    struct Capabilities {
+        effective: u32,
+        permitted: u32,
+        inheritable: u32,
     }
 }
 
-fn limit(resource: u64) -> u64 {
-    match resource as _ {
-        RLIMIT_STACK => 8 << 20,
-        RLIMIT_NOFILE => 65536,
-        RLIMIT_CORE => 0,
-        _ => RLIM_INFINITY,
+impl Kernel {
+    pub(super) fn sys_getrandom(&mut self, call: Call, buffer: Address, len: u64) -> CallResult {
+        let bytes = random_bytes(&mut self.random, len.min(MAX_COPY_BYTES) as usize);
+        self.scheduler.record_copy(bytes.len() as u64);
+        call.memory.write_bytes(buffer, &bytes)?;
+        Ok(bytes.len() as u64)
+    }
+
+    pub(super) fn sys_uname(&mut self, call: Call, result: Address) -> CallResult {
+        let fields = ["Linux", HOST_NAME, RELEASE, "#1", "x86_64", "(none)"];
+        let padded = fields.map(|field| format!("{field:\0<65}"));
+        call.memory.write_bytes(result, padded.concat().as_bytes())?;
+        Ok(0)
+    }
+
+    pub(super) fn sys_sysinfo(&mut self, call: Call, result: Pointer<SystemInfo>) -> CallResult {
+        let info = SystemInfo {
+            uptime: self.now() / SECOND,
+            total_memory: MEMORY_BYTES,
+            free_memory: MEMORY_BYTES / 2,
+            processes: self.threads.len() as u16,
+            memory_unit: 1,
+            ..SystemInfo::default()
+        };
+        call.memory.write(result, &info)?;
+        Ok(0)
+    }
+
+    pub(super) fn sys_getcpu(
+        &mut self,
+        call: Call,
+        processor: Pointer<u32>,
+        numa_node: Pointer<u32>,
+    ) -> CallResult {
+        call.memory.write_optional(processor, &0)?;
+        call.memory.write_optional(numa_node, &0)?;
+        Ok(0)
+    }
+
+    pub(super) fn sys_sched_getaffinity(
+        &mut self,
+        call: Call,
+        id: ProcessId,
+        len: u32,
+        set: Pointer<u64>,
+    ) -> CallResult {
+        self.process_of(call, id)?;
+        if (len as usize) < size_of_val(&PROCESSORS) {
+            return errno(EINVAL);
+        }
+        call.memory.write(set, &PROCESSORS)?;
+        Ok(size_of_val(&PROCESSORS) as u64)
+    }
+
+    pub(super) fn sys_sched_setaffinity(
+        &mut self,
+        call: Call,
+        id: ProcessId,
+        _len: u32,
+        set: Pointer<u8>,
+    ) -> CallResult {
+        self.process_of(call, id)?;
+        if u64::from(call.memory.read(set)?) & PROCESSORS == 0 { errno(EINVAL) } else { Ok(0) }
+    }
+
+    pub(super) fn sys_sched_getscheduler(&mut self, call: Call, id: ProcessId) -> CallResult {
+        self.process_of(call, id).and(Ok(SCHED_OTHER as u64))
+    }
+
+    pub(super) fn sys_sched_setscheduler(
+        &mut self,
+        call: Call,
+        id: ProcessId,
+        policy: i32,
+        priority: Pointer<i32>,
+    ) -> CallResult {
+        match policy & !SCHED_RESET_ON_FORK {
+            SCHED_OTHER | SCHED_BATCH | SCHED_IDLE => self.sys_sched_setparam(call, id, priority),
+            SCHED_FIFO | SCHED_RR => errno(EPERM),
+            _ => errno(EINVAL),
+        }
+    }
+
+    pub(super) fn sys_sched_getparam(
+        &mut self,
+        call: Call,
+        id: ProcessId,
+        priority: Pointer<i32>,
+    ) -> CallResult {
+        self.process_of(call, id)?;
+        call.memory.write(priority, &0)?;
+        Ok(0)
+    }
+
+    pub(super) fn sys_sched_setparam(
+        &mut self,
+        call: Call,
+        id: ProcessId,
+        priority: Pointer<i32>,
+    ) -> CallResult {
+        self.process_of(call, id)?;
+        if call.memory.read(priority)? == 0 { Ok(0) } else { errno(EINVAL) }
+    }
+
+    pub(super) fn sys_sched_get_priority_min(&mut self, _: Call, policy: i32) -> CallResult {
+        match policy {
+            SCHED_OTHER | SCHED_BATCH | SCHED_IDLE => Ok(0),
+            SCHED_FIFO | SCHED_RR => Ok(1),
+            _ => errno(EINVAL),
+        }
+    }
+
+    pub(super) fn sys_sched_get_priority_max(&mut self, call: Call, policy: i32) -> CallResult {
+        self.sys_sched_get_priority_min(call, policy).map(|min| if min == 0 { 0 } else { 99 })
+    }
+
+    pub(super) fn sys_getpriority(&mut self, call: Call, which: i32, id: ProcessId) -> CallResult {
+        let id = if which == PRIO_PROCESS as i32 { id } else { 0 };
+        Ok((20 - self.process_of(call, id)?.niceness) as u64)
+    }
+
+    /// Records the niceness, which doesn't influence the scheduler.
+    pub(super) fn sys_setpriority(
+        &mut self,
+        call: Call,
+        which: i32,
+        id: ProcessId,
+        niceness: i32,
+    ) -> CallResult {
+        let id = if which == PRIO_PROCESS as i32 { id } else { 0 };
+        if niceness < 0 {
+            return errno(EACCES);
+        }
+        self.process_of(call, id)?.niceness = niceness.min(19);
+        Ok(0)
+    }
+
+    /// Returns the process that has the thread `id`, of which 0 stands for the caller.
+    fn process_of(&mut self, call: Call, id: ProcessId) -> CallResult<&mut Process> {
+        let id = self.threads.get(&id).map_or(id_or_caller(call, id), |thread| thread.process);
+        self.processes.get_mut(&id).ok_or(Break::Errno(ESRCH))
+    }
+
+    pub(super) fn sys_getrlimit(
+        &mut self,
+        call: Call,
+        resource: u32,
+        old: Pointer<Limit>,
+    ) -> CallResult {
+        self.sys_prlimit64(call, 0, resource, Pointer::default(), old)
+    }
+
+    pub(super) fn sys_setrlimit(
+        &mut self,
+        call: Call,
+        resource: u32,
+        new: Pointer<Limit>,
+    ) -> CallResult {
+        self.sys_prlimit64(call, 0, resource, new, Pointer::default())
+    }
+
+    pub(super) fn sys_prlimit64(
+        &mut self,
+        call: Call,
+        id: ProcessId,
+        resource: u32,
+        new: Pointer<Limit>,
+        old: Pointer<Limit>,
+    ) -> CallResult {
+        let limits = &mut self.process_of(call, id)?.limits;
+        let limit = limits.get_mut(resource as usize).ok_or(Break::Errno(EINVAL))?;
+        let previous = *limit;
+        match call.memory.read_optional(new)? {
+            Some(new) if new.soft > new.hard => return errno(EINVAL),
+            Some(new) if new.hard > limit.hard => return errno(EPERM),
+            Some(new) => *limit = new,
+            None => {}
+        }
+        call.memory.write_optional(old, &previous)?;
+        Ok(0)
+    }
+
+    pub(super) fn sys_umask(&mut self, call: Call, mask: u32) -> CallResult {
+        Ok(std::mem::replace(&mut self.process_mut(call).umask, mask & 0o777).into())
+    }
+
+    pub(super) fn sys_prctl(&mut self, call: Call, option: i32, value: u64) -> CallResult {
+        let (process, thread) = self.caller(call);
+        match option {
+            PR_SET_NAME => thread.rename(&call.memory.read_string(value)?),
+            PR_GET_NAME => {
+                let mut name = thread.name.clone().into_bytes();
+                name.truncate(15);
+                name.resize(16, 0);
+                call.memory.write_bytes(value, &name)?;
+            }
+            PR_SET_PDEATHSIG => {
+                check_signal(value as i32)?;
+                process.orphan_signal = value as i32;
+            }
+            PR_GET_PDEATHSIG => call.memory.write(Pointer::new(value), &process.orphan_signal)?,
+            PR_SET_CHILD_SUBREAPER => process.is_reaper = value != 0,
+            PR_GET_CHILD_SUBREAPER => {
+                call.memory.write(Pointer::new(value), &i32::from(process.is_reaper))?;
+            }
+            // A process never dumps core, and never gains privileges.
+            PR_SET_DUMPABLE | PR_GET_DUMPABLE | PR_SET_NO_NEW_PRIVS => {}
+            PR_GET_NO_NEW_PRIVS => return Ok(1),
+            _ => return errno(EINVAL),
+        }
+        Ok(0)
+    }
+
+    /// Handles `getresuid` and `getresgid`.
+    pub(super) fn sys_getresuid(
+        &mut self,
+        call: Call,
+        real: Pointer<u32>,
+        effective: Pointer<u32>,
+        saved: Pointer<u32>,
+    ) -> CallResult {
+        [real, effective, saved].into_iter().try_for_each(|id| call.memory.write(id, &USER))?;
+        Ok(0)
+    }
+
+    /// Handles `setuid` and `setgid`.
+    pub(super) fn sys_setuid(&mut self, call: Call, id: u32) -> CallResult {
+        self.sys_setresuid(call, id, id, id)
+    }
+
+    /// Handles `setreuid` and `setregid`.
+    pub(super) fn sys_setreuid(&mut self, call: Call, real: u32, effective: u32) -> CallResult {
+        self.sys_setresuid(call, real, effective, UNCHANGED)
+    }
+
+    /// Handles `setresuid` and `setresgid`.
+    pub(super) fn sys_setresuid(
+        &mut self,
+        _: Call,
+        real: u32,
+        effective: u32,
+        saved: u32,
+    ) -> CallResult {
+        let is_same = [real, effective, saved].iter().all(|id| matches!(*id, USER | UNCHANGED));
+        if is_same { Ok(0) } else { errno(EPERM) }
+    }
+
+    /// Reports that the process has no capabilities.
+    pub(super) fn sys_capget(
+        &mut self,
+        call: Call,
+        pointer: Pointer<CapabilityHeader>,
+        result: Pointer<[Capabilities; 2]>,
+    ) -> CallResult {
+        const VERSION: u32 = 0x2008_0522;
+        let header = call.memory.read(pointer)?;
+        if header.version != VERSION {
+            call.memory.write(pointer, &CapabilityHeader { version: VERSION, ..header })?;
+            return if result.is_null() { Ok(0) } else { errno(EINVAL) };
+        }
+        call.memory.write_optional(result, &[Capabilities::default(); 2])?;
+        Ok(0)
     }
 }

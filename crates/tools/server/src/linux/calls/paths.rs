@@ -1,134 +1,74 @@
 //! The calls that take a path.
 //!
-//! A path below [`MOUNT_POINT`] belongs to the node's own file system. Any other path belongs to
-//! the host, whose files the process can read but not change. Paths that would reveal the state of
-//! the host, such as most of `/proc`, don't exist.
+//! A path below [`MOUNT_POINT`] belongs to the node's own file system. The module
+//! [`outside`](crate::linux::outside) handles all others.
 
 use std::rc::Rc;
 
 use libc::*;
 
-use super::files::FILE_SYSTEM;
-use super::{errno, unsupported};
-use crate::linux::descriptor::{Description, Object, OpenFile};
+use super::exec::Executable;
+use super::files::file_system_status;
+use crate::linux::abi::{Address, Fd, FileSystemStat, Pointer, Stat};
+use crate::linux::descriptor::{Object, OpenFile};
+use crate::linux::disk::Continuation;
 use crate::linux::fs::{Change, MOUNT_POINT, ROOT};
 use crate::linux::journal::{Entry, InodeId, Record};
-use crate::linux::kernel::{Attempt, Break, Call, CallResult, Continuation, Kernel};
-use crate::linux::process::reopen_path;
+use crate::linux::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait, errno};
+use crate::linux::outside::open_on_host;
+use crate::linux::special::visible_path;
 
 /// The maximum length of a path in the node's own file system. The simulated disk limits its paths.
 const MAX_PATH_BYTES: usize = 900;
 
-const CURRENT: u64 = AT_FDCWD as u64;
-
-/// The host's directories and files that don't exist for the process, except for [`VISIBLE`] ones.
-const HIDDEN: [&str; 4] = ["/dev/", "/etc/localtime", "/proc/", "/sys/"];
-const VISIBLE: [&str; 8] = [
-    "/dev/null",
-    "/dev/random",
-    "/dev/stderr",
-    "/dev/stdout",
-    "/dev/urandom",
-    "/dev/zero",
-    "/proc/self/exe",
-    "/proc/self/maps",
-];
-
 /// The location that a path refers to.
 enum Place {
+    /// A resolved path outside the node's own file system.
     Host(String),
     /// A name in the node's own file system, with its inode if it exists.
     Own(Entry, Option<InodeId>),
 }
 
 impl Kernel {
-    #[allow(non_upper_case_globals, reason = "the names are libc's")]
-    pub(super) fn path_call(&mut self, call: Call) -> Option<CallResult> {
-        let [a, b, c, d, e, _] = call.args;
-        Some(match call.number {
-            SYS_open => self.open(call, (CURRENT, a), b as i32, c),
-            SYS_creat => self.open(call, (CURRENT, a), O_CREAT | O_WRONLY | O_TRUNC, b),
-            SYS_openat => self.open(call, (a, b), c as i32, d),
-            SYS_stat => self.stat(call, (CURRENT, a), b, 0),
-            SYS_lstat => self.stat(call, (CURRENT, a), b, AT_SYMLINK_NOFOLLOW as u64),
-            SYS_newfstatat => self.stat(call, (a, b), c, d),
-            SYS_statfs => self.return_words(b, &FILE_SYSTEM),
-            SYS_access => self.inspect(call, (CURRENT, a), SYS_access, [b, 0], Ok(0)),
-            SYS_faccessat => self.inspect(call, (a, b), SYS_access, [c, 0], Ok(0)),
-            SYS_readlink => self.inspect(call, (CURRENT, a), SYS_readlink, [b, c], errno(EINVAL)),
-            SYS_readlinkat => self.inspect(call, (a, b), SYS_readlink, [c, d], errno(EINVAL)),
-            SYS_mkdir => self.make_directory(call, (CURRENT, a), b),
-            SYS_mkdirat => self.make_directory(call, (a, b), c),
-            SYS_unlink => self.remove(call, (CURRENT, a), false),
-            SYS_rmdir => self.remove(call, (CURRENT, a), true),
-            SYS_unlinkat => self.remove(call, (a, b), c as i32 & AT_REMOVEDIR != 0),
-            SYS_rename => self.rename(call, (CURRENT, a), (CURRENT, b), 0),
-            SYS_renameat => self.rename(call, (a, b), (c, d), 0),
-            SYS_renameat2 => self.rename(call, (a, b), (c, d), e as u32),
-            SYS_link => self.link(call, (CURRENT, a), (CURRENT, b)),
-            SYS_linkat => self.link(call, (a, b), (c, d)),
-            SYS_truncate => self
-                .existing((CURRENT, a))
-                .and_then(|(_, inode)| self.resize(call, inode, b, Continuation::Return(0))),
-            SYS_chmod => {
-                self.existing((CURRENT, a)).and_then(|(_, inode)| self.set_mode(call, inode, b))
-            }
-            SYS_fchmodat => {
-                self.existing((a, b)).and_then(|(_, inode)| self.set_mode(call, inode, c))
-            }
-            SYS_chown | SYS_lchown | SYS_fchownat | SYS_utime | SYS_utimes | SYS_utimensat => Ok(0),
-            SYS_getxattr | SYS_lgetxattr | SYS_fgetxattr => errno(EOPNOTSUPP),
-            SYS_getcwd => self.return_working_directory(a, b),
-            SYS_chdir => {
-                self.absolute((CURRENT, a)).and_then(|path| self.change_directory(call, &path))
-            }
-            SYS_fchdir => {
-                self.directory_path(a).and_then(|path| self.change_directory(call, &path))
-            }
-            _ => return None,
-        })
-    }
-
-    fn directory_path(&self, fd: u64) -> CallResult<String> {
-        if fd as i32 == AT_FDCWD {
-            return Ok(self.working_directory.clone());
+    fn directory_path(&self, call: Call, fd: Fd) -> CallResult<String> {
+        if fd == AT_FDCWD {
+            return Ok(self.process(call).working_directory.clone());
         }
-        match &self.description(fd)?.borrow().object {
-            Object::Host { path } => Ok(path.clone()),
-            Object::File(file) => {
-                let path = self.fs.path_from(ROOT, file.inode).ok_or(Break::Errno(ENOENT))?;
-                Ok(format!("{MOUNT_POINT}{path}"))
-            }
+        match &self.description(call, fd)?.borrow().object {
+            Object::Outside(file) => Ok(file.path.clone()),
+            Object::File(file) => self.file_path(file).ok_or(Break::Errno(ENOENT)),
             _ => errno(ENOTDIR),
         }
     }
 
-    /// Reads a path that may be relative to a directory descriptor, and makes it absolute.
-    fn absolute(&self, (directory, address): (u64, u64)) -> CallResult<String> {
-        match String::from_utf8(self.process.read_string(address)?) {
-            Ok(path) if path.starts_with('/') => Ok(path),
-            Ok(path) if path.is_empty() => errno(ENOENT),
-            Ok(path) => Ok(format!("{}/{path}", self.directory_path(directory)?)),
-            Err(_) => unsupported("a path that is not UTF-8"),
+    /// Makes a path that may be relative to a directory descriptor absolute.
+    fn absolute(&self, call: Call, directory: Fd, path: &[u8]) -> CallResult<String> {
+        match std::str::from_utf8(path) {
+            _ if path.len() >= PATH_MAX as usize => errno(ENAMETOOLONG),
+            Ok("") => errno(ENOENT),
+            Ok(path) if path.starts_with('/') => Ok(path.to_owned()),
+            Ok(path) => Ok(format!("{}/{path}", self.directory_path(call, directory)?)),
+            Err(_) => errno(EILSEQ),
         }
     }
 
-    fn locate(&self, path: &str) -> CallResult<Place> {
-        let normal = normalize(path);
-        let own = normal
-            .strip_prefix(MOUNT_POINT)
-            .filter(|rest| rest.is_empty() || rest.starts_with('/'));
-        let Some(own) = own else {
-            let is_hidden = HIDDEN.iter().any(|prefix| normal.starts_with(prefix))
-                && !VISIBLE.iter().any(|prefix| normal.starts_with(prefix));
-            // Only the host can resolve `..` after one of its symbolic links.
-            let path = if path.starts_with(MOUNT_POINT) { normal } else { path.to_owned() };
-            return if is_hidden { errno(ENOENT) } else { Ok(Place::Host(path)) };
+    /// Reads a path from the caller's memory, and locates it.
+    fn place(&self, call: Call, directory: Fd, path: Address, follows: bool) -> CallResult<Place> {
+        let path = self.absolute(call, directory, &call.memory.read_string(path)?)?;
+        self.locate(call, &path, follows)
+    }
+
+    fn locate(&self, call: Call, path: &str, follows: bool) -> CallResult<Place> {
+        let resolved = normalize(&self.resolve_path(call, path, follows)?);
+        let own = resolved.strip_prefix(MOUNT_POINT);
+        let Some(own) = own.filter(|rest| rest.is_empty() || rest.starts_with('/')) else {
+            return Ok(Place::Host(resolved));
         };
         if own.len() > MAX_PATH_BYTES {
             return errno(ENAMETOOLONG);
         }
-        let (mut entry, mut inode) = ((ROOT, String::new()), Some(ROOT));
+        let mut entry = (ROOT, String::new());
+        let mut inode = Some(ROOT);
         for name in own.split('/').skip(1) {
             entry = (inode.ok_or(Break::Errno(ENOENT))?, name.to_owned());
             if !self.fs.inode(entry.0).is_directory() {
@@ -140,15 +80,20 @@ impl Kernel {
     }
 
     /// Resolves a path that a call is about to create, change or remove.
-    fn changeable(&self, path: (u64, u64)) -> CallResult<(Entry, Option<InodeId>)> {
-        match self.locate(&self.absolute(path)?)? {
+    fn changeable(
+        &self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+    ) -> CallResult<(Entry, Option<InodeId>)> {
+        match self.place(call, directory, path, false)? {
             Place::Own(entry, inode) if entry.0 != ROOT || inode.is_some() => Ok((entry, inode)),
             _ => errno(EROFS),
         }
     }
 
-    fn existing(&self, path: (u64, u64)) -> CallResult<(Entry, InodeId)> {
-        let (entry, inode) = self.changeable(path)?;
+    fn existing(&self, call: Call, directory: Fd, path: Address) -> CallResult<(Entry, InodeId)> {
+        let (entry, inode) = self.changeable(call, directory, path)?;
         Ok((entry, inode.ok_or(Break::Errno(ENOENT))?))
     }
 
@@ -156,100 +101,248 @@ impl Kernel {
         self.request_change(call, Change::Metadata(record), Continuation::Return(0))
     }
 
-    /// Runs a call that only reads, with the path as its first argument. Returns `own` for an
-    /// existing file in the node's own file system.
-    fn inspect(
+    fn status_at(&self, call: Call, place: &Place) -> CallResult<Stat> {
+        match place {
+            Place::Host(path) => self.outside_status(call, path),
+            Place::Own(_, inode) => Ok(self.file_status(inode.ok_or(Break::Errno(ENOENT))?)),
+        }
+    }
+
+    /// Returns the inode at a path, or `None` if the file is outside the node's own file system.
+    pub(super) fn find_inode(&self, call: Call, path: &[u8]) -> CallResult<Option<InodeId>> {
+        match self.locate(call, &self.absolute(call, AT_FDCWD, path)?, true)? {
+            Place::Host(path) => self.outside_status(call, &path).and(Ok(None)),
+            Place::Own(_, inode) => inode.map(Some).ok_or(Break::Errno(ENOENT)),
+        }
+    }
+
+    /// Creates a file of any type. The call is handled again once the file exists, and then gets
+    /// its inode.
+    pub(super) fn create_node(
         &mut self,
         call: Call,
-        path: (u64, u64),
-        number: i64,
-        [b, c]: [u64; 2],
-        own: CallResult,
-    ) -> CallResult {
-        match self.locate(&self.absolute(path)?)? {
-            Place::Host(path) => {
-                self.execute(call, number, &[self.process.stage_path(&path)?, b, c])
+        path: &[u8],
+        mode: u32,
+    ) -> CallResult<InodeId> {
+        let path = self.absolute(call, AT_FDCWD, path)?;
+        self.create_at(call, &path, mode)
+    }
+
+    fn create_at(&mut self, call: Call, path: &str, mode: u32) -> CallResult<InodeId> {
+        let entry = match self.locate(call, path, false)? {
+            Place::Own(_, Some(inode)) if call.attempt == Attempt::Changed => return Ok(inode),
+            Place::Host(path) if self.outside_status(call, &path).is_ok() => return errno(EEXIST),
+            Place::Own(_, Some(_)) => return errno(EEXIST),
+            Place::Host(_) | Place::Own((ROOT, _), None) => return errno(EROFS),
+            Place::Own(entry, None) => entry,
+        };
+        let record = self.fs.creation(entry.clone(), mode & !self.process(call).umask);
+        match self.request_change(call, Change::Metadata(record), Continuation::Return(0)) {
+            Err(wait @ Break::Wait(Wait::Change, _)) => {
+                self.resume_after_change();
+                Err(wait)
             }
-            Place::Own(_, Some(_)) => own,
-            Place::Own(_, None) => errno(ENOENT),
+            result => result.and_then(|_| self.fs.find(&entry).ok_or(Break::Errno(ENOENT))),
         }
     }
 
-    fn stat(&mut self, call: Call, path: (u64, u64), address: u64, flags: u64) -> CallResult {
-        if flags as i32 & AT_EMPTY_PATH != 0
-            && (path.1 == 0 || self.process.read(path.1, 1)? == [0])
-        {
-            return self.stat_descriptor(path.0, address);
+    /// Opens a file for `execve`.
+    pub(super) fn open_executable(&self, call: Call, path: &[u8]) -> CallResult<Executable> {
+        let path = self.absolute(call, AT_FDCWD, path)?;
+        let place = self.locate(call, &path, true)?;
+        let status = self.status_at(call, &place)?;
+        if !status.has_type(S_IFREG) || status.mode & 0o111 == 0 {
+            return errno(EACCES);
         }
-        match self.locate(&self.absolute(path)?)? {
-            Place::Host(path) => self.execute(
-                call,
-                SYS_newfstatat,
-                &[CURRENT, self.process.stage_path(&path)?, address, flags],
-            ),
-            Place::Own(_, inode) => self.stat_inode(inode.ok_or(Break::Errno(ENOENT))?, address),
-        }
-    }
-
-    fn open(&mut self, call: Call, path: (u64, u64), flags: i32, mode: u64) -> CallResult {
-        let has = |flag: i32| flags & flag == flag;
-        let (writes, is_new) = (flags & O_ACCMODE != O_RDONLY, call.attempt == Attempt::Changed);
-        let (object, host_path) = match self.locate(&follow_links(self.absolute(path)?))? {
-            _ if has(O_TMPFILE) => return errno(EOPNOTSUPP),
-            Place::Host(path) => match normalize(&path).as_str() {
-                "/dev/null" => (Object::Null, path),
-                "/dev/random" | "/dev/urandom" => (Object::Random, "/dev/null".to_owned()),
-                "/dev/stdout" | "/dev/stderr" => (Object::Log, "/dev/null".to_owned()),
-                _ if writes || has(O_CREAT) || has(O_TRUNC) => return errno(EROFS),
-                _ => (Object::Host { path: path.clone() }, path),
+        Ok(match place {
+            Place::Host(path) => Executable { file: open_on_host(&path)?, path, is_on_host: true },
+            Place::Own(..) => Executable {
+                path: normalize(&self.resolve_path(call, &path, true)?),
+                file: self.fs.inode(status.inode).cache.try_clone()?,
+                is_on_host: false,
             },
+        })
+    }
+
+    pub(super) fn sys_access(&mut self, call: Call, path: Address, mode: i32) -> CallResult {
+        self.sys_faccessat(call, AT_FDCWD, path, mode)
+    }
+
+    pub(super) fn sys_faccessat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        mode: i32,
+    ) -> CallResult {
+        match self.place(call, directory, path, true)? {
+            Place::Host(path) => self.outside_access(call, &path, mode),
+            own if self.status_at(call, &own)?.mode & 0o111 == 0 && mode & X_OK != 0 => {
+                errno(EACCES)
+            }
+            Place::Own(..) => Ok(0),
+        }
+    }
+
+    pub(super) fn sys_readlink(
+        &mut self,
+        call: Call,
+        path: Address,
+        buffer: Address,
+        capacity: i32,
+    ) -> CallResult {
+        self.sys_readlinkat(call, AT_FDCWD, path, buffer, capacity)
+    }
+
+    pub(super) fn sys_readlinkat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        buffer: Address,
+        capacity: i32,
+    ) -> CallResult {
+        let mut target = match self.place(call, directory, path, false)? {
+            _ if capacity <= 0 => return errno(EINVAL),
+            Place::Host(path) => self.outside_link(call, &path)?,
+            Place::Own(_, Some(_)) => return errno(EINVAL),
+            Place::Own(_, None) => return errno(ENOENT),
+        };
+        target.truncate(capacity as usize);
+        call.memory.write_bytes(buffer, &target)?;
+        Ok(target.len() as u64)
+    }
+
+    pub(super) fn sys_stat(
+        &mut self,
+        call: Call,
+        path: Address,
+        result: Pointer<Stat>,
+    ) -> CallResult {
+        self.sys_newfstatat(call, AT_FDCWD, path, result, 0)
+    }
+
+    pub(super) fn sys_lstat(
+        &mut self,
+        call: Call,
+        path: Address,
+        result: Pointer<Stat>,
+    ) -> CallResult {
+        self.sys_newfstatat(call, AT_FDCWD, path, result, AT_SYMLINK_NOFOLLOW)
+    }
+
+    pub(super) fn sys_newfstatat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        result: Pointer<Stat>,
+        flags: i32,
+    ) -> CallResult {
+        if flags & AT_EMPTY_PATH != 0 && (path == 0 || call.memory.read_bytes(path, 1)? == [0]) {
+            return self.sys_fstat(call, directory, result);
+        }
+        let place = self.place(call, directory, path, flags & AT_SYMLINK_NOFOLLOW == 0)?;
+        call.memory.write(result, &self.status_at(call, &place)?)?;
+        Ok(0)
+    }
+
+    pub(super) fn sys_statfs(
+        &mut self,
+        call: Call,
+        path: Address,
+        result: Pointer<FileSystemStat>,
+    ) -> CallResult {
+        self.status_at(call, &self.place(call, AT_FDCWD, path, true)?)?;
+        call.memory.write(result, &file_system_status())?;
+        Ok(0)
+    }
+
+    pub(super) fn sys_open(
+        &mut self,
+        call: Call,
+        path: Address,
+        flags: i32,
+        mode: u32,
+    ) -> CallResult {
+        self.sys_openat(call, AT_FDCWD, path, flags, mode)
+    }
+
+    pub(super) fn sys_creat(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
+        self.sys_openat(call, AT_FDCWD, path, O_CREAT | O_WRONLY | O_TRUNC, mode)
+    }
+
+    pub(super) fn sys_openat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        flags: i32,
+        mode: u32,
+    ) -> CallResult {
+        let has = |flag: i32| flags & flag == flag;
+        let is_new = call.attempt == Attempt::Changed;
+        let id = match self.place(call, directory, path, !has(O_NOFOLLOW))? {
+            _ if has(O_TMPFILE) => return errno(EOPNOTSUPP),
+            Place::Host(path) => return self.open_outside(call, &path, flags),
             Place::Own(_, None) if !has(O_CREAT) => return errno(ENOENT),
             Place::Own((ROOT, _), None) => return errno(EROFS),
             Place::Own(entry, None) => {
-                let record = self.fs.creation(entry, S_IFREG | mode as u32 & 0o755);
-                return self.request_change(call, Change::Metadata(record), Continuation::Resume);
+                let mode = S_IFREG | mode & 0o7777 & !self.process(call).umask;
+                let change = Change::Metadata(self.fs.creation(entry, mode));
+                return self.request_change(call, change, Continuation::Resume);
             }
             Place::Own(_, Some(_)) if has(O_CREAT | O_EXCL) && !is_new => return errno(EEXIST),
-            Place::Own(_, Some(id)) => {
-                let inode = self.fs.inode(id);
-                match inode.is_directory() {
-                    true if writes => return errno(EISDIR),
-                    false if has(O_DIRECTORY) => return errno(ENOTDIR),
-                    false if has(O_TRUNC) && inode.len > 0 => {
-                        return self.resize(call, id, 0, Continuation::Resume);
-                    }
-                    _ => {}
-                }
-                let file = OpenFile {
-                    inode: id,
-                    offset: 0,
-                    listed: None,
-                    _handle: Rc::clone(&inode.handle),
-                };
-                (Object::File(file), reopen_path(&inode.cache))
+            Place::Own(_, Some(id)) => id,
+        };
+        let inode = self.fs.inode(id);
+        match inode.mode & S_IFMT {
+            S_IFDIR if flags & O_ACCMODE != O_RDONLY => return errno(EISDIR),
+            S_IFDIR => {}
+            _ if has(O_DIRECTORY) => return errno(ENOTDIR),
+            S_IFIFO => return self.open_fifo(call, id, flags),
+            S_IFSOCK => return errno(ENXIO),
+            _ if has(O_TRUNC) && inode.len > 0 => {
+                return self.resize(call, id, 0, Continuation::Resume);
             }
-        };
-        // Without `O_NONBLOCK`, opening or reading a FIFO would block on the host.
-        let kept = if matches!(object, Object::Host { .. }) {
-            flags
-        } else {
-            flags & (O_ACCMODE | O_CLOEXEC)
-        };
-        let args = [self.process.stage_path(&host_path)?, (kept | O_NONBLOCK) as u64];
-        let fd = self.execute(call, SYS_open, &args)?;
-        let status = flags & !(O_CLOEXEC | O_CREAT | O_EXCL | O_TRUNC);
-        self.descriptors.insert(fd as i32, Description::shared(object, status));
-        Ok(fd)
+            _ => {}
+        }
+        let file =
+            OpenFile { inode: id, offset: 0, listed: None, _handle: Rc::clone(&inode.handle) };
+        self.install(call, Object::File(file), flags)
     }
 
-    fn make_directory(&mut self, call: Call, path: (u64, u64), mode: u64) -> CallResult {
-        match self.locate(&self.absolute(path)?)? {
-            Place::Host(path) if std::path::Path::new(&path).exists() => errno(EEXIST),
-            Place::Own(_, Some(_)) => errno(EEXIST),
-            Place::Host(_) | Place::Own((ROOT, _), None) => errno(EROFS),
-            Place::Own(entry, None) => {
-                self.record(call, self.fs.creation(entry, S_IFDIR | mode as u32 & 0o755))
-            }
+    pub(super) fn sys_mkdir(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
+        self.sys_mkdirat(call, AT_FDCWD, path, mode)
+    }
+
+    pub(super) fn sys_mkdirat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        mode: u32,
+    ) -> CallResult {
+        let path = self.absolute(call, directory, &call.memory.read_string(path)?)?;
+        self.create_at(call, &path, S_IFDIR | mode & 0o1777).and(Ok(0))
+    }
+
+    pub(super) fn sys_mknod(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
+        self.sys_mknodat(call, AT_FDCWD, path, mode)
+    }
+
+    pub(super) fn sys_mknodat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        mode: u32,
+    ) -> CallResult {
+        let path = self.absolute(call, directory, &call.memory.read_string(path)?)?;
+        match mode & S_IFMT {
+            0 => self.create_at(call, &path, S_IFREG | mode).and(Ok(0)),
+            S_IFREG | S_IFIFO | S_IFSOCK => self.create_at(call, &path, mode).and(Ok(0)),
+            _ => errno(EPERM),
         }
     }
 
@@ -265,9 +358,23 @@ impl Kernel {
         }
     }
 
-    fn remove(&mut self, call: Call, path: (u64, u64), is_directory: bool) -> CallResult {
-        let (entry, inode) = self.existing(path)?;
-        self.check_removal(&entry, inode, is_directory)?;
+    pub(super) fn sys_unlink(&mut self, call: Call, path: Address) -> CallResult {
+        self.sys_unlinkat(call, AT_FDCWD, path, 0)
+    }
+
+    pub(super) fn sys_rmdir(&mut self, call: Call, path: Address) -> CallResult {
+        self.sys_unlinkat(call, AT_FDCWD, path, AT_REMOVEDIR)
+    }
+
+    pub(super) fn sys_unlinkat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        flags: i32,
+    ) -> CallResult {
+        let (entry, inode) = self.existing(call, directory, path)?;
+        self.check_removal(&entry, inode, flags & AT_REMOVEDIR != 0)?;
         self.record(call, Record::Unlink { entry })
     }
 
@@ -282,8 +389,32 @@ impl Kernel {
         }
     }
 
-    fn rename(&mut self, call: Call, from: (u64, u64), to: (u64, u64), flags: u32) -> CallResult {
-        let ((from, inode), (to, replaced)) = (self.existing(from)?, self.changeable(to)?);
+    pub(super) fn sys_rename(&mut self, call: Call, from: Address, to: Address) -> CallResult {
+        self.sys_renameat2(call, AT_FDCWD, from, AT_FDCWD, to, 0)
+    }
+
+    pub(super) fn sys_renameat(
+        &mut self,
+        call: Call,
+        from_directory: Fd,
+        from: Address,
+        to_directory: Fd,
+        to: Address,
+    ) -> CallResult {
+        self.sys_renameat2(call, from_directory, from, to_directory, to, 0)
+    }
+
+    pub(super) fn sys_renameat2(
+        &mut self,
+        call: Call,
+        from_directory: Fd,
+        from: Address,
+        to_directory: Fd,
+        to: Address,
+        flags: u32,
+    ) -> CallResult {
+        let (from, inode) = self.existing(call, from_directory, from)?;
+        let (to, replaced) = self.changeable(call, to_directory, to)?;
         match replaced {
             _ if flags & !RENAME_NOREPLACE != 0 => return errno(EINVAL),
             _ if from.0 == ROOT => return errno(EBUSY),
@@ -298,8 +429,20 @@ impl Kernel {
         self.record(call, Record::Rename { from, to, inode })
     }
 
-    fn link(&mut self, call: Call, from: (u64, u64), to: (u64, u64)) -> CallResult {
-        let ((_, inode), (entry, replaced)) = (self.existing(from)?, self.changeable(to)?);
+    pub(super) fn sys_link(&mut self, call: Call, from: Address, to: Address) -> CallResult {
+        self.sys_linkat(call, AT_FDCWD, from, AT_FDCWD, to)
+    }
+
+    pub(super) fn sys_linkat(
+        &mut self,
+        call: Call,
+        from_directory: Fd,
+        from: Address,
+        to_directory: Fd,
+        to: Address,
+    ) -> CallResult {
+        let (_, inode) = self.existing(call, from_directory, from)?;
+        let (entry, replaced) = self.changeable(call, to_directory, to)?;
         if replaced.is_some() {
             return errno(EEXIST);
         } else if self.fs.inode(inode).is_directory() {
@@ -309,40 +452,51 @@ impl Kernel {
         self.record(call, Record::Link { entry, inode })
     }
 
-    fn return_working_directory(&self, address: u64, capacity: u64) -> CallResult {
-        let path = format!("{}\0", self.working_directory);
+    pub(super) fn sys_truncate(&mut self, call: Call, path: Address, len: u64) -> CallResult {
+        let (_, inode) = self.existing(call, AT_FDCWD, path)?;
+        self.resize(call, inode, len, Continuation::Return(0))
+    }
+
+    pub(super) fn sys_chmod(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
+        self.sys_fchmodat(call, AT_FDCWD, path, mode)
+    }
+
+    pub(super) fn sys_fchmodat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        mode: u32,
+    ) -> CallResult {
+        let (_, inode) = self.existing(call, directory, path)?;
+        self.set_mode(call, inode, mode)
+    }
+
+    pub(super) fn sys_getcwd(&mut self, call: Call, buffer: Address, capacity: u64) -> CallResult {
+        let path = format!("{}\0", visible_path(&self.process(call).working_directory));
         if path.len() as u64 > capacity {
             return errno(ERANGE);
         }
-        self.process.write(address, path.as_bytes())?;
+        call.memory.write_bytes(buffer, path.as_bytes())?;
         Ok(path.len() as u64)
     }
 
+    pub(super) fn sys_chdir(&mut self, call: Call, path: Address) -> CallResult {
+        let path = self.absolute(call, AT_FDCWD, &call.memory.read_string(path)?)?;
+        self.change_directory(call, &path)
+    }
+
+    pub(super) fn sys_fchdir(&mut self, call: Call, fd: Fd) -> CallResult {
+        self.change_directory(call, &self.directory_path(call, fd)?)
+    }
+
     fn change_directory(&mut self, call: Call, path: &str) -> CallResult {
-        match self.locate(path)? {
-            // The host resolves the relative path of an `execve`.
-            Place::Host(path) => {
-                self.execute(call, SYS_chdir, &[self.process.stage_path(&path)?])?;
-            }
-            Place::Own(_, None) => return errno(ENOENT),
-            Place::Own(_, Some(inode)) if !self.fs.inode(inode).is_directory() => {
-                return errno(ENOTDIR);
-            }
-            Place::Own(..) => {}
+        if !self.status_at(call, &self.locate(call, path, true)?)?.has_type(S_IFDIR) {
+            return errno(ENOTDIR);
         }
-        self.working_directory = normalize(path);
+        self.process_mut(call).working_directory = normalize(&self.resolve_path(call, path, true)?);
         Ok(0)
     }
-}
-
-/// Returns the target of `path` if it is a symbolic link of the host to a hidden or emulated file.
-fn follow_links(path: String) -> String {
-    let is_special = |path: &str| HIDDEN.iter().any(|prefix| path.starts_with(prefix));
-    if path.starts_with(MOUNT_POINT) || is_special(&normalize(&path)) {
-        return path;
-    }
-    let target = std::fs::canonicalize(&path).map(|target| target.display().to_string());
-    target.ok().filter(|target| is_special(target)).unwrap_or(path)
 }
 
 /// Removes `.`, `..` and repeated slashes from an absolute path.

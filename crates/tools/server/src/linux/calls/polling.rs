@@ -1,139 +1,272 @@
 //! The calls that wait for several descriptors: `epoll`, `poll` and `select`.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use libc::*;
 use squall_system::options::MILLISECOND;
 use squall_system::{Nanos, Random};
 
-use super::errno;
-use crate::linux::descriptor::{Interest, Object};
-use crate::linux::kernel::{Attempt, Break, Call, CallResult, Kernel};
-use crate::linux::process::integer;
+use super::{check_flags, read_time};
+use crate::linux::abi::{Address, Fd, Pointer, Time, Timespec, Timeval, structs};
+use crate::linux::descriptor::{Interest, Interests, Object};
+use crate::linux::kernel::{Attempt, Break, Call, CallResult, Kernel, errno};
+use crate::linux::signal::SignalSet;
 
-/// The size of `struct epoll_event`, which is packed.
-const EVENT_BYTES: u64 = 12;
-
-impl Kernel {
-    #[allow(non_upper_case_globals, reason = "the names are libc's")]
-    pub(super) fn polling_call(&mut self, call: Call) -> Option<CallResult> {
-        let [a, _, c, d, e, _] = call.args;
-        let milliseconds =
-            |timeout: u64| u64::try_from(timeout as i32).ok().map(|ms| ms * MILLISECOND);
-        Some(match call.number {
-            SYS_epoll_create => self.open_placeholder(call, Object::Epoll(BTreeMap::new()), 0),
-            SYS_epoll_create1 => {
-                self.open_placeholder(call, Object::Epoll(BTreeMap::new()), a as i32)
-            }
-            SYS_epoll_ctl => self.change_interest(call),
-            SYS_epoll_wait | SYS_epoll_pwait => self.wait_for_events(call, milliseconds(d)),
-            SYS_poll => self.poll(call, milliseconds(c)),
-            SYS_ppoll => self.read_time(c, 1).and_then(|timeout| self.poll(call, timeout)),
-            SYS_select => self.read_time(e, 1000).and_then(|timeout| self.select(call, timeout)),
-            SYS_pselect6 => self.read_time(e, 1).and_then(|timeout| self.select(call, timeout)),
-            _ => return None,
-        })
+structs! {
+    /// `struct epoll_event`.
+    struct EpollEvent {
+        events: u32,
+        data: u64,
     }
 
-    fn change_interest(&mut self, call: Call) -> CallResult {
-        let [epoll, operation, fd, event, ..] = call.args;
-        let (epoll, target, fd) = (self.description(epoll)?, self.description(fd)?, fd as i32);
+    /// `struct pollfd`.
+    struct PollEntry {
+        fd: Fd,
+        requested: i16,
+        returned: i16,
+    }
+
+    /// The last argument of `pselect6`.
+    struct MaskArgument {
+        mask: Pointer<SignalSet>,
+        len: u64,
+    }
+}
+
+/// The addresses of the three bit sets of a `select`, any of which may be null.
+struct DescriptorSets {
+    readers: Address,
+    writers: Address,
+    exceptions: Address,
+}
+
+/// Converts a timeout, of which a negative one stands for none.
+fn from_milliseconds(timeout: i32) -> Option<Nanos> {
+    u64::try_from(timeout).ok().map(|milliseconds| milliseconds * MILLISECOND)
+}
+
+impl Kernel {
+    pub(super) fn sys_epoll_create(&mut self, call: Call, size: i32) -> CallResult {
+        if size > 0 { self.sys_epoll_create1(call, 0) } else { errno(EINVAL) }
+    }
+
+    pub(super) fn sys_epoll_create1(&mut self, call: Call, flags: i32) -> CallResult {
+        check_flags(flags, EPOLL_CLOEXEC)?;
+        self.install(call, Object::Epoll(Interests::new()), O_RDWR | flags)
+    }
+
+    pub(super) fn sys_epoll_ctl(
+        &mut self,
+        call: Call,
+        epoll: Fd,
+        operation: i32,
+        fd: Fd,
+        event: Pointer<EpollEvent>,
+    ) -> CallResult {
+        let epoll = self.description(call, epoll)?;
+        let target = self.description(call, fd)?;
         match &target.borrow().object {
-            Object::Host { .. } | Object::File(_) | Object::Null | Object::Random | Object::Log => {
+            _ if Rc::ptr_eq(&epoll, &target) => return errno(EINVAL),
+            Object::File(_) | Object::Outside(_) | Object::Null | Object::Zero | Object::Random => {
                 return errno(EPERM);
             }
             // Refusing deeper nesting rules out cycles.
-            Object::Epoll(inner)
-                if Rc::ptr_eq(&epoll, &target) || inner.values().any(watches_epoll) =>
-            {
-                return errno(ELOOP);
-            }
-            Object::Epoll(_) | Object::Socket(_) | Object::Counter { .. } => {}
+            Object::Epoll(inner) if inner.values().any(watches_epoll) => return errno(ELOOP),
+            _ => {}
         }
+        let key = (fd, target.borrow().id);
         let Object::Epoll(interests) = &mut epoll.borrow_mut().object else { return errno(EINVAL) };
         interests.retain(|_, interest| interest.target.strong_count() > 0);
-        let exists = interests
-            .get(&fd)
-            .is_some_and(|interest| interest.target.as_ptr() == Rc::as_ptr(&target));
-        match (operation as i32, exists) {
+        match (operation, interests.contains_key(&key)) {
             (EPOLL_CTL_ADD, true) => return errno(EEXIST),
             (EPOLL_CTL_MOD | EPOLL_CTL_DEL, false) => return errno(ENOENT),
-            (EPOLL_CTL_DEL, true) => drop(interests.remove(&fd)),
+            (EPOLL_CTL_DEL, true) => drop(interests.remove(&key)),
             (EPOLL_CTL_ADD | EPOLL_CTL_MOD, _) => {
-                let event = self.process.read(event, EVENT_BYTES)?;
-                let (events, data) = (Some(integer(&event, 0, 4) as u32), integer(&event, 4, 8));
-                interests.insert(
-                    fd,
-                    Interest { target: Rc::downgrade(&target), events, data, reported: None },
-                );
-                self.has_new_io = true;
+                let EpollEvent { events, data } = call.memory.read(event)?;
+                let target = Rc::downgrade(&target);
+                interests
+                    .insert(key, Interest { target, events: Some(events), data, reported: None });
+                self.scheduler.notify();
             }
             _ => return errno(EINVAL),
         }
         Ok(0)
     }
 
-    fn wait_for_events(&mut self, call: Call, timeout: Option<Nanos>) -> CallResult {
-        let [epoll, buffer, capacity, ..] = call.args;
-        let epoll = self.description(epoll)?;
+    pub(super) fn sys_epoll_wait(
+        &mut self,
+        call: Call,
+        epoll: Fd,
+        events: Pointer<EpollEvent>,
+        capacity: i32,
+        milliseconds: i32,
+    ) -> CallResult {
+        self.wait_for_events(call, epoll, events, capacity, from_milliseconds(milliseconds))
+    }
+
+    pub(super) fn sys_epoll_pwait(
+        &mut self,
+        call: Call,
+        epoll: Fd,
+        events: Pointer<EpollEvent>,
+        capacity: i32,
+        milliseconds: i32,
+        mask: Pointer<SignalSet>,
+    ) -> CallResult {
+        self.use_signal_mask(call, mask)?;
+        self.sys_epoll_wait(call, epoll, events, capacity, milliseconds)
+    }
+
+    pub(super) fn sys_epoll_pwait2(
+        &mut self,
+        call: Call,
+        epoll: Fd,
+        events: Pointer<EpollEvent>,
+        capacity: i32,
+        timeout: Pointer<Timespec>,
+        mask: Pointer<SignalSet>,
+    ) -> CallResult {
+        self.use_signal_mask(call, mask)?;
+        self.wait_for_events(call, epoll, events, capacity, read_time(call, timeout)?)
+    }
+
+    fn wait_for_events(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        buffer: Pointer<EpollEvent>,
+        capacity: i32,
+        timeout: Option<Nanos>,
+    ) -> CallResult {
+        let epoll = self.description(call, fd)?;
         let Object::Epoll(interests) = &mut epoll.borrow_mut().object else { return errno(EINVAL) };
-        let ready = interests
+        if capacity <= 0 {
+            return errno(EINVAL);
+        }
+        let mut ready: Vec<_> = interests
             .values_mut()
-            .filter_map(|interest| Some((interest.pending(&self.net)?, interest)));
-        let mut ready: Vec<_> = ready.collect();
+            .filter_map(|interest| Some((self.pending_events(interest, call.thread, 0)?, interest)))
+            .collect();
         if ready.is_empty() {
+            self.thread_mut(call).call_state.held = Some((fd, epoll.clone()));
             return self.wait_for_io(call, timeout, false, Ok(0));
         }
         let first = self.random.below(ready.len() as u64) as usize;
         ready.rotate_left(first);
         let mut events = Vec::new();
-        for (readiness, interest) in ready.into_iter().take(capacity as u32 as usize) {
-            events.extend(readiness.events.to_le_bytes());
-            events.extend(interest.data.to_le_bytes());
+        for (readiness, interest) in ready.into_iter().take(capacity as usize) {
+            events.push(EpollEvent { events: readiness.events, data: interest.data });
             interest.reported = Some(readiness.edges);
             interest.events.take_if(|events| *events as i32 & EPOLLONESHOT != 0);
         }
-        self.process.write(buffer, &events)?;
-        Ok(events.len() as u64 / EVENT_BYTES)
+        call.memory.write_array(buffer, &events)?;
+        Ok(events.len() as u64)
     }
 
-    /// Returns the events that are true of a descriptor, or `None` if it is not open.
-    fn events_of(&self, fd: i32) -> Option<i16> {
-        Some(self.descriptors.get(&fd)?.borrow().readiness(&self.net).events as i16)
+    /// Returns the events that are true of a descriptor.
+    fn events_of(&self, call: Call, fd: Fd) -> CallResult<i16> {
+        Ok(self.readiness(&self.description(call, fd)?.borrow(), call.thread).events as i16)
     }
 
-    fn poll(&mut self, call: Call, timeout: Option<Nanos>) -> CallResult {
-        let [address, count, ..] = call.args;
-        let mut entries = self.process.read(address, u64::from(count as u32) * 8)?;
-        let mut ready = 0;
-        for entry in entries.chunks_exact_mut(8) {
-            let (fd, requested) = (integer(entry, 0, 4) as i32, integer(entry, 4, 2) as i16);
-            let events = match self.events_of(fd) {
-                Some(events) => events & (requested | POLLERR | POLLHUP),
-                None if fd < 0 => 0,
-                None => POLLNVAL,
-            };
-            entry[6..].copy_from_slice(&events.to_le_bytes());
-            ready += u64::from(events != 0);
+    pub(super) fn sys_poll(
+        &mut self,
+        call: Call,
+        entries: Pointer<PollEntry>,
+        count: u32,
+        milliseconds: i32,
+    ) -> CallResult {
+        self.poll(call, entries, count, from_milliseconds(milliseconds))
+    }
+
+    pub(super) fn sys_ppoll(
+        &mut self,
+        call: Call,
+        entries: Pointer<PollEntry>,
+        count: u32,
+        timeout: Pointer<Timespec>,
+        mask: Pointer<SignalSet>,
+    ) -> CallResult {
+        self.use_signal_mask(call, mask)?;
+        let ready = self.poll(call, entries, count, read_time(call, timeout)?)?;
+        self.write_time_left(call, timeout);
+        Ok(ready)
+    }
+
+    fn poll(
+        &mut self,
+        call: Call,
+        array: Pointer<PollEntry>,
+        count: u32,
+        timeout: Option<Nanos>,
+    ) -> CallResult {
+        if u64::from(count) > self.process(call).limits[RLIMIT_NOFILE as usize].soft {
+            return errno(EINVAL);
         }
-        self.process.write(address, &entries)?;
-        if ready > 0 { Ok(ready) } else { self.wait_for_io(call, timeout, false, Ok(0)) }
+        let mut entries = call.memory.read_array(array, count.into())?;
+        for entry in &mut entries {
+            entry.returned = match self.events_of(call, entry.fd) {
+                Ok(events) => events & (entry.requested | POLLERR | POLLHUP),
+                Err(_) if entry.fd < 0 => 0,
+                Err(_) => POLLNVAL,
+            };
+        }
+        call.memory.write_array(array, &entries)?;
+        match entries.iter().filter(|entry| entry.returned != 0).count() {
+            0 => self.wait_for_io(call, timeout, false, Ok(0)),
+            ready => Ok(ready as u64),
+        }
     }
 
-    fn select(&mut self, call: Call, timeout: Option<Nanos>) -> CallResult {
-        let [count, readers, writers, exceptions, ..] = call.args;
-        let (count, mut ready, mut results) = (count as u32 as usize, 0, Vec::new());
+    pub(super) fn sys_select(
+        &mut self,
+        call: Call,
+        count: i32,
+        readers: Address,
+        writers: Address,
+        exceptions: Address,
+        timeout: Pointer<Timeval>,
+    ) -> CallResult {
+        self.select(call, count, &DescriptorSets { readers, writers, exceptions }, timeout)
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "the call has six")]
+    pub(super) fn sys_pselect6(
+        &mut self,
+        call: Call,
+        count: i32,
+        readers: Address,
+        writers: Address,
+        exceptions: Address,
+        timeout: Pointer<Timespec>,
+        mask: Pointer<MaskArgument>,
+    ) -> CallResult {
+        self.use_signal_mask(call, call.memory.read_optional(mask)?.unwrap_or_default().mask)?;
+        self.thread_mut(call).call_state.remaining = timeout;
+        self.select(call, count, &DescriptorSets { readers, writers, exceptions }, timeout)
+    }
+
+    fn select(
+        &mut self,
+        call: Call,
+        count: i32,
+        sets: &DescriptorSets,
+        time: Pointer<impl Time>,
+    ) -> CallResult {
+        let timeout = read_time(call, time)?;
+        let limit = self.process(call).limits[RLIMIT_NOFILE as usize].hard;
+        let count = u64::try_from(count).map_err(|_| Break::Errno(EINVAL))?.min(limit) as usize;
         let sets = [
-            (readers, POLLIN | POLLHUP | POLLERR),
-            (writers, POLLOUT | POLLERR),
-            (exceptions, POLLPRI),
+            (sets.readers, POLLIN | POLLHUP | POLLERR),
+            (sets.writers, POLLOUT | POLLERR),
+            (sets.exceptions, POLLPRI),
         ];
+        let mut ready = 0;
+        let mut results = Vec::new();
         for (address, requested) in sets.into_iter().filter(|(address, _)| *address != 0) {
-            let set = self.process.read(address, count.div_ceil(8) as u64)?;
+            let set = call.memory.read_bytes(address, count.div_ceil(8) as u64)?;
             let mut result = vec![0; set.len()];
-            for fd in (0..count.min(8 * set.len())).filter(|fd| set[fd / 8] >> (fd % 8) & 1 == 1) {
-                if self.events_of(fd as i32).ok_or(Break::Errno(EBADF))? & requested != 0 {
+            for fd in (0..count).filter(|fd| set[fd / 8] >> (fd % 8) & 1 == 1) {
+                if self.events_of(call, fd as Fd)? & requested != 0 {
                     result[fd / 8] |= 1 << (fd % 8);
                     ready += 1;
                 }
@@ -143,14 +276,21 @@ impl Kernel {
         if ready == 0 && call.attempt != Attempt::Expired && timeout != Some(0) {
             return self.wait_for_io(call, timeout, false, Ok(0));
         }
-        results.iter().try_for_each(|(address, set)| self.process.write(*address, set))?;
+        results.iter().try_for_each(|(address, set)| call.memory.write_bytes(*address, set))?;
+        self.write_time_left(call, time);
         Ok(ready)
+    }
+
+    /// Replaces the timeout of a call that has waited with the time that is left.
+    fn write_time_left<T: Time>(&self, call: Call, timeout: Pointer<T>) {
+        if let Some(deadline) = self.thread(call).call_state.deadline {
+            // As on Linux, a timeout in read-only memory is not an error.
+            let _ = call.memory.write(timeout, &T::from_nanos(deadline.saturating_sub(self.now())));
+        }
     }
 }
 
 fn watches_epoll(interest: &Interest) -> bool {
-    interest
-        .target
-        .upgrade()
-        .is_some_and(|target| matches!(target.borrow().object, Object::Epoll(_)))
+    let target = interest.target.upgrade();
+    target.is_some_and(|target| matches!(target.borrow().object, Object::Epoll(_)))
 }

@@ -1,241 +1,147 @@
-//! The calls for threads, futexes, sleeping and signals.
+//! The calls for threads and futexes.
 
 use libc::*;
 use squall_system::Nanos;
-use squall_system::options::{MICROSECOND, MILLISECOND, SECOND};
+use squall_system::options::MICROSECOND;
 
-use super::{errno, unsupported};
-use crate::linux::kernel::{Blocked, Break, Call, CallResult, Kernel, PID, Thread, ThreadId, Wait};
-use crate::linux::process::Exit;
-
-/// The shortest sleep. Go's monitor thread sleeps for 20 µs at a time, and waking it that often
-/// would dominate the cost of a run.
-const MIN_SLEEP: Nanos = MILLISECOND;
+use super::read_time;
+use crate::linux::abi::{Pointer, Timespec};
+use crate::linux::futex::{Futex, RobustList};
+use crate::linux::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
 
 /// How long `sched_yield` sleeps, so that time passes while a thread waits in a loop of yields.
 const YIELD: Nanos = 50 * MICROSECOND;
 
-const MAX_THREADS: usize = 2048;
+const FUTEX_LOCK_PI2: i32 = 13;
 
 impl Kernel {
-    #[allow(non_upper_case_globals, reason = "the names are libc's")]
-    pub(super) fn thread_call(&mut self, call: Call) -> Option<CallResult> {
-        let [a, b, c, d, ..] = call.args;
-        Some(match call.number {
-            SYS_futex => self.futex(call),
-            SYS_nanosleep => self.sleep(None, a, b),
-            SYS_clock_nanosleep => {
-                self.sleep((b as i32 & TIMER_ABSTIME != 0).then_some(a as i32), c, d)
-            }
-            SYS_sched_yield => {
-                Err(Break::Wait(Wait::Sleep { remaining: 0 }, Some(self.now() + YIELD)))
-            }
-            SYS_pause => Err(Break::Wait(Wait::Sleep { remaining: 0 }, None)),
-            SYS_clone if a as i32 & CLONE_THREAD != 0 => self.create_thread(call),
-            SYS_clone | SYS_fork | SYS_vfork => self.refuse_child(),
-            SYS_wait4 | SYS_waitid => errno(ECHILD),
-            SYS_exit => self.exit_thread(call),
-            SYS_exit_group => Err(Break::Exit(Exit::Status(a as i32 & 0xff))),
-            SYS_gettid => Ok(call.thread.into()),
-            SYS_set_tid_address => {
-                self.thread(call.thread).exit_futex = a;
-                Ok(call.thread.into())
-            }
-            SYS_rt_sigaction => self.set_signal_action(a as i32, b),
-            SYS_rt_sigtimedwait => self.wait_for_signal(a, c),
-            SYS_kill if a == 0 || a == u64::from(PID) => self.signal(None, b as i32),
-            SYS_kill => errno(ESRCH),
-            SYS_tkill => self.signal(Some(a as ThreadId), b as i32),
-            SYS_tgkill => self.signal(Some(b as ThreadId), c as i32),
-            _ => return None,
-        })
+    pub(super) fn sys_gettid(&mut self, call: Call) -> CallResult {
+        Ok(call.thread as u64)
     }
 
-    /// Converts a time on the given clock to a monotonic time.
-    fn to_monotonic(&self, clock: i32, time: Nanos) -> Nanos {
-        self.now().saturating_add(time.saturating_sub(self.process.clock.read(clock)))
+    pub(super) fn sys_set_tid_address(&mut self, call: Call, futex: Pointer<u32>) -> CallResult {
+        self.thread_mut(call).exit_futex = futex;
+        self.sys_gettid(call)
     }
 
-    /// Sleeps until a time on the `absolute` clock, or else for a duration.
-    fn sleep(&self, absolute: Option<i32>, time: u64, remaining: u64) -> CallResult {
-        let time = self.read_time(time, 1)?.ok_or(Break::Errno(EFAULT))?;
-        let (deadline, remaining) = match absolute {
-            Some(clock) => (self.to_monotonic(clock, time), 0),
-            None => (self.now().saturating_add(time.max(MIN_SLEEP)), remaining),
-        };
-        Err(Break::Wait(Wait::Sleep { remaining }, Some(deadline)))
+    pub(super) fn sys_set_robust_list(
+        &mut self,
+        call: Call,
+        list: Pointer<RobustList>,
+    ) -> CallResult {
+        self.thread_mut(call).robust_list = list;
+        Ok(0)
     }
 
-    fn futex(&mut self, call: Call) -> CallResult {
-        let [address, operation, value, timeout, _, extra] = call.args;
-        let (operation, value, extra) = (operation as i32, value as u32, extra as u32);
+    pub(super) fn sys_sched_yield(&mut self, _: Call) -> CallResult {
+        Err(Break::Wait(Wait::Sleep, self.deadline_after(Some(YIELD))))
+    }
+
+    pub(super) fn sys_exit(&mut self, call: Call, status: i32) -> CallResult {
+        if self.threads_of(call.process).len() == 1 {
+            return self.sys_exit_group(call, status);
+        }
+        let thread = self.remove_thread(call.thread).expect("the caller exists");
+        let process = self.process_mut(call);
+        if let Some(main) = process.host.end_thread(thread.tracee)? {
+            process.exited_main = Some(main);
+        }
+        Ok(0)
+    }
+
+    /// `timeout_or_limit` is a pointer for the operations that wait, and otherwise a second limit.
+    #[expect(clippy::too_many_arguments, reason = "the call has six")]
+    pub(super) fn sys_futex(
+        &mut self,
+        call: Call,
+        word: Pointer<u32>,
+        operation: i32,
+        value: u32,
+        timeout_or_limit: u64,
+        other_word: Pointer<u32>,
+        extra: u32,
+    ) -> CallResult {
+        if !word.address.is_multiple_of(4) {
+            return errno(EINVAL);
+        }
+        let is_private = operation & FUTEX_PRIVATE_FLAG != 0;
+        let futex = self.futex(call.process, word, is_private);
+        let timeout = || read_time(call, Pointer::<Timespec>::new(timeout_or_limit));
         let command = operation & FUTEX_CMD_MASK;
+        let uses_wall_clock = operation & FUTEX_CLOCK_REALTIME != 0 || command == FUTEX_LOCK_PI;
+        let clock = if uses_wall_clock { CLOCK_REALTIME } else { CLOCK_MONOTONIC };
         match command {
-            FUTEX_WAIT | FUTEX_WAIT_BITSET if self.process.read_u32(address)? != value => {
-                errno(EAGAIN)
-            }
-            FUTEX_WAIT => {
-                let deadline =
-                    self.read_time(timeout, 1)?.map(|time| self.now().saturating_add(time));
-                Err(Break::Wait(Wait::Futex { address, bits: u32::MAX }, deadline))
-            }
+            FUTEX_WAIT => wait(call, futex, value, u32::MAX, self.deadline_after(timeout()?)),
+            FUTEX_WAIT_BITSET | FUTEX_WAKE_BITSET if extra == 0 => errno(EINVAL),
             FUTEX_WAIT_BITSET => {
-                let clock = if operation & FUTEX_CLOCK_REALTIME == 0 {
-                    CLOCK_MONOTONIC
-                } else {
-                    CLOCK_REALTIME
-                };
-                let deadline =
-                    self.read_time(timeout, 1)?.map(|time| self.to_monotonic(clock, time));
-                Err(Break::Wait(Wait::Futex { address, bits: extra }, deadline))
+                let deadline = timeout()?.map(|time| self.to_monotonic(clock, time));
+                wait(call, futex, value, extra, deadline)
             }
-            FUTEX_WAKE => Ok(self.wake_futex(address, u32::MAX, value)),
-            FUTEX_WAKE_BITSET => Ok(self.wake_futex(address, extra, value)),
-            FUTEX_CMP_REQUEUE if self.process.read_u32(address)? != extra => errno(EAGAIN),
-            // Waiters must tolerate spurious wake-ups, so waking them is as good as moving them.
-            FUTEX_REQUEUE | FUTEX_CMP_REQUEUE => Ok(self.wake_futex(address, u32::MAX, u32::MAX)),
-            _ => unsupported(&format!("futex operation {command}")),
-        }
-    }
-
-    fn wake_futex(&mut self, futex: u64, mask: u32, limit: u32) -> u64 {
-        let mut waiters = self.blocked_calls(|blocked| match blocked.wait {
-            Wait::Futex { address, bits } => address == futex && bits & mask != 0,
-            _ => false,
-        });
-        waiters.truncate(limit as usize);
-        waiters.iter().for_each(|blocked| self.conclude(blocked.call, Ok(0), None));
-        waiters.len() as u64
-    }
-
-    fn create_thread(&mut self, call: Call) -> CallResult {
-        if self.threads.len() >= MAX_THREADS {
-            return unsupported(&format!("more than {MAX_THREADS} threads"));
-        }
-        let [flags, stack, parent_id, child_id, storage, _] = call.args;
-        let has = |flag: i32| flags as i32 & flag != 0;
-        // The host would store its own ID for the thread.
-        let args = [
-            flags & !((CLONE_PARENT_SETTID | CLONE_CHILD_SETTID) as u64),
-            stack,
-            0,
-            child_id,
-            storage,
-        ];
-        let parent = self.threads.get_mut(&call.thread).expect("the thread exists");
-        let tracee = self.process.create_thread(&mut parent.tracee, &args)?;
-        let tracee = tracee.map_err(|error| Break::Errno(-error as i32))?;
-        self.last_thread += 1;
-        let exit_futex = if has(CLONE_CHILD_CLEARTID) { child_id } else { 0 };
-        self.threads.insert(self.last_thread, Thread { tracee, blocked: None, exit_futex });
-        for (flag, address) in [(CLONE_PARENT_SETTID, parent_id), (CLONE_CHILD_SETTID, child_id)] {
-            self.process.write_u32(if has(flag) { address } else { 0 }, self.last_thread)?;
-        }
-        Ok(self.last_thread.into())
-    }
-
-    fn refuse_child(&self) -> CallResult {
-        if self.process.refuses_children {
-            return errno(EAGAIN);
-        }
-        let problem = "the program tried to start a child process, which Squall does not simulate. \
-                       Run the server in the foreground, and use only built-ins and `exec` in a \
-                       wrapper script. If it works without the child, set `refuse-children = true`";
-        Err(Break::Exit(Exit::Unsupported(problem.to_owned())))
-    }
-
-    fn exit_thread(&mut self, call: Call) -> CallResult {
-        let thread = self.threads.remove(&call.thread).expect("the thread exists");
-        if self.threads.is_empty() {
-            self.exit = Some(Exit::Status(call.args[0] as i32 & 0xff));
-        } else {
-            let _ = self.process.write_u32(thread.exit_futex, 0);
-            self.process.end_thread(&thread.tracee);
-            self.wake_futex(thread.exit_futex, u32::MAX, 1);
-        }
-        Ok(0)
-    }
-
-    fn set_signal_action(&mut self, signal: i32, action: u64) -> CallResult {
-        if action != 0 && (1..=64).contains(&signal) {
-            let [handler, flags] = self.process.read_words(action)?;
-            let interrupts = handler > SIG_IGN as u64 && flags as i32 & SA_RESTART == 0;
-            self.interrupting_signals &= !bit(signal);
-            self.interrupting_signals |= if interrupts { bit(signal) } else { 0 };
-        }
-        Err(Break::Native)
-    }
-
-    fn wait_for_signal(&mut self, set: u64, timeout: u64) -> CallResult {
-        let [set] = self.process.read_words(set)?;
-        let deadline = self.read_time(timeout, 1)?.map(|time| self.now().saturating_add(time));
-        Err(Break::Wait(Wait::Signal(set), deadline))
-    }
-
-    /// Sends a signal to one thread, or else to the process.
-    pub(in crate::linux) fn signal(&mut self, thread: Option<ThreadId>, signal: i32) -> CallResult {
-        match (thread, signal) {
-            _ if !(0..=64).contains(&signal) => return errno(EINVAL),
-            (Some(id), _) if !self.threads.contains_key(&id) => return errno(ESRCH),
-            (_, 0 | SIGSTOP | SIGTSTP | SIGTTIN | SIGTTOU) => {}
-            (_, SIGKILL) => return Err(Break::Exit(Exit::Signal(signal))),
-            (Some(id), _) => self.deliver_signal(id, signal),
-            (None, _) if self.pending_signals.contains(&signal) => {}
-            (None, _) => self.pending_signals.push_back(signal),
-        }
-        Ok(0)
-    }
-
-    /// Delivers each signal for the process to the first thread that accepts it.
-    pub(in crate::linux) fn deliver_pending_signals(&mut self) {
-        for signal in std::mem::take(&mut self.pending_signals) {
-            let accepts = |thread: &Thread| awaits(thread, signal) || !thread.tracee.blocks(signal);
-            match self.threads.iter().find(|(_, thread)| accepts(thread)) {
-                Some((&id, _)) => self.deliver_signal(id, signal),
-                None => self.pending_signals.push_back(signal),
+            FUTEX_WAKE => Ok(self.wake_futex(futex, u32::MAX, value.max(1))),
+            FUTEX_WAKE_BITSET => Ok(self.wake_futex(futex, extra, value.max(1))),
+            FUTEX_CMP_REQUEUE if call.memory.read(word)? != extra => errno(EAGAIN),
+            FUTEX_REQUEUE | FUTEX_CMP_REQUEUE => {
+                let woken = self.wake_futex(futex, u32::MAX, value);
+                let other = self.futex(call.process, other_word, is_private);
+                Ok(woken + self.move_futex_waiters(futex, other, timeout_or_limit as u32))
             }
+            FUTEX_WAKE_OP => {
+                let other = self.futex(call.process, other_word, is_private);
+                let (new, wakes_other) = apply_operation(call.memory.read(other_word)?, extra)?;
+                call.memory.write(other_word, &new)?;
+                let other_limit = if wakes_other { timeout_or_limit as u32 } else { 0 };
+                let woken = self.wake_futex(futex, u32::MAX, value);
+                Ok(woken + self.wake_futex(other, u32::MAX, other_limit))
+            }
+            FUTEX_LOCK_PI | FUTEX_LOCK_PI2 => {
+                let deadline = timeout()?.map(|time| self.to_monotonic(clock, time));
+                self.lock_futex(call, futex, deadline)
+            }
+            FUTEX_TRYLOCK_PI => match self.lock_futex(call, futex, None) {
+                Err(Break::Wait(..)) => errno(EAGAIN),
+                result => result,
+            },
+            FUTEX_UNLOCK_PI => self.unlock_futex(call, futex),
+            _ => self.report_missing(format!("`futex` operation {command}")),
         }
-    }
-
-    /// Delivers a signal when the thread next runs, and interrupts its wait.
-    fn deliver_signal(&mut self, id: ThreadId, signal: i32) {
-        let may_restart = self.interrupting_signals & bit(signal) == 0;
-        let thread = self.thread(id);
-        let is_awaited = awaits(thread, signal);
-        if !is_awaited {
-            thread.tracee.queue_signal(signal);
-        }
-        let interrupted = thread.blocked.filter(|_| is_awaited || !thread.tracee.blocks(signal));
-        let Some(Blocked { call, wait, deadline }) = interrupted else { return };
-        let result = match wait {
-            Wait::Disk | Wait::Change => return,
-            Wait::Signal(_) if is_awaited => {
-                let mut info = [0; 16];
-                info[0] = signal as u64;
-                self.return_words(call.args[1], &info).and(Ok(signal as u64))
-            }
-            Wait::Io { restarts: true } | Wait::Futex { .. }
-                if may_restart && deadline.is_none() =>
-            {
-                thread.blocked = None;
-                return thread.tracee.restart();
-            }
-            Wait::Sleep { remaining } => {
-                let left = deadline.unwrap_or(0).saturating_sub(self.now());
-                self.return_words(remaining, &[left / SECOND, left % SECOND]).and(errno(EINTR))
-            }
-            Wait::Io { .. } | Wait::Futex { .. } | Wait::Signal(_) => errno(EINTR),
-        };
-        self.conclude(call, result, None);
     }
 }
 
-fn bit(signal: i32) -> u64 {
-    1 << (signal - 1)
+fn wait(call: Call, futex: Futex, expected: u32, bits: u32, deadline: Option<Nanos>) -> CallResult {
+    if call.memory.read(futex.word)? != expected {
+        return errno(EAGAIN);
+    }
+    Err(Break::Wait(Wait::Futex { key: futex.key, bits }, deadline))
 }
 
-/// Returns whether a thread is waiting in `sigwait` for `signal`.
-fn awaits(thread: &Thread, signal: i32) -> bool {
-    let wait = thread.blocked.map(|blocked| blocked.wait);
-    matches!(wait, Some(Wait::Signal(set)) if set & bit(signal) != 0)
+/// Applies the `encoded` operation of `FUTEX_WAKE_OP`. Returns the futex's new value, and whether
+/// the old one satisfies the comparison.
+fn apply_operation(old: u32, encoded: u32) -> CallResult<(u32, bool)> {
+    let operation = (encoded >> 28) as i32;
+    let comparison = (encoded >> 24 & 0xf) as i32;
+    // The two arguments are signed numbers of 12 bits.
+    let mut operand = (encoded as i32) << 8 >> 20;
+    let compared = (encoded as i32) << 20 >> 20;
+    if operation & FUTEX_OP_OPARG_SHIFT != 0 {
+        operand = 1_i32.wrapping_shl(operand as u32);
+    }
+    let old = old as i32;
+    let new = match operation & !FUTEX_OP_OPARG_SHIFT {
+        FUTEX_OP_SET => operand,
+        FUTEX_OP_ADD => old.wrapping_add(operand),
+        FUTEX_OP_OR => old | operand,
+        FUTEX_OP_ANDN => old & !operand,
+        FUTEX_OP_XOR => old ^ operand,
+        _ => return errno(ENOSYS),
+    };
+    let is_satisfied = match comparison {
+        FUTEX_OP_CMP_EQ => old == compared,
+        FUTEX_OP_CMP_NE => old != compared,
+        FUTEX_OP_CMP_LT => old < compared,
+        FUTEX_OP_CMP_LE => old <= compared,
+        FUTEX_OP_CMP_GT => old > compared,
+        FUTEX_OP_CMP_GE => old >= compared,
+        _ => return errno(ENOSYS),
+    };
+    Ok((new as u32, is_satisfied))
 }

@@ -1,0 +1,155 @@
+//! Cases for files, their locks and asynchronous I/O.
+
+use super::*;
+
+unsafe fn lock(fd: i32, command: i32, kind: i32, start: i64, len: i64) -> i32 {
+    let record = flock { l_type: kind as i16, l_start: start, l_len: len, ..zeroed() };
+    fcntl(fd, command, &record)
+}
+
+/// Returns the type, start and length of the lock that prevents an exclusive one from `start` on.
+unsafe fn conflict(fd: i32, start: i64) -> (i16, i64, i64) {
+    let mut record = flock { l_type: F_WRLCK as i16, l_start: start, ..zeroed() };
+    fcntl(fd, F_OFD_GETLK, &mut record);
+    (record.l_type, record.l_start, record.l_len)
+}
+
+/// `struct iocb`.
+#[repr(C)]
+#[derive(Default)]
+struct Operation {
+    data: u64,
+    key: u32,
+    transfer_flags: i32,
+    code: u16,
+    priority: i16,
+    fd: i32,
+    buffer: usize,
+    len: usize,
+    offset: u64,
+    reserved: u64,
+    flags: u32,
+    counter: i32,
+}
+
+cases! {
+    fn flock_belongs_to_the_description() {
+        let first = create(c"file");
+        let second = create(c"file");
+        show!(flock(first, LOCK_SH));
+        show!(flock(second, LOCK_SH | LOCK_NB));
+        show!(flock(second, LOCK_EX | LOCK_NB));
+        show!(lock(second, F_SETLK, F_WRLCK, 0, 0));
+        let copy = dup(first);
+        close(first);
+        show!(flock(second, LOCK_EX | LOCK_NB));
+        when_blocked(move || _ = close(copy));
+        show!(flock(second, LOCK_EX));
+    }
+
+    fn record_locks_split_and_merge() {
+        let owner = create(c"file");
+        let other = create(c"file");
+        lock(owner, F_OFD_SETLK, F_WRLCK, 0, 10);
+        lock(owner, F_OFD_SETLK, F_WRLCK, 10, 10);
+        show!(conflict(other, 0));
+        lock(owner, F_OFD_SETLK, F_UNLCK, 0, 5);
+        lock(owner, F_OFD_SETLK, F_RDLCK, 15, 0);
+        show!(conflict(other, 30));
+        show!(lock(other, F_OFD_SETLK, F_RDLCK, 15, 1));
+        show!(lock(other, F_OFD_SETLK, F_RDLCK, 15, -1));
+        show!(lock(other, F_OFD_SETLK, F_WRLCK, 0, 5));
+        lseek(other, 7, SEEK_SET);
+        let relative = flock { l_type: F_RDLCK as i16, l_whence: SEEK_CUR as i16, l_len: 1, ..zeroed() };
+        show!(fcntl(other, F_OFD_SETLK, &relative));
+        show!(lock(open(c"file".as_ptr(), O_RDONLY), F_SETLK, F_WRLCK, 0, 0));
+    }
+
+    fn record_locks_belong_to_the_process() {
+        let file = create(c"file");
+        lock(file, F_SETLK, F_WRLCK, 0, 0);
+        show!(lock(create(c"file"), F_SETLK, F_WRLCK, 0, 0));
+        outcome(spawn(|| {
+            let mut record = flock { l_type: F_RDLCK as i16, ..zeroed() };
+            fcntl(file, F_GETLK, &mut record);
+            show!(record.l_pid == getppid());
+            show!(lock(file, F_SETLK, F_RDLCK, 0, 0));
+        }));
+        let waiter = spawn(|| _exit(lock(file, F_SETLKW, F_WRLCK, 0, 0)));
+        wait_until_blocked(waiter);
+        close(create(c"file"));
+        show!(outcome(waiter));
+        show!(lock(file, F_SETLK, F_WRLCK, 0, 0));
+    }
+
+    fn vectored_calls_take_flags() {
+        let file = create(c"file");
+        let parts = ["ab", "cd"].map(|part| iovec { iov_base: part.as_ptr() as _, iov_len: 2 });
+        show!(pwritev2(file, parts.as_ptr(), 2, -1, RWF_DSYNC));
+        show!(pwritev2(file, parts.as_ptr(), 1, 0, RWF_APPEND));
+        show!(pwritev2(file, parts.as_ptr(), 1, 0, 1 << 30));
+        show!(pwrite(file, "x".as_ptr().cast(), 1, -1));
+        show!((lseek(file, 0, SEEK_CUR), fs::read_to_string("file").unwrap()));
+    }
+
+    fn kernel_aio_completes_operations() {
+        let mut context = 0_u64;
+        show!(syscall(SYS_io_setup, 8, &mut context));
+        let fd = create(c"file");
+        let counter = eventfd(0, 0);
+        let mut buffer = *b"abcdef";
+        let write = Operation {
+            code: 1,
+            fd,
+            buffer: buffer.as_mut_ptr().expose_provenance(),
+            len: 4,
+            transfer_flags: RWF_DSYNC,
+            flags: 1,
+            counter,
+            ..Operation::default()
+        };
+        let sync = Operation { data: 1, code: 3, fd, ..Operation::default() };
+        let read = Operation { data: 2, code: 0, offset: 2, transfer_flags: 0, ..write };
+        let invalid = Operation { fd: -1, ..write };
+        show!(syscall(SYS_io_submit, context, 4, [&write, &sync, &read, &invalid].as_ptr()));
+        show!(syscall(SYS_io_submit, context, 1, [&invalid].as_ptr()));
+        let mut completions = [[0_i64; 4]; 3];
+        show!(syscall(SYS_io_getevents, context, 3, 3, completions.as_mut_ptr(), 0_usize));
+        completions.sort();
+        show!(completions.map(|[_data, _operation, result, _]| result));
+        show!((buffer.escape_ascii().to_string(), get(counter, 8)));
+        show!(syscall(SYS_io_getevents, context, 1, 1, completions.as_mut_ptr(), &milliseconds(1)));
+        show!(syscall(SYS_io_destroy, context));
+        show!(syscall(SYS_io_destroy, context));
+    }
+
+    fn umask_applies_to_new_files() {
+        umask(0o027);
+        show!(umask(0o077));
+        show!(status(open(c"file".as_ptr(), O_CREAT | O_RDWR, 0o666)).st_mode);
+    }
+
+    fn temporary_directory_is_writable() {
+        let mut template = *b"/tmp/conformance-XXXXXX\0";
+        let file = mkstemp(template.as_mut_ptr().cast());
+        show!(put(file, "abc"));
+        show!(unlink(template.as_ptr().cast()));
+        show!(tmpfile().is_null());
+    }
+
+    fn mapping_shares_the_contents_of_a_file() {
+        let file = create(c"file");
+        ftruncate(file, 8192);
+        let mapping = mmap(null_mut(), 8192, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+        outcome(spawn(|| mapping.cast::<u8>().write(b'a')));
+        pwrite(file, "b".as_ptr().cast(), 1, 1);
+        show!((get(file, 2), mapping.cast::<[u8; 2]>().read()));
+        show!(msync(mapping, 8192, MS_SYNC));
+        let mut residence = [0];
+        show!(mincore(mapping, 1, residence.as_mut_ptr()));
+        show!(residence);
+        let read_only = open(c"file".as_ptr(), O_RDONLY);
+        show!(mmap(null_mut(), 1, PROT_WRITE, MAP_SHARED, read_only, 0) as isize);
+        show!(mmap(null_mut(), 1, PROT_READ, MAP_PRIVATE, new_pipe(0)[0], 0) as isize);
+    }
+}

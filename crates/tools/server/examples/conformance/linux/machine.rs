@@ -1,0 +1,82 @@
+//! Cases for the files in `/dev` and `/proc`, and for the calls that describe the machine.
+
+use std::path::Path;
+
+use super::*;
+
+cases! {
+    fn devices_behave_as_usual() {
+        let null = open(c"/dev/null".as_ptr(), O_RDWR | O_CREAT | O_TRUNC, 0);
+        show!((put(null, "abc"), get(null, 1), status(null).st_rdev, isatty(null)));
+        show!(get(open(c"/dev/zero".as_ptr(), O_RDONLY), 2));
+        show!(get(open(c"/dev/urandom".as_ptr(), O_RDONLY), 2).is_ok());
+        show!(open(c"/dev/null/x".as_ptr(), O_RDONLY) < 0);
+        show!(access(c"/dev/null".as_ptr(), W_OK));
+    }
+
+    fn proc_describes_the_process() {
+        let directory = std::env::current_dir().unwrap();
+        show!(fs::read_link("/proc/self").unwrap() == Path::new(&getpid().to_string()));
+        show!(fs::read_link("/proc/self/cwd").unwrap() == directory);
+        show!(fs::read_link("/proc/self/exe").unwrap().ends_with("conformance"));
+        dup2(create(c"file"), 50);
+        show!(fs::read_link("/proc/self/fd/50").unwrap() == directory.join("file"));
+        show!(fs::read_dir("/dev/fd").unwrap().any(|entry| entry.unwrap().file_name() == "50"));
+        show!(fs::read_dir("/proc/self/task").unwrap().count());
+        let statistics = fs::read_to_string("/proc/self/stat").unwrap();
+        show!(statistics.split(' ').skip(1).take(2).collect::<Vec<_>>());
+        show!(statistics.split(' ').count());
+        show!(fs::read_to_string("/proc/self/maps").unwrap().contains("[stack]"));
+    }
+
+    fn usual_machine_files_exist() {
+        let files = [
+            ("/proc/cpuinfo", "processor"),
+            ("/proc/meminfo", "MemTotal:"),
+            ("/proc/self/status", "Name:"),
+            ("/proc/self/limits", "Limit"),
+            ("/proc/stat", "cpu "),
+            ("/proc/sys/kernel/ostype", "Linux"),
+            ("/sys/devices/system/cpu/possible", "0"),
+        ];
+        for (path, start) in files {
+            show!((path, fs::read_to_string(path).is_ok_and(|text| text.starts_with(start))));
+        }
+        show!(sysconf(_SC_NPROCESSORS_ONLN) >= 1);
+    }
+
+    fn threads_have_names() {
+        show!(prctl(PR_SET_NAME, c"a name that is too long".as_ptr()));
+        show!(fs::read_to_string("/proc/thread-self/comm").unwrap());
+        fs::write(format!("/proc/self/task/{}/comm", gettid()), "other").unwrap();
+        let mut name = [0_u8; 16];
+        prctl(PR_GET_NAME, name.as_mut_ptr());
+        show!(CStr::from_bytes_until_nul(&name));
+    }
+
+    fn niceness_is_inherited() {
+        show!(setpriority(PRIO_PROCESS, 0, 19));
+        outcome(spawn(|| show!(getpriority(PRIO_PROCESS, 0))));
+    }
+
+    fn unknown_call_fails() {
+        show!(syscall(9999));
+    }
+
+    fn optional_kernel_features() {
+        show!(inotify_init1(0).min(0));
+        show!(memfd_create(c"name".as_ptr(), 0).min(0));
+        show!(syscall(SYS_pidfd_open, getpid(), 0).min(0));
+        show!(shmctl(-1, IPC_RMID, null_mut()));
+    }
+
+    fn file_size_limit() {
+        signal(SIGXFSZ, SIG_IGN);
+        let [reader, writer] = new_pipe(0);
+        outcome(spawn(|| {
+            setrlimit(RLIMIT_FSIZE, &rlimit { rlim_cur: 2, rlim_max: 2 });
+            put(writer, put(create(c"file"), "abc").to_string());
+        }));
+        show!(get(reader, 1));
+    }
+}

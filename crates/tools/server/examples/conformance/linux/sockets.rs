@@ -1,0 +1,287 @@
+//! Cases for TCP and UDP.
+
+use super::*;
+
+const ADDRESS_BYTES: u32 = size_of::<sockaddr_in>() as u32;
+
+fn loopback(port: u16) -> sockaddr_in {
+    let sin_addr = in_addr { s_addr: INADDR_LOOPBACK.to_be() };
+    sockaddr_in { sin_family: AF_INET as u16, sin_port: port.to_be(), sin_addr, sin_zero: [0; 8] }
+}
+
+unsafe fn bind_to(fd: i32, port: u16) -> i32 {
+    bind(fd, std::ptr::from_ref(&loopback(port)).cast(), ADDRESS_BYTES)
+}
+
+unsafe fn connect_to(fd: i32, port: u16) -> i32 {
+    connect(fd, std::ptr::from_ref(&loopback(port)).cast(), ADDRESS_BYTES)
+}
+
+/// Returns a port from `getsockname` or `getpeername`, or -1.
+unsafe fn port(
+    fd: i32,
+    get_name: unsafe extern "C" fn(i32, *mut sockaddr, *mut u32) -> i32,
+) -> i32 {
+    let mut address = loopback(0);
+    match get_name(fd, (&raw mut address).cast(), &mut { ADDRESS_BYTES }) {
+        0 => u16::from_be(address.sin_port).into(),
+        _ => -1,
+    }
+}
+
+unsafe fn tcp() -> i32 {
+    socket(AF_INET, SOCK_STREAM, 0)
+}
+
+/// Returns a socket that is bound to a free port, and that port.
+unsafe fn bound(kind: i32) -> (i32, u16) {
+    let fd = socket(AF_INET, kind, 0);
+    bind_to(fd, 0);
+    (fd, port(fd, getsockname) as u16)
+}
+
+unsafe fn listening() -> (i32, u16) {
+    let (fd, port) = bound(SOCK_STREAM);
+    listen(fd, 8);
+    (fd, port)
+}
+
+/// Returns the client's and the server's end of a connection.
+unsafe fn connection() -> (i32, i32) {
+    let (listener, port) = listening();
+    let client = tcp();
+    connect_to(client, port);
+    (client, accept(listener, null_mut(), null_mut()))
+}
+
+unsafe fn set<T>(fd: i32, level: i32, name: i32, value: T) -> i32 {
+    setsockopt(fd, level, name, (&raw const value).cast(), size_of::<T>() as u32)
+}
+
+unsafe fn option(fd: i32, level: i32, name: i32) -> i32 {
+    let mut value = -1;
+    getsockopt(fd, level, name, (&raw mut value).cast(), &mut 4);
+    value
+}
+
+unsafe fn receive(fd: i32, len: usize, flags: i32) -> isize {
+    recv(fd, vec![0_u8; len].as_mut_ptr().cast(), len, flags)
+}
+
+cases! {
+    fn unconnected_socket_refuses_transfers() {
+        signal(SIGPIPE, SIG_IGN);
+        let fd = tcp();
+        show!(events(fd));
+        show!(receive(fd, 1, 0));
+        show!(put(fd, "x"));
+        show!(shutdown(fd, SHUT_RDWR));
+        show!(port(fd, getpeername));
+        show!(accept(fd, null_mut(), null_mut()));
+        show!(listen(new_pipe(0)[0], 1));
+    }
+
+    fn half_closed_connection_still_receives() {
+        handle(SIGPIPE, 0);
+        let (client, server) = connection();
+        put(client, "hi");
+        shutdown(client, SHUT_WR);
+        wait_for(server, POLLRDHUP);
+        show!((events(server), unread_bytes(server)));
+        show!([get(server, 9), get(server, 9)]);
+        show!(put(server, "yo"));
+        show!(get(client, 9));
+        show!(put(client, "x"));
+        show!(send(client, "x".as_ptr().cast(), 1, MSG_NOSIGNAL));
+        show!(handled());
+    }
+
+    fn second_write_to_a_closed_peer_fails() {
+        signal(SIGPIPE, SIG_IGN);
+        let (client, server) = connection();
+        close(client);
+        wait_for(server, POLLRDHUP);
+        show!(put(server, "a"));
+        wait_for(server, 0);
+        show!(put(server, "a"));
+        show!(get(server, 1));
+    }
+
+    fn closing_with_unread_data_resets() {
+        signal(SIGPIPE, SIG_IGN);
+        let (client, server) = connection();
+        put(client, "a");
+        wait_for(server, POLLIN);
+        close(server);
+        wait_for(client, 0);
+        show!(events(client));
+        show!([get(client, 1), get(client, 1)]);
+        show!(events(client));
+        show!(put(client, "a"));
+    }
+
+    fn closing_without_lingering_resets() {
+        let (client, server) = connection();
+        set(client, SOL_SOCKET, SO_LINGER, linger { l_onoff: 1, l_linger: 0 });
+        close(client);
+        show!(get(server, 1));
+    }
+
+    fn connection_stays_open_while_a_child_has_it() {
+        let (client, server) = connection();
+        let [reader, writer] = new_pipe(0);
+        spawn(|| _ = get(reader, 1));
+        close(client);
+        show!(events(server));
+        put(writer, "x");
+        show!(get(server, 1));
+    }
+
+    fn full_buffers_shorten_writes() {
+        let (client, server) = connection();
+        let data = vec![0_u8; 32 << 20];
+        let sent = send(client, data.as_ptr().cast(), data.len(), MSG_DONTWAIT);
+        show!((1..data.len() as isize).contains(&sent));
+        set(client, SOL_SOCKET, SO_SNDTIMEO, timeval { tv_sec: 0, tv_usec: 1000 });
+        while put(client, &data[..1 << 20]) > 0 {}
+        show!(io::Error::last_os_error().kind());
+        show!(receive(server, sent as usize, MSG_WAITALL) == sent);
+    }
+
+    fn large_transfer_arrives_whole() {
+        let (client, server) = connection();
+        spawn(|| _ = put(client, vec![0; 6 << 20]));
+        show!(receive(server, 6 << 20, MSG_WAITALL));
+    }
+
+    fn receive_can_peek_and_time_out() {
+        let (client, server) = connection();
+        show!(receive(server, 1, MSG_DONTWAIT));
+        put(client, "abc");
+        show!(receive(server, 2, MSG_PEEK));
+        set(server, SOL_SOCKET, SO_RCVTIMEO, timeval { tv_sec: 0, tv_usec: 1000 });
+        show!(receive(server, 9, MSG_WAITALL));
+        show!(receive(server, 1, 0));
+    }
+
+    fn options_are_remembered_and_inherited() {
+        let (listener, port) = listening();
+        show!(set(listener, IPPROTO_TCP, TCP_NODELAY, 5));
+        show!(set(listener, IPPROTO_TCP, TCP_KEEPIDLE, 30));
+        show!(set(listener, SOL_SOCKET, SO_SNDBUF, 8192));
+        show!(set(listener, SOL_SOCKET, SO_KEEPALIVE, 1_u8));
+        show!(set(listener, SOL_SOCKET, 9999, 1));
+        connect_to(tcp(), port);
+        let accepted = accept(listener, null_mut(), null_mut());
+        show!([TCP_NODELAY, TCP_KEEPIDLE].map(|name| option(accepted, IPPROTO_TCP, name)));
+        let names = [SO_SNDBUF, SO_TYPE, SO_DOMAIN, SO_PROTOCOL, SO_ACCEPTCONN, SO_ERROR];
+        show!(names.map(|name| option(listener, SOL_SOCKET, name)));
+    }
+
+    fn connect_is_refused_without_a_listener() {
+        let (_reserved, port) = bound(SOCK_STREAM);
+        show!(connect_to(tcp(), port));
+        let fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+        show!(connect_to(fd, port));
+        wait_for(fd, POLLOUT);
+        show!(events(fd));
+        show!([option(fd, SOL_SOCKET, SO_ERROR), option(fd, SOL_SOCKET, SO_ERROR)]);
+    }
+
+    fn nonblocking_connect_reports_its_outcome_once() {
+        let (_, port) = listening();
+        let fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+        show!(connect_to(fd, port));
+        wait_for(fd, POLLOUT);
+        show!(connect_to(fd, port));
+        show!(connect_to(fd, port));
+    }
+
+    fn bound_address_is_in_use() {
+        let (first, port) = bound(SOCK_STREAM);
+        show!(bind_to(tcp(), port));
+        show!(bind_to(first, 0));
+        listen(first, 1);
+        let second = tcp();
+        set(second, SOL_SOCKET, SO_REUSEADDR, 1);
+        show!(bind_to(second, port));
+    }
+
+    fn listeners_can_share_a_port() {
+        let listeners = [tcp(), tcp()];
+        let mut shared = 0;
+        for fd in listeners {
+            set(fd, SOL_SOCKET, SO_REUSEPORT, 1);
+            show!(bind_to(fd, shared));
+            show!(listen(fd, 1));
+            shared = port(fd, getsockname) as u16;
+        }
+        close(listeners[0]);
+        show!(connect_to(tcp(), shared));
+        show!(accept(listeners[1], null_mut(), null_mut()) > 0);
+    }
+
+    fn connection_comes_from_the_bound_port() {
+        let (listener, destination) = listening();
+        let (client, source) = bound(SOCK_STREAM);
+        connect_to(client, destination);
+        show!(port(accept(listener, null_mut(), null_mut()), getpeername) == source.into());
+    }
+
+    fn shutdown_wakes_a_blocked_accept() {
+        let (listener, _) = listening();
+        when_blocked(move || _ = shutdown(listener, SHUT_RDWR));
+        show!(accept(listener, null_mut(), null_mut()));
+    }
+
+    fn closing_a_listener_resets_its_backlog() {
+        let (listener, port) = listening();
+        let client = tcp();
+        connect_to(client, port);
+        wait_for(listener, POLLIN);
+        close(listener);
+        show!(get(client, 1));
+    }
+
+    fn datagrams_keep_their_boundaries() {
+        let (receiver, port) = bound(SOCK_DGRAM);
+        let sender = socket(AF_INET, SOCK_DGRAM, 0);
+        show!(put(sender, "x"));
+        connect_to(sender, port);
+        show!([put(sender, "abc"), put(sender, ""), put(sender, "defg")]);
+        show!(put(sender, vec![0; 70_000]));
+        wait_for(receiver, POLLIN);
+        show!(unread_bytes(receiver));
+        show!([get(receiver, 2), get(receiver, 9)]);
+        show!(receive(receiver, 1, MSG_TRUNC));
+    }
+
+    fn datagram_to_a_closed_port_is_refused() {
+        let (receiver, port) = bound(SOCK_DGRAM);
+        let (sender, _) = bound(SOCK_DGRAM);
+        close(receiver);
+        connect_to(sender, port);
+        put(sender, "a");
+        wait_for(sender, 0);
+        show!(receive(sender, 1, MSG_DONTWAIT));
+        show!(receive(sender, 1, MSG_DONTWAIT));
+    }
+
+    fn localhost_has_an_address() {
+        use std::net::ToSocketAddrs;
+        show!("localhost:1".to_socket_addrs().unwrap().any(|address| address.is_ipv4()));
+    }
+
+    fn optional_network_features() {
+        show!(socket(AF_INET6, SOCK_STREAM, 0).min(0));
+        let (client, _) = connection();
+        show!(send(client, "x".as_ptr().cast(), 1, MSG_OOB));
+        show!(set(client, SOL_SOCKET, SO_TIMESTAMP, 1));
+    }
+
+    fn network_interfaces() {
+        let mut first = null_mut();
+        show!(getifaddrs(&mut first));
+        show!(first.is_null());
+    }
+}

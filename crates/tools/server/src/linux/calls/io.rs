@@ -1,0 +1,488 @@
+//! The calls that read from and write to any kind of descriptor.
+
+use libc::*;
+use squall_system::Nanos;
+
+use super::messages::Envelope;
+use super::{FollowUp, Open, check_flags};
+use crate::linux::abi::{Address, Fd, IoVector, Pointer, Wire, structs};
+use crate::linux::descriptor::{Counter, Object, Shared};
+use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno, random_bytes};
+use crate::linux::memory::Buffers;
+use crate::linux::signal::{SignalInfo, SignalSet, Target};
+
+/// The number of bytes that one `sendfile` copies at most.
+const MAX_SENDFILE_BYTES: u64 = 1 << 20;
+
+/// The offset with which `preadv2` and `pwritev2` use the description's own.
+const CURRENT_OFFSET: i64 = -1;
+
+structs! {
+    /// `struct signalfd_siginfo`.
+    struct SignalRecord {
+        signal: i32,
+        errno: i32,
+        code: i32,
+        sender: i32,
+        user: u32,
+        unused: [u32; 5],
+        status: i32,
+        integer: i32,
+        pointer: u64,
+        reserved: [u64; 9],
+    }
+}
+
+/// The data of a write.
+pub(super) enum Source {
+    Memory(Buffers),
+    Bytes(Vec<u8>),
+}
+
+impl Source {
+    pub(super) fn len(&self) -> u64 {
+        match self {
+            Source::Memory(buffers) => buffers.len(),
+            Source::Bytes(bytes) => bytes.len() as u64,
+        }
+    }
+
+    /// Returns `len` bytes from `offset` on, which must be within the source.
+    pub(super) fn part(&self, offset: u64, len: u64) -> CallResult<Vec<u8>> {
+        match self {
+            Source::Memory(buffers) => Ok(buffers.gather(offset, len)?),
+            Source::Bytes(bytes) => Ok(bytes[offset as usize..][..len as usize].to_vec()),
+        }
+    }
+
+    fn all(&self) -> CallResult<Vec<u8>> {
+        self.part(0, self.len())
+    }
+}
+
+/// The input of a `sendfile`.
+pub(in crate::linux) struct Copy {
+    input: Shared,
+    start: u64,
+    /// The location of the offset, or null if it is the description's own.
+    offset: Pointer<i64>,
+}
+
+/// Reads an array of `iovec`s.
+pub(super) fn read_vectors(
+    call: Call,
+    parts: Pointer<IoVector>,
+    count: u64,
+) -> CallResult<Buffers> {
+    if count > UIO_MAXIOV as u64 {
+        return errno(EINVAL);
+    }
+    Ok(Buffers::new(call.memory, call.memory.read_array(parts, count)?))
+}
+
+fn position(offset: i64) -> CallResult<Option<u64>> {
+    u64::try_from(offset).map(Some).or(errno(EINVAL))
+}
+
+impl Kernel {
+    pub(super) fn sys_read(&mut self, call: Call, fd: Fd, buffer: Address, len: u64) -> CallResult {
+        self.read(call, fd, &Buffers::single(call.memory, buffer, len), None)
+    }
+
+    pub(super) fn sys_pread64(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        buffer: Address,
+        len: u64,
+        offset: i64,
+    ) -> CallResult {
+        self.read(call, fd, &Buffers::single(call.memory, buffer, len), position(offset)?)
+    }
+
+    pub(super) fn sys_readv(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        parts: Pointer<IoVector>,
+        count: u64,
+    ) -> CallResult {
+        self.read(call, fd, &read_vectors(call, parts, count)?, None)
+    }
+
+    pub(super) fn sys_preadv(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        parts: Pointer<IoVector>,
+        count: u64,
+        offset: i64,
+    ) -> CallResult {
+        self.read(call, fd, &read_vectors(call, parts, count)?, position(offset)?)
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "the call has six")]
+    pub(super) fn sys_preadv2(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        parts: Pointer<IoVector>,
+        count: u64,
+        offset: i64,
+        _offset_high: u64,
+        flags: i32,
+    ) -> CallResult {
+        open_flags_for(flags)?;
+        let position = if offset == CURRENT_OFFSET { None } else { position(offset)? };
+        self.read(call, fd, &read_vectors(call, parts, count)?, position)
+    }
+
+    pub(super) fn sys_write(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        buffer: Address,
+        len: u64,
+    ) -> CallResult {
+        self.write(call, fd, &Source::Memory(Buffers::single(call.memory, buffer, len)), None, 0)
+    }
+
+    pub(super) fn sys_pwrite64(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        buffer: Address,
+        len: u64,
+        offset: i64,
+    ) -> CallResult {
+        let source = Source::Memory(Buffers::single(call.memory, buffer, len));
+        self.write(call, fd, &source, position(offset)?, 0)
+    }
+
+    pub(super) fn sys_writev(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        parts: Pointer<IoVector>,
+        count: u64,
+    ) -> CallResult {
+        self.write(call, fd, &Source::Memory(read_vectors(call, parts, count)?), None, 0)
+    }
+
+    pub(super) fn sys_pwritev(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        parts: Pointer<IoVector>,
+        count: u64,
+        offset: i64,
+    ) -> CallResult {
+        let source = Source::Memory(read_vectors(call, parts, count)?);
+        self.write(call, fd, &source, position(offset)?, 0)
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "the call has six")]
+    pub(super) fn sys_pwritev2(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        parts: Pointer<IoVector>,
+        count: u64,
+        offset: i64,
+        _offset_high: u64,
+        flags: i32,
+    ) -> CallResult {
+        let position = if offset == CURRENT_OFFSET { None } else { position(offset)? };
+        let source = Source::Memory(read_vectors(call, parts, count)?);
+        self.write(call, fd, &source, position, open_flags_for(flags)?)
+    }
+
+    pub(super) fn sys_sendfile(
+        &mut self,
+        call: Call,
+        output: Fd,
+        input: Fd,
+        offset: Pointer<i64>,
+        len: u64,
+    ) -> CallResult {
+        let input = self.description(call, input)?;
+        let description = input.borrow();
+        if !description.is_readable() {
+            return errno(EBADF);
+        }
+        let given = call.memory.read_optional(offset)?.map(position).transpose()?.flatten();
+        let len = len.min(MAX_SENDFILE_BYTES);
+        let (start, bytes) = match &description.object {
+            Object::File(file) => {
+                let start = given.unwrap_or(file.offset);
+                (start, self.read_file(file, start, len)?)
+            }
+            Object::Outside(file) => {
+                let start = given.unwrap_or(file.offset);
+                (start, file.read(start, len)?)
+            }
+            _ => return errno(EINVAL),
+        };
+        drop(description);
+        check_flags(self.description(call, output)?.borrow().flags & O_APPEND, 0)?;
+        let copy = Copy { input, start, offset };
+        self.thread_mut(call).call_state.follow_up = Some(FollowUp::Copy(copy));
+        self.write(call, output, &Source::Bytes(bytes), None, 0)
+    }
+
+    pub(super) fn finish_copy(&mut self, call: Call, copy: Copy, len: u64) -> CallResult {
+        let end = copy.start + len;
+        match &mut copy.input.borrow_mut().object {
+            _ if !copy.offset.is_null() => call.memory.write(copy.offset, &(end as i64))?,
+            Object::File(file) => file.offset = end,
+            Object::Outside(file) => file.offset = end,
+            _ => unreachable!("only files can be copied"),
+        }
+        Ok(len)
+    }
+
+    /// Reads from a descriptor, at `position` or else at its own offset.
+    pub(super) fn read(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        buffers: &Buffers,
+        position: Option<u64>,
+    ) -> CallResult {
+        let open = self.open_descriptor(call, fd)?;
+        let mut description = open.description.borrow_mut();
+        if position.is_some() && !is_seekable(&description.object) {
+            return errno(ESPIPE);
+        } else if !description.is_readable() {
+            return errno(EBADF);
+        }
+        let len = buffers.len();
+        let (result, offset) = match &mut description.object {
+            Object::File(file) => {
+                (self.read_file(file, position.unwrap_or(file.offset), len), Some(&mut file.offset))
+            }
+            Object::Outside(file) => {
+                (file.read(position.unwrap_or(file.offset), len), Some(&mut file.offset))
+            }
+            Object::Socket(_) => {
+                drop(description);
+                return self.receive(call, &open, buffers, 0).map(|received| received.len);
+            }
+            other => (self.read_stream(call, other, len), None),
+        };
+        if matches!(result, Err(Break::Errno(EAGAIN))) {
+            drop(description);
+            return self.block(call, &open, None);
+        }
+        let len = buffers.scatter(0, &result?)?;
+        self.scheduler.record_copy(len);
+        if let Some(offset) = offset.filter(|_| len > 0) {
+            *offset += if position.is_none() { len } else { 0 };
+            self.scheduler.record_work(self.now());
+        }
+        Ok(len)
+    }
+
+    /// Reads from an object that has no offset. Fails with `EAGAIN` if there is nothing to read yet.
+    fn read_stream(&mut self, call: Call, object: &mut Object, len: u64) -> CallResult<Vec<u8>> {
+        match object {
+            Object::Null | Object::Log => Ok(Vec::new()),
+            Object::Zero => Ok(vec![0; len as usize]),
+            Object::Random => Ok(random_bytes(&mut self.random, len as usize)),
+            Object::ThreadName(id) => {
+                let line = self.threads.get(id).map(|thread| format!("{}\n", thread.name));
+                *object = Object::Null;
+                Ok(line.unwrap_or_default().into_bytes())
+            }
+            Object::Pipe(end) => {
+                let bytes = end.read(len)?;
+                self.record_transfer(bytes.len() as u64);
+                self.scheduler.notify();
+                Ok(bytes)
+            }
+            Object::Counter(_) | Object::Timer(_) if len < u64::BYTES as u64 => errno(EINVAL),
+            Object::Counter(Counter { count: 0, .. }) => errno(EAGAIN),
+            Object::Counter(counter) => {
+                if counter.count >= Counter::MAX {
+                    self.scheduler.notify();
+                }
+                let taken = if counter.is_semaphore { 1 } else { counter.count };
+                counter.count -= taken;
+                Ok(taken.encode())
+            }
+            Object::Timer(timer) => {
+                let mut timer = timer.borrow_mut();
+                timer.advance(self.now());
+                match std::mem::take(&mut timer.expirations) {
+                    0 => errno(EAGAIN),
+                    expirations => Ok(expirations.encode()),
+                }
+            }
+            Object::Signals(wanted) => self.read_signals(call, *wanted, len),
+            Object::Epoll(_) => errno(EINVAL),
+            Object::File(_) | Object::Outside(_) | Object::Socket(_) => {
+                unreachable!("the caller handles these")
+            }
+        }
+    }
+
+    fn read_signals(&mut self, call: Call, wanted: SignalSet, len: u64) -> CallResult<Vec<u8>> {
+        let capacity = len as usize / SignalRecord::BYTES;
+        let mut records = Vec::new();
+        for info in std::iter::from_fn(|| self.take_signal(call.thread, wanted)).take(capacity) {
+            let SignalInfo { signal, code, sender, user, value, .. } = info;
+            let common = SignalRecord { signal, code, sender, user, ..SignalRecord::default() };
+            let record = match signal {
+                SIGCHLD => SignalRecord { status: value as i32, ..common },
+                _ => SignalRecord { integer: value as i32, pointer: value, ..common },
+            };
+            record.put(&mut records);
+        }
+        match capacity {
+            0 => errno(EINVAL),
+            _ if records.is_empty() => errno(EAGAIN),
+            _ => Ok(records),
+        }
+    }
+
+    /// Writes to a descriptor, at `position` or else at its own offset. `extra_flags` count as
+    /// flags of the description.
+    pub(super) fn write(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        source: &Source,
+        position: Option<u64>,
+        extra_flags: i32,
+    ) -> CallResult {
+        let open = self.open_descriptor(call, fd)?;
+        let mut description = open.description.borrow_mut();
+        if position.is_some() && !is_seekable(&description.object) {
+            return errno(ESPIPE);
+        } else if !description.is_writable() {
+            return errno(EBADF);
+        }
+        match &mut description.object {
+            Object::File(_) => {
+                drop(description);
+                self.scheduler.record_copy(source.len());
+                self.scheduler.record_work(self.now());
+                return self.write_file(
+                    call,
+                    &open.description,
+                    position,
+                    source.all()?,
+                    extra_flags,
+                );
+            }
+            Object::Socket(_) => {
+                drop(description);
+                return self.send(call, &open, source, Envelope::default(), 0);
+            }
+            Object::Pipe(_) => {
+                drop(description);
+                return self.write_pipe(call, &open, source);
+            }
+            Object::Null | Object::Zero | Object::Random => {}
+            Object::Log => {
+                let now = self.now();
+                self.scheduler.record_copy(source.len());
+                self.log.write(&source.all()?, now);
+            }
+            Object::ThreadName(id) => {
+                let thread = self.threads.get_mut(id).ok_or(Break::Errno(ESRCH))?;
+                thread.rename(source.all()?.trim_ascii_end());
+            }
+            Object::Counter(counter) => {
+                let amount = u64::decode(&source.all()?).filter(|amount| *amount <= Counter::MAX);
+                let amount = amount.ok_or(Break::Errno(EINVAL))?;
+                if counter.count.saturating_add(amount) > Counter::MAX {
+                    drop(description);
+                    return self.block(call, &open, None);
+                }
+                counter.add(amount);
+                self.scheduler.notify();
+                return Ok(u64::BYTES as u64);
+            }
+            Object::Outside(_) | Object::Timer(_) | Object::Signals(_) | Object::Epoll(_) => {
+                return errno(EINVAL);
+            }
+        }
+        Ok(source.len())
+    }
+
+    fn write_pipe(&mut self, call: Call, open: &Open, source: &Source) -> CallResult {
+        let result = self.write_stream(call, open, source.len(), None, |kernel, offset| {
+            let Object::Pipe(end) = &open.description.borrow().object else { return errno(EBADF) };
+            let len = end.room_for(source.len() - offset)?;
+            end.write(&source.part(offset, len)?);
+            kernel.scheduler.notify();
+            Ok(len)
+        });
+        self.raise_broken_pipe(call, result)
+    }
+
+    /// Calls `write_part` with increasing offsets until it has written `len` bytes. If it fails with
+    /// `EAGAIN`, the call waits and later continues at that offset.
+    pub(super) fn write_stream(
+        &mut self,
+        call: Call,
+        open: &Open,
+        len: u64,
+        timeout: Option<Nanos>,
+        mut write_part: impl FnMut(&mut Kernel, u64) -> CallResult,
+    ) -> CallResult {
+        let mut written = self.thread(call).call_state.transferred.min(len);
+        let failure = loop {
+            match write_part(self, written) {
+                Ok(part) => {
+                    written += part;
+                    self.record_transfer(part);
+                    if written == len {
+                        return Ok(len);
+                    }
+                }
+                Err(Break::Errno(EAGAIN)) => {
+                    self.thread_mut(call).call_state.transferred = written;
+                    break self.block(call, open, timeout);
+                }
+                failure => break failure,
+            }
+        };
+        match failure {
+            Err(Break::Errno(_)) if written > 0 => Ok(written),
+            failure => failure,
+        }
+    }
+
+    /// Records that `len` bytes have passed through a pipe or a socket.
+    pub(super) fn record_transfer(&mut self, len: u64) {
+        if len > 0 {
+            self.scheduler.record_copy(len);
+            self.scheduler.record_work(self.now());
+        }
+    }
+
+    /// Sends `SIGPIPE` to the caller if its write has failed with `EPIPE`.
+    pub(super) fn raise_broken_pipe(&mut self, call: Call, result: CallResult) -> CallResult {
+        if matches!(result, Err(Break::Errno(EPIPE))) {
+            let info = SignalInfo::from_process(SIGPIPE, call.process);
+            self.send_signal(Target::Thread(call.thread), info);
+        }
+        result
+    }
+}
+
+fn is_seekable(object: &Object) -> bool {
+    use Object::{File, Null, Outside, Random, Zero};
+    matches!(object, File(_) | Outside(_) | Null | Zero | Random)
+}
+
+/// Converts `RWF_*` flags to the flags of `open` that have the same effect.
+pub(super) fn open_flags_for(flags: i32) -> CallResult<i32> {
+    if flags & !(RWF_HIPRI | RWF_DSYNC | RWF_SYNC | RWF_APPEND) != 0 {
+        return errno(EOPNOTSUPP);
+    }
+    let pairs = [(RWF_DSYNC, O_DSYNC), (RWF_SYNC, O_SYNC), (RWF_APPEND, O_APPEND)];
+    Ok(pairs.into_iter().filter(|(own, _)| flags & own != 0).fold(0, |all, (_, open)| all | open))
+}

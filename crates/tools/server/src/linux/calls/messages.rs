@@ -1,0 +1,369 @@
+//! The calls that send and receive on sockets, with addresses and descriptors.
+
+use std::mem::offset_of;
+
+use libc::*;
+
+use super::Open;
+use super::io::{Source, read_vectors};
+use super::sockets::{read_address, write_address};
+use crate::linux::abi::{Address, Fd, IoVector, Pointer, Wire, structs};
+use crate::linux::inet::MAX_DATAGRAM_BYTES;
+use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
+use crate::linux::memory::Buffers;
+use crate::linux::socket::{Family, Message, Socket, SocketAddress};
+use crate::linux::unix::{self, InFlight};
+
+/// The number of descriptors that one message can carry.
+const MAX_DESCRIPTORS: usize = 253;
+
+const MAX_CONTROL_BYTES: u64 = 20 << 10;
+
+/// The alignment of a control message.
+const CONTROL_ALIGNMENT: usize = 8;
+
+structs! {
+    /// `struct msghdr`.
+    struct MessageHeader {
+        name: Address,
+        name_len: u32,
+        padding: u32,
+        parts: Pointer<IoVector>,
+        part_count: u64,
+        control: Address,
+        control_len: u64,
+        flags: i32,
+        end_padding: u32,
+    }
+
+    /// `struct mmsghdr`.
+    struct BatchEntry {
+        header: MessageHeader,
+        len: u32,
+        padding: u32,
+    }
+
+    /// `struct cmsghdr`.
+    struct ControlHeader {
+        len: u64,
+        level: i32,
+        kind: i32,
+    }
+}
+
+/// Everything about an outgoing message apart from its bytes.
+#[derive(Default)]
+pub(super) struct Envelope {
+    to: Option<SocketAddress>,
+    descriptors: Vec<InFlight>,
+}
+
+pub(super) struct Received {
+    /// The result of the call.
+    pub(super) len: u64,
+    is_truncated: bool,
+    sender: SocketAddress,
+    descriptors: Vec<InFlight>,
+}
+
+impl Kernel {
+    #[expect(clippy::too_many_arguments, reason = "the call has six")]
+    pub(super) fn sys_sendto(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        buffer: Address,
+        len: u64,
+        flags: i32,
+        to: Address,
+        to_len: u32,
+    ) -> CallResult {
+        let open = self.open_descriptor(call, fd)?;
+        let source = Source::Memory(Buffers::single(call.memory, buffer, len));
+        let envelope =
+            Envelope { to: read_destination(call, to, to_len)?, descriptors: Vec::new() };
+        self.send(call, &open, &source, envelope, flags)
+    }
+
+    pub(super) fn sys_sendmsg(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        header: Pointer<MessageHeader>,
+        flags: i32,
+    ) -> CallResult {
+        let open = self.open_descriptor(call, fd)?;
+        let header = call.memory.read(header)?;
+        let source = Source::Memory(read_vectors(call, header.parts, header.part_count)?);
+        let to = read_destination(call, header.name, header.name_len)?;
+        let descriptors = self.read_control(call, &header)?;
+        self.send(call, &open, &source, Envelope { to, descriptors }, flags)
+    }
+
+    pub(super) fn sys_sendmmsg(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        entries: Pointer<BatchEntry>,
+        count: u32,
+        flags: i32,
+    ) -> CallResult {
+        self.transfer_batch(call, entries, count, flags, |kernel, header, flags| {
+            kernel.sys_sendmsg(call, fd, header, flags)
+        })
+    }
+
+    /// Waits only for the first message, as if `MSG_WAITFORONE` were always set.
+    pub(super) fn sys_recvmmsg(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        entries: Pointer<BatchEntry>,
+        count: u32,
+        flags: i32,
+    ) -> CallResult {
+        self.transfer_batch(call, entries, count, flags, |kernel, header, flags| {
+            kernel.sys_recvmsg(call, fd, header, flags)
+        })
+    }
+
+    /// Transfers messages until one would have to wait, and returns their number.
+    fn transfer_batch(
+        &mut self,
+        call: Call,
+        entries: Pointer<BatchEntry>,
+        count: u32,
+        flags: i32,
+        transfer: impl Fn(&mut Kernel, Pointer<MessageHeader>, i32) -> CallResult,
+    ) -> CallResult {
+        let count = u64::from(count.min(UIO_MAXIOV as u32));
+        for index in 0..count {
+            let entry = entries.at(index);
+            let flags = if index == 0 { flags } else { flags | MSG_DONTWAIT | MSG_NOSIGNAL };
+            let len = match transfer(self, Pointer::new(entry.address), flags) {
+                Err(Break::Errno(_)) if index > 0 => return Ok(index),
+                result => result? as u32,
+            };
+            call.memory.write(entry, &BatchEntry { len, ..call.memory.read(entry)? })?;
+            if std::mem::take(&mut self.thread_mut(call).call_state.transferred) > 0 {
+                // The stream has no room for another message.
+                return Ok(index + 1);
+            }
+        }
+        Ok(count)
+    }
+
+    /// Returns the descriptors in the control messages of an outgoing message.
+    fn read_control(&self, call: Call, header: &MessageHeader) -> CallResult<Vec<InFlight>> {
+        if header.control_len > MAX_CONTROL_BYTES {
+            return errno(ENOBUFS);
+        }
+        let control = call.memory.read_bytes(header.control, header.control_len)?;
+        let mut rest = &control[..];
+        let mut descriptors = Vec::new();
+        while let Some(ControlHeader { len, level, kind }) = ControlHeader::decode(rest) {
+            let data = rest.get(ControlHeader::BYTES..len as usize).ok_or(Break::Errno(EINVAL))?;
+            let fds = data.chunks_exact(Fd::BYTES).filter_map(Fd::decode);
+            match (level, kind) {
+                (SOL_SOCKET, SCM_RIGHTS) if data.len() / Fd::BYTES <= MAX_DESCRIPTORS => {
+                    for fd in fds {
+                        descriptors
+                            .push(self.unix_names.put_in_flight(self.description(call, fd)?)?);
+                    }
+                }
+                // The recipient can't have asked for credentials, so they are discarded.
+                (SOL_SOCKET, SCM_CREDENTIALS) => {}
+                _ => return errno(EINVAL),
+            }
+            rest =
+                rest.get((len as usize).next_multiple_of(CONTROL_ALIGNMENT)..).unwrap_or_default();
+        }
+        Ok(descriptors)
+    }
+
+    /// Sends a message, or writes to a stream. `flags` are the `MSG_*` flags.
+    pub(super) fn send(
+        &mut self,
+        call: Call,
+        open: &Open,
+        source: &Source,
+        mut envelope: Envelope,
+        flags: i32,
+    ) -> CallResult {
+        let timeout = open.with_socket(|socket| Ok(socket.options.timeout(SO_SNDTIMEO)))?;
+        let timeout = if flags & MSG_DONTWAIT == 0 { timeout } else { Some(0) };
+        if flags & (MSG_OOB | MSG_FASTOPEN) != 0 {
+            return errno(EOPNOTSUPP);
+        }
+        let result = self.write_stream(call, open, source.len(), timeout, |kernel, offset| {
+            if offset > 0 {
+                // The descriptors have left with the first part.
+                envelope.descriptors.clear();
+            }
+            open.with_socket(|socket| kernel.send_part(call, socket, source, offset, &envelope))
+        });
+        if flags & MSG_NOSIGNAL == 0 { self.raise_broken_pipe(call, result) } else { result }
+    }
+
+    /// Sends a whole message, or as much of a stream from `offset` on as there is room for.
+    fn send_part(
+        &mut self,
+        call: Call,
+        socket: &mut Socket,
+        source: &Source,
+        offset: u64,
+        envelope: &Envelope,
+    ) -> CallResult {
+        let is_stream = socket.kind == SOCK_STREAM;
+        let mut len = source.len() - offset;
+        match (&mut socket.family, envelope.to.clone()) {
+            (Family::Inet(own), _) if is_stream => {
+                len = own.room_for(&self.net, len)?;
+                own.write(&mut self.net, &source.part(offset, len)?)?;
+            }
+            (Family::Inet(_), _) if len > MAX_DATAGRAM_BYTES => return errno(EMSGSIZE),
+            (Family::Inet(own), None) => own.send_datagram(self, None, &source.part(0, len)?)?,
+            (Family::Inet(own), Some(SocketAddress::Inet(to))) => {
+                own.send_datagram(self, Some(to), &source.part(0, len)?)?;
+            }
+            (Family::Inet(_), Some(_)) => return errno(EAFNOSUPPORT),
+            (Family::Unix(_), _) if !is_stream && len > unix::BUFFER_BYTES as u64 => {
+                return errno(EMSGSIZE);
+            }
+            (Family::Unix(own), to) => {
+                let recipient = match to {
+                    Some(SocketAddress::Unix(name)) if socket.kind == SOCK_DGRAM => {
+                        self.find_unix(call, name)?
+                    }
+                    Some(_) if is_stream => return errno(EISCONN),
+                    _ => own.recipient()?,
+                };
+                let room = recipient.room()?;
+                len = if is_stream { len.min(room) } else { len };
+                own.send(&recipient, source.part(offset, len)?, envelope.descriptors.clone())?;
+                self.scheduler.notify();
+            }
+            (Family::Netlink(own), _) => {
+                own.request(&source.part(0, len)?)?;
+                self.scheduler.notify();
+            }
+        }
+        Ok(len)
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "the call has six")]
+    pub(super) fn sys_recvfrom(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        buffer: Address,
+        len: u64,
+        flags: i32,
+        from: Address,
+        from_len: Pointer<u32>,
+    ) -> CallResult {
+        let open = self.open_descriptor(call, fd)?;
+        let received =
+            self.receive(call, &open, &Buffers::single(call.memory, buffer, len), flags)?;
+        write_address(call, &received.sender, from, from_len)?;
+        Ok(received.len)
+    }
+
+    pub(super) fn sys_recvmsg(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        pointer: Pointer<MessageHeader>,
+        flags: i32,
+    ) -> CallResult {
+        let open = self.open_descriptor(call, fd)?;
+        let mut header = call.memory.read(pointer)?;
+        let buffers = read_vectors(call, header.parts, header.part_count)?;
+        let received = self.receive(call, &open, &buffers, flags)?;
+        header.flags = flags & MSG_CMSG_CLOEXEC | if received.is_truncated { MSG_TRUNC } else { 0 };
+        self.write_control(call, &mut header, received.descriptors)?;
+        call.memory.write(pointer, &header)?;
+        let name_len = Pointer::new(pointer.address + offset_of!(msghdr, msg_namelen) as u64);
+        write_address(call, &received.sender, header.name, name_len)?;
+        Ok(received.len)
+    }
+
+    /// Gives the caller as many of the descriptors of an incoming message as it has room for.
+    fn write_control(
+        &mut self,
+        call: Call,
+        header: &mut MessageHeader,
+        descriptors: Vec<InFlight>,
+    ) -> CallResult<()> {
+        let capacity = std::mem::take(&mut header.control_len) as usize;
+        let room = capacity.saturating_sub(ControlHeader::BYTES) / Fd::BYTES;
+        let closes_on_exec = header.flags & MSG_CMSG_CLOEXEC != 0;
+        let sent = descriptors.len();
+        let fds: Vec<Fd> = descriptors
+            .into_iter()
+            .take(room)
+            .map_while(|own| self.add_descriptor(call, own.description, 0, closes_on_exec).ok())
+            .collect();
+        if fds.len() < sent {
+            header.flags |= MSG_CTRUNC;
+        }
+        if !fds.is_empty() {
+            let len = ControlHeader::BYTES + fds.len() * Fd::BYTES;
+            let mut control =
+                ControlHeader { len: len as u64, level: SOL_SOCKET, kind: SCM_RIGHTS }.encode();
+            fds.iter().for_each(|fd| fd.put(&mut control));
+            call.memory.write_bytes(header.control, &control)?;
+            header.control_len = len.next_multiple_of(CONTROL_ALIGNMENT).min(capacity) as u64;
+        }
+        Ok(())
+    }
+
+    /// Receives a message, or reads from a stream. `flags` are the `MSG_*` flags.
+    pub(super) fn receive(
+        &mut self,
+        call: Call,
+        open: &Open,
+        buffers: &Buffers,
+        flags: i32,
+    ) -> CallResult<Received> {
+        let timeout = open.with_socket(|socket| Ok(socket.options.timeout(SO_RCVTIMEO)))?;
+        let is_stream = open.with_socket(|socket| Ok(socket.kind == SOCK_STREAM))?;
+        let timeout = if flags & MSG_DONTWAIT == 0 { timeout } else { Some(0) };
+        if flags & MSG_OOB != 0 {
+            return errno(EINVAL);
+        } else if flags & MSG_ERRQUEUE != 0 {
+            return errno(EAGAIN);
+        }
+        let peeks = flags & MSG_PEEK != 0;
+        let fills = flags & MSG_WAITALL != 0 && is_stream && !peeks;
+        let mut filled = self.thread(call).call_state.transferred.min(buffers.len());
+        loop {
+            let room = buffers.len() - filled;
+            let result = match open.with_socket(|socket| socket.receive(self, room, peeks)) {
+                Err(Break::Errno(EAGAIN)) => {
+                    self.thread_mut(call).call_state.transferred = filled;
+                    self.block(call, open, timeout).map(|_| Message::new(Vec::new()))
+                }
+                result => result,
+            };
+            let Message { bytes, sender, descriptors } = match result {
+                Err(Break::Errno(_)) if filled > 0 => Message::new(Vec::new()),
+                result => result?,
+            };
+            let copied = buffers.scatter(filled, &bytes)?;
+            let full_len = filled + bytes.len() as u64;
+            filled += copied;
+            if !peeks {
+                self.record_transfer(copied);
+            }
+            if !fills || bytes.is_empty() || filled == buffers.len() || !descriptors.is_empty() {
+                let len = if flags & MSG_TRUNC == 0 { filled } else { full_len };
+                return Ok(Received { len, is_truncated: filled < full_len, sender, descriptors });
+            }
+        }
+    }
+}
+
+fn read_destination(call: Call, to: Address, len: u32) -> CallResult<Option<SocketAddress>> {
+    if to == 0 || len == 0 { Ok(None) } else { read_address(call, to, len).map(Some) }
+}

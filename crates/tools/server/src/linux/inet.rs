@@ -1,0 +1,444 @@
+//! TCP and UDP sockets, on top of the node's network stack. Nothing here reaches the host's network.
+
+use std::cell::{Cell, RefCell};
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::rc::{Rc, Weak};
+
+use libc::*;
+use squall_posix::net::{self, End, Network, Readiness};
+
+use super::kernel::{Break, CallResult, Kernel, errno};
+use super::socket::{Message, Options, SocketAddress};
+
+pub(super) const MAX_DATAGRAM_BYTES: u64 = 65507;
+
+/// The number of ephemeral ports.
+const EPHEMERAL_PORTS: usize = 1 << 14;
+
+/// The edge counter of an unconnected socket. It differs from that of any new connection or queue.
+const UNCONNECTED_EDGES: u64 = u32::MAX as u64;
+
+const UNBOUND: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Tcp,
+    Udp,
+}
+
+/// A socket's claim to a local address.
+struct Binding {
+    protocol: Protocol,
+    address: SocketAddrV4,
+    reuses_address: bool,
+    reuses_port: bool,
+    /// Whether the socket takes connections or datagrams from the address's queue.
+    uses_queue: Cell<bool>,
+}
+
+impl Binding {
+    fn conflicts_with(&self, other: &Binding) -> bool {
+        let (own_ip, other_ip) = (self.address.ip(), other.address.ip());
+        let overlaps = self.protocol == other.protocol
+            && self.address.port() == other.address.port()
+            && (own_ip == other_ip || own_ip.is_unspecified() || other_ip.is_unspecified());
+        let is_listening = other.protocol == Protocol::Tcp && other.uses_queue.get();
+        let may_share = self.reuses_port && other.reuses_port
+            || self.reuses_address && other.reuses_address && !is_listening;
+        overlaps && !may_share
+    }
+}
+
+/// A part of the network stack that a socket no longer needs.
+enum Dropped {
+    Queue(Protocol, SocketAddrV4),
+    Connection { end: End, aborts: bool },
+}
+
+/// The local addresses of a machine's sockets.
+#[derive(Default)]
+pub(super) struct Bindings {
+    all: Vec<Weak<Binding>>,
+    /// The work that sockets have left behind, because they can't reach the network when they are
+    /// dropped.
+    dropped: Rc<RefCell<Vec<Dropped>>>,
+}
+
+impl Bindings {
+    fn iter(&self) -> impl Iterator<Item = Rc<Binding>> {
+        self.all.iter().filter_map(Weak::upgrade)
+    }
+
+    fn users_of(&self, protocol: Protocol, address: SocketAddrV4) -> Vec<Rc<Binding>> {
+        let same = self.iter().filter(|own| own.protocol == protocol && own.address == address);
+        same.filter(|own| own.uses_queue.get()).collect()
+    }
+
+    /// Makes a socket use the queue for its address, which sockets with `SO_REUSEPORT` share.
+    fn open_queue(&self, net: &mut Network, binding: &Binding) -> CallResult<()> {
+        let is_open = match self.users_of(binding.protocol, binding.address).first() {
+            Some(other) => !binding.conflicts_with(other),
+            None if binding.protocol == Protocol::Tcp => net.listeners.bind(binding.address),
+            None => net.datagrams.bind(binding.address),
+        };
+        binding.uses_queue.set(is_open);
+        if is_open { Ok(()) } else { errno(EADDRINUSE) }
+    }
+}
+
+impl Kernel {
+    /// Closes the connections and queues of the sockets that have been dropped.
+    pub(super) fn close_dropped_sockets(&mut self) {
+        for dropped in self.bindings.dropped.take() {
+            match dropped {
+                Dropped::Queue(protocol, address)
+                    if !self.bindings.users_of(protocol, address).is_empty() => {}
+                Dropped::Queue(Protocol::Udp, address) => drop(self.net.datagrams.unbind(address)),
+                Dropped::Queue(Protocol::Tcp, address) => {
+                    let unaccepted = self.net.listeners.unbind(address);
+                    unaccepted.into_iter().for_each(|end| self.net.reset(end));
+                }
+                Dropped::Connection { end, aborts: true } => self.net.reset(end),
+                Dropped::Connection { end, aborts: false } => self.net.close(end),
+            }
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    Unconnected,
+    Listening(SocketAddrV4),
+    /// A connection whose outcome `connect` has not returned yet.
+    Connecting(End),
+    Connected(End),
+    /// A UDP socket with a default destination.
+    Associated(SocketAddrV4),
+}
+
+pub(super) struct InetSocket {
+    pub(super) protocol: Protocol,
+    state: State,
+    binding: Option<Rc<Binding>>,
+    /// Whether the program has been told of the connection's error.
+    has_reported_error: bool,
+    /// Whether nothing was bound to the destination of an earlier datagram.
+    was_refused: bool,
+    dropped: Rc<RefCell<Vec<Dropped>>>,
+}
+
+impl InetSocket {
+    pub(super) fn new(protocol: Protocol, bindings: &Bindings) -> Self {
+        InetSocket {
+            protocol,
+            state: State::Unconnected,
+            binding: None,
+            has_reported_error: false,
+            was_refused: false,
+            dropped: Rc::clone(&bindings.dropped),
+        }
+    }
+
+    fn end(&self) -> Option<End> {
+        match self.state {
+            State::Connecting(end) | State::Connected(end) => Some(end),
+            State::Unconnected | State::Listening(_) | State::Associated(_) => None,
+        }
+    }
+
+    fn bound_address(&self) -> Option<SocketAddrV4> {
+        self.binding.as_ref().map(|binding| binding.address)
+    }
+
+    pub(super) fn is_listening(&self) -> bool {
+        matches!(self.state, State::Listening(_))
+    }
+
+    pub(super) fn bind(
+        &mut self,
+        kernel: &mut Kernel,
+        address: SocketAddrV4,
+        options: &Options,
+    ) -> CallResult<()> {
+        let Kernel { net, bindings, .. } = kernel;
+        if self.binding.is_some() || self.end().is_some() {
+            return errno(EINVAL);
+        } else if net.owner(*address.ip()) != net.owner(Ipv4Addr::LOCALHOST) {
+            return errno(EADDRNOTAVAIL);
+        }
+        bindings.all.retain(|binding| binding.strong_count() > 0);
+        let is_ephemeral = address.port() == 0;
+        let candidates = (0..if is_ephemeral { EPHEMERAL_PORTS } else { 1 }).map(|_| Binding {
+            protocol: self.protocol,
+            address: match is_ephemeral {
+                true => SocketAddrV4::new(*address.ip(), net.ephemeral_port()),
+                false => address,
+            },
+            reuses_address: options.is_enabled(SO_REUSEADDR),
+            reuses_port: options.is_enabled(SO_REUSEPORT),
+            uses_queue: Cell::new(false),
+        });
+        let mut free =
+            candidates.filter(|own| !bindings.iter().any(|other| own.conflicts_with(&other)));
+        let binding = Rc::new(free.next().ok_or(Break::Errno(EADDRINUSE))?);
+        if self.protocol == Protocol::Udp {
+            bindings.open_queue(net, &binding)?;
+        }
+        bindings.all.push(Rc::downgrade(&binding));
+        self.binding = Some(binding);
+        Ok(())
+    }
+
+    /// Binds the socket to an ephemeral port, unless it has an address. Returns its binding.
+    fn ensure_bound(&mut self, kernel: &mut Kernel) -> CallResult<Rc<Binding>> {
+        if self.binding.is_none() {
+            self.bind(kernel, UNBOUND, &Options::default())?;
+        }
+        self.binding.clone().ok_or(Break::Errno(EINVAL))
+    }
+
+    pub(super) fn listen(&mut self, kernel: &mut Kernel) -> CallResult<()> {
+        match self.state {
+            _ if self.protocol == Protocol::Udp => errno(EOPNOTSUPP),
+            State::Unconnected => {
+                let binding = self.ensure_bound(kernel)?;
+                kernel.bindings.open_queue(&mut kernel.net, &binding)?;
+                self.state = State::Listening(binding.address);
+                Ok(())
+            }
+            State::Listening(_) => Ok(()),
+            State::Connecting(_) | State::Connected(_) | State::Associated(_) => errno(EINVAL),
+        }
+    }
+
+    /// Returns the next connection. Fails with `EAGAIN` if there is none.
+    pub(super) fn accept(&self, kernel: &mut Kernel) -> CallResult<InetSocket> {
+        let State::Listening(local) = self.state else {
+            return errno(if self.protocol == Protocol::Udp { EOPNOTSUPP } else { EINVAL });
+        };
+        let end = kernel.net.listeners.route(local).and_then(|queue| queue.items.pop_front());
+        let state = State::Connected(end.ok_or(Break::Errno(EAGAIN))?);
+        Ok(InetSocket { state, ..InetSocket::new(Protocol::Tcp, &kernel.bindings) })
+    }
+
+    /// Starts to connect, which fails with `EINPROGRESS`, or returns the outcome of an earlier call.
+    pub(super) fn connect(&mut self, kernel: &mut Kernel, to: SocketAddrV4) -> CallResult<()> {
+        match self.state {
+            _ if self.protocol == Protocol::Udp => {
+                kernel.net.owner(*to.ip()).ok_or(Break::Errno(ENETUNREACH))?;
+                self.ensure_bound(kernel)?;
+                self.state = State::Associated(with_route(to));
+                Ok(())
+            }
+            State::Unconnected => {
+                let end = kernel.net.connect_from(self.bound_address().unwrap_or(UNBOUND), to);
+                self.state = State::Connecting(end.ok_or(Break::Errno(ENETUNREACH))?);
+                self.has_reported_error = false;
+                errno(EINPROGRESS)
+            }
+            State::Connecting(end) => {
+                let connection = kernel.net.connection(end);
+                if connection.is_established() {
+                    self.state = State::Connected(end);
+                    return Ok(());
+                } else if connection.error.is_none() {
+                    return errno(EALREADY);
+                }
+                let error = self.take_error(&kernel.net).unwrap_or(ECONNABORTED);
+                kernel.net.close(end);
+                self.state = State::Unconnected;
+                errno(error)
+            }
+            State::Listening(_) | State::Connected(_) | State::Associated(_) => errno(EISCONN),
+        }
+    }
+
+    /// Dissolves the socket's association or connection, or makes it stop listening.
+    pub(super) fn disconnect(&mut self, aborts: bool) {
+        let dropped = match std::mem::replace(&mut self.state, State::Unconnected) {
+            State::Connecting(end) | State::Connected(end) => Dropped::Connection { end, aborts },
+            State::Listening(address) => {
+                self.binding.iter().for_each(|binding| binding.uses_queue.set(false));
+                Dropped::Queue(Protocol::Tcp, address)
+            }
+            State::Unconnected | State::Associated(_) => return,
+        };
+        self.dropped.borrow_mut().push(dropped);
+    }
+
+    pub(super) fn close(&mut self, aborts: bool) {
+        self.disconnect(aborts);
+        if let Some(binding) = self.binding.take().filter(|binding| binding.uses_queue.get()) {
+            self.dropped.borrow_mut().push(Dropped::Queue(binding.protocol, binding.address));
+        }
+    }
+
+    pub(super) fn shut_down(&mut self, net: &mut Network, how: i32) -> CallResult<()> {
+        match self.state {
+            State::Listening(_) if how != SHUT_WR => self.disconnect(false),
+            State::Listening(_) | State::Associated(_) => {}
+            State::Unconnected => return errno(ENOTCONN),
+            State::Connecting(end) | State::Connected(end) => {
+                if net.connection(end).error.is_some() {
+                    return errno(ENOTCONN);
+                } else if how != SHUT_RD {
+                    net.shut_down(end);
+                }
+                net.connection_mut(end).is_at_end |= how != SHUT_WR;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn local_address(&self, net: &Network) -> SocketAddrV4 {
+        let bound = self.bound_address().unwrap_or(UNBOUND);
+        match self.state {
+            State::Connecting(end) | State::Connected(end) => net.connection(end).local,
+            State::Associated(peer) if bound.ip().is_unspecified() => {
+                SocketAddrV4::new(net.source_for(*peer.ip()), bound.port())
+            }
+            State::Unconnected | State::Listening(_) | State::Associated(_) => bound,
+        }
+    }
+
+    /// Returns the address of the peer, even if the connection has failed.
+    pub(super) fn remote_address(&self, net: &Network) -> Option<SocketAddrV4> {
+        match self.state {
+            State::Associated(peer) => Some(peer),
+            _ => self.end().map(|end| net.connection(end).remote),
+        }
+    }
+
+    pub(super) fn is_connected(&self, net: &Network) -> bool {
+        let connection = self.end().map(|end| net.connection(end));
+        matches!(self.state, State::Associated(_))
+            || connection.is_some_and(|own| own.is_established() && own.error.is_none())
+    }
+
+    /// Returns the pending error. Each error is returned only once.
+    pub(super) fn take_error(&mut self, net: &Network) -> Option<i32> {
+        if std::mem::take(&mut self.was_refused) {
+            return Some(ECONNREFUSED);
+        }
+        let connection = net.connection(self.end()?);
+        let error = connection.error.filter(|_| !self.has_reported_error)?;
+        self.has_reported_error = true;
+        Some(if connection.is_at_end { EPIPE } else { error.errno() })
+    }
+
+    pub(super) fn readiness(&self, net: &Network) -> Readiness {
+        match (self.state, self.protocol) {
+            (State::Connecting(end) | State::Connected(end), _) => {
+                let mut readiness = net.connection(end).readiness();
+                if self.has_reported_error {
+                    readiness.events &= !Readiness::ERROR;
+                }
+                readiness
+            }
+            (State::Listening(local), _) => {
+                let queue = net.listeners.get(local);
+                Readiness::new(!queue.items.is_empty(), false, queue.edges)
+            }
+            (_, Protocol::Tcp) => {
+                Readiness::new(false, true, UNCONNECTED_EDGES).with(Readiness::HUNG_UP, true)
+            }
+            (_, Protocol::Udp) => {
+                let queue = self.bound_address().map(|local| net.datagrams.get(local));
+                let is_readable = queue.is_some_and(|queue| !queue.items.is_empty());
+                let edges = queue.map_or(0, |queue| queue.edges) + u64::from(self.was_refused);
+                Readiness::new(is_readable, true, edges).with(Readiness::ERROR, self.was_refused)
+            }
+        }
+    }
+
+    /// Returns how many of `len` bytes may be written to the stream now.
+    pub(super) fn room_for(&mut self, net: &Network, len: u64) -> CallResult {
+        if let Some(error) = self.take_error(net) {
+            return errno(error);
+        }
+        let end = self.end().ok_or(Break::Errno(EPIPE))?;
+        Ok(len.min(net.connection(end).send_room().map_err(network_error)? as u64))
+    }
+
+    pub(super) fn write(&self, net: &mut Network, bytes: &[u8]) -> CallResult<()> {
+        net.write(self.end().ok_or(Break::Errno(EPIPE))?, bytes).map_err(network_error)
+    }
+
+    pub(super) fn send_datagram(
+        &mut self,
+        kernel: &mut Kernel,
+        to: Option<SocketAddrV4>,
+        bytes: &[u8],
+    ) -> CallResult<()> {
+        if let Some(error) = self.take_error(&kernel.net) {
+            return errno(error);
+        }
+        let peer = self.remote_address(&kernel.net);
+        let to = with_route(to.or(peer).ok_or(Break::Errno(EDESTADDRREQ))?);
+        let port = self.ensure_bound(kernel)?.address.port();
+        let net = &mut kernel.net;
+        if !net.send_datagram(port, to, bytes) {
+            return errno(ENETUNREACH);
+        }
+        let is_local = net.owner(*to.ip()) == net.owner(Ipv4Addr::LOCALHOST);
+        self.was_refused = peer == Some(to) && is_local && net.datagrams.route(to).is_none();
+        Ok(())
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        net: &mut Network,
+        len: usize,
+        peeks: bool,
+    ) -> CallResult<Message> {
+        if self.protocol == Protocol::Udp {
+            return self.receive_datagram(net, peeks);
+        }
+        let end = self.end().ok_or(Break::Errno(ENOTCONN))?;
+        let connection = net.connection(end);
+        if connection.readable.is_empty() && !connection.is_at_end && len > 0 {
+            if connection.error.is_none() {
+                return errno(EAGAIN);
+            } else if let Some(error) = self.take_error(net) {
+                return errno(error);
+            }
+        }
+        Ok(Message::new(if peeks { net.connection(end).peek(len) } else { net.read(end, len) }))
+    }
+
+    fn receive_datagram(&mut self, net: &mut Network, peeks: bool) -> CallResult<Message> {
+        if let Some(error) = self.take_error(net) {
+            return errno(error);
+        }
+        let queue = self.bound_address().and_then(|local| net.datagrams.route(local));
+        let datagrams = &mut queue.ok_or(Break::Errno(EAGAIN))?.items;
+        if let State::Associated(peer) = self.state {
+            datagrams.retain(|(sender, _)| sender.port() == peer.port());
+        }
+        let datagram = if peeks { datagrams.front().cloned() } else { datagrams.pop_front() };
+        let (sender, bytes) = datagram.ok_or(Break::Errno(EAGAIN))?;
+        Ok(Message { sender: SocketAddress::Inet(sender), ..Message::new(bytes.to_vec()) })
+    }
+
+    pub(super) fn unread_bytes(&self, net: &Network) -> usize {
+        match (self.end(), self.bound_address()) {
+            (Some(end), _) => net.connection(end).readable.len(),
+            (None, Some(local)) if self.protocol == Protocol::Udp => {
+                net.datagrams.get(local).items.front().map_or(0, |(_, bytes)| bytes.len())
+            }
+            (None, _) => 0,
+        }
+    }
+}
+
+/// Replaces the unspecified address, which stands for the node itself as a destination.
+fn with_route(mut to: SocketAddrV4) -> SocketAddrV4 {
+    if to.ip().is_unspecified() {
+        to.set_ip(Ipv4Addr::LOCALHOST);
+    }
+    to
+}
+
+fn network_error(error: net::Error) -> Break {
+    Break::Errno(error.errno())
+}

@@ -1,0 +1,316 @@
+//! The files outside the node's own file system.
+//!
+//! `/dev`, `/proc` and `/sys` are simulated, and are the same on every host. All other paths belong
+//! to the host, whose regular files and directories a program can read but not change.
+
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::{DirEntryExt, FileExt, MetadataExt, OpenOptionsExt};
+
+use libc::*;
+
+use super::abi::{DirectoryEntry, Stat, Timespec};
+use super::descriptor::Object;
+use super::fs::MOUNT_POINT;
+use super::kernel::{Break, Call, CallResult, Kernel, errno};
+use super::special::{self, Node};
+
+/// The number of symbolic links that one path can pass through.
+const MAX_LINKS: u32 = 40;
+
+/// The device number of the simulated directories.
+const SPECIAL_DEVICE: u64 = 2;
+
+/// An open file or directory that can only be read.
+pub(super) struct OutsideFile {
+    pub(super) path: String,
+    pub(super) status: Stat,
+    /// The position in a file, or the number of entries that have been listed.
+    pub(super) offset: u64,
+    contents: Contents,
+}
+
+enum Contents {
+    Host(File),
+    Text(Vec<u8>),
+    /// A directory, with its entries once it is being listed.
+    Directory(Vec<Entry>),
+    /// A symbolic link that has been opened with `O_PATH`.
+    Nothing,
+}
+
+struct Entry {
+    name: Vec<u8>,
+    inode: u64,
+    /// The `DT_*` type.
+    kind: u8,
+}
+
+impl OutsideFile {
+    pub(super) fn host_file(&self) -> Option<&File> {
+        match &self.contents {
+            Contents::Host(file) => Some(file),
+            Contents::Text(_) | Contents::Directory(_) | Contents::Nothing => None,
+        }
+    }
+
+    pub(super) fn read(&self, offset: u64, len: u64) -> CallResult<Vec<u8>> {
+        match &self.contents {
+            Contents::Host(file) => {
+                let mut bytes = vec![0; len.min(self.status.len.saturating_sub(offset)) as usize];
+                let len = file.read_at(&mut bytes, offset).map_err(host_error)?;
+                bytes.truncate(len);
+                Ok(bytes)
+            }
+            Contents::Text(text) => {
+                let rest = text.get(offset as usize..).unwrap_or_default();
+                Ok(rest[..rest.len().min(len as usize)].to_vec())
+            }
+            Contents::Directory(_) => errno(EISDIR),
+            Contents::Nothing => errno(EBADF),
+        }
+    }
+
+    pub(super) fn seek(&mut self, distance: i64, whence: i32) -> CallResult {
+        let len = self.status.len;
+        let target = match whence {
+            SEEK_SET => u64::try_from(distance).ok(),
+            SEEK_CUR => self.offset.checked_add_signed(distance),
+            SEEK_END => len.checked_add_signed(distance),
+            SEEK_DATA | SEEK_HOLE if distance as u64 >= len => return errno(ENXIO),
+            SEEK_DATA => Some(distance as u64),
+            SEEK_HOLE => Some(len),
+            _ => None,
+        };
+        self.offset = target.filter(|own| *own <= i64::MAX as u64).ok_or(Break::Errno(EINVAL))?;
+        Ok(self.offset)
+    }
+}
+
+impl Kernel {
+    /// Resolves the symbolic links, `.` and `..` in an absolute path, up to the point at which it
+    /// enters the node's own file system. A link at the end is only resolved if `follows` is set.
+    ///
+    /// The host must not do this, because its links may lead into its own `/dev` or `/proc`.
+    pub(super) fn resolve_path(&self, call: Call, path: &str, follows: bool) -> CallResult<String> {
+        let mut resolved = String::new();
+        let mut remaining = path.to_owned();
+        let mut links = 0;
+        while !remaining.is_empty() {
+            let unresolved = remaining.trim_start_matches('/');
+            let (name, rest) =
+                unresolved.split_at(unresolved.find('/').unwrap_or(unresolved.len()));
+            let next = format!("{resolved}/{name}");
+            if matches!(name, "" | "." | "..") {
+                if !resolved.is_empty() && !self.outside_status(call, &resolved)?.has_type(S_IFDIR)
+                {
+                    return errno(ENOTDIR);
+                } else if name == ".." {
+                    resolved.truncate(resolved.rfind('/').unwrap_or(0));
+                }
+            } else if next == MOUNT_POINT {
+                return Ok(format!("{next}{rest}"));
+            } else if resolved == "/tmp" && !is_visible_on_host(&next) {
+                return Ok(format!("{MOUNT_POINT}{next}{rest}"));
+            } else if (follows || !rest.is_empty())
+                && let Some(target) = self.link_to_follow(call, &next)
+            {
+                links += 1;
+                if links > MAX_LINKS {
+                    return errno(ELOOP);
+                } else if target.starts_with('/') {
+                    resolved.clear();
+                }
+                remaining = format!("{target}{rest}");
+                continue;
+            } else {
+                resolved = next;
+            }
+            remaining = rest.to_owned();
+        }
+        Ok(match resolved.as_str() {
+            "" => "/".to_owned(),
+            "/tmp" => format!("{MOUNT_POINT}/tmp"),
+            _ => resolved,
+        })
+    }
+
+    fn link_to_follow(&self, call: Call, path: &str) -> Option<String> {
+        if !special::contains(path) {
+            return fs::read_link(path).ok()?.into_os_string().into_string().ok();
+        }
+        match self.special_node(call, path)? {
+            Node::Link(target) => Some(target),
+            _ => None,
+        }
+    }
+
+    /// Returns the target of a symbolic link at a resolved path.
+    pub(super) fn outside_link(&self, call: Call, path: &str) -> CallResult<Vec<u8>> {
+        if !special::contains(path) {
+            return Ok(fs::read_link(path).map_err(host_error)?.into_os_string().into_vec());
+        }
+        match self.special_node(call, path).ok_or(Break::Errno(ENOENT))? {
+            Node::Link(target) => Ok(target.into_bytes()),
+            Node::Anonymous { name, .. } => Ok(name.into_bytes()),
+            _ => errno(EINVAL),
+        }
+    }
+
+    /// Returns the status of the file at a resolved path.
+    pub(super) fn outside_status(&self, call: Call, path: &str) -> CallResult<Stat> {
+        if !special::contains(path) {
+            return Ok(host_status(&fs::symlink_metadata(path).map_err(host_error)?));
+        }
+        let mode = match self.special_node(call, path).ok_or(Break::Errno(ENOENT))? {
+            Node::Anonymous { description, .. } => return Ok(self.status_of(&description.borrow())),
+            Node::Device(object) => return Ok(device_status(&object)),
+            Node::Directory => S_IFDIR | 0o555,
+            Node::Link(_) => S_IFLNK | 0o777,
+            Node::File(_) => S_IFREG | 0o444,
+        };
+        Ok(Stat::new(SPECIAL_DEVICE, crc32fast::hash(path.as_bytes()).into(), mode))
+    }
+
+    /// Checks whether the file at a resolved path may be accessed with the `*_OK` bits in `mode`.
+    pub(super) fn outside_access(&self, call: Call, path: &str, mode: i32) -> CallResult {
+        let status = self.outside_status(call, path)?;
+        if mode & W_OK != 0 && (status.has_type(S_IFREG) || status.has_type(S_IFDIR)) {
+            errno(EROFS)
+        } else if mode & X_OK != 0 && status.mode & 0o111 == 0 {
+            errno(EACCES)
+        } else {
+            Ok(0)
+        }
+    }
+
+    /// Opens the file at a resolved path.
+    pub(super) fn open_outside(&mut self, call: Call, path: &str, flags: i32) -> CallResult {
+        let status = match self.outside_status(call, path) {
+            Err(Break::Errno(ENOENT)) if flags & O_CREAT != 0 => return errno(EROFS),
+            result => result?,
+        };
+        let changes = flags & O_ACCMODE != O_RDONLY || flags & O_TRUNC != 0;
+        let node = special::contains(path).then(|| self.special_node(call, path)).flatten();
+        let contents = match (node, status.mode & S_IFMT) {
+            _ if flags & (O_CREAT | O_EXCL) == O_CREAT | O_EXCL => return errno(EEXIST),
+            (_, kind) if flags & O_DIRECTORY != 0 && kind != S_IFDIR => return errno(ENOTDIR),
+            (Some(Node::Device(object)), _) => return self.install(call, object, flags),
+            (Some(Node::Anonymous { description, .. }), _) => {
+                let object = reopen(&description.borrow().object, flags)?;
+                return self.install(call, object, flags);
+            }
+            (_, S_IFDIR) if changes => return errno(EISDIR),
+            (_, S_IFDIR) => Contents::Directory(Vec::new()),
+            (_, S_IFLNK) if flags & O_PATH == 0 => return errno(ELOOP),
+            (_, S_IFLNK) => Contents::Nothing,
+            _ if changes => return errno(EROFS),
+            (Some(Node::File(file)), _) => Contents::Text(self.special_contents(file)),
+            (None, S_IFREG) => Contents::Host(open_on_host(path)?),
+            // The host's devices, FIFOs and sockets lead out of the simulation.
+            _ => return errno(EACCES),
+        };
+        let file = OutsideFile { path: path.to_owned(), status, offset: 0, contents };
+        self.install(call, Object::Outside(file), flags)
+    }
+
+    /// Returns the next `linux_dirent64` records of a directory, in alphabetical order.
+    pub(super) fn list_outside(
+        &self,
+        directory: &mut OutsideFile,
+        capacity: usize,
+    ) -> CallResult<Vec<u8>> {
+        let Contents::Directory(entries) = &mut directory.contents else { return errno(ENOTDIR) };
+        if directory.offset == 0 {
+            *entries = self.entries(&directory.path)?;
+        }
+        let mut records = Vec::new();
+        for Entry { name, inode, kind } in entries.iter().skip(directory.offset as usize) {
+            let next_offset = directory.offset + 1;
+            let header =
+                DirectoryEntry { inode: *inode, next_offset, record_bytes: 0, kind: *kind };
+            let record = header.with_name(name);
+            if records.len() + record.len() > capacity {
+                return if records.is_empty() { errno(EINVAL) } else { Ok(records) };
+            }
+            records.extend(record);
+            directory.offset = next_offset;
+        }
+        Ok(records)
+    }
+
+    fn entries(&self, path: &str) -> CallResult<Vec<Entry>> {
+        let unknown = |name: &str| Entry { name: name.into(), inode: 1, kind: DT_UNKNOWN };
+        let mut entries =
+            Vec::from([".", ".."].map(|name| Entry { kind: DT_DIR, ..unknown(name) }));
+        if special::contains(path) {
+            entries.extend(self.special_names(path).iter().map(|name| unknown(name)));
+            return Ok(entries);
+        }
+        for entry in fs::read_dir(path).map_err(host_error)?.flatten() {
+            let kind = match entry.file_type() {
+                Ok(kind) if kind.is_dir() => DT_DIR,
+                Ok(kind) if kind.is_file() => DT_REG,
+                Ok(kind) if kind.is_symlink() => DT_LNK,
+                _ => DT_UNKNOWN,
+            };
+            entries.push(Entry { name: entry.file_name().into_vec(), inode: entry.ino(), kind });
+        }
+        entries.sort_by(|first, second| first.name.cmp(&second.name));
+        Ok(entries)
+    }
+}
+
+/// Returns whether an entry of the host's `/tmp` shows through the private one. Programs are often
+/// installed there.
+fn is_visible_on_host(path: &str) -> bool {
+    fs::metadata(path).is_ok_and(|metadata| metadata.is_dir() || metadata.is_file())
+}
+
+/// Opens a regular file of the host for reading.
+pub(super) fn open_on_host(path: &str) -> CallResult<File> {
+    File::options().read(true).custom_flags(O_NONBLOCK | O_NOFOLLOW).open(path).map_err(host_error)
+}
+
+/// Opens an object that has no name again, through `/proc/self/fd`.
+fn reopen(object: &Object, flags: i32) -> CallResult<Object> {
+    match object {
+        Object::Log => Ok(Object::Log),
+        Object::Pipe(end) => Ok(Object::Pipe(end.reopen(flags))),
+        _ => errno(ENXIO),
+    }
+}
+
+/// Returns the status of one of the objects that have a name in `/dev` or `/proc`.
+pub(super) fn device_status(object: &Object) -> Stat {
+    const MEMORY_DEVICES: u32 = 1;
+    let minor = match object {
+        Object::Null => 3,
+        Object::Zero => 5,
+        Object::Random => 9,
+        _ => return Stat::new(SPECIAL_DEVICE, 1, S_IFREG | 0o644),
+    };
+    let status = Stat::new(SPECIAL_DEVICE, minor.into(), S_IFCHR | 0o666);
+    Stat { represented_device: makedev(MEMORY_DEVICES, minor), ..status }
+}
+
+/// Converts the status of a file of the host. Reading a file must not change the result.
+fn host_status(metadata: &Metadata) -> Stat {
+    let modified = Timespec { seconds: metadata.mtime(), nanoseconds: metadata.mtime_nsec() };
+    Stat {
+        links: metadata.nlink(),
+        user: metadata.uid(),
+        group: metadata.gid(),
+        len: metadata.len(),
+        sectors: metadata.len().div_ceil(512),
+        accessed: modified,
+        modified,
+        changed: modified,
+        ..Stat::new(metadata.dev(), metadata.ino(), metadata.mode())
+    }
+}
+
+fn host_error(error: io::Error) -> Break {
+    Break::Errno(error.raw_os_error().unwrap_or(EIO))
+}

@@ -1,0 +1,109 @@
+//! Replaces the sources of nondeterminism that a program can reach without a system call.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+
+use squall_system::Random;
+
+use super::abi::{Address, Wire, structs};
+use super::clock::CODE_ADDRESS;
+use super::elf::Elf;
+use super::kernel::random_bytes;
+use super::memory::Memory;
+
+/// The function behind C++'s `std::random_device`, which uses `RDSEED` or `RDRAND` in libstdc++.
+const RANDOM_DEVICE: &str = "_ZNSt13random_device9_M_getvalEv";
+
+/// The machine code of a function that returns four bytes from `getrandom`.
+const RANDOM_DEVICE_CODE: &[&[u8]] = &[
+    &[0x6a, 0x00],                   // push 0
+    &[0x48, 0x89, 0xe7],             // mov rdi, rsp
+    &[0x6a, 0x04, 0x5e],             // push 4; pop rsi
+    &[0x31, 0xd2],                   // xor edx, edx
+    &[0xb8, 0x3e, 0x01, 0x00, 0x00], // mov eax, SYS_getrandom
+    &[0x0f, 0x05],                   // syscall
+    &[0x58, 0xc3],                   // pop rax; ret
+];
+
+const MOVE_TO_EAX: u8 = 0xb8;
+const JUMP_TO_RAX: &[u8] = &[0xff, 0xe0];
+const SYSCALL_AND_RETURN: &[u8] = &[0x0f, 0x05, 0xc3];
+const RETURN: &[u8] = &[0xc3];
+
+/// The vDSO's functions. Each is replaced by `mov eax, VALUE` and the given instructions.
+const VDSO: [(&str, i64, &[u8]); 6] = [
+    ("__vdso_clock_gettime", CODE_ADDRESS as i64, JUMP_TO_RAX),
+    ("__vdso_clock_getres", libc::SYS_clock_getres, SYSCALL_AND_RETURN),
+    ("__vdso_gettimeofday", libc::SYS_gettimeofday, SYSCALL_AND_RETURN),
+    ("__vdso_time", libc::SYS_time, SYSCALL_AND_RETURN),
+    ("__vdso_getcpu", libc::SYS_getcpu, SYSCALL_AND_RETURN),
+    ("__vdso_getrandom", -libc::ENOSYS as i64, RETURN),
+];
+
+structs! {
+    /// `Elf64_auxv_t`.
+    struct AuxiliaryValue {
+        kind: u64,
+        value: u64,
+    }
+}
+
+/// Opens a process's memory as a file, through which even its code can be changed.
+fn open_memory(memory: Memory) -> io::Result<File> {
+    File::options().read(true).write(true).open(format!("/proc/{}/mem", memory.0))
+}
+
+/// Patches a program that has not run yet: the random bytes in its auxiliary vector, its vDSO and
+/// its own code. Returns the address of a `syscall` instruction.
+pub(super) fn patch_program(memory: Memory, random: &mut dyn Random) -> io::Result<Address> {
+    let image = open_memory(memory)?;
+    let vector = std::fs::read(format!("/proc/{}/auxv", memory.0))?;
+    let mut syscall_instruction = None;
+    for entry in vector.chunks_exact(AuxiliaryValue::BYTES).filter_map(AuxiliaryValue::decode) {
+        match entry.kind {
+            libc::AT_RANDOM => image.write_all_at(&random_bytes(random, 16), entry.value)?,
+            libc::AT_SYSINFO_EHDR => syscall_instruction = patch_vdso(&image, entry.value)?,
+            libc::AT_ENTRY => {
+                // A program may be executable without being readable.
+                if let Ok(program) = File::open(format!("/proc/{}/exe", memory.0)) {
+                    patch_library(memory, &program, entry.value)?;
+                }
+            }
+            _ => {}
+        }
+    }
+    syscall_instruction.ok_or_else(|| io::Error::other("the host's kernel provides no vDSO"))
+}
+
+/// Returns the address of one of the `syscall` instructions that it has written.
+fn patch_vdso(image: &File, start: Address) -> io::Result<Option<Address>> {
+    let Some(vdso) = Elf::open(image, start) else { return Ok(None) };
+    let mut syscall_instruction = None;
+    for (name, value, ending) in VDSO {
+        let Some(function) = vdso.find(name) else { continue };
+        let address = start + function.offset;
+        let mut code = vec![MOVE_TO_EAX];
+        (value as u32).put(&mut code);
+        if ending == SYSCALL_AND_RETURN {
+            syscall_instruction = Some(address + code.len() as u64);
+        }
+        code.extend_from_slice(ending);
+        image.write_all_at(&code, address)?;
+    }
+    Ok(syscall_instruction)
+}
+
+/// Patches the private, executable mapping of `file` that contains `address`.
+pub(super) fn patch_library(memory: Memory, file: &File, address: Address) -> io::Result<()> {
+    let code = RANDOM_DEVICE_CODE.concat();
+    let function = Elf::open(file, 0).and_then(|elf| elf.find(RANDOM_DEVICE));
+    if let Some(function) = function.filter(|function| function.len >= code.len() as u64)
+        && let Some(region) = memory.region_at(address)
+        && let Some(distance) = function.offset.checked_sub(region.offset)
+        && distance.saturating_add(function.len) <= region.end - region.start
+    {
+        open_memory(memory)?.write_all_at(&code, region.start + distance)?;
+    }
+    Ok(())
+}

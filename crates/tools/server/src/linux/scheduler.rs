@@ -1,0 +1,386 @@
+//! The scheduler, which decides when each thread of a machine runs and how long it waits.
+//!
+//! Only one thread runs at a time, whichever process it belongs to, and the seed chooses which.
+
+use std::fmt;
+use std::fs::File;
+use std::io;
+
+use squall_system::options::{MICROSECOND, SECOND};
+use squall_system::{FileEffect, Nanos, Random};
+
+use super::calls::call_name;
+use super::elf::Elf;
+use super::fs::Change;
+use super::kernel::{Attempt, Blocked, Break, Call, Kernel, Wait, errno};
+use super::process::{Exit, Thread, ThreadId};
+use super::tracee::Stop;
+use super::watchdog::Watchdog;
+
+/// The virtual CPU time of a system call.
+const CALL_COST: Nanos = MICROSECOND / 2;
+
+/// The maximum lead of the machine's clock over the simulation, at which its turn ends.
+const MAX_LEAD: Nanos = 500 * MICROSECOND;
+
+/// The number of consecutive system calls that neither wait nor move data, at which the machine
+/// counts as spinning.
+const MAX_FUTILE_CALLS: u64 = 300_000;
+
+/// The virtual time after which a tenth as many suffice. A loop that yields or polls the clock
+/// makes few calls.
+const MAX_FUTILE_TIME: Nanos = 5 * SECOND;
+
+/// The number of consecutive system calls without a wait, at which even a machine that moves data
+/// counts as stuck.
+const MAX_BUSY_CALLS: u64 = 10_000_000;
+
+/// The amount of copied data that counts as one more call, because it takes as much real time.
+const BYTES_PER_CALL: u64 = 4096;
+
+const MAX_SETUP_TIME: Nanos = 60 * SECOND;
+
+/// The choices for the mean number of system calls after which another thread runs.
+const SLICES: [u64; 4] = [1, 4, 32, 1024];
+
+pub(super) struct Scheduler {
+    slice: u64,
+    watchdog: Watchdog,
+    busy: Option<BusyPeriod>,
+    /// Whether something other than a packet may have ended a [`Wait::Io`] since the waiting
+    /// threads last checked.
+    has_new_io: bool,
+    /// The network's packet count when the waiting threads last checked.
+    packets_seen: u64,
+    /// Whether a pending signal may have to interrupt a waiting thread.
+    has_new_signals: bool,
+}
+
+/// The time since all threads last waited.
+#[derive(Clone, Copy)]
+struct BusyPeriod {
+    calls: u64,
+    /// The number of calls since the last one that moved data.
+    futile_calls: u64,
+    futile_since: Nanos,
+}
+
+impl Scheduler {
+    pub(super) fn new(random: &mut dyn Random) -> io::Result<Self> {
+        Ok(Scheduler {
+            slice: SLICES[random.below(SLICES.len() as u64) as usize],
+            watchdog: Watchdog::start()?,
+            busy: None,
+            has_new_io: false,
+            packets_seen: 0,
+            has_new_signals: false,
+        })
+    }
+
+    /// Makes the threads in a [`Wait::Io`] check their condition again.
+    pub(super) fn notify(&mut self) {
+        self.has_new_io = true;
+    }
+
+    /// Makes the waiting threads check for pending signals.
+    pub(super) fn notify_of_signal(&mut self) {
+        self.has_new_io = true;
+        self.has_new_signals = true;
+    }
+
+    /// Like [`notify_of_signal`](Self::notify_of_signal), for signals that were already pending.
+    pub(super) fn recheck_signals(&mut self) {
+        self.has_new_signals = true;
+    }
+
+    /// Records that the running thread does useful work, such as replaying a log.
+    pub(super) fn record_work(&mut self, now: Nanos) {
+        if let Some(busy) = &mut self.busy {
+            busy.futile_calls = 0;
+            busy.futile_since = now;
+        }
+    }
+
+    /// Records that the current call has copied `len` bytes.
+    pub(super) fn record_copy(&mut self, len: u64) {
+        if let Some(busy) = &mut self.busy {
+            busy.calls += len / BYTES_PER_CALL;
+        }
+    }
+}
+
+impl Kernel {
+    /// Runs threads until all of them wait, the machine stops, or its clock is too far ahead.
+    pub(super) fn run(&mut self) {
+        while self.exit.is_none() && !self.is_ahead() {
+            self.wake_threads();
+            let runnable = self.threads.iter().filter(|(_, thread)| thread.is_runnable());
+            let runnable: Vec<ThreadId> = runnable.map(|(id, _)| *id).collect();
+            if runnable.is_empty() {
+                // A thread that yields in a loop is spinning, unless it may be waiting for the disk.
+                if !self.threads.values().any(is_yielding) || !self.is_disk_idle() {
+                    self.scheduler.busy = None;
+                }
+                break;
+            }
+            let chosen = runnable[self.random.below(runnable.len() as u64) as usize];
+            if let Err(exit) = self.run_slice(chosen) {
+                self.exit.get_or_insert(exit);
+            }
+        }
+        if self.exit.is_some() {
+            self.kill_all_processes();
+        }
+    }
+
+    /// Runs the main process until it exits, outside the simulation: no time passes there, and the
+    /// disk neither waits nor fails. Returns the effects that repeat its changes on the simulated
+    /// disk and sync them.
+    pub(super) fn run_to_completion(&mut self) -> Result<Vec<FileEffect>, Exit> {
+        let mut effects = Vec::new();
+        let mut now: Nanos = 0;
+        let mut changes = 0;
+        while self.exit.is_none() || !self.is_disk_idle() {
+            if let Some(submission) = self.take_submission() {
+                effects.extend(submission);
+                self.finish_change(None);
+                changes += 1;
+            }
+            self.run();
+            if self.is_disk_idle() && self.exit.is_none() {
+                let delay = self.deadline().map_or(MAX_SETUP_TIME, |at| self.clock.until(at));
+                now = now.saturating_add(delay);
+                self.clock.synchronize(now);
+                self.net.advance(self.now());
+            }
+            if now >= MAX_SETUP_TIME || changes >= MAX_FUTILE_CALLS {
+                let problem = "it did not exit within a minute of virtual time";
+                return Err(Exit::Unsupported(problem.to_owned()));
+            }
+        }
+        if self.start_change(Change::Sync(self.fs.all())) {
+            effects.extend(self.take_submission().into_iter().flatten());
+            self.finish_change(None);
+        }
+        match self.exit.clone() {
+            None | Some(Exit::Status(0)) => Ok(effects),
+            Some(failure) => Err(failure),
+        }
+    }
+
+    /// Returns the monotonic time at which [`run`](Self::run) must next be called.
+    pub(super) fn deadline(&self) -> Option<Nanos> {
+        let own = match self.exit {
+            Some(_) => None,
+            None if self.is_ahead() => Some(self.now()),
+            None => {
+                let deadline = |thread: &Thread| match thread.blocked {
+                    _ if thread.is_stopped => None,
+                    Some(blocked) => blocked.deadline,
+                    None => Some(self.now()),
+                };
+                self.threads.values().filter_map(deadline).chain(self.next_timer()).min()
+            }
+        };
+        own.into_iter().chain(self.net.deadline()).min()
+    }
+
+    /// Returns whether the machine must wait for the simulation to catch up with its clock.
+    fn is_ahead(&self) -> bool {
+        self.clock.until(self.now()) >= MAX_LEAD
+    }
+
+    /// Runs a thread until it blocks or is preempted.
+    fn run_slice(&mut self, id: ThreadId) -> Result<(), Exit> {
+        while let Some(stop) = self.resume(id)? {
+            let process = self.threads[&id].process;
+            match stop {
+                Stop::Call { number, args } => {
+                    let memory = self.processes[&process].host.memory();
+                    let attempt = Attempt::First;
+                    let call = Call { thread: id, process, memory, number, args, attempt };
+                    self.check_progress(id, format_args!("calls {}", LazyName(number)))?;
+                    match self.handle(call) {
+                        // The call must take effect before another thread can observe its absence.
+                        Err(Break::Native) => continue,
+                        result => self.conclude(call, result),
+                    }
+                }
+                Stop::Tick => self.check_progress(id, format_args!("reads the time"))?,
+                Stop::Unblocked => continue,
+                Stop::Fault(signal) => {
+                    self.check_progress(id, format_args!("faults with signal {signal}"))?;
+                    self.prepare_fault(id, signal)?;
+                    continue;
+                }
+                Stop::Killed(signal) => self.end_process(process, Exit::Signal(signal)),
+                Stop::Runaway(runaway) => {
+                    let thread = self.describe_thread(id);
+                    return Err(Exit::Unsupported(format!("{thread} {runaway}")));
+                }
+            }
+            if self.random.below(self.scheduler.slice) == 0 {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a thread until its next stop, and charges it for the time. Returns `None` if it cannot
+    /// run.
+    fn resume(&mut self, id: ThreadId) -> Result<Option<Stop>, Exit> {
+        if !self.can_run(id) {
+            return Ok(None);
+        }
+        let pending = self.deliver_signal(id)?;
+        if !self.can_run(id) {
+            return Ok(None);
+        }
+        let start = self.now();
+        let thread = self.threads.get_mut(&id).expect("the thread can run");
+        let process = self.processes.get_mut(&thread.process).expect("the process has a thread");
+        let watchdog = &mut self.scheduler.watchdog;
+        let stop = process.host.run(&mut thread.tracee, pending, &self.clock, watchdog)?;
+        process.may_lack_fault_handler |= matches!(stop, Stop::Tick);
+        self.clock.advance(CALL_COST);
+        let used = self.clock.now().saturating_sub(start);
+        thread.cpu_time = thread.cpu_time.saturating_add(used);
+        process.cpu_time = process.cpu_time.saturating_add(used);
+        Ok(Some(stop))
+    }
+
+    fn can_run(&self, id: ThreadId) -> bool {
+        self.exit.is_none() && self.threads.get(&id).is_some_and(Thread::is_runnable)
+    }
+
+    /// Counts one stop of a thread, and fails if the machine has been busy for too long.
+    fn check_progress(&mut self, id: ThreadId, action: fmt::Arguments<'_>) -> Result<(), Exit> {
+        let now = self.now();
+        let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now };
+        let busy = self.scheduler.busy.get_or_insert(start);
+        busy.calls += 1;
+        busy.futile_calls += 1;
+        // Time also passes in a pause, so it counts only together with many calls.
+        let is_slow = now.saturating_sub(busy.futile_since) >= MAX_FUTILE_TIME;
+        let max_futile_calls = if is_slow { MAX_FUTILE_CALLS / 10 } else { MAX_FUTILE_CALLS };
+        if busy.futile_calls < max_futile_calls && busy.calls < MAX_BUSY_CALLS {
+            return Ok(());
+        }
+        // A thread that has merely woken up at this moment is not to blame.
+        let suspects = self.threads.values().filter(|own| own.is_runnable() || is_yielding(own));
+        let most_time = suspects.map(|thread| thread.cpu_time).max().unwrap_or(0);
+        if self.threads[&id].cpu_time < most_time / 2 && busy.calls < 2 * MAX_BUSY_CALLS {
+            return Ok(());
+        }
+        let thread = self.describe_thread(id);
+        let line = self.log.explanation(now).map(|line| format!(". It logged: {line}"));
+        Err(Exit::Unsupported(format!(
+            "{thread} {action} again and again, and the program never waits. If it polls in a spin \
+             loop, configure it to block; otherwise, it is stuck in an endless loop{}",
+            line.unwrap_or_default()
+        )))
+    }
+
+    /// Names a stopped thread and the code that it is running.
+    fn describe_thread(&self, id: ThreadId) -> String {
+        let thread = &self.threads[&id];
+        let process = &self.processes[&thread.process];
+        let address = thread.tracee.instruction();
+        let region = process.host.memory().region_at(address);
+        let location = match region.filter(|region| region.path.starts_with('/')) {
+            Some(region) => {
+                let offset = region.file_offset(address);
+                let file = File::open(&region.path).ok();
+                let function = file.and_then(|file| Elf::open(&file, 0)?.name_at(offset));
+                let function = function.map(|name| format!("in `{name}` ")).unwrap_or_default();
+                format!("{function}at offset {offset:#x} of {}", region.path)
+            }
+            None => format!("at address {address:#x}"),
+        };
+        format!("thread {id} (`{}`) of {}, {location},", thread.name, process.program)
+    }
+
+    /// Returns whether the thread that has made `call` still waits for `wait`.
+    pub(super) fn is_waiting(&self, call: Call, wait: Wait) -> bool {
+        let blocked = self.threads.get(&call.thread).and_then(|thread| thread.blocked);
+        self.exit.is_none() && blocked.is_some_and(|blocked| blocked.wait == wait)
+    }
+
+    /// Returns the blocked calls that satisfy `predicate`, starting with a random one.
+    pub(super) fn blocked_calls(
+        &mut self,
+        predicate: impl Fn(&Thread, &Blocked) -> bool,
+    ) -> Vec<Blocked> {
+        let matching = |thread: &Thread| thread.blocked.filter(|own| predicate(thread, own));
+        let mut calls: Vec<Blocked> = self.threads.values().filter_map(matching).collect();
+        if calls.len() > 1 {
+            let first = self.random.below(calls.len() as u64) as usize;
+            calls.rotate_left(first);
+        }
+        calls
+    }
+
+    /// Continues the calls whose deadline has passed, whose condition may now hold, or that a signal
+    /// interrupts.
+    fn wake_threads(&mut self) {
+        self.fire_timers();
+        loop {
+            self.close_dropped_sockets();
+            self.retry_due_calls();
+            if self.exit.is_some() {
+                return;
+            } else if self.has_new_io() {
+                // A call that can complete does so, even if a signal has arrived at the same time.
+                continue;
+            } else if !std::mem::take(&mut self.scheduler.has_new_signals) {
+                return;
+            }
+            if let Err(exit) = self.interrupt_threads() {
+                self.exit.get_or_insert(exit);
+            }
+        }
+    }
+
+    fn retry_due_calls(&mut self) {
+        let now = self.now();
+        let has_new_io = self.has_new_io();
+        let is_disk_idle = self.is_disk_idle();
+        self.scheduler.has_new_io = false;
+        self.scheduler.packets_seen = self.net.packets_received;
+        let is_expired = |blocked: &Blocked| blocked.deadline.is_some_and(|at| at <= now);
+        let due = self.blocked_calls(|thread, blocked| match blocked.wait {
+            _ if thread.is_stopped => false,
+            Wait::Io { .. } | Wait::Signal(_) if has_new_io => true,
+            Wait::Disk => is_disk_idle,
+            _ => is_expired(blocked),
+        });
+        for blocked @ Blocked { call, wait, .. } in due {
+            let attempt = if is_expired(&blocked) { Attempt::Expired } else { Attempt::Again };
+            let result = match wait {
+                // An earlier call may have ended this one.
+                _ if !self.is_waiting(call, wait) => continue,
+                Wait::Sleep => Ok(0),
+                Wait::Futex { .. } | Wait::FutexLock(_) => errno(libc::ETIMEDOUT),
+                _ => self.handle(Call { attempt, ..call }),
+            };
+            self.conclude(call, result);
+        }
+    }
+
+    fn has_new_io(&self) -> bool {
+        self.scheduler.has_new_io || self.scheduler.packets_seen != self.net.packets_received
+    }
+}
+
+fn is_yielding(thread: &Thread) -> bool {
+    thread.blocked.is_some_and(|blocked| blocked.call.number == libc::SYS_sched_yield)
+}
+
+/// A call's number, which is only turned into its name if it is displayed.
+struct LazyName(i64);
+
+impl fmt::Display for LazyName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&call_name(self.0))
+    }
+}

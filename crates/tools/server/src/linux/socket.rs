@@ -1,0 +1,317 @@
+//! The parts that all kinds of socket have in common: addresses, options and messages.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use libc::*;
+use squall_posix::net::{Network, Readiness};
+use squall_system::Nanos;
+
+use super::abi::{Time, Timeval, Wire, structs};
+use super::inet::InetSocket;
+use super::kernel::{Break, CallResult, Kernel, errno};
+use super::unix::{InFlight, UnixSocket};
+
+/// The length of the longest option that is stored.
+pub(super) const MAX_OPTION_BYTES: u64 = 64;
+
+/// The size of a socket's buffers, as it is reported by default.
+const BUFFER_BYTES: i32 = 256 << 10;
+
+/// The options that can be set, by level and name, with their default values.
+///
+/// The timeouts, the two for reusing addresses and `SO_LINGER` have their effect. The others only
+/// tune the performance of a real network, so it suffices to remember them.
+const OPTIONS: &[(i32, i32, i32)] = &[
+    (SOL_SOCKET, SO_BROADCAST, 0),
+    (SOL_SOCKET, SO_BUSY_POLL, 0),
+    (SOL_SOCKET, SO_DONTROUTE, 0),
+    (SOL_SOCKET, SO_KEEPALIVE, 0),
+    (SOL_SOCKET, SO_LINGER, 0),
+    (SOL_SOCKET, SO_OOBINLINE, 0),
+    (SOL_SOCKET, SO_PRIORITY, 0),
+    (SOL_SOCKET, SO_RCVBUF, BUFFER_BYTES),
+    (SOL_SOCKET, SO_RCVTIMEO, 0),
+    (SOL_SOCKET, SO_REUSEADDR, 0),
+    (SOL_SOCKET, SO_REUSEPORT, 0),
+    (SOL_SOCKET, SO_SNDBUF, BUFFER_BYTES),
+    (SOL_SOCKET, SO_SNDTIMEO, 0),
+    (IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 0),
+    (IPPROTO_IP, IP_FREEBIND, 0),
+    (IPPROTO_IP, IP_MTU_DISCOVER, 1),
+    (IPPROTO_IP, IP_MULTICAST_ALL, 1),
+    (IPPROTO_IP, IP_MULTICAST_LOOP, 1),
+    (IPPROTO_IP, IP_MULTICAST_TTL, 1),
+    (IPPROTO_IP, IP_RECVERR, 0),
+    (IPPROTO_IP, IP_TOS, 0),
+    (IPPROTO_IP, IP_TTL, 64),
+    (IPPROTO_TCP, TCP_CORK, 0),
+    (IPPROTO_TCP, TCP_DEFER_ACCEPT, 0),
+    (IPPROTO_TCP, TCP_FASTOPEN, 0),
+    (IPPROTO_TCP, TCP_KEEPCNT, 9),
+    (IPPROTO_TCP, TCP_KEEPIDLE, 7200),
+    (IPPROTO_TCP, TCP_KEEPINTVL, 75),
+    (IPPROTO_TCP, TCP_LINGER2, 60),
+    (IPPROTO_TCP, TCP_MAXSEG, 32768),
+    (IPPROTO_TCP, TCP_NODELAY, 0),
+    (IPPROTO_TCP, TCP_NOTSENT_LOWAT, 0),
+    (IPPROTO_TCP, TCP_QUICKACK, 1),
+    (IPPROTO_TCP, TCP_SYNCNT, 6),
+    (IPPROTO_TCP, TCP_USER_TIMEOUT, 0),
+    (IPPROTO_TCP, TCP_WINDOW_CLAMP, 0),
+];
+
+structs! {
+    /// `struct sockaddr_in`.
+    struct InetAddress {
+        family: u16,
+        /// The port in network byte order.
+        port: [u8; 2],
+        ip: [u8; 4],
+        padding: [u8; 8],
+    }
+
+    /// `struct sockaddr_nl`.
+    struct NetlinkAddress {
+        family: u16,
+        padding: u16,
+        port: u32,
+        groups: u32,
+    }
+
+    /// `struct nlmsghdr`.
+    struct NetlinkHeader {
+        len: u32,
+        kind: u16,
+        flags: u16,
+        sequence: u32,
+        port: u32,
+    }
+
+    /// `struct linger`.
+    struct Linger {
+        is_enabled: i32,
+        seconds: i32,
+    }
+}
+
+#[derive(Clone)]
+pub(super) enum SocketAddress {
+    Unspecified,
+    Inet(SocketAddrV4),
+    /// A path, a name that starts with a zero byte, or nothing for an unnamed socket.
+    Unix(Vec<u8>),
+    Netlink,
+}
+
+impl SocketAddress {
+    pub(super) fn decode(bytes: &[u8]) -> CallResult<Self> {
+        const MAX_UNIX_BYTES: usize = size_of::<sockaddr_un>();
+        match i32::from(u16::decode(bytes).ok_or(Break::Errno(EINVAL))?) {
+            AF_UNSPEC => Ok(SocketAddress::Unspecified),
+            AF_INET => {
+                let address = InetAddress::decode(bytes).ok_or(Break::Errno(EINVAL))?;
+                let port = u16::from_be_bytes(address.port);
+                Ok(SocketAddress::Inet(SocketAddrV4::new(Ipv4Addr::from(address.ip), port)))
+            }
+            AF_UNIX if bytes.len() > MAX_UNIX_BYTES => errno(EINVAL),
+            AF_UNIX => {
+                let name = &bytes[u16::BYTES..];
+                let end = name.iter().position(|byte| *byte == 0).filter(|end| *end > 0);
+                Ok(SocketAddress::Unix(name[..end.unwrap_or(name.len())].to_vec()))
+            }
+            AF_NETLINK => Ok(SocketAddress::Netlink),
+            _ => errno(EAFNOSUPPORT),
+        }
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        match self {
+            SocketAddress::Unspecified => Vec::new(),
+            SocketAddress::Inet(address) => InetAddress {
+                family: AF_INET as u16,
+                port: address.port().to_be_bytes(),
+                ip: address.ip().octets(),
+                ..InetAddress::default()
+            }
+            .encode(),
+            SocketAddress::Unix(name) => {
+                let mut bytes = (AF_UNIX as u16).encode();
+                bytes.extend_from_slice(name);
+                bytes.extend(name.first().filter(|first| **first != 0).map(|_| 0));
+                bytes
+            }
+            SocketAddress::Netlink => {
+                NetlinkAddress { family: AF_NETLINK as u16, ..NetlinkAddress::default() }.encode()
+            }
+        }
+    }
+}
+
+/// The options that have been set on a socket, by level and name.
+#[derive(Clone, Default)]
+pub(super) struct Options(BTreeMap<(i32, i32), Vec<u8>>);
+
+impl Options {
+    fn default_value(level: i32, name: i32) -> CallResult<Vec<u8>> {
+        let option = OPTIONS.iter().find(|option| (option.0, option.1) == (level, name));
+        let (_, _, value) = option.ok_or(Break::Errno(ENOPROTOOPT))?;
+        Ok(match (level, name) {
+            (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) => Timeval::default().encode(),
+            (SOL_SOCKET, SO_LINGER) => Linger::default().encode(),
+            _ => value.encode(),
+        })
+    }
+
+    pub(super) fn get(&self, level: i32, name: i32) -> CallResult<Vec<u8>> {
+        self.0.get(&(level, name)).cloned().map_or_else(|| Self::default_value(level, name), Ok)
+    }
+
+    pub(super) fn set(&mut self, level: i32, name: i32, mut value: Vec<u8>) -> CallResult<()> {
+        let len = Self::default_value(level, name)?.len();
+        // The options of the IP level may also be given as one byte.
+        if value.len() < len && level != IPPROTO_IP {
+            return errno(EINVAL);
+        }
+        value.resize(len, 0);
+        let number = i32::decode(&value).unwrap_or(0);
+        let value = match (level, name) {
+            (SOL_SOCKET, SO_RCVBUF | SO_SNDBUF) => number.saturating_mul(2).max(4608).encode(),
+            (SOL_SOCKET, SO_BROADCAST | SO_KEEPALIVE | SO_REUSEADDR | SO_REUSEPORT)
+            | (IPPROTO_TCP, TCP_CORK | TCP_NODELAY) => i32::from(number != 0).encode(),
+            _ => value,
+        };
+        self.0.insert((level, name), value);
+        Ok(())
+    }
+
+    fn value<T: Wire>(&self, name: i32) -> Option<T> {
+        T::decode(self.0.get(&(SOL_SOCKET, name))?)
+    }
+
+    pub(super) fn is_enabled(&self, name: i32) -> bool {
+        self.value::<i32>(name).is_some_and(|value| value != 0)
+    }
+
+    /// Returns the value of `SO_RCVTIMEO` or `SO_SNDTIMEO`.
+    pub(super) fn timeout(&self, name: i32) -> Option<Nanos> {
+        self.value::<Timeval>(name)?.to_nanos().filter(|timeout| *timeout > 0)
+    }
+
+    /// Returns whether closing the socket resets its connection.
+    pub(super) fn aborts_on_close(&self) -> bool {
+        self.value::<Linger>(SO_LINGER).is_some_and(|own| own.is_enabled != 0 && own.seconds == 0)
+    }
+}
+
+pub(super) struct Socket {
+    /// The `SOCK_*` type.
+    pub(super) kind: i32,
+    pub(super) family: Family,
+    pub(super) options: Options,
+}
+
+pub(super) enum Family {
+    Inet(InetSocket),
+    Unix(UnixSocket),
+    Netlink(RouteSocket),
+}
+
+impl Socket {
+    pub(super) fn new(kind: i32, family: Family) -> Self {
+        Socket { kind, family, options: Options::default() }
+    }
+
+    pub(super) fn readiness(&self, net: &Network) -> Readiness {
+        match &self.family {
+            Family::Inet(socket) => socket.readiness(net),
+            Family::Unix(socket) => socket.readiness(),
+            Family::Netlink(socket) => {
+                Readiness::new(!socket.responses.is_empty(), true, socket.requests)
+            }
+        }
+    }
+
+    /// Returns at most `len` bytes of a stream, or the next message. Fails with `EAGAIN` if there
+    /// is nothing to read yet.
+    pub(super) fn receive(
+        &mut self,
+        kernel: &mut Kernel,
+        len: u64,
+        peeks: bool,
+    ) -> CallResult<Message> {
+        match &mut self.family {
+            Family::Inet(socket) => socket.receive(&mut kernel.net, len as usize, peeks),
+            Family::Unix(socket) => {
+                // A sender may be waiting for room.
+                socket.receive(len as usize, peeks).inspect(|_| kernel.scheduler.notify())
+            }
+            Family::Netlink(socket) => {
+                let responses = &mut socket.responses;
+                let bytes = if peeks { responses.front().cloned() } else { responses.pop_front() };
+                let message = Message::new(bytes.ok_or(Break::Errno(EAGAIN))?);
+                Ok(Message { sender: SocketAddress::Netlink, ..message })
+            }
+        }
+    }
+
+    /// Returns the number of bytes that the next read would return.
+    pub(super) fn unread_bytes(&self, net: &Network) -> usize {
+        match &self.family {
+            Family::Inet(socket) => socket.unread_bytes(net),
+            Family::Unix(socket) => socket.unread_bytes(),
+            Family::Netlink(socket) => socket.responses.front().map_or(0, Vec::len),
+        }
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        if let Family::Inet(socket) = &mut self.family {
+            socket.close(self.options.aborts_on_close());
+        }
+    }
+}
+
+/// A datagram, or a piece of a stream.
+#[derive(Clone)]
+pub(super) struct Message {
+    pub(super) bytes: Vec<u8>,
+    pub(super) sender: SocketAddress,
+    pub(super) descriptors: Vec<InFlight>,
+}
+
+impl Message {
+    pub(super) fn new(bytes: Vec<u8>) -> Self {
+        Message { bytes, sender: SocketAddress::Unspecified, descriptors: Vec::new() }
+    }
+}
+
+/// A netlink socket, which reports that the machine has no interfaces, addresses or routes.
+#[derive(Default)]
+pub(super) struct RouteSocket {
+    responses: VecDeque<Vec<u8>>,
+    requests: u64,
+}
+
+impl RouteSocket {
+    const MAX_RESPONSES: usize = 64;
+
+    /// Answers a request with the end of an empty list.
+    pub(super) fn request(&mut self, bytes: &[u8]) -> CallResult<()> {
+        let request = NetlinkHeader::decode(bytes).ok_or(Break::Errno(EINVAL))?;
+        if self.responses.len() >= Self::MAX_RESPONSES {
+            return errno(ENOBUFS);
+        }
+        let status = 0_i32;
+        let header = NetlinkHeader {
+            len: (NetlinkHeader::BYTES + i32::BYTES) as u32,
+            kind: NLMSG_DONE as u16,
+            sequence: request.sequence,
+            ..NetlinkHeader::default()
+        };
+        self.responses.push_back([header.encode(), status.encode()].concat());
+        self.requests += 1;
+        Ok(())
+    }
+}

@@ -1,0 +1,609 @@
+//! The host's side of a process, whose threads run one at a time from one system call to the next.
+//!
+//! A seccomp filter stops a thread when it enters a system call. The tracer then either skips the
+//! call and supplies a result, lets the host run it, or runs other calls in its place.
+//!
+//! On the host, a process consists only of memory, threads and signal handlers. It has no open
+//! files, and Squall is its parent, whichever process has forked it.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+use squall_system::{Nanos, Random};
+
+use super::abi::{Address, Wire, structs};
+use super::calls::untraced_calls;
+use super::clock::{BUFFER_ADDRESS, BUFFER_BYTES, Clock, SHARED_ADDRESS, SHARED_BYTES};
+use super::memory::Memory;
+use super::patch::patch_program;
+use super::process::Exit;
+use super::signal::{SignalInfo, SignalSet};
+use super::sys::{self, Pid, Registers};
+use super::watchdog::{Runaway, Watchdog};
+use crate::description::Launch;
+
+/// The signals with which the host reports that an instruction has failed.
+const FAULTS: [i32; 5] = [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGTRAP];
+
+/// The length of the `syscall` instruction.
+const SYSCALL_BYTES: u64 = 2;
+
+/// The value of `orig_rax` that makes the host skip a call.
+const NO_CALL: u64 = u64::MAX;
+
+/// The stop signal that stands for the entry or exit of a call.
+const CALL_BOUNDARY: i32 = libc::SIGTRAP | 0x80;
+
+/// The result of a call that the host wants to run again after a signal: `-ERESTARTNOINTR`.
+const INTERRUPTED: i64 = -513;
+
+/// The reason why a thread has stopped running.
+pub(super) enum Stop {
+    /// The thread has entered a system call.
+    Call { number: i64, args: [u64; 6] },
+    /// The thread has read the time stamp counter.
+    Tick,
+    /// The thread has unblocked one of the signals that [`HostProcess::run`] was watching.
+    Unblocked,
+    /// An instruction has failed. The thread receives this signal when it resumes.
+    Fault(i32),
+    /// A fault has killed the process with this signal.
+    Killed(i32),
+    /// The thread does not seem to reach another system call.
+    Runaway(Runaway),
+}
+
+/// One stopped thread.
+pub(super) struct Tracee {
+    id: Pid,
+    /// The registers with which the thread will resume.
+    registers: Registers,
+    is_modified: bool,
+    /// Whether the thread is stopped at the entry of a call, which the host has yet to run.
+    is_entering: bool,
+    /// The signal of the fault at which the thread is stopped.
+    fault: Option<i32>,
+    /// The signal that is pending on the host. Its handler runs when the thread resumes.
+    signal: Option<SignalInfo>,
+}
+
+impl Tracee {
+    fn new(id: Pid) -> io::Result<Self> {
+        Ok(Tracee {
+            id,
+            registers: sys::registers(id)?,
+            is_modified: false,
+            is_entering: false,
+            fault: None,
+            signal: None,
+        })
+    }
+
+    /// Skips the current call, and makes it return `result`.
+    pub(super) fn complete(&mut self, result: i64) {
+        self.registers.orig_rax = NO_CALL;
+        self.registers.rax = result as u64;
+        self.is_modified = true;
+    }
+
+    /// Skips the current call, and makes the thread enter it again.
+    pub(super) fn restart(&mut self) {
+        self.registers.rip -= SYSCALL_BYTES;
+        self.complete(self.registers.orig_rax as i64);
+    }
+
+    pub(super) fn instruction(&self) -> Address {
+        self.registers.rip
+    }
+
+    /// Returns whether the thread will enter a signal handler as soon as it resumes.
+    pub(super) fn has_signal(&self) -> bool {
+        self.signal.is_some() || self.fault.is_some()
+    }
+
+    pub(super) fn signal_mask(&self) -> SignalSet {
+        SignalSet(sys::signal_mask(self.id).unwrap_or(u64::MAX))
+    }
+
+    pub(super) fn set_signal_mask(&self, mask: SignalSet) -> io::Result<()> {
+        sys::set_signal_mask(self.id, mask.0)
+    }
+}
+
+/// A process on the host. Dropping it kills the process.
+pub(super) struct HostProcess {
+    id: Pid,
+    /// The threads other than the main thread.
+    others: Vec<Pid>,
+    /// The address of a `syscall` instruction, through which any thread can be made to run a call.
+    syscall_instruction: Address,
+}
+
+impl HostProcess {
+    /// Starts a program, and returns it with its main thread.
+    pub(super) fn start(
+        launch: &Launch,
+        clock: &Clock,
+        random: &mut dyn Random,
+    ) -> Result<(HostProcess, Tracee), Exit> {
+        let id = spawn(launch)?;
+        let mut process = HostProcess { id, others: Vec::new(), syscall_instruction: 0 };
+        sys::set_trace_options(id)?;
+        let mut main = Tracee::new(id)?;
+        process.syscall_instruction = patch_program(process.memory(), random)?;
+        process.install_filter(&mut main)?;
+        process.map_clock(&mut main, clock)?;
+        Ok((process, main))
+    }
+
+    pub(super) fn memory(&self) -> Memory {
+        Memory(self.id)
+    }
+
+    /// Returns the host's path of the program.
+    pub(super) fn program(&self) -> io::Result<String> {
+        Ok(std::fs::read_link(format!("/proc/{}/exe", self.id))?.display().to_string())
+    }
+
+    /// Returns the program's arguments, each followed by a zero byte.
+    pub(super) fn command_line(&self) -> Vec<u8> {
+        std::fs::read(format!("/proc/{}/cmdline", self.id)).unwrap_or_default()
+    }
+
+    /// Runs a thread until it next needs the tracer.
+    ///
+    /// Changes to the signal mask don't normally stop a thread. While signals are `pending`, it
+    /// therefore stops after every call, to find out whether it has unblocked one.
+    pub(super) fn run(
+        &mut self,
+        thread: &mut Tracee,
+        pending: SignalSet,
+        clock: &Clock,
+        watchdog: &mut Watchdog,
+    ) -> Result<Stop, Exit> {
+        if std::mem::take(&mut thread.is_modified) {
+            sys::set_registers(thread.id, &thread.registers)?;
+        }
+        let mut watch = watchdog.watch(self.id, thread.id);
+        let mut delivered = thread.fault.take().unwrap_or(0);
+        loop {
+            let resume = if pending.is_empty() { sys::resume } else { sys::resume_until_call };
+            resume(thread.id, std::mem::take(&mut delivered))?;
+            let status = match wait(thread.id) {
+                Err(Exit::Signal(signal)) => return Ok(Stop::Killed(signal)),
+                result => result?,
+            };
+            thread.registers = sys::registers(thread.id)?;
+            thread.is_entering = is_event(status, libc::PTRACE_EVENT_SECCOMP);
+            if thread.is_entering {
+                let Registers { orig_rax, rdi, rsi, rdx, r10, r8, r9, .. } = thread.registers;
+                let args = [rdi, rsi, rdx, r10, r8, r9];
+                return Ok(Stop::Call { number: orig_rax as i64, args });
+            }
+            let signal = libc::WSTOPSIG(status);
+            if let Some(info) = thread.signal.take_if(|info| info.signal == signal) {
+                sys::set_signal_info(thread.id, &info.encode())?;
+                delivered = signal;
+            } else if signal == CALL_BOUNDARY {
+                let is_entry = thread.registers.rax as i64 == -i64::from(libc::ENOSYS);
+                let may_deliver = !is_entry && thread.signal.is_none();
+                if may_deliver && !pending.without(thread.signal_mask()).is_empty() {
+                    return Ok(Stop::Unblocked);
+                }
+            } else if signal == libc::SIGSTOP {
+                if let Some(runaway) = watch.examine(&thread.registers) {
+                    return Ok(Stop::Runaway(runaway));
+                }
+            } else if signal == libc::SIGSEGV && self.emulate_counter(thread, clock.now()) {
+                return Ok(Stop::Tick);
+            } else if FAULTS.contains(&signal) {
+                thread.fault = Some(signal);
+                return Ok(Stop::Fault(signal));
+            }
+        }
+    }
+
+    /// Makes a thread run the handler for a signal, which it must not block, when it resumes.
+    pub(super) fn deliver(&self, thread: &mut Tracee, info: SignalInfo) -> io::Result<()> {
+        thread.signal = Some(info);
+        sys::send_signal(self.id, thread.id, info.signal)
+    }
+
+    /// Like [`deliver`](Self::deliver), for a thread whose call has replaced its signal mask with
+    /// `mask`. The original mask returns when the handler does.
+    pub(super) fn deliver_with_mask(
+        &mut self,
+        thread: &mut Tracee,
+        info: SignalInfo,
+        mask: SignalSet,
+    ) -> Result<(), Exit> {
+        let mask = self.stage(&mask.encode())?;
+        self.enter(thread, libc::SYS_rt_sigsuspend, &[mask, SignalSet::BYTES as u64])?;
+        self.deliver(thread, info)?;
+        finish(thread).map(drop)
+    }
+
+    /// Makes a thread run the call `number` on the host, and returns the result. If the thread has
+    /// entered a call of its own, the caller must then complete or restart that.
+    pub(super) fn execute(
+        &mut self,
+        thread: &mut Tracee,
+        number: i64,
+        args: &[u64],
+    ) -> Result<i64, Exit> {
+        self.enter(thread, number, args)?;
+        finish(thread)
+    }
+
+    /// Opens one of Squall's files in the process. Returns the descriptor, or a negative error.
+    pub(super) fn open(
+        &mut self,
+        thread: &mut Tracee,
+        file: &File,
+        flags: i32,
+    ) -> Result<i64, Exit> {
+        let path = reopen_path(file);
+        self.with_copy(thread, path.as_bytes(), |process, thread, path| {
+            process.execute(thread, libc::SYS_open, &[path, (flags | libc::O_CLOEXEC) as u64])
+        })
+    }
+
+    /// Creates a thread that continues after the call that `parent` has entered. Returns the
+    /// negative error number if the host refuses.
+    pub(super) fn create_thread(
+        &mut self,
+        parent: &mut Tracee,
+        stack: Address,
+        storage: Option<Address>,
+    ) -> Result<Result<Tracee, i64>, Exit> {
+        let shared = libc::CLONE_VM | libc::CLONE_SIGHAND | libc::CLONE_FILES | libc::CLONE_FS;
+        let thread = self.clone_task(parent, libc::CLONE_THREAD | shared, stack, storage)?;
+        Ok(thread.inspect(|thread| self.others.push(thread.id)))
+    }
+
+    /// Like [`create_thread`](Self::create_thread), but the thread belongs to a new process.
+    pub(super) fn fork(
+        &mut self,
+        parent: &mut Tracee,
+        shares_memory: bool,
+        stack: Address,
+        storage: Option<Address>,
+    ) -> Result<Result<(HostProcess, Tracee), i64>, Exit> {
+        let flags = libc::CLONE_PARENT | if shares_memory { libc::CLONE_VM } else { 0 };
+        let syscall_instruction = self.syscall_instruction;
+        let child = self.clone_task(parent, flags, stack, storage)?;
+        Ok(child.map(|main| {
+            (HostProcess { id: main.id, others: Vec::new(), syscall_instruction }, main)
+        }))
+    }
+
+    fn clone_task(
+        &mut self,
+        parent: &mut Tracee,
+        flags: i32,
+        stack: Address,
+        storage: Option<Address>,
+    ) -> Result<Result<Tracee, i64>, Exit> {
+        loop {
+            self.enter(parent, libc::SYS_clone, &[flags as u64, stack, 0, 0, 0])?;
+            sys::resume_until_call(parent.id, 0)?;
+            if is_event(wait(parent.id)?, libc::PTRACE_EVENT_CLONE) {
+                break;
+            }
+            let error = sys::registers(parent.id)?.rax as i64;
+            if error != INTERRUPTED {
+                return Ok(Err(error));
+            }
+        }
+        let id = sys::event_detail(parent.id)? as Pid;
+        sys::wait(id)?;
+        finish(parent)?;
+        let mut child = Tracee::new(id)?;
+        child.registers = Registers {
+            rsp: child.registers.rsp,
+            fs_base: storage.unwrap_or(parent.registers.fs_base),
+            ..parent.registers
+        };
+        child.complete(0);
+        Ok(Ok(child))
+    }
+
+    /// Runs `execve` or `execveat` in the only thread. Returns the negative error number if the
+    /// host refuses.
+    pub(super) fn replace_program(
+        &mut self,
+        thread: &mut Tracee,
+        number: i64,
+        args: &[u64],
+        clock: &Clock,
+        random: &mut dyn Random,
+    ) -> Result<Result<(), i64>, Exit> {
+        assert!(self.others.is_empty(), "the other threads have ended");
+        loop {
+            self.enter(thread, number, args)?;
+            sys::resume_until_call(thread.id, 0)?;
+            if is_event(wait(thread.id)?, libc::PTRACE_EVENT_EXEC) {
+                break;
+            }
+            let error = sys::registers(thread.id)?.rax as i64;
+            if error != INTERRUPTED {
+                return Ok(Err(error));
+            }
+        }
+        finish(thread)?;
+        *thread = Tracee::new(thread.id)?;
+        self.syscall_instruction = patch_program(self.memory(), random)?;
+        self.map_clock(thread, clock).map(Ok)
+    }
+
+    /// Ends a thread. Returns the main thread instead, which must stay, because the process's
+    /// memory is accessed through it.
+    pub(super) fn end_thread(&mut self, mut thread: Tracee) -> Result<Option<Tracee>, Exit> {
+        if thread.id == self.id {
+            return Ok(Some(thread));
+        }
+        self.enter(&mut thread, libc::SYS_exit, &[0])?;
+        reap(thread.id);
+        self.others.retain(|id| *id != thread.id);
+        Ok(None)
+    }
+
+    /// Copies `bytes` into the process for the next call that the host runs, and returns their
+    /// address.
+    pub(super) fn stage(&self, bytes: &[u8]) -> io::Result<Address> {
+        assert!(bytes.len() as u64 <= BUFFER_BYTES, "the caller limits the length");
+        sys::write_memory(self.id, BUFFER_ADDRESS, bytes)?;
+        Ok(BUFFER_ADDRESS)
+    }
+
+    /// Stops a thread at the entry of the call `number`.
+    fn enter(&mut self, thread: &mut Tracee, number: i64, args: &[u64]) -> Result<(), Exit> {
+        thread.is_modified = true;
+        if !std::mem::take(&mut thread.is_entering) {
+            // Any call that the filter traces will do.
+            sys::set_registers(thread.id, &self.before_call(thread, libc::SYS_getpid, &[]))?;
+            thread.fault = None;
+            thread.signal = None;
+            loop {
+                sys::resume(thread.id, 0)?;
+                let status = wait(thread.id)?;
+                if is_event(status, libc::PTRACE_EVENT_SECCOMP) {
+                    break;
+                } else if libc::WSTOPSIG(status) == libc::SIGSEGV {
+                    return Err(io::Error::other("it has unmapped the vDSO").into());
+                }
+            }
+        }
+        let mut registers = self.before_call(thread, number, args);
+        registers.orig_rax = number as u64;
+        Ok(sys::set_registers(thread.id, &registers)?)
+    }
+
+    /// Returns the registers with which a thread's next instruction makes the call `number`.
+    fn before_call(&self, thread: &Tracee, number: i64, args: &[u64]) -> Registers {
+        let mut registers = thread.registers;
+        let Registers { rdi, rsi, rdx, r10, r8, r9, .. } = &mut registers;
+        for (register, value) in [rdi, rsi, rdx, r10, r8, r9].into_iter().zip(args) {
+            *register = *value;
+        }
+        registers.rip = self.syscall_instruction;
+        registers.rax = number as u64;
+        registers.orig_rax = NO_CALL;
+        registers
+    }
+
+    /// Calls `use_copy` with the address of a temporary copy of `bytes`, followed by a zero byte.
+    fn with_copy<T>(
+        &mut self,
+        thread: &mut Tracee,
+        bytes: &[u8],
+        use_copy: impl FnOnce(&mut Self, &mut Tracee, Address) -> Result<T, Exit>,
+    ) -> Result<T, Exit> {
+        // The shared buffer may not be mapped yet. No other thread runs meanwhile, so it doesn't
+        // matter what the memory below the stack pointer is used for.
+        let len = bytes.len() + 1;
+        let address = thread.registers.rsp.wrapping_sub(len as u64);
+        let mut saved = vec![0; len];
+        sys::read_memory(self.id, address, &mut saved)?;
+        sys::write_memory(self.id, address, &[bytes, &[0]].concat())?;
+        let result = use_copy(self, thread, address)?;
+        sys::write_memory(self.id, address, &saved)?;
+        Ok(result)
+    }
+
+    /// Installs the seccomp filter. Until then, no call stops a thread, not even the `execve` that
+    /// has started the program.
+    fn install_filter(&mut self, thread: &mut Tracee) -> Result<(), Exit> {
+        let instructions = filter();
+        let mut bytes = vec![0; FilterProgram::BYTES];
+        instructions.iter().for_each(|instruction| instruction.put(&mut bytes));
+        let result = self.with_copy(thread, &bytes, |process, thread, address| {
+            let program = FilterProgram {
+                len: instructions.len() as u64,
+                instructions: address + FilterProgram::BYTES as u64,
+            };
+            sys::write_memory(process.id, address, &program.encode())?;
+            let args = [libc::SECCOMP_SET_MODE_FILTER.into(), 0, address];
+            sys::set_registers(thread.id, &process.before_call(thread, libc::SYS_seccomp, &args))?;
+            sys::resume_until_call(thread.id, 0)?;
+            wait(thread.id)?;
+            finish(thread)
+        })?;
+        if result < 0 {
+            return Err(cannot_trace(&io::Error::from_raw_os_error(-result as i32)));
+        }
+        Ok(())
+    }
+
+    /// Maps the pages that all processes of a machine share with Squall.
+    fn map_clock(&mut self, thread: &mut Tracee, clock: &Clock) -> Result<(), Exit> {
+        let fd = self.open(thread, clock.file(), libc::O_RDWR)? as u64;
+        let access = (libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC) as u64;
+        let flags = (libc::MAP_SHARED | libc::MAP_FIXED_NOREPLACE) as u64;
+        let args = [SHARED_ADDRESS, SHARED_BYTES, access, flags, fd, 0];
+        if self.execute(thread, libc::SYS_mmap, &args)? as u64 != SHARED_ADDRESS {
+            let problem = "cannot share a clock with the server; check that /proc is mounted, and \
+                           that the security policy allows executable shared memory";
+            return Err(Exit::Unsupported(problem.to_owned()));
+        }
+        self.execute(thread, libc::SYS_close, &[fd])?;
+        thread.complete(0);
+        Ok(())
+    }
+
+    /// Emulates `RDTSC` or `RDTSCP` as a 1 GHz counter. Returns `false` if the thread is stopped at
+    /// another instruction.
+    fn emulate_counter(&self, thread: &mut Tracee, now: Nanos) -> bool {
+        let registers = &mut thread.registers;
+        match self.memory().read_bytes(registers.rip, 3).as_deref() {
+            Ok([0x0f, 0x31, _]) => registers.rip += 2,
+            Ok([0x0f, 0x01, 0xf9]) => {
+                registers.rip += 3;
+                registers.rcx = 0;
+            }
+            _ => return false,
+        }
+        registers.rax = now & 0xffff_ffff;
+        registers.rdx = now >> 32;
+        thread.is_modified = true;
+        true
+    }
+}
+
+impl Drop for HostProcess {
+    fn drop(&mut self) {
+        let _ = sys::send_signal(self.id, self.id, libc::SIGKILL);
+        // The host reports the main thread's exit only after all other threads have been reaped.
+        self.others.iter().copied().chain([self.id]).for_each(reap);
+    }
+}
+
+/// Starts a program, and waits until it has stopped before its first instruction.
+fn spawn(launch: &Launch) -> Result<Pid, Exit> {
+    sys::raise_file_limit();
+    let mut command = Command::new(&launch.program);
+    command.arg0(launch.program.file_name().unwrap_or_default()).args(&launch.arguments);
+    command.env_clear().envs(launch.environment.iter().cloned()).current_dir("/");
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let id = sys::spawn(&mut command).map_err(|error| match error.raw_os_error() {
+        Some(libc::EPERM | libc::EINVAL | libc::ENOSYS) => cannot_trace(&error),
+        _ => Exit::Unsupported(format!(
+            "cannot execute {}: {error}; it must be an executable x86-64 program, or a script whose \
+             interpreter exists",
+            launch.program.display()
+        )),
+    })?;
+    wait(id)?;
+    Ok(id)
+}
+
+fn cannot_trace(error: &io::Error) -> Exit {
+    Exit::Unsupported(format!(
+        "cannot trace a process: {error}. Squall needs Linux 5.11 or later, ptrace, seccomp and \
+         permission to disable address randomization. In Docker, pass \
+         `--security-opt seccomp=unconfined`. Don't run Squall under `strace -f`"
+    ))
+}
+
+fn is_event(status: i32, event: i32) -> bool {
+    status >> 16 == event
+}
+
+/// Waits for a thread to stop, and returns its wait status unless the process has ended.
+fn wait(thread: Pid) -> Result<i32, Exit> {
+    let mut status = sys::wait(thread)?;
+    if libc::WIFSTOPPED(status) {
+        if !is_event(status, libc::PTRACE_EVENT_EXIT) {
+            return Ok(status);
+        }
+        status = sys::event_detail(thread)? as i32;
+    }
+    // Squall handles `exit` and fatal signals itself, so only a fault should end a process.
+    match libc::WTERMSIG(status) {
+        signal if FAULTS.contains(&signal) => Err(Exit::Signal(signal)),
+        _ => Err(io::Error::other("the host has killed it, perhaps for lack of memory").into()),
+    }
+}
+
+/// Lets a thread finish the call that it is in, and returns the result.
+fn finish(thread: &Tracee) -> Result<i64, Exit> {
+    sys::resume_until_call(thread.id, 0)?;
+    wait(thread.id)?;
+    Ok(sys::registers(thread.id)?.rax as i64)
+}
+
+/// Waits until a thread that is about to end has done so.
+fn reap(thread: Pid) {
+    loop {
+        // A thread stops once more at its exit event, even if it has been killed.
+        let _ = sys::resume(thread, 0);
+        if !sys::wait(thread).is_ok_and(|status| libc::WIFSTOPPED(status)) {
+            return;
+        }
+    }
+}
+
+/// Returns a path through which a child process can open one of this process's files.
+fn reopen_path(file: &File) -> String {
+    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
+}
+
+structs! {
+    /// `struct sock_filter`.
+    struct FilterInstruction {
+        code: u16,
+        skip_if_true: u8,
+        skip_if_false: u8,
+        operand: u32,
+    }
+
+    /// `struct sock_fprog`.
+    struct FilterProgram {
+        len: u64,
+        instructions: Address,
+    }
+}
+
+/// Returns the seccomp program, which stops at every call except for the untraced ones, and an
+/// `mmap` of private, anonymous memory.
+fn filter() -> Vec<FilterInstruction> {
+    use libc::{BPF_ABS, BPF_ALU, BPF_AND, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET, BPF_W};
+    const X86_64: u32 = 0xc000_003e;
+    // The offsets in `struct seccomp_data`.
+    const NUMBER: u32 = 0;
+    const ARCHITECTURE: u32 = 4;
+    const FOURTH_ARGUMENT: u32 = 40;
+
+    let statement = |code: u32, operand: u32| FilterInstruction {
+        code: code as u16,
+        operand,
+        ..FilterInstruction::default()
+    };
+    let load = |offset| statement(BPF_LD | BPF_W | BPF_ABS, offset);
+    let finish = |action| statement(BPF_RET, action);
+    let compare = |value| statement(BPF_JMP | BPF_JEQ, value);
+    let if_equal = |value, len| FilterInstruction { skip_if_false: len, ..compare(value) };
+    let unless_equal = |value, len| FilterInstruction { skip_if_true: len, ..compare(value) };
+
+    let mut program = vec![
+        load(ARCHITECTURE),
+        unless_equal(X86_64, 1),
+        finish(libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32),
+        load(NUMBER),
+    ];
+    for call in untraced_calls() {
+        program.extend([if_equal(call as u32, 1), finish(libc::SECCOMP_RET_ALLOW)]);
+    }
+    program.extend([
+        if_equal(libc::SYS_mmap as u32, 4),
+        load(FOURTH_ARGUMENT),
+        statement(BPF_ALU | BPF_AND, (libc::MAP_SHARED | libc::MAP_ANONYMOUS) as u32),
+        if_equal(libc::MAP_ANONYMOUS as u32, 1),
+        finish(libc::SECCOMP_RET_ALLOW),
+        finish(libc::SECCOMP_RET_TRACE),
+    ]);
+    program
+}

@@ -1,0 +1,345 @@
+//! Unix sockets, which connect the processes of one machine and can pass descriptors between them.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::{Rc, Weak};
+
+use libc::*;
+use squall_posix::net::Readiness;
+
+use super::descriptor::Shared;
+use super::journal::InodeId;
+use super::kernel::{Break, CallResult, errno};
+use super::process::ProcessId;
+use super::socket::{Message, SocketAddress};
+
+/// The amount of unread data at which a sender must wait. It is also the size of the largest
+/// datagram.
+pub(super) const BUFFER_BYTES: usize = 208 << 10;
+
+/// The space that a message takes in a buffer, apart from its bytes.
+const MESSAGE_OVERHEAD: usize = 256;
+
+/// The number of connections that can wait to be accepted.
+const MAX_BACKLOG: usize = 4096;
+
+/// The number of descriptors that can be in flight on a machine.
+const MAX_IN_FLIGHT: usize = 1024;
+
+/// A descriptor that is on its way to another process.
+#[derive(Clone)]
+pub(super) struct InFlight {
+    pub(super) description: Shared,
+    _token: Rc<()>,
+}
+
+/// The name under which a socket can be found.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum UnixName {
+    File(InodeId),
+    Abstract(Vec<u8>),
+}
+
+/// The state that the Unix sockets of a machine share.
+#[derive(Default)]
+pub(super) struct UnixNames {
+    sockets: BTreeMap<UnixName, Weak<RefCell<State>>>,
+    /// A token that every descriptor in flight holds, to count them.
+    in_flight: Rc<()>,
+}
+
+impl UnixNames {
+    pub(super) fn find(&self, name: &UnixName) -> Option<UnixSocket> {
+        self.sockets.get(name)?.upgrade().map(UnixSocket)
+    }
+
+    pub(super) fn put_in_flight(&self, description: Shared) -> CallResult<InFlight> {
+        if Rc::strong_count(&self.in_flight) > MAX_IN_FLIGHT {
+            return errno(ETOOMANYREFS);
+        }
+        Ok(InFlight { description, _token: Rc::clone(&self.in_flight) })
+    }
+}
+
+/// The other end of a connection, which may have been closed.
+struct Peer {
+    state: Weak<RefCell<State>>,
+    name: Vec<u8>,
+    process: ProcessId,
+}
+
+#[derive(Default)]
+struct State {
+    kind: i32,
+    /// The process that has created the socket.
+    process: ProcessId,
+    name: Vec<u8>,
+    peer: Option<Peer>,
+    /// The connections that wait to be accepted, if the socket is listening.
+    backlog: Option<VecDeque<UnixSocket>>,
+    inbox: VecDeque<Message>,
+    /// The space that `inbox` takes.
+    buffered: usize,
+    is_read_closed: bool,
+    is_write_closed: bool,
+    /// Whether the peer has closed its end without reading everything.
+    was_reset: bool,
+    edges: u64,
+}
+
+impl State {
+    fn peer(&self) -> Option<Rc<RefCell<State>>> {
+        self.peer.as_ref()?.state.upgrade()
+    }
+
+    fn is_full(&self) -> bool {
+        self.buffered >= BUFFER_BYTES
+    }
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        let peer = self.peer().filter(|_| self.kind != SOCK_DGRAM);
+        if let Some(mut peer) = peer.as_ref().and_then(|peer| peer.try_borrow_mut().ok()) {
+            peer.is_read_closed = true;
+            peer.is_write_closed = true;
+            peer.was_reset = !self.inbox.is_empty();
+            peer.edges += 1;
+        }
+    }
+}
+
+pub(super) struct UnixSocket(Rc<RefCell<State>>);
+
+impl UnixSocket {
+    pub(super) fn new(kind: i32, process: ProcessId) -> Self {
+        let mut state = State::default();
+        state.kind = kind;
+        state.process = process;
+        UnixSocket(Rc::new(RefCell::new(state)))
+    }
+
+    pub(super) fn pair(kind: i32, process: ProcessId) -> (UnixSocket, UnixSocket) {
+        let first = UnixSocket::new(kind, process);
+        let second = UnixSocket::new(kind, process);
+        first.set_peer(&second);
+        second.set_peer(&first);
+        (first, second)
+    }
+
+    fn set_peer(&self, other: &UnixSocket) {
+        let process = other.0.borrow().process;
+        let peer = Peer { state: Rc::downgrade(&other.0), name: other.name(), process };
+        self.0.borrow_mut().peer = Some(peer);
+    }
+
+    pub(super) fn name(&self) -> Vec<u8> {
+        self.0.borrow().name.clone()
+    }
+
+    pub(super) fn peer_name(&self) -> Option<Vec<u8>> {
+        self.0.borrow().peer.as_ref().map(|peer| peer.name.clone())
+    }
+
+    pub(super) fn peer_process(&self) -> Option<ProcessId> {
+        self.0.borrow().peer.as_ref().map(|peer| peer.process)
+    }
+
+    pub(super) fn is_listening(&self) -> bool {
+        self.0.borrow().backlog.is_some()
+    }
+
+    /// Makes the socket reachable under `key`. `name` is the address that it reports.
+    pub(super) fn bind(
+        &self,
+        names: &mut UnixNames,
+        key: UnixName,
+        name: Vec<u8>,
+    ) -> CallResult<()> {
+        names.sockets.retain(|_, socket| socket.strong_count() > 0);
+        if matches!(key, UnixName::Abstract(_)) && names.sockets.contains_key(&key) {
+            return errno(EADDRINUSE);
+        }
+        names.sockets.insert(key, Rc::downgrade(&self.0));
+        self.0.borrow_mut().name = name;
+        Ok(())
+    }
+
+    pub(super) fn listen(&self) -> CallResult<()> {
+        let mut own = self.0.borrow_mut();
+        if own.kind == SOCK_DGRAM {
+            return errno(EOPNOTSUPP);
+        } else if own.name.is_empty() || own.peer.is_some() {
+            return errno(EINVAL);
+        }
+        own.backlog.get_or_insert_default();
+        Ok(())
+    }
+
+    /// Returns the next connection. Fails with `EAGAIN` if there is none.
+    pub(super) fn accept(&self) -> CallResult<UnixSocket> {
+        let mut own = self.0.borrow_mut();
+        let error = if own.is_read_closed { EINVAL } else { EAGAIN };
+        own.backlog.as_mut().ok_or(Break::Errno(EINVAL))?.pop_front().ok_or(Break::Errno(error))
+    }
+
+    /// Connects to a socket that has a name. Fails with `EAGAIN` if its backlog is full.
+    pub(super) fn connect(&self, target: &UnixSocket) -> CallResult<()> {
+        let kind = self.0.borrow().kind;
+        if target.0.borrow().kind != kind {
+            return errno(EPROTOTYPE);
+        } else if kind == SOCK_DGRAM {
+            self.set_peer(target);
+            return Ok(());
+        } else if self.is_listening() {
+            return errno(EINVAL);
+        } else if self.0.borrow().peer.is_some() {
+            return errno(EISCONN);
+        } else if !target.is_listening() || target.0.borrow().is_read_closed {
+            return errno(ECONNREFUSED);
+        }
+        let mut listener = target.0.borrow_mut();
+        if listener.backlog.as_ref().is_some_and(|backlog| backlog.len() >= MAX_BACKLOG) {
+            return errno(EAGAIN);
+        }
+        let accepted = UnixSocket::new(kind, listener.process);
+        accepted.0.borrow_mut().name = listener.name.clone();
+        accepted.set_peer(self);
+        self.set_peer(&accepted);
+        listener.backlog.get_or_insert_default().push_back(accepted);
+        listener.edges += 1;
+        Ok(())
+    }
+
+    pub(super) fn shut_down(&self, how: i32) {
+        let close = |state: &RefCell<State>, reading: bool, writing: bool| {
+            let mut state = state.borrow_mut();
+            state.is_read_closed |= reading;
+            state.is_write_closed |= writing;
+            state.edges += 1;
+        };
+        close(&self.0, how != SHUT_WR, how != SHUT_RD);
+        let own = self.0.borrow();
+        if let Some(peer) = own.peer().filter(|_| own.kind != SOCK_DGRAM) {
+            close(&peer, how != SHUT_RD, how != SHUT_WR);
+        }
+    }
+
+    /// Returns the pending error. Each error is returned only once.
+    pub(super) fn take_error(&self) -> Option<i32> {
+        std::mem::take(&mut self.0.borrow_mut().was_reset).then_some(ECONNRESET)
+    }
+
+    pub(super) fn readiness(&self) -> Readiness {
+        let own = self.0.borrow();
+        let has_connection = own.backlog.as_ref().is_some_and(|backlog| !backlog.is_empty());
+        let is_readable = has_connection || !own.inbox.is_empty() || own.is_read_closed;
+        let is_blocked = own.peer().is_some_and(|peer| peer.borrow().is_full());
+        let is_unconnected = own.kind != SOCK_DGRAM && own.peer.is_none() && own.backlog.is_none();
+        Readiness::new(is_readable, own.backlog.is_none() && !is_blocked, own.edges)
+            .with(Readiness::READ_CLOSED, own.is_read_closed)
+            .with(Readiness::HUNG_UP, is_unconnected || own.is_read_closed && own.is_write_closed)
+            .with(Readiness::ERROR, own.was_reset)
+    }
+
+    /// Returns the socket at the other end of the connection, if it can still be written to.
+    pub(super) fn recipient(&self) -> CallResult<UnixSocket> {
+        let own = self.0.borrow();
+        match own.peer() {
+            _ if own.is_write_closed => errno(EPIPE),
+            Some(peer) => Ok(UnixSocket(peer)),
+            None if own.peer.is_some() => errno(ECONNREFUSED),
+            None => errno(ENOTCONN),
+        }
+    }
+
+    /// Returns the number of bytes that this socket accepts now. Fails with `EAGAIN` if it is full.
+    pub(super) fn room(&self) -> CallResult {
+        let own = self.0.borrow();
+        if own.is_full() { errno(EAGAIN) } else { Ok((BUFFER_BYTES - own.buffered) as u64) }
+    }
+
+    /// Adds a message to the inbox of `recipient`.
+    pub(super) fn send(
+        &self,
+        recipient: &UnixSocket,
+        bytes: Vec<u8>,
+        descriptors: Vec<InFlight>,
+    ) -> CallResult<()> {
+        let kind = self.0.borrow().kind;
+        let name = Some(self.name()).filter(|name| !name.is_empty());
+        let sender = name.map_or(SocketAddress::Unspecified, SocketAddress::Unix);
+        let mut other = recipient.0.borrow_mut();
+        if other.kind != kind {
+            return errno(EPROTOTYPE);
+        } else if kind != SOCK_STREAM || !bytes.is_empty() {
+            other.buffered += MESSAGE_OVERHEAD + bytes.len();
+            other.inbox.push_back(Message { bytes, sender, descriptors });
+            other.edges += 1;
+        }
+        Ok(())
+    }
+
+    /// Returns at most `len` bytes of a stream, or the next message. Fails with `EAGAIN` if there
+    /// is nothing to read yet.
+    pub(super) fn receive(&self, len: usize, peeks: bool) -> CallResult<Message> {
+        let mut own = self.0.borrow_mut();
+        let Some(first) = own.inbox.front() else {
+            let was_reset = std::mem::take(&mut own.was_reset);
+            return match own.kind {
+                _ if was_reset => errno(ECONNRESET),
+                SOCK_STREAM if own.peer.is_none() => errno(EINVAL),
+                SOCK_SEQPACKET if own.peer.is_none() => errno(ENOTCONN),
+                SOCK_STREAM if len == 0 => Ok(Message::new(Vec::new())),
+                _ if own.is_read_closed => Ok(Message::new(Vec::new())),
+                _ => errno(EAGAIN),
+            };
+        };
+        let is_stream = own.kind == SOCK_STREAM;
+        let message = if is_stream { start_of_stream(&own.inbox, len) } else { first.clone() };
+        if peeks {
+            return Ok(message);
+        }
+        let was_full = own.is_full();
+        let mut unconsumed = message.bytes.len();
+        own.buffered -= unconsumed;
+        while let Some(first) = own.inbox.front_mut() {
+            if first.bytes.len() > unconsumed {
+                first.bytes.drain(..unconsumed);
+                first.descriptors.clear();
+                break;
+            }
+            unconsumed -= first.bytes.len();
+            own.inbox.pop_front();
+            own.buffered -= MESSAGE_OVERHEAD;
+            if unconsumed == 0 {
+                break;
+            }
+        }
+        let writer = own.peer().filter(|_| was_full);
+        drop(own);
+        writer.inspect(|writer| writer.borrow_mut().edges += 1);
+        Ok(message)
+    }
+
+    pub(super) fn unread_bytes(&self) -> usize {
+        let own = self.0.borrow();
+        let count = if own.kind == SOCK_STREAM { own.inbox.len() } else { 1 };
+        own.inbox.iter().take(count).map(|message| message.bytes.len()).sum()
+    }
+}
+
+/// Joins the first `len` bytes of some messages. As on Linux, one that has descriptors is the last.
+fn start_of_stream(inbox: &VecDeque<Message>, len: usize) -> Message {
+    let mut joined = Message::new(Vec::new());
+    for message in inbox {
+        let taken = message.bytes.len().min(len - joined.bytes.len());
+        joined.bytes.extend_from_slice(&message.bytes[..taken]);
+        joined.sender = message.sender.clone();
+        joined.descriptors = message.descriptors.clone();
+        if joined.bytes.len() == len || !joined.descriptors.is_empty() {
+            break;
+        }
+    }
+    joined
+}
