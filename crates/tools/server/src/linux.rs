@@ -12,6 +12,7 @@ mod fs;
 mod futex;
 mod http;
 mod inet;
+mod interfaces;
 mod journal;
 mod kernel;
 mod locks;

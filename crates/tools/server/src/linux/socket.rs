@@ -1,6 +1,6 @@
 //! The parts that all kinds of socket have in common: addresses, options and messages.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use libc::*;
@@ -9,6 +9,7 @@ use squall_system::Nanos;
 
 use super::abi::{Time, Timeval, Wire, structs};
 use super::inet::InetSocket;
+use super::interfaces::RouteSocket;
 use super::kernel::{Break, CallResult, Kernel, errno};
 use super::unix::{InFlight, UnixSocket};
 
@@ -77,15 +78,6 @@ structs! {
         padding: u16,
         port: u32,
         groups: u32,
-    }
-
-    /// `struct nlmsghdr`.
-    struct NetlinkHeader {
-        len: u32,
-        kind: u16,
-        flags: u16,
-        sequence: u32,
-        port: u32,
     }
 
     /// `struct linger`.
@@ -226,9 +218,7 @@ impl Socket {
         match &self.family {
             Family::Inet(socket) => socket.readiness(net),
             Family::Unix(socket) => socket.readiness(),
-            Family::Netlink(socket) => {
-                Readiness::new(!socket.responses.is_empty(), true, socket.requests)
-            }
+            Family::Netlink(socket) => socket.readiness(),
         }
     }
 
@@ -284,34 +274,5 @@ pub(super) struct Message {
 impl Message {
     pub(super) fn new(bytes: Vec<u8>) -> Self {
         Message { bytes, sender: SocketAddress::Unspecified, descriptors: Vec::new() }
-    }
-}
-
-/// A netlink socket, which reports that the machine has no interfaces, addresses or routes.
-#[derive(Default)]
-pub(super) struct RouteSocket {
-    responses: VecDeque<Vec<u8>>,
-    requests: u64,
-}
-
-impl RouteSocket {
-    const MAX_RESPONSES: usize = 64;
-
-    /// Answers a request with the end of an empty list.
-    pub(super) fn request(&mut self, bytes: &[u8]) -> CallResult<()> {
-        let request = NetlinkHeader::decode(bytes).ok_or(Break::Errno(EINVAL))?;
-        if self.responses.len() >= Self::MAX_RESPONSES {
-            return errno(ENOBUFS);
-        }
-        let status = 0_i32;
-        let header = NetlinkHeader {
-            len: (NetlinkHeader::BYTES + i32::BYTES) as u32,
-            kind: NLMSG_DONE as u16,
-            sequence: request.sequence,
-            ..NetlinkHeader::default()
-        };
-        self.responses.push_back([header.encode(), status.encode()].concat());
-        self.requests += 1;
-        Ok(())
     }
 }

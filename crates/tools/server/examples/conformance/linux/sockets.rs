@@ -279,9 +279,21 @@ cases! {
         show!(set(client, SOL_SOCKET, SO_TIMESTAMP, 1));
     }
 
-    fn network_interfaces() {
-        let mut first = null_mut();
-        show!(getifaddrs(&mut first));
-        show!(first.is_null());
+    fn loopback_interface_is_listed_first() {
+        let mut entry = null_mut();
+        show!(getifaddrs(&mut entry));
+        while (*entry).ifa_addr.as_ref().is_none_or(|own| i32::from(own.sa_family) != AF_INET) {
+            entry = (*entry).ifa_next;
+        }
+        show!((CStr::from_ptr((*entry).ifa_name), (*entry).ifa_flags as i32 & IFF_LOOPBACK));
+        show!([(*entry).ifa_addr, (*entry).ifa_netmask].map(|address| (*address).sa_data));
+        show!((if_nametoindex(c"lo".as_ptr()), if_nametoindex(c"missing".as_ptr())));
+        let mut requests: [ifreq; 1] = zeroed();
+        let mut list: ifconf = zeroed();
+        list.ifc_len = size_of_val(&requests) as i32;
+        list.ifc_ifcu.ifcu_req = requests.as_mut_ptr();
+        show!((ioctl(tcp(), SIOCGIFCONF as _, &mut list), list.ifc_len));
+        show!(ioctl(tcp(), SIOCGIFNETMASK as _, requests.as_mut_ptr()));
+        show!(requests[0].ifr_ifru.ifru_netmask.sa_data);
     }
 }

@@ -5,6 +5,7 @@ use libc::*;
 use super::check_flags;
 use crate::linux::abi::{Address, Fd, Pointer, Stat};
 use crate::linux::descriptor::{Counter, Description, Object};
+use crate::linux::interfaces::query_interface;
 use crate::linux::kernel::{Call, CallResult, Kernel, errno};
 use crate::linux::outside::device_status;
 use crate::linux::pipe::PipeEnd;
@@ -126,6 +127,9 @@ impl Kernel {
                     _ => return errno(ENOTTY),
                 };
                 call.memory.write(value, &(unread as i32))?;
+            }
+            _ if matches!(object, Object::Socket(_)) => {
+                return query_interface(call, request.into(), value.address);
             }
             _ => return errno(ENOTTY),
         }

@@ -6,8 +6,9 @@ use super::{Open, check_flags};
 use crate::linux::abi::{Address, Fd, Pointer, USER, Wire, structs};
 use crate::linux::descriptor::Object;
 use crate::linux::inet::{InetSocket, Protocol};
+use crate::linux::interfaces::RouteSocket;
 use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
-use crate::linux::socket::{Family, MAX_OPTION_BYTES, RouteSocket, Socket, SocketAddress};
+use crate::linux::socket::{Family, MAX_OPTION_BYTES, Socket, SocketAddress};
 use crate::linux::unix::{UnixName, UnixSocket};
 
 const DESCRIPTOR_FLAGS: i32 = SOCK_CLOEXEC | SOCK_NONBLOCK;

@@ -1,0 +1,186 @@
+//! The machine's only network interface, `lo`, as netlink and `ioctl` describe it.
+
+use std::collections::VecDeque;
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+use libc::*;
+use squall_posix::net::Readiness;
+
+use super::abi::{Address, Pointer, Wire, structs};
+use super::kernel::{Break, Call, CallResult, errno};
+use super::socket::SocketAddress;
+
+const NAME: [u8; IFNAMSIZ] = *b"lo\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
+const INDEX: i32 = 1;
+const FLAGS: i32 = IFF_UP | IFF_LOOPBACK | IFF_RUNNING;
+const MTU: i32 = 65536;
+const PREFIX_BITS: u8 = 8;
+const HARDWARE_ADDRESS: [u8; 6] = [0; 6];
+
+/// The number of unread responses at which a netlink socket refuses requests.
+const MAX_RESPONSES: usize = 64;
+
+structs! {
+    /// `struct nlmsghdr`.
+    struct NetlinkHeader {
+        len: u32,
+        kind: u16,
+        flags: u16,
+        sequence: u32,
+        port: u32,
+    }
+
+    /// `struct rtattr`.
+    struct AttributeHeader {
+        len: u16,
+        kind: u16,
+    }
+
+    /// `struct ifinfomsg`.
+    struct LinkInfo {
+        family: u16,
+        hardware: u16,
+        index: i32,
+        flags: i32,
+        changed: u32,
+    }
+
+    /// `struct ifaddrmsg`.
+    struct AddressInfo {
+        family: u8,
+        prefix_bits: u8,
+        flags: u8,
+        scope: u8,
+        index: i32,
+    }
+
+    /// `struct ifreq`.
+    struct InterfaceRequest {
+        name: [u8; IFNAMSIZ],
+        value: [u8; 24],
+    }
+
+    /// `struct ifconf`.
+    struct InterfaceList {
+        len: u32,
+        padding: u32,
+        entries: Pointer<InterfaceRequest>,
+    }
+}
+
+/// A netlink socket, which lists the interface and its address. All other lists are empty.
+#[derive(Default)]
+pub(super) struct RouteSocket {
+    pub(super) responses: VecDeque<Vec<u8>>,
+    requests: u64,
+}
+
+impl RouteSocket {
+    pub(super) fn readiness(&self) -> Readiness {
+        Readiness::new(!self.responses.is_empty(), true, self.requests)
+    }
+
+    pub(super) fn request(&mut self, bytes: &[u8]) -> CallResult<()> {
+        let request = NetlinkHeader::decode(bytes).ok_or(Break::Errno(EINVAL))?;
+        if self.responses.len() >= MAX_RESPONSES {
+            return errno(ENOBUFS);
+        }
+        let message = |kind: u16, payload: Vec<u8>| {
+            let len = (NetlinkHeader::BYTES + payload.len()) as u32;
+            let header = NetlinkHeader { len, kind, flags: NLM_F_MULTI as u16, port: 0, ..request };
+            [header.encode(), payload].concat()
+        };
+        let family = bytes.get(NetlinkHeader::BYTES).map_or(AF_UNSPEC, |family| (*family).into());
+        match request.kind {
+            RTM_GETLINK => self.responses.push_back(message(RTM_NEWLINK, describe_link())),
+            RTM_GETADDR if matches!(family, AF_UNSPEC | AF_INET) => {
+                self.responses.push_back(message(RTM_NEWADDR, describe_address()));
+            }
+            _ => {}
+        }
+        self.responses.push_back(message(NLMSG_DONE as u16, 0_i32.encode()));
+        self.requests += 1;
+        Ok(())
+    }
+}
+
+fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
+    let len = AttributeHeader::BYTES + value.len();
+    let mut bytes = AttributeHeader { len: len as u16, kind }.encode();
+    bytes.extend_from_slice(value);
+    bytes.resize(len.next_multiple_of(4), 0);
+    bytes
+}
+
+fn describe_link() -> Vec<u8> {
+    let info =
+        LinkInfo { hardware: ARPHRD_LOOPBACK, index: INDEX, flags: FLAGS, ..LinkInfo::default() };
+    let name = attribute(IFLA_IFNAME, b"lo\0");
+    let mtu = attribute(IFLA_MTU, &MTU.encode());
+    [info.encode(), name, mtu, attribute(IFLA_ADDRESS, &HARDWARE_ADDRESS)].concat()
+}
+
+fn describe_address() -> Vec<u8> {
+    let info = AddressInfo {
+        family: AF_INET as u8,
+        prefix_bits: PREFIX_BITS,
+        flags: IFA_F_PERMANENT as u8,
+        scope: RT_SCOPE_HOST,
+        index: INDEX,
+    };
+    let ip = Ipv4Addr::LOCALHOST.octets();
+    let label = attribute(IFA_LABEL, b"lo\0");
+    [info.encode(), attribute(IFA_ADDRESS, &ip), attribute(IFA_LOCAL, &ip), label].concat()
+}
+
+/// Handles an `ioctl` on a socket that asks about interfaces. Fails with `ENOTTY` for any other.
+pub(super) fn query_interface(call: Call, request: u64, argument: Address) -> CallResult {
+    let address = |ip| SocketAddress::Inet(SocketAddrV4::new(ip, 0)).encode();
+    let entry = |value: &[u8]| InterfaceRequest {
+        name: NAME,
+        value: std::array::from_fn(|index| value.get(index).copied().unwrap_or(0)),
+    };
+    let value = match request {
+        SIOCGIFCONF => {
+            return list_interfaces(
+                call,
+                Pointer::new(argument),
+                entry(&address(Ipv4Addr::LOCALHOST)),
+            );
+        }
+        SIOCGIFINDEX | SIOCGIFNAME => INDEX.encode(),
+        SIOCGIFFLAGS => FLAGS.encode(),
+        SIOCGIFMTU => MTU.encode(),
+        SIOCGIFHWADDR => ARPHRD_LOOPBACK.encode(),
+        SIOCGIFADDR | SIOCGIFDSTADDR => address(Ipv4Addr::LOCALHOST),
+        SIOCGIFBRDADDR => address(Ipv4Addr::UNSPECIFIED),
+        SIOCGIFNETMASK => address(Ipv4Addr::from_bits(!(u32::MAX >> PREFIX_BITS))),
+        _ => return errno(ENOTTY),
+    };
+    let pointer = Pointer::<InterfaceRequest>::new(argument);
+    let asked = call.memory.read(pointer)?;
+    let exists = match request {
+        SIOCGIFNAME => i32::decode(&asked.value) == Some(INDEX),
+        _ => asked.name.starts_with(b"lo\0"),
+    };
+    if !exists {
+        return errno(ENODEV);
+    }
+    call.memory.write(pointer, &entry(&value))?;
+    Ok(0)
+}
+
+fn list_interfaces(
+    call: Call,
+    pointer: Pointer<InterfaceList>,
+    only: InterfaceRequest,
+) -> CallResult {
+    let list = call.memory.read(pointer)?;
+    let fits = list.entries.is_null() || list.len as usize >= InterfaceRequest::BYTES;
+    if fits {
+        call.memory.write_optional(list.entries, &only)?;
+    }
+    let len = if fits { InterfaceRequest::BYTES as u32 } else { 0 };
+    call.memory.write(pointer, &InterfaceList { len, ..list })?;
+    Ok(0)
+}
