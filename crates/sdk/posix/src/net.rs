@@ -599,7 +599,10 @@ impl Network {
     pub fn send_datagram(&mut self, port: u16, to: SocketAddrV4, bytes: &[u8]) -> bool {
         let Some(node) = self.owner(*to.ip()) else { return false };
         let from = SocketAddrV4::new(self.source_for(*to.ip()), port);
-        self.emit(node, Body::Datagram { from, to, bytes: bytes.into() });
+        // A device whose queue is full drops datagrams silently.
+        if node == self.node || self.outgoing.len() < MAX_QUEUED_DATAGRAMS {
+            self.emit(node, Body::Datagram { from, to, bytes: bytes.into() });
+        }
         true
     }
 
@@ -756,6 +759,16 @@ impl Network {
                 self.acknowledge(end);
             }
         }
+    }
+
+    /// Estimates the memory that the connections and the queued datagrams take.
+    pub fn buffered_bytes(&self) -> usize {
+        let streams = self.connections.values().map(|connection| {
+            size_of::<Connection>() + connection.readable.len() + connection.unacknowledged.len()
+        });
+        let datagrams = self.datagrams.0.values().flat_map(|queue| &queue.items);
+        let datagrams = datagrams.map(|(_, bytes)| HEADER_BYTES + bytes.len());
+        streams.chain(datagrams).sum::<usize>() + self.accepted.len() * size_of::<End>()
     }
 
     /// Returns the time at which [`advance`](Self::advance) must next be called.

@@ -48,6 +48,7 @@ mod linux {
             }
             "escape" => escape(other),
             "spin" => drop(thread::Builder::new().name("spinner".to_owned()).spawn(spin)),
+            "hoard" => hoard(),
             "fault" => fault_forever(),
             "compute" => return compute(),
             "yield" => loop {
@@ -81,6 +82,18 @@ mod linux {
         unsafe {
             libc::signal(libc::SIGILL, ignore as *const () as usize);
             std::arch::asm!("ud2");
+        }
+    }
+
+    /// Fills pipes that nobody reads.
+    fn hoard() {
+        let data = vec![0; 1 << 20];
+        loop {
+            let (reader, mut writer) = io::pipe().unwrap();
+            // SAFETY: The descriptor is open.
+            unsafe { libc::fcntl(writer.as_raw_fd(), libc::F_SETPIPE_SZ, data.len()) };
+            writer.write_all(&data).unwrap();
+            std::mem::forget((reader, writer));
         }
     }
 

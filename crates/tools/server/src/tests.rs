@@ -351,7 +351,8 @@ fn trial_names_what_the_runner_cannot_do() {
         ("watch", "exited with status 1 (Squall does not simulate `inotify_init1`)"),
         ("abort", "killed by signal 6 after it logged: fatal: out of luck"),
         ("yield", "calls `sched_yield` again and again"),
-        ("fault", "faults with signal 4 again and again"),
+        ("fault", "its handler for signal 4 returns to the instruction"),
+        ("hoard", "more than 512 MiB in pipes"),
     ] {
         let error = trial_error(&description(&[mode]));
         assert!(error.contains(expected), "{error}");

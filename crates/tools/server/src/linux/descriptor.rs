@@ -4,7 +4,7 @@
 //! description is dropped, whether that is a descriptor, a message in flight or a waiting call.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 
 use libc::*;
@@ -17,7 +17,7 @@ use super::outside::OutsideFile;
 use super::pipe::PipeEnd;
 use super::process::{ProcessId, ThreadId};
 use super::signal::SignalSet;
-use super::socket::Socket;
+use super::socket::{Family, Socket};
 use super::timer::TimerDescriptor;
 
 /// The flags of `open` that are not part of a description.
@@ -64,6 +64,19 @@ pub(super) enum Object {
     /// A signalfd.
     Signals(SignalSet),
     Epoll(Interests),
+}
+
+impl Object {
+    /// Estimates the memory that the object's buffers take.
+    fn footprint(&self) -> usize {
+        match self {
+            Object::Pipe(end) => end.unread_bytes(),
+            Object::Socket(Socket { family: Family::Unix(socket), .. }) => socket.footprint(),
+            Object::Outside(file) => file.footprint(),
+            Object::Epoll(interests) => interests.len() * size_of::<Interest>(),
+            _ => 0,
+        }
+    }
 }
 
 /// An open file or directory of the node's own file system.
@@ -206,6 +219,20 @@ impl Kernel {
         self.close_dropped_sockets();
         self.scheduler.notify();
         true
+    }
+
+    /// Estimates the memory that the descriptors of all processes take, apart from the network's.
+    pub(super) fn descriptor_footprint(&self) -> usize {
+        let mut seen = BTreeSet::new();
+        let mut bytes = 0;
+        for (_, descriptor) in self.processes.values().flat_map(|own| own.descriptors.iter()) {
+            let description = descriptor.description.borrow();
+            bytes += size_of::<Descriptor>();
+            if seen.insert(description.id) {
+                bytes += size_of::<Description>() + description.object.footprint();
+            }
+        }
+        bytes
     }
 
     /// Returns the events that are true of a description, as the thread `observer` sees it.

@@ -55,6 +55,15 @@ impl OutsideFile {
         }
     }
 
+    /// Estimates the memory that the contents take.
+    pub(super) fn footprint(&self) -> usize {
+        match &self.contents {
+            Contents::Text(text) => text.len(),
+            Contents::Directory(entries) => 2 * entries.len() * size_of::<Entry>(),
+            Contents::Host(_) | Contents::Nothing => 0,
+        }
+    }
+
     pub(super) fn read(&self, offset: u64, len: u64) -> CallResult<Vec<u8>> {
         match &self.contents {
             Contents::Host(file) => {

@@ -38,6 +38,16 @@ const MAX_BUSY_CALLS: u64 = 10_000_000;
 /// The amount of copied data that counts as one more call, because it takes as much real time.
 const BYTES_PER_CALL: u64 = 4096;
 
+/// The shortest time for which a machine is idle, as on Linux. Without it, a loop of tiny timeouts
+/// would take millions of turns for each virtual second.
+const TIMER_SLACK: Nanos = 50 * MICROSECOND;
+
+/// The number of calls after which the memory that Squall holds for a machine is measured again.
+const CALLS_PER_AUDIT: u64 = 1 << 14;
+
+/// The limit on that memory, apart from files.
+const MAX_KERNEL_BYTES: usize = 512 << 20;
+
 const MAX_SETUP_TIME: Nanos = 60 * SECOND;
 
 /// The choices for the mean number of system calls after which another thread runs.
@@ -47,6 +57,7 @@ pub(super) struct Scheduler {
     slice: u64,
     watchdog: Watchdog,
     busy: Option<BusyPeriod>,
+    calls_since_audit: u64,
     /// Whether something other than a packet may have ended a [`Wait::Io`] since the waiting
     /// threads last checked.
     has_new_io: bool,
@@ -71,6 +82,7 @@ impl Scheduler {
             slice: SLICES[random.below(SLICES.len() as u64) as usize],
             watchdog: Watchdog::start()?,
             busy: None,
+            calls_since_audit: 0,
             has_new_io: false,
             packets_seen: 0,
             has_new_signals: false,
@@ -103,6 +115,7 @@ impl Scheduler {
 
     /// Records that the current call has copied `len` bytes.
     pub(super) fn record_copy(&mut self, len: u64) {
+        self.calls_since_audit += len / BYTES_PER_CALL;
         if let Some(busy) = &mut self.busy {
             busy.calls += len / BYTES_PER_CALL;
         }
@@ -179,7 +192,11 @@ impl Kernel {
                     Some(blocked) => blocked.deadline,
                     None => Some(self.now()),
                 };
-                self.threads.values().filter_map(deadline).chain(self.next_timer()).min()
+                let earliest =
+                    self.threads.values().filter_map(deadline).chain(self.next_timer()).min();
+                let now = self.now();
+                earliest
+                    .map(|at| if at > now { at.max(now.saturating_add(TIMER_SLACK)) } else { at })
             }
         };
         own.into_iter().chain(self.net.deadline()).min()
@@ -255,6 +272,7 @@ impl Kernel {
 
     /// Counts one stop of a thread, and fails if the machine has been busy for too long.
     fn check_progress(&mut self, id: ThreadId, action: fmt::Arguments<'_>) -> Result<(), Exit> {
+        self.check_memory()?;
         let now = self.now();
         let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now };
         let busy = self.scheduler.busy.get_or_insert(start);
@@ -278,6 +296,23 @@ impl Kernel {
             "{thread} {action} again and again, and the program never waits. If it polls in a spin \
              loop, configure it to block; otherwise, it is stuck in an endless loop{}",
             line.unwrap_or_default()
+        )))
+    }
+
+    /// Fails if the machine's descriptors and connections take too much of Squall's memory.
+    fn check_memory(&mut self) -> Result<(), Exit> {
+        self.scheduler.calls_since_audit += 1;
+        if self.scheduler.calls_since_audit < CALLS_PER_AUDIT {
+            return Ok(());
+        }
+        self.scheduler.calls_since_audit = 0;
+        if self.descriptor_footprint() + self.net.buffered_bytes() <= MAX_KERNEL_BYTES {
+            return Ok(());
+        }
+        Err(Exit::Unsupported(format!(
+            "the program holds more than {} MiB in pipes, sockets and other descriptors. It \
+             probably leaks them, or never reads what it sends to itself",
+            MAX_KERNEL_BYTES >> 20
         )))
     }
 

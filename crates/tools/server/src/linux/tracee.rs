@@ -200,6 +200,9 @@ impl HostProcess {
             } else if signal == libc::SIGSEGV && self.emulate_counter(thread, clock.now()) {
                 return Ok(Stop::Tick);
             } else if FAULTS.contains(&signal) {
+                if watch.is_fault_endless(&thread.registers) {
+                    return Ok(Stop::Runaway(Runaway::Faulting(signal)));
+                }
                 thread.fault = Some(signal);
                 return Ok(Stop::Fault(signal));
             }
@@ -245,10 +248,8 @@ impl HostProcess {
         file: &File,
         flags: i32,
     ) -> Result<i64, Exit> {
-        let path = reopen_path(file);
-        self.with_copy(thread, path.as_bytes(), |process, thread, path| {
-            process.execute(thread, libc::SYS_open, &[path, (flags | libc::O_CLOEXEC) as u64])
-        })
+        let path = self.stage(&reopen_path(file))?;
+        self.execute(thread, libc::SYS_open, &[path, (flags | libc::O_CLOEXEC) as u64])
     }
 
     /// Creates a thread that continues after the call that `parent` has entered. Returns the
@@ -395,22 +396,18 @@ impl HostProcess {
         registers
     }
 
-    /// Calls `use_copy` with the address of a temporary copy of `bytes`, followed by a zero byte.
+    /// Calls `use_copy` with the address of a temporary copy of `bytes` on the stack of a program
+    /// that has not run yet, and so doesn't have the shared buffer.
     fn with_copy<T>(
         &mut self,
         thread: &mut Tracee,
         bytes: &[u8],
         use_copy: impl FnOnce(&mut Self, &mut Tracee, Address) -> Result<T, Exit>,
     ) -> Result<T, Exit> {
-        // The shared buffer may not be mapped yet. No other thread runs meanwhile, so it doesn't
-        // matter what the memory below the stack pointer is used for.
-        let len = bytes.len() + 1;
-        let address = thread.registers.rsp.wrapping_sub(len as u64);
-        let mut saved = vec![0; len];
-        sys::read_memory(self.id, address, &mut saved)?;
-        sys::write_memory(self.id, address, &[bytes, &[0]].concat())?;
+        let address = thread.registers.rsp - bytes.len() as u64;
+        sys::write_memory(self.id, address, bytes)?;
         let result = use_copy(self, thread, address)?;
-        sys::write_memory(self.id, address, &saved)?;
+        sys::write_memory(self.id, address, &vec![0; bytes.len()])?;
         Ok(result)
     }
 
@@ -440,7 +437,9 @@ impl HostProcess {
 
     /// Maps the pages that all processes of a machine share with Squall.
     fn map_clock(&mut self, thread: &mut Tracee, clock: &Clock) -> Result<(), Exit> {
-        let fd = self.open(thread, clock.file(), libc::O_RDWR)? as u64;
+        let fd = self.with_copy(thread, &reopen_path(clock.file()), |process, thread, path| {
+            process.execute(thread, libc::SYS_open, &[path, libc::O_RDWR as u64])
+        })? as u64;
         let access = (libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC) as u64;
         let flags = (libc::MAP_SHARED | libc::MAP_FIXED_NOREPLACE) as u64;
         let args = [SHARED_ADDRESS, SHARED_BYTES, access, flags, fd, 0];
@@ -546,9 +545,9 @@ fn reap(thread: Pid) {
     }
 }
 
-/// Returns a path through which a child process can open one of this process's files.
-fn reopen_path(file: &File) -> String {
-    format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())
+/// Returns a C string through which a child process can open one of this process's files.
+fn reopen_path(file: &File) -> Vec<u8> {
+    format!("/proc/{}/fd/{}\0", std::process::id(), file.as_raw_fd()).into_bytes()
 }
 
 structs! {

@@ -322,6 +322,12 @@ impl UnixSocket {
         Ok(message)
     }
 
+    /// Returns the memory that the inbox takes, and those of the connections in the backlog.
+    pub(super) fn footprint(&self) -> usize {
+        let own = self.0.borrow();
+        own.buffered + own.backlog.iter().flatten().map(UnixSocket::footprint).sum::<usize>()
+    }
+
     pub(super) fn unread_bytes(&self) -> usize {
         let own = self.0.borrow();
         let count = if own.kind == SOCK_STREAM { own.inbox.len() } else { 1 };

@@ -22,8 +22,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::abi::Wire;
+use super::clock::SHARED_ADDRESS;
 use super::kernel::MEMORY_BYTES;
-use super::memory::Memory;
+use super::memory::{Memory, Region};
 use super::sys::{self, PAGE_BYTES, Pid, Registers};
 
 /// The CPU time that a thread may use between two system calls.
@@ -38,9 +39,14 @@ const SAMPLING_INTERVAL: Duration = Duration::from_millis(5);
 /// The CPU time between two interruptions that shows that the thread has run in between.
 const MIN_PROGRESS: Duration = Duration::from_millis(1);
 
+/// The number of consecutive faults from which on they are compared.
+const MIN_FAULTS: u64 = 1024;
+
 /// The reason why a thread must not continue.
 pub(super) enum Runaway {
     Spinning,
+    /// The handler for this signal returns to the fault without having changed anything.
+    Faulting(i32),
     TooLong,
     TooLarge,
 }
@@ -51,6 +57,11 @@ impl fmt::Display for Runaway {
                       waits";
         match self {
             Runaway::Spinning => write!(f, "is in a spin loop without system calls. {advice}"),
+            Runaway::Faulting(signal) => write!(
+                f,
+                "is in an endless loop: its handler for signal {signal} returns to the instruction \
+                 that has failed"
+            ),
             Runaway::TooLong => write!(
                 f,
                 "ran for {} s without making a system call, probably in a spin loop. {advice}",
@@ -89,8 +100,20 @@ impl Running {
 
 pub(super) struct Watchdog {
     running: Arc<AtomicU64>,
+    /// The number of times that a thread has been watched.
     sequence: u64,
+    faults: Faults,
     thread: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
+}
+
+/// The latest series of faults with no other stop between them.
+#[derive(Default)]
+struct Faults {
+    count: u64,
+    /// The watchdog's sequence number at the last fault.
+    sequence: u64,
+    /// The hashes of the registers and the memory at one of the faults.
+    sample: Option<(u64, u64)>,
 }
 
 impl Watchdog {
@@ -99,14 +122,19 @@ impl Watchdog {
         let watched = Arc::clone(&running);
         let (sender, stop) = mpsc::channel();
         let thread = thread::Builder::new().spawn(move || interrupt_runaways(&watched, &stop))?;
-        Ok(Watchdog { running, sequence: 0, thread: Some((sender, thread)) })
+        Ok(Watchdog {
+            running,
+            sequence: 0,
+            faults: Faults::default(),
+            thread: Some((sender, thread)),
+        })
     }
 
     /// Watches a thread until the returned value is dropped.
     pub(super) fn watch(&mut self, process: Pid, thread: Pid) -> Watch<'_> {
         self.sequence += 1;
         self.running.store(Running::new(self.sequence, process, thread).0, Relaxed);
-        Watch { running: &self.running, process, thread, samples: None }
+        Watch { watchdog: self, process, thread, samples: None }
     }
 }
 
@@ -142,7 +170,7 @@ fn is_too_large(process: Pid) -> bool {
 
 /// One stretch of a thread's execution between two system calls.
 pub(super) struct Watch<'a> {
-    running: &'a AtomicU64,
+    watchdog: &'a mut Watchdog,
     process: Pid,
     thread: Pid,
     samples: Option<Samples>,
@@ -190,11 +218,30 @@ impl Watch<'_> {
         samples.states.insert(state, Some(memory));
         None
     }
+
+    /// Records a fault. Returns whether the thread has been in exactly this state at an earlier one.
+    pub(super) fn is_fault_endless(&mut self, registers: &Registers) -> bool {
+        let Watchdog { faults, sequence, .. } = &mut *self.watchdog;
+        if faults.sequence + 1 != *sequence {
+            *faults = Faults::default();
+        }
+        faults.sequence = *sequence;
+        faults.count += 1;
+        // Hashing is slow, so only ever rarer pairs of consecutive faults are compared.
+        let earlier = faults.sample.take();
+        if earlier.is_none() && (faults.count < MIN_FAULTS || !faults.count.is_power_of_two()) {
+            return false;
+        }
+        let Ok(memory) = hash_memory(Memory(self.process)) else { return false };
+        let state = (hash_registers(self.thread, registers), memory);
+        faults.sample = earlier.is_none().then_some(state);
+        earlier == Some(state)
+    }
 }
 
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
-        self.running.store(Running::NONE.0, Relaxed);
+        self.watchdog.running.store(Running::NONE.0, Relaxed);
     }
 }
 
@@ -208,7 +255,7 @@ fn hash_registers(thread: Pid, registers: &Registers) -> u64 {
     hasher.finish()
 }
 
-/// Hashes the writable pages that a process has touched.
+/// Hashes the writable pages that a process has touched, apart from the clock.
 fn hash_memory(memory: Memory) -> io::Result<u64> {
     const PAGE: u64 = PAGE_BYTES as u64;
     const PRESENT_OR_SWAPPED: u64 = 0b11 << 62;
@@ -216,7 +263,9 @@ fn hash_memory(memory: Memory) -> io::Result<u64> {
 
     let page_map = File::open(format!("/proc/{}/pagemap", memory.0))?;
     let mut hasher = DefaultHasher::new();
-    for region in memory.regions().iter().filter(|region| region.permissions.contains('w')) {
+    let is_own = |region: &Region| region.start != SHARED_ADDRESS;
+    let regions = memory.regions().into_iter().filter(is_own);
+    for region in regions.filter(|region| region.permissions.contains('w')) {
         let end = region.end / PAGE;
         for first in (region.start / PAGE..end).step_by(PAGES_PER_READ as usize) {
             let mut entries = vec![0; (end - first).min(PAGES_PER_READ) as usize * u64::BYTES];
