@@ -30,6 +30,7 @@ use std::path::PathBuf;
 pub use description::{KernelOptions, Server, ServerConfig, description_schema};
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 pub use linux::ServerNode;
+pub use trial::Trial;
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
 pub use unavailable::ServerNode;
 

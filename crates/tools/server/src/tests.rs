@@ -449,8 +449,18 @@ fn invalid_description_is_reported_with_its_location() {
 }
 
 #[test]
+fn successful_trial_notes_the_missing_calls() {
+    let script = format!("{0} watch; exec {0} first-only $0", fixture_path());
+    let server = load(&format!("command = ['sh', '-c', '{script}', '{{id}}']{INTERFACE}")).unwrap();
+    assert_eq!(
+        Vec::from_iter(server.try_out().unwrap().notes),
+        ["note: Squall does not simulate `inotify_init1`, so it failed with ENOSYS"]
+    );
+}
+
+#[test]
 fn timescale_covers_a_slow_start() {
-    let timescale = |mode| fixture(&[mode, "{id}"]).try_out().unwrap();
+    let timescale = |mode| fixture(&[mode, "{id}"]).try_out().unwrap().timescale;
     assert!(
         timescale("first-only") < 1_000_000_000 && timescale("first-only-late") >= 2_000_000_000
     );

@@ -3,6 +3,7 @@
 //! A server that cannot start, or whose responses match no pattern, would otherwise fail every seed
 //! with a liveness violation.
 
+use std::collections::BTreeSet;
 use std::sync::mpsc;
 
 use base64::Engine as _;
@@ -21,6 +22,17 @@ use crate::{CLIENT_LOG_TARGET, Error, LOG_TARGET, Server, ServerNode};
 
 /// The number of lines of the server's log that an error shows.
 const SHOWN_LINES: usize = 15;
+
+/// The result of a successful trial run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Trial {
+    /// The smallest multiple of the server's election timeout in which it can complete a write, and
+    /// in five of which it can start.
+    pub timescale: Nanos,
+    /// Squall's remarks in the server's log, for example on system calls that it doesn't simulate.
+    pub notes: BTreeSet<String>,
+}
 
 /// The results of the trial's operations.
 #[derive(Default)]
@@ -63,16 +75,14 @@ impl Observations {
 impl Server {
     /// Checks that three nodes, and the smallest cluster, can write and read a key without faults.
     ///
-    /// Returns the server's *timescale*: the smallest multiple of its election timeout in which it
-    /// can complete a write, and in five of which it can start.
-    ///
     /// # Errors
     ///
     /// Returns [`Error::Trial`] if the server cannot be traced, exits, doesn't respond, or doesn't
     /// behave as its description says.
-    pub fn try_out(&self) -> Result<Nanos, Error> {
+    pub fn try_out(&self) -> Result<Trial, Error> {
         let error = |problem| Error::Trial { name: self.name().to_owned(), problem };
-        let (timescale, nodes) = (self.try_with(3).map_err(error)?, self.description().min_nodes);
+        let trial = self.try_with(3).map_err(error)?;
+        let nodes = self.description().min_nodes;
         if nodes < 3 {
             self.try_with(nodes).map_err(|problem| {
                 error(format!(
@@ -81,10 +91,10 @@ impl Server {
                 ))
             })?;
         }
-        Ok(timescale)
+        Ok(trial)
     }
 
-    fn try_with(&self, nodes: u64) -> Result<Nanos, String> {
+    fn try_with(&self, nodes: u64) -> Result<Trial, String> {
         let timeout = self.description().election_timeout;
         let [attempt, patience] =
             [4 * timeout, (20 * timeout).max(15 * SECOND)].map(format_duration);
@@ -109,10 +119,15 @@ impl Server {
             run_system::<ServerNode>(&plan, &config, &mut |event| seen.observe(event))
         });
         let timescale = seen.latency.max(seen.ready_at.unwrap_or(0) / 5).max(1);
-        match self.find_problem(seen, &records.try_iter().collect::<Vec<_>>()) {
-            Some(problem) => Err(problem),
-            None => Ok(timescale.next_multiple_of(timeout)),
+        let records: Vec<LogRecord> = records.try_iter().collect();
+        if let Some(problem) = self.find_problem(seen, &records) {
+            return Err(problem);
         }
+        // The server's own lines have the level `Info`.
+        let is_note =
+            |record: &LogRecord| record.target == LOG_TARGET && record.level == Level::Warn;
+        let notes = records.into_iter().filter(is_note).map(|record| record.message).collect();
+        Ok(Trial { timescale: timescale.next_multiple_of(timeout), notes })
     }
 
     fn find_problem(&self, seen: Observations, records: &[LogRecord]) -> Option<String> {

@@ -28,7 +28,7 @@ use clap_complete::Shell;
 
 use crate::cli::args::parse_duration;
 use crate::cli::output::{self, Color, CommandError, Format};
-use crate::cli::{exit, interrupt, progress, settings, supervisor};
+use crate::cli::{exit, interrupt, progress, registry, settings, supervisor};
 use check::CheckArgs;
 use conformance::ConformanceArgs;
 use corpus::CorpusArgs;
@@ -234,11 +234,14 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         Command::Worker => sweep::worker(),
         Command::Hash(args) => hash::print_hashes(&args, color),
     };
-    done.unwrap_or_else(|error: CommandError| {
+    let code = done.unwrap_or_else(|error: CommandError| {
         output::eprint_line(&error.message);
         error.code
-    })
-    .into()
+    });
+    if code == exit::NONDETERMINISM {
+        registry::server::explain_nondeterminism();
+    }
+    code.into()
 }
 
 #[cfg(test)]

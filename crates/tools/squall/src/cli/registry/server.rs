@@ -10,7 +10,7 @@ use squall_system::Nanos;
 use squall_system::diagnostics::LogFilter;
 
 use crate::Sut;
-use crate::cli::output::{Color, CommandError};
+use crate::cli::output::{self, Color, CommandError};
 
 /// The prefix that marks a system name as the path of a server description.
 const PREFIX: &str = "server:";
@@ -46,7 +46,11 @@ impl LoadedServer {
     /// Checks that the server works without faults, and returns its timescale. Only the first call
     /// runs it.
     pub(crate) fn try_out(&self) -> Result<Nanos, CommandError> {
-        let trial = || self.server.try_out().map_err(|error| error.to_string());
+        let trial = || {
+            let trial = self.server.try_out().map_err(|error| error.to_string())?;
+            trial.notes.iter().for_each(|note| output::eprint_line(note));
+            Ok(trial.timescale)
+        };
         self.trial.get_or_init(trial).as_ref().copied().map_err(CommandError::bad_input)
     }
 }
@@ -87,6 +91,18 @@ pub(crate) fn selected_by(
         Error::Invalid(diagnostics) => CommandError::diagnostics(&diagnostics, color),
         other => CommandError::bad_input(other),
     })
+}
+
+/// Names the usual cause of a nondeterministic run, if this command tests a server.
+pub(crate) fn explain_nondeterminism() {
+    if !loaded().is_empty() {
+        output::eprint_line(
+            "note: if two runs of a server differ, it probably uses the processor's random \
+             instructions (RDRAND or RDSEED), which Squall cannot intercept. It replaces only \
+             C++'s `std::random_device`, and only in programs and libraries that have its symbol. \
+             Also check that none of the host's files that the server reads has changed",
+        );
+    }
 }
 
 /// Returns the filter for the log records that traces store by default, if this command tests a
