@@ -5,6 +5,7 @@
 use std::fmt;
 use std::fs::File;
 use std::io;
+use std::time::Duration;
 
 use squall_system::options::{MICROSECOND, SECOND};
 use squall_system::{FileEffect, Nanos, Random};
@@ -15,7 +16,7 @@ use super::fs::Change;
 use super::kernel::{Attempt, Blocked, Break, Call, Kernel, Wait, errno};
 use super::process::{Exit, Thread, ThreadId};
 use super::tracee::Stop;
-use super::watchdog::Watchdog;
+use super::watchdog::{CPU_LIMIT, Watchdog};
 
 /// The virtual CPU time of a system call.
 const CALL_COST: Nanos = MICROSECOND / 2;
@@ -34,6 +35,10 @@ const MAX_FUTILE_TIME: Nanos = 5 * SECOND;
 /// The number of consecutive system calls without a wait, at which even a machine that moves data
 /// counts as stuck.
 const MAX_BUSY_CALLS: u64 = 10_000_000;
+
+/// The real CPU time that a machine may use within one virtual second. Computation takes no virtual
+/// time, so a thread that computes endlessly between short sleeps would otherwise stall the run.
+const MAX_CPU_PER_SECOND: Duration = Duration::from_secs(120);
 
 /// The amount of copied data that counts as one more call, because it takes as much real time.
 const BYTES_PER_CALL: u64 = 4096;
@@ -58,6 +63,8 @@ pub(super) struct Scheduler {
     watchdog: Watchdog,
     busy: Option<BusyPeriod>,
     calls_since_audit: u64,
+    /// The start of the current virtual second.
+    second: Moment,
     /// Whether something other than a packet may have ended a [`Wait::Io`] since the waiting
     /// threads last checked.
     has_new_io: bool,
@@ -73,7 +80,14 @@ struct BusyPeriod {
     calls: u64,
     /// The number of calls since the last one that moved data.
     futile_calls: u64,
-    futile_since: Nanos,
+    futile_since: Moment,
+}
+
+/// The virtual time, and the real CPU time that the machine has used until then.
+#[derive(Clone, Copy, Default)]
+struct Moment {
+    time: Nanos,
+    cpu_time: Duration,
 }
 
 impl Scheduler {
@@ -83,6 +97,7 @@ impl Scheduler {
             watchdog: Watchdog::start()?,
             busy: None,
             calls_since_audit: 0,
+            second: Moment::default(),
             has_new_io: false,
             packets_seen: 0,
             has_new_signals: false,
@@ -109,8 +124,27 @@ impl Scheduler {
     pub(super) fn record_work(&mut self, now: Nanos) {
         if let Some(busy) = &mut self.busy {
             busy.futile_calls = 0;
-            busy.futile_since = now;
+            busy.futile_since = Moment { time: now, cpu_time: self.watchdog.cpu_time() };
         }
+    }
+
+    /// Counts one call. Returns whether the machine now counts as stuck.
+    fn count_call(&mut self, time: Nanos) -> bool {
+        let now = Moment { time, cpu_time: self.watchdog.cpu_time() };
+        if time.abs_diff(self.second.time) >= SECOND {
+            self.second = now;
+        }
+        let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now };
+        let busy = self.busy.get_or_insert(start);
+        busy.calls += 1;
+        busy.futile_calls += 1;
+        // Time also passes in a pause, so it counts only together with many calls.
+        let is_slow = time.saturating_sub(busy.futile_since.time) >= MAX_FUTILE_TIME;
+        let max_futile_calls = if is_slow { MAX_FUTILE_CALLS / 10 } else { MAX_FUTILE_CALLS };
+        busy.futile_calls >= max_futile_calls
+            || busy.calls >= MAX_BUSY_CALLS
+            || now.cpu_time >= busy.futile_since.cpu_time + CPU_LIMIT
+            || now.cpu_time >= self.second.cpu_time + MAX_CPU_PER_SECOND
     }
 
     /// Records that the current call has copied `len` bytes.
@@ -274,27 +308,21 @@ impl Kernel {
     fn check_progress(&mut self, id: ThreadId, action: fmt::Arguments<'_>) -> Result<(), Exit> {
         self.check_memory()?;
         let now = self.now();
-        let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now };
-        let busy = self.scheduler.busy.get_or_insert(start);
-        busy.calls += 1;
-        busy.futile_calls += 1;
-        // Time also passes in a pause, so it counts only together with many calls.
-        let is_slow = now.saturating_sub(busy.futile_since) >= MAX_FUTILE_TIME;
-        let max_futile_calls = if is_slow { MAX_FUTILE_CALLS / 10 } else { MAX_FUTILE_CALLS };
-        if busy.futile_calls < max_futile_calls && busy.calls < MAX_BUSY_CALLS {
+        if !self.scheduler.count_call(now) {
             return Ok(());
         }
         // A thread that has merely woken up at this moment is not to blame.
         let suspects = self.threads.values().filter(|own| own.is_runnable() || is_yielding(own));
         let most_time = suspects.map(|thread| thread.cpu_time).max().unwrap_or(0);
-        if self.threads[&id].cpu_time < most_time / 2 && busy.calls < 2 * MAX_BUSY_CALLS {
+        let calls = self.scheduler.busy.map_or(0, |busy| busy.calls);
+        if self.threads[&id].cpu_time < most_time / 2 && calls < 2 * MAX_BUSY_CALLS {
             return Ok(());
         }
         let thread = self.describe_thread(id);
         let line = self.log.explanation(now).map(|line| format!(". It logged: {line}"));
         Err(Exit::Unsupported(format!(
-            "{thread} {action} again and again, and the program never waits. If it polls in a spin \
-             loop, configure it to block; otherwise, it is stuck in an endless loop{}",
+            "{thread} {action} again and again, and virtual time hardly passes. If it polls in a \
+             spin loop, configure it to block; otherwise, it is stuck in an endless loop{}",
             line.unwrap_or_default()
         )))
     }

@@ -28,7 +28,7 @@ use super::memory::{Memory, Region};
 use super::sys::{self, PAGE_BYTES, Pid, Registers};
 
 /// The CPU time that a thread may use between two system calls.
-const CPU_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const CPU_LIMIT: Duration = Duration::from_secs(30);
 
 /// How often the watchdog looks at the running thread.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -98,8 +98,17 @@ impl Running {
     }
 }
 
+/// The state that the watchdog shares with its thread.
+#[derive(Default)]
+struct Observed {
+    /// The value of a [`Running`].
+    running: AtomicU64,
+    /// The CPU time that the machine's processes have been seen to use, in milliseconds.
+    cpu_milliseconds: AtomicU64,
+}
+
 pub(super) struct Watchdog {
-    running: Arc<AtomicU64>,
+    observed: Arc<Observed>,
     /// The number of times that a thread has been watched.
     sequence: u64,
     faults: Faults,
@@ -118,22 +127,27 @@ struct Faults {
 
 impl Watchdog {
     pub(super) fn start() -> io::Result<Self> {
-        let running = Arc::new(AtomicU64::new(Running::NONE.0));
-        let watched = Arc::clone(&running);
+        let observed = Arc::new(Observed::default());
+        let watched = Arc::clone(&observed);
         let (sender, stop) = mpsc::channel();
         let thread = thread::Builder::new().spawn(move || interrupt_runaways(&watched, &stop))?;
         Ok(Watchdog {
-            running,
+            observed,
             sequence: 0,
             faults: Faults::default(),
             thread: Some((sender, thread)),
         })
     }
 
+    /// Estimates the real CPU time that the machine's processes have used.
+    pub(super) fn cpu_time(&self) -> Duration {
+        Duration::from_millis(self.observed.cpu_milliseconds.load(Relaxed))
+    }
+
     /// Watches a thread until the returned value is dropped.
     pub(super) fn watch(&mut self, process: Pid, thread: Pid) -> Watch<'_> {
         self.sequence += 1;
-        self.running.store(Running::new(self.sequence, process, thread).0, Relaxed);
+        self.observed.running.store(Running::new(self.sequence, process, thread).0, Relaxed);
         Watch { watchdog: self, process, thread, samples: None }
     }
 }
@@ -147,11 +161,19 @@ impl Drop for Watchdog {
     }
 }
 
-fn interrupt_runaways(running: &AtomicU64, stop: &Receiver<()>) {
+fn interrupt_runaways(observed: &Observed, stop: &Receiver<()>) {
     let mut previous = Running::NONE;
     let mut interval = INTERVAL;
+    let mut used = BTreeMap::new();
     while stop.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-        let current = Running(running.load(Relaxed));
+        let current = Running(observed.running.load(Relaxed));
+        if current != Running::NONE
+            && let Some(total) = sys::cpu_time(current.process())
+        {
+            let known = used.insert(current.process(), total).unwrap_or_default();
+            let new = total.as_millis().saturating_sub(known.as_millis());
+            observed.cpu_milliseconds.fetch_add(new as u64, Relaxed);
+        }
         let is_suspect =
             current != Running::NONE && (current == previous || is_too_large(current.process()));
         if is_suspect {
@@ -241,7 +263,7 @@ impl Watch<'_> {
 
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
-        self.watchdog.running.store(Running::NONE.0, Relaxed);
+        self.watchdog.observed.running.store(Running::NONE.0, Relaxed);
     }
 }
 

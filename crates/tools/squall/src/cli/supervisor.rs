@@ -26,7 +26,7 @@ use squall_scenario::Plan;
 
 use crate::cli::exit::SIGNAL_EXIT_BASE;
 use crate::cli::output::{self, Color, Format, Style};
-use crate::cli::{exit, format};
+use crate::cli::{exit, format, registry};
 
 /// The environment variable that tells the child process the path of its status file.
 const STATUS_VARIABLE: &str = "_SQUALL_STATUS_FILE";
@@ -190,7 +190,8 @@ fn start_watchdog(status: &'static File, hang_limit: Duration) {
             let calls = CALLS.load(Ordering::Relaxed);
             let is_stuck = calls == std::mem::replace(&mut previous, calls) && calls % 2 == 1;
             stuck_for = if is_stuck { stuck_for + POLL_INTERVAL } else { Duration::ZERO };
-            if stuck_for > hang_limit && !is_being_debugged() {
+            // The server runner has its own limits, which tell a long computation from a hang.
+            if stuck_for > hang_limit && !is_being_debugged() && !registry::server::is_in_use() {
                 let _ = status.write_at(&[HUNG], 0);
                 break;
             }

@@ -61,6 +61,11 @@ fn loaded() -> MutexGuard<'static, BTreeMap<String, &'static LoadedServer>> {
     LOADED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Returns whether this command tests a server.
+pub(crate) fn is_in_use() -> bool {
+    !loaded().is_empty()
+}
+
 /// Returns the server that a scenario selects, or `None` if it selects another kind of system.
 pub(super) fn load(scenario: &Scenario) -> Result<Option<&'static LoadedServer>, Error> {
     let Some(path) = scenario.sut.as_ref().and_then(|name| name.strip_prefix(PREFIX)) else {
@@ -95,7 +100,7 @@ pub(crate) fn selected_by(
 
 /// Names the usual cause of a nondeterministic run, if this command tests a server.
 pub(crate) fn explain_nondeterminism() {
-    if !loaded().is_empty() {
+    if is_in_use() {
         output::eprint_line(
             "note: if two runs of a server differ, it probably uses the processor's random \
              instructions (RDRAND or RDSEED), which Squall cannot intercept. It replaces only \
@@ -113,5 +118,5 @@ pub(crate) fn default_log_filter() -> Option<&'static LogFilter> {
             .parse()
             .expect("the filter is valid")
     });
-    (!loaded().is_empty()).then(|| &*FILTER)
+    is_in_use().then(|| &*FILTER)
 }
