@@ -88,6 +88,7 @@ cases! {
         shutdown(client, SHUT_WR);
         wait_for(server, POLLRDHUP);
         show!((events(server), unread_bytes(server)));
+        show!(option(server, IPPROTO_TCP, TCP_INFO) as u8);
         show!([get(server, 9), get(server, 9)]);
         show!(put(server, "yo"));
         show!(get(client, 9));

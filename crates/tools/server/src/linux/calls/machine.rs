@@ -6,7 +6,7 @@ use squall_system::options::SECOND;
 
 use super::processes::id_or_caller;
 use super::signals::check_signal;
-use crate::linux::abi::{Address, Limit, Pointer, USER, structs};
+use crate::linux::abi::{Address, Limit, Pointer, Timespec, USER, structs};
 use crate::linux::kernel::{Break, Call, CallResult, Kernel, MEMORY_BYTES, errno, random_bytes};
 use crate::linux::memory::MAX_COPY_BYTES;
 use crate::linux::process::{Process, ProcessId};
@@ -165,6 +165,18 @@ impl Kernel {
 
     pub(super) fn sys_sched_get_priority_max(&mut self, call: Call, policy: i32) -> CallResult {
         self.sys_sched_get_priority_min(call, policy).map(|min| if min == 0 { 0 } else { 99 })
+    }
+
+    pub(super) fn sys_sched_rr_get_interval(
+        &mut self,
+        call: Call,
+        id: ProcessId,
+        result: Pointer<Timespec>,
+    ) -> CallResult {
+        self.process_of(call, id)?;
+        // The scheduler has no time slices.
+        call.memory.write(result, &Timespec::default())?;
+        Ok(0)
     }
 
     pub(super) fn sys_getpriority(&mut self, call: Call, which: i32, id: ProcessId) -> CallResult {

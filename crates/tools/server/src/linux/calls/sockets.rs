@@ -1,6 +1,7 @@
 //! The calls that create, name, connect and configure sockets.
 
 use libc::*;
+use squall_posix::net::Readiness;
 
 use super::{Open, check_flags};
 use crate::linux::abi::{Address, Fd, Pointer, USER, Wire, structs};
@@ -14,6 +15,13 @@ use crate::linux::unix::{UnixName, UnixSocket};
 const DESCRIPTOR_FLAGS: i32 = SOCK_CLOEXEC | SOCK_NONBLOCK;
 
 structs! {
+    /// `struct tcp_info`. There are no statistics.
+    struct ConnectionInfo {
+        state: u8,
+        details: [u8; 7],
+        statistics: [u32; 24],
+    }
+
     /// `struct ucred`.
     struct Credentials {
         process: i32,
@@ -302,12 +310,30 @@ impl Kernel {
     ) -> CallResult {
         let mut bytes = self.open_descriptor(call, fd)?.with_socket(|socket| match level {
             SOL_SOCKET => self.socket_option(socket, name),
+            IPPROTO_TCP if name == TCP_INFO => {
+                check_level(socket, level).map(|()| self.connection_info(socket).encode())
+            }
             _ => check_level(socket, level).and_then(|()| socket.options.get(level, name)),
         })?;
         bytes.truncate(call.memory.read(len)? as usize);
         call.memory.write_bytes(value, &bytes)?;
         call.memory.write(len, &(bytes.len() as u32))?;
         Ok(0)
+    }
+
+    fn connection_info(&self, socket: &Socket) -> ConnectionInfo {
+        const ESTABLISHED: u8 = 1;
+        const CLOSED: u8 = 7;
+        const PEER_HAS_CLOSED: u8 = 8;
+        const LISTENING: u8 = 10;
+        let has_ended = socket.readiness(&self.net).events & Readiness::READ_CLOSED != 0;
+        let state = match &socket.family {
+            Family::Inet(own) if own.is_listening() => LISTENING,
+            Family::Inet(own) if own.is_connected(&self.net) && has_ended => PEER_HAS_CLOSED,
+            Family::Inet(own) if own.is_connected(&self.net) => ESTABLISHED,
+            _ => CLOSED,
+        };
+        ConnectionInfo { state, ..ConnectionInfo::default() }
     }
 
     /// Returns the value of an option at the level `SOL_SOCKET`.

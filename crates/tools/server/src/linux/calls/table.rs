@@ -180,7 +180,7 @@ system_calls! {
     145 sched_getscheduler => Kernel::sys_sched_getscheduler,
     146 sched_get_priority_max => Kernel::sys_sched_get_priority_max,
     147 sched_get_priority_min => Kernel::sys_sched_get_priority_min,
-    148 sched_rr_get_interval => Missing,
+    148 sched_rr_get_interval => Kernel::sys_sched_rr_get_interval,
     149 mlock => Returns(0),
     150 munlock => Returns(0),
     151 mlockall => Returns(0),
