@@ -13,6 +13,7 @@ use std::time::Duration;
 use std::{fs, io, thread};
 
 use libc::*;
+use tokio::net::{TcpListener, TcpStream};
 
 /// Reports the value of an expression. For an integer, -1 is replaced by the error.
 macro_rules! show {
@@ -32,6 +33,7 @@ macro_rules! cases {
 mod descriptors;
 mod files;
 mod machine;
+mod portable;
 mod processes;
 mod signals;
 mod sockets;
@@ -62,17 +64,29 @@ static HANDLED: AtomicI32 = AtomicI32::new(0);
 
 pub(super) fn main() {
     let filters: Vec<String> = std::env::args().skip(1).collect();
-    for (name, case) in MODULES.concat() {
-        if filters.is_empty() || filters.iter().any(|filter| name.contains(filter)) {
-            println!("case {name}");
-            // SAFETY: This process has only one thread, so its child may do anything.
-            unsafe { run_isolated(name, case) };
+    let is_selected =
+        |name: &str| filters.is_empty() || filters.iter().any(|own| name.contains(own));
+    // SAFETY: This process has only one thread, so its children may do anything.
+    unsafe {
+        for (name, body) in MODULES.concat().into_iter().filter(|(name, _)| is_selected(name)) {
+            run_isolated(name, || body());
+        }
+        for (name, body) in portable::CASES.iter().filter(|(name, _)| is_selected(name)) {
+            run_isolated(name, || run_portable(*body));
         }
     }
     println!("done");
 }
 
-unsafe fn run_isolated(name: &str, case: unsafe fn()) {
+unsafe fn run_portable(body: portable::Body) {
+    signal(SIGPIPE, SIG_IGN);
+    let host = portable::Host { directory: ".".into(), report: Box::new(report) };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(body(host)).unwrap();
+}
+
+unsafe fn run_isolated(name: &str, case: impl FnOnce()) {
+    println!("case {name}");
     fs::create_dir(name).unwrap();
     let child = spawn(|| {
         std::env::set_current_dir(name).unwrap();
