@@ -7,6 +7,7 @@
 //! A call either behaves as on Linux, or fails as it would on a Linux without that feature.
 
 mod aio;
+mod copying;
 mod descriptors;
 mod exec;
 mod files;
@@ -108,8 +109,8 @@ pub(super) fn call_name(number: i64) -> String {
 
 /// The work that remains once a call, or the call that it has delegated to, has a result.
 pub(super) enum FollowUp {
-    /// Moves the input of a `sendfile` past the bytes that have been written.
-    Copy(io::Copy),
+    /// Moves the input of a copy past the bytes that have been written.
+    Copy(copying::Transfer),
     /// Reports the result of one operation of an `io_submit`, and starts the next.
     Submit(aio::Submission),
 }
@@ -123,7 +124,7 @@ impl Kernel {
     /// Continues a call with its `outcome`, which is a result or a negative error number.
     pub(super) fn follow_up(&mut self, call: Call, work: FollowUp, outcome: i64) -> CallResult {
         match work {
-            FollowUp::Copy(copy) => self.finish_copy(call, copy, host_result(outcome)?),
+            FollowUp::Copy(transfer) => self.finish_copy(call, transfer, host_result(outcome)?),
             FollowUp::Submit(submission) => self.finish_operation(call, submission, outcome),
         }
     }

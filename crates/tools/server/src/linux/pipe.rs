@@ -124,15 +124,31 @@ impl PipeEnd {
             .with(Readiness::ERROR, self.writes && !pipe.readers.is_open())
     }
 
-    /// Removes at most `len` bytes. Returns none at the end of the stream.
-    pub(super) fn read(&self, len: u64) -> CallResult<Vec<u8>> {
-        let mut pipe = self.pipe.borrow_mut();
+    /// Returns at most `len` bytes, and none at the end of the stream. Fails with `EAGAIN` if there
+    /// are none yet.
+    pub(super) fn peek(&self, len: u64) -> CallResult<Vec<u8>> {
+        let pipe = self.pipe.borrow();
         if len > 0 && pipe.bytes.is_empty() && pipe.writers.is_open() {
             return errno(EAGAIN);
         }
+        let (front, back) = pipe.bytes.as_slices();
+        let front = &front[..front.len().min(len as usize)];
+        Ok([front, &back[..back.len().min(len as usize - front.len())]].concat())
+    }
+
+    /// Like [`peek`](Self::peek), but removes the bytes.
+    pub(super) fn read(&self, len: u64) -> CallResult<Vec<u8>> {
+        let bytes = self.peek(len)?;
+        let mut pipe = self.pipe.borrow_mut();
         pipe.write_edges += u64::from(pipe.room() < PIPE_BUF);
-        let len = pipe.bytes.len().min(len as usize);
-        Ok(pipe.bytes.drain(..len).collect())
+        pipe.bytes.drain(..bytes.len());
+        Ok(bytes)
+    }
+
+    /// Returns the number of bytes for which a write would not wait.
+    pub(super) fn room(&self) -> u64 {
+        let pipe = self.pipe.borrow();
+        (if pipe.readers.is_open() { pipe.room() } else { pipe.capacity }) as u64
     }
 
     /// Returns how many of `len` bytes may be written now. A short write is never split.

@@ -196,10 +196,31 @@ cases! {
         show!(writev(writer, null(), 2000));
     }
 
-    fn optional_copying_calls() {
+    fn copy_file_range_advances_its_offsets() {
         let input = create(c"input");
-        put(input, "abc");
-        show!(copy_file_range(input, &mut 0, create(c"output"), null_mut(), 3, 0));
-        show!(splice(input, &mut 0, new_pipe(0)[1], null_mut(), 3, 0));
+        let output = create(c"output");
+        put(input, "abcdef");
+        let mut from = 1;
+        let mut to = 4;
+        show!(copy_file_range(input, &mut from, output, null_mut(), 2, 0));
+        show!(copy_file_range(input, &mut from, output, &mut to, 9, 0));
+        show!((from, to, lseek(output, 0, SEEK_CUR), fs::read_to_string("output").unwrap()));
+        show!(copy_file_range(input, &mut from, new_pipe(0)[1], null_mut(), 1, 0));
+    }
+
+    fn splice_moves_data_through_a_pipe() {
+        let [reader, writer] = new_pipe(0);
+        let mut sockets = [0; 2];
+        socketpair(AF_UNIX, SOCK_STREAM, 0, sockets.as_mut_ptr());
+        let file = create(c"file");
+        let splice = |from, to, len| splice(from, null_mut(), to, null_mut(), len, SPLICE_F_NONBLOCK);
+        show!(splice(reader, file, 9));
+        put(sockets[0], "abcdef");
+        show!(splice(sockets[1], file, 9));
+        show!(splice(sockets[1], writer, 9));
+        show!([splice(reader, file, 2), splice(reader, sockets[1], 9)]);
+        show!((fs::read_to_string("file").unwrap(), get(sockets[0], 9), unread_bytes(reader)));
+        close(sockets[0]);
+        show!(splice(sockets[1], writer, 9));
     }
 }

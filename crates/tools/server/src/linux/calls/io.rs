@@ -3,16 +3,13 @@
 use libc::*;
 use squall_system::Nanos;
 
+use super::Open;
 use super::messages::Envelope;
-use super::{FollowUp, Open, check_flags};
 use crate::linux::abi::{Address, Fd, IoVector, Pointer, Wire, structs};
-use crate::linux::descriptor::{Counter, Object, Shared};
+use crate::linux::descriptor::{Counter, Object};
 use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno, random_bytes};
 use crate::linux::memory::Buffers;
 use crate::linux::signal::{SignalInfo, SignalSet, Target};
-
-/// The number of bytes that one `sendfile` copies at most.
-const MAX_SENDFILE_BYTES: u64 = 1 << 20;
 
 /// The offset with which `preadv2` and `pwritev2` use the description's own.
 const CURRENT_OFFSET: i64 = -1;
@@ -58,14 +55,6 @@ impl Source {
     fn all(&self) -> CallResult<Vec<u8>> {
         self.part(0, self.len())
     }
-}
-
-/// The input of a `sendfile`.
-pub(in crate::linux) struct Copy {
-    input: Shared,
-    start: u64,
-    /// The location of the offset, or null if it is the description's own.
-    offset: Pointer<i64>,
 }
 
 /// Reads an array of `iovec`s.
@@ -195,50 +184,6 @@ impl Kernel {
         let position = if offset == CURRENT_OFFSET { None } else { position(offset)? };
         let source = Source::Memory(read_vectors(call, parts, count)?);
         self.write(call, fd, &source, position, open_flags_for(flags)?)
-    }
-
-    pub(super) fn sys_sendfile(
-        &mut self,
-        call: Call,
-        output: Fd,
-        input: Fd,
-        offset: Pointer<i64>,
-        len: u64,
-    ) -> CallResult {
-        let input = self.description(call, input)?;
-        let description = input.borrow();
-        if !description.is_readable() {
-            return errno(EBADF);
-        }
-        let given = call.memory.read_optional(offset)?.map(position).transpose()?.flatten();
-        let len = len.min(MAX_SENDFILE_BYTES);
-        let (start, bytes) = match &description.object {
-            Object::File(file) => {
-                let start = given.unwrap_or(file.offset);
-                (start, self.read_file(file, start, len)?)
-            }
-            Object::Outside(file) => {
-                let start = given.unwrap_or(file.offset);
-                (start, file.read(start, len)?)
-            }
-            _ => return errno(EINVAL),
-        };
-        drop(description);
-        check_flags(self.description(call, output)?.borrow().flags & O_APPEND, 0)?;
-        let copy = Copy { input, start, offset };
-        self.thread_mut(call).call_state.follow_up = Some(FollowUp::Copy(copy));
-        self.write(call, output, &Source::Bytes(bytes), None, 0)
-    }
-
-    pub(super) fn finish_copy(&mut self, call: Call, copy: Copy, len: u64) -> CallResult {
-        let end = copy.start + len;
-        match &mut copy.input.borrow_mut().object {
-            _ if !copy.offset.is_null() => call.memory.write(copy.offset, &(end as i64))?,
-            Object::File(file) => file.offset = end,
-            Object::Outside(file) => file.offset = end,
-            _ => unreachable!("only files can be copied"),
-        }
-        Ok(len)
     }
 
     /// Reads from a descriptor, at `position` or else at its own offset.
