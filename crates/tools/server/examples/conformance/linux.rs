@@ -260,6 +260,22 @@ unsafe fn unread_bytes(fd: i32) -> i32 {
     count
 }
 
+/// Receives one byte, and returns the type and the data of its control message.
+unsafe fn receive_control<T>(socket: i32) -> (i32, T) {
+    #[repr(C)]
+    struct Control<T>(cmsghdr, T);
+    let mut control: Control<T> = zeroed();
+    let mut byte = 0_u8;
+    let mut part = iovec { iov_base: (&raw mut byte).cast(), iov_len: 1 };
+    let mut header: msghdr = zeroed();
+    header.msg_iov = &mut part;
+    header.msg_iovlen = 1;
+    header.msg_control = (&raw mut control).cast();
+    header.msg_controllen = size_of_val(&control) as _;
+    recvmsg(socket, &mut header, 0);
+    (control.0.cmsg_type, control.1)
+}
+
 unsafe fn watch(epoll: i32, operation: i32, fd: i32, events: i32) -> i32 {
     epoll_ctl(epoll, operation, fd, &mut epoll_event { events: events as u32, u64: 0 })
 }

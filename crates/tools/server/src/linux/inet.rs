@@ -174,8 +174,8 @@ impl InetSocket {
                 true => SocketAddrV4::new(*address.ip(), net.ephemeral_port()),
                 false => address,
             },
-            reuses_address: options.is_enabled(SO_REUSEADDR),
-            reuses_port: options.is_enabled(SO_REUSEPORT),
+            reuses_address: options.is_enabled(SOL_SOCKET, SO_REUSEADDR),
+            reuses_port: options.is_enabled(SOL_SOCKET, SO_REUSEPORT),
             uses_queue: Cell::new(false),
         });
         let mut free =

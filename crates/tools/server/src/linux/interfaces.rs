@@ -11,7 +11,7 @@ use super::kernel::{Break, Call, CallResult, errno};
 use super::socket::SocketAddress;
 
 const NAME: [u8; IFNAMSIZ] = *b"lo\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
-const INDEX: i32 = 1;
+pub(super) const INDEX: i32 = 1;
 const FLAGS: i32 = IFF_UP | IFF_LOOPBACK | IFF_RUNNING;
 const MTU: i32 = 65536;
 const PREFIX_BITS: u8 = 8;

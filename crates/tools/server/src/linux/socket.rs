@@ -7,10 +7,11 @@ use libc::*;
 use squall_posix::net::{Network, Readiness};
 use squall_system::Nanos;
 
-use super::abi::{Time, Timeval, Wire, structs};
+use super::abi::{Time, Timeval, USER, Wire, structs};
 use super::inet::InetSocket;
 use super::interfaces::RouteSocket;
 use super::kernel::{Break, CallResult, Kernel, errno};
+use super::process::ProcessId;
 use super::unix::{InFlight, UnixSocket};
 
 /// The length of the longest option that is stored.
@@ -21,8 +22,9 @@ const BUFFER_BYTES: i32 = 256 << 10;
 
 /// The options that can be set, by level and name, with their default values.
 ///
-/// The timeouts, the two for reusing addresses and `SO_LINGER` have their effect. The others only
-/// tune the performance of a real network, so it suffices to remember them.
+/// The timeouts, the two for reusing addresses, the two that ask for control messages and
+/// `SO_LINGER` have their effect. The others only tune the performance of a real network, so it
+/// suffices to remember them.
 const OPTIONS: &[(i32, i32, i32)] = &[
     (SOL_SOCKET, SO_BROADCAST, 0),
     (SOL_SOCKET, SO_BUSY_POLL, 0),
@@ -30,6 +32,7 @@ const OPTIONS: &[(i32, i32, i32)] = &[
     (SOL_SOCKET, SO_KEEPALIVE, 0),
     (SOL_SOCKET, SO_LINGER, 0),
     (SOL_SOCKET, SO_OOBINLINE, 0),
+    (SOL_SOCKET, SO_PASSCRED, 0),
     (SOL_SOCKET, SO_PRIORITY, 0),
     (SOL_SOCKET, SO_RCVBUF, BUFFER_BYTES),
     (SOL_SOCKET, SO_RCVTIMEO, 0),
@@ -43,6 +46,7 @@ const OPTIONS: &[(i32, i32, i32)] = &[
     (IPPROTO_IP, IP_MULTICAST_ALL, 1),
     (IPPROTO_IP, IP_MULTICAST_LOOP, 1),
     (IPPROTO_IP, IP_MULTICAST_TTL, 1),
+    (IPPROTO_IP, IP_PKTINFO, 0),
     (IPPROTO_IP, IP_RECVERR, 0),
     (IPPROTO_IP, IP_TOS, 0),
     (IPPROTO_IP, IP_TTL, 64),
@@ -80,10 +84,23 @@ structs! {
         groups: u32,
     }
 
+    /// `struct ucred`.
+    struct Credentials {
+        process: ProcessId,
+        user: u32,
+        group: u32,
+    }
+
     /// `struct linger`.
     struct Linger {
         is_enabled: i32,
         seconds: i32,
+    }
+}
+
+impl Credentials {
+    pub(super) fn of(process: ProcessId) -> Self {
+        Credentials { process, user: USER, group: USER }
     }
 }
 
@@ -181,8 +198,8 @@ impl Options {
         T::decode(self.0.get(&(SOL_SOCKET, name))?)
     }
 
-    pub(super) fn is_enabled(&self, name: i32) -> bool {
-        self.value::<i32>(name).is_some_and(|value| value != 0)
+    pub(super) fn is_enabled(&self, level: i32, name: i32) -> bool {
+        self.0.get(&(level, name)).is_some_and(|value| value.iter().any(|byte| *byte != 0))
     }
 
     /// Returns the value of `SO_RCVTIMEO` or `SO_SNDTIMEO`.
@@ -269,10 +286,17 @@ pub(super) struct Message {
     pub(super) bytes: Vec<u8>,
     pub(super) sender: SocketAddress,
     pub(super) descriptors: Vec<InFlight>,
+    /// The process that has sent the message, if it comes from a Unix socket.
+    pub(super) process: Option<ProcessId>,
 }
 
 impl Message {
     pub(super) fn new(bytes: Vec<u8>) -> Self {
-        Message { bytes, sender: SocketAddress::Unspecified, descriptors: Vec::new() }
+        Message {
+            bytes,
+            sender: SocketAddress::Unspecified,
+            descriptors: Vec::new(),
+            process: None,
+        }
     }
 }

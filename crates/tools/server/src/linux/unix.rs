@@ -260,21 +260,16 @@ impl UnixSocket {
     }
 
     /// Adds a message to the inbox of `recipient`.
-    pub(super) fn send(
-        &self,
-        recipient: &UnixSocket,
-        bytes: Vec<u8>,
-        descriptors: Vec<InFlight>,
-    ) -> CallResult<()> {
+    pub(super) fn send(&self, recipient: &UnixSocket, message: Message) -> CallResult<()> {
         let kind = self.0.borrow().kind;
         let name = Some(self.name()).filter(|name| !name.is_empty());
         let sender = name.map_or(SocketAddress::Unspecified, SocketAddress::Unix);
         let mut other = recipient.0.borrow_mut();
         if other.kind != kind {
             return errno(EPROTOTYPE);
-        } else if kind != SOCK_STREAM || !bytes.is_empty() {
-            other.buffered += MESSAGE_OVERHEAD + bytes.len();
-            other.inbox.push_back(Message { bytes, sender, descriptors });
+        } else if kind != SOCK_STREAM || !message.bytes.is_empty() {
+            other.buffered += MESSAGE_OVERHEAD + message.bytes.len();
+            other.inbox.push_back(Message { sender, ..message });
             other.edges += 1;
         }
         Ok(())
@@ -342,6 +337,7 @@ fn start_of_stream(inbox: &VecDeque<Message>, len: usize) -> Message {
         let taken = message.bytes.len().min(len - joined.bytes.len());
         joined.bytes.extend_from_slice(&message.bytes[..taken]);
         joined.sender = message.sender.clone();
+        joined.process = message.process;
         joined.descriptors = message.descriptors.clone();
         if joined.bytes.len() == len || !joined.descriptors.is_empty() {
             break;

@@ -257,6 +257,15 @@ cases! {
         show!(receive(receiver, 1, MSG_TRUNC));
     }
 
+    fn datagram_can_name_its_destination() {
+        let (fd, port) = bound(SOCK_DGRAM);
+        show!(set(fd, IPPROTO_IP, IP_PKTINFO, 1));
+        connect_to(fd, port);
+        put(fd, "x");
+        let (kind, info) = receive_control::<in_pktinfo>(fd);
+        show!((kind, info.ipi_ifindex, info.ipi_spec_dst.s_addr, info.ipi_addr.s_addr));
+    }
+
     fn datagram_to_a_closed_port_is_refused() {
         let (receiver, port) = bound(SOCK_DGRAM);
         let (sender, _) = bound(SOCK_DGRAM);

@@ -130,6 +130,14 @@ cases! {
         show!((credentials.pid == getpid(), credentials.uid == getuid()));
     }
 
+    fn message_can_name_its_process() {
+        let [sender, receiver] = pair(SOCK_STREAM);
+        show!(setsockopt(receiver, SOL_SOCKET, SO_PASSCRED, std::ptr::from_ref(&1).cast(), 4));
+        let child = spawn(|| _ = put(sender, "x"));
+        let (kind, credentials) = receive_control::<ucred>(receiver);
+        show!((kind, credentials.pid == child, credentials.uid == getuid()));
+    }
+
     fn descriptors_pass_between_processes() {
         let [parent, child] = pair(SOCK_STREAM);
         outcome(spawn(|| {

@@ -3,15 +3,17 @@
 use std::mem::offset_of;
 
 use libc::*;
+use squall_posix::net::Network;
 
 use super::Open;
 use super::io::{Source, read_vectors};
 use super::sockets::{read_address, write_address};
 use crate::linux::abi::{Address, Fd, IoVector, Pointer, Wire, structs};
 use crate::linux::inet::MAX_DATAGRAM_BYTES;
+use crate::linux::interfaces;
 use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
 use crate::linux::memory::Buffers;
-use crate::linux::socket::{Family, Message, Socket, SocketAddress};
+use crate::linux::socket::{Credentials, Family, Message, Socket, SocketAddress};
 use crate::linux::unix::{self, InFlight};
 
 /// The number of descriptors that one message can carry.
@@ -43,6 +45,13 @@ structs! {
         padding: u32,
     }
 
+    /// `struct in_pktinfo`.
+    struct PacketInfo {
+        interface: i32,
+        local_ip: [u8; 4],
+        destination_ip: [u8; 4],
+    }
+
     /// `struct cmsghdr`.
     struct ControlHeader {
         len: u64,
@@ -62,8 +71,56 @@ pub(super) struct Received {
     /// The result of the call.
     pub(super) len: u64,
     is_truncated: bool,
-    sender: SocketAddress,
-    descriptors: Vec<InFlight>,
+    /// The last message that has been read.
+    message: Message,
+}
+
+/// The control messages of an incoming message.
+struct Control {
+    bytes: Vec<u8>,
+    capacity: usize,
+    is_truncated: bool,
+}
+
+impl Control {
+    fn new(header: &MessageHeader) -> Self {
+        let capacity = if header.control == 0 { 0 } else { header.control_len as usize };
+        Control { bytes: Vec::new(), capacity, is_truncated: false }
+    }
+
+    /// Returns the number of bytes of data that the next control message can have.
+    fn room(&self) -> usize {
+        self.capacity.saturating_sub(self.bytes.len() + ControlHeader::BYTES)
+    }
+
+    fn add(&mut self, level: i32, kind: i32, data: &[u8]) {
+        if data.len() > self.room() {
+            self.is_truncated = true;
+            return;
+        }
+        let len = (ControlHeader::BYTES + data.len()) as u64;
+        ControlHeader { len, level, kind }.put(&mut self.bytes);
+        self.bytes.extend_from_slice(data);
+        let padded = self.bytes.len().next_multiple_of(CONTROL_ALIGNMENT);
+        self.bytes.resize(padded.min(self.capacity), 0);
+    }
+
+    /// Adds what the options of `socket` ask to know about a message.
+    fn describe(&mut self, socket: &Socket, message: &Message, net: &Network) {
+        if let Some(process) = message.process
+            && socket.options.is_enabled(SOL_SOCKET, SO_PASSCRED)
+        {
+            self.add(SOL_SOCKET, SCM_CREDENTIALS, &Credentials::of(process).encode());
+        }
+        if let SocketAddress::Inet(sender) = message.sender
+            && socket.options.is_enabled(IPPROTO_IP, IP_PKTINFO)
+        {
+            let ip = net.source_for(*sender.ip()).octets();
+            let info =
+                PacketInfo { interface: interfaces::INDEX, local_ip: ip, destination_ip: ip };
+            self.add(IPPROTO_IP, IP_PKTINFO, &info.encode());
+        }
+    }
 }
 
 impl Kernel {
@@ -171,8 +228,8 @@ impl Kernel {
                             .push(self.unix_names.put_in_flight(self.description(call, fd)?)?);
                     }
                 }
-                // The recipient can't have asked for credentials, so they are discarded.
-                (SOL_SOCKET, SCM_CREDENTIALS) => {}
+                // A process has only one identity, and a node only one address to send from.
+                (SOL_SOCKET, SCM_CREDENTIALS) | (IPPROTO_IP, IP_PKTINFO) => {}
                 _ => return errno(EINVAL),
             }
             rest =
@@ -240,7 +297,12 @@ impl Kernel {
                 };
                 let room = recipient.room()?;
                 len = if is_stream { len.min(room) } else { len };
-                own.send(&recipient, source.part(offset, len)?, envelope.descriptors.clone())?;
+                let message = Message {
+                    descriptors: envelope.descriptors.clone(),
+                    process: Some(call.process),
+                    ..Message::new(source.part(offset, len)?)
+                };
+                own.send(&recipient, message)?;
                 self.scheduler.notify();
             }
             (Family::Netlink(own), _) => {
@@ -265,7 +327,7 @@ impl Kernel {
         let open = self.open_descriptor(call, fd)?;
         let received =
             self.receive(call, &open, &Buffers::single(call.memory, buffer, len), flags)?;
-        write_address(call, &received.sender, from, from_len)?;
+        write_address(call, &received.message.sender, from, from_len)?;
         Ok(received.len)
     }
 
@@ -281,41 +343,41 @@ impl Kernel {
         let buffers = read_vectors(call, header.parts, header.part_count)?;
         let received = self.receive(call, &open, &buffers, flags)?;
         header.flags = flags & MSG_CMSG_CLOEXEC | if received.is_truncated { MSG_TRUNC } else { 0 };
-        self.write_control(call, &mut header, received.descriptors)?;
+        let mut control = Control::new(&header);
+        open.with_socket(|socket| {
+            control.describe(socket, &received.message, &self.net);
+            Ok(())
+        })?;
+        let closes_on_exec = flags & MSG_CMSG_CLOEXEC != 0;
+        self.pass_descriptors(call, &mut control, &received.message.descriptors, closes_on_exec);
+        call.memory.write_bytes(header.control, &control.bytes)?;
+        header.control_len = control.bytes.len() as u64;
+        header.flags |= if control.is_truncated { MSG_CTRUNC } else { 0 };
         call.memory.write(pointer, &header)?;
         let name_len = Pointer::new(pointer.address + offset_of!(msghdr, msg_namelen) as u64);
-        write_address(call, &received.sender, header.name, name_len)?;
+        write_address(call, &received.message.sender, header.name, name_len)?;
         Ok(received.len)
     }
 
     /// Gives the caller as many of the descriptors of an incoming message as it has room for.
-    fn write_control(
+    fn pass_descriptors(
         &mut self,
         call: Call,
-        header: &mut MessageHeader,
-        descriptors: Vec<InFlight>,
-    ) -> CallResult<()> {
-        let capacity = std::mem::take(&mut header.control_len) as usize;
-        let room = capacity.saturating_sub(ControlHeader::BYTES) / Fd::BYTES;
-        let closes_on_exec = header.flags & MSG_CMSG_CLOEXEC != 0;
-        let sent = descriptors.len();
-        let fds: Vec<Fd> = descriptors
-            .into_iter()
-            .take(room)
-            .map_while(|own| self.add_descriptor(call, own.description, 0, closes_on_exec).ok())
-            .collect();
-        if fds.len() < sent {
-            header.flags |= MSG_CTRUNC;
+        control: &mut Control,
+        descriptors: &[InFlight],
+        closes_on_exec: bool,
+    ) {
+        let mut fds = Vec::new();
+        for InFlight { description, .. } in descriptors.iter().take(control.room() / Fd::BYTES) {
+            match self.add_descriptor(call, description.clone(), 0, closes_on_exec) {
+                Ok(fd) => fd.put(&mut fds),
+                Err(_) => break,
+            }
         }
+        control.is_truncated |= fds.len() / Fd::BYTES < descriptors.len();
         if !fds.is_empty() {
-            let len = ControlHeader::BYTES + fds.len() * Fd::BYTES;
-            let mut control =
-                ControlHeader { len: len as u64, level: SOL_SOCKET, kind: SCM_RIGHTS }.encode();
-            fds.iter().for_each(|fd| fd.put(&mut control));
-            call.memory.write_bytes(header.control, &control)?;
-            header.control_len = len.next_multiple_of(CONTROL_ALIGNMENT).min(capacity) as u64;
+            control.add(SOL_SOCKET, SCM_RIGHTS, &fds);
         }
-        Ok(())
     }
 
     /// Receives a message, or reads from a stream. `flags` are the `MSG_*` flags.
@@ -346,11 +408,12 @@ impl Kernel {
                 }
                 result => result,
             };
-            let Message { bytes, sender, descriptors } = match result {
+            let message = match result {
                 Err(Break::Errno(_)) if filled > 0 => Message::new(Vec::new()),
                 result => result?,
             };
-            let copied = buffers.scatter(filled, &bytes)?;
+            let Message { bytes, descriptors, .. } = &message;
+            let copied = buffers.scatter(filled, bytes)?;
             let full_len = filled + bytes.len() as u64;
             filled += copied;
             if !peeks {
@@ -358,7 +421,7 @@ impl Kernel {
             }
             if !fills || bytes.is_empty() || filled == buffers.len() || !descriptors.is_empty() {
                 let len = if flags & MSG_TRUNC == 0 { filled } else { full_len };
-                return Ok(Received { len, is_truncated: filled < full_len, sender, descriptors });
+                return Ok(Received { len, is_truncated: filled < full_len, message });
             }
         }
     }

@@ -4,12 +4,12 @@ use libc::*;
 use squall_posix::net::Readiness;
 
 use super::{Open, check_flags};
-use crate::linux::abi::{Address, Fd, Pointer, USER, Wire, structs};
+use crate::linux::abi::{Address, Fd, Pointer, Wire, structs};
 use crate::linux::descriptor::Object;
 use crate::linux::inet::{InetSocket, Protocol};
 use crate::linux::interfaces::RouteSocket;
 use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
-use crate::linux::socket::{Family, MAX_OPTION_BYTES, Socket, SocketAddress};
+use crate::linux::socket::{Credentials, Family, MAX_OPTION_BYTES, Socket, SocketAddress};
 use crate::linux::unix::{UnixName, UnixSocket};
 
 const DESCRIPTOR_FLAGS: i32 = SOCK_CLOEXEC | SOCK_NONBLOCK;
@@ -20,13 +20,6 @@ structs! {
         state: u8,
         details: [u8; 7],
         statistics: [u32; 24],
-    }
-
-    /// `struct ucred`.
-    struct Credentials {
-        process: i32,
-        user: u32,
-        group: u32,
     }
 }
 
@@ -353,7 +346,7 @@ impl Kernel {
             (SO_RCVLOWAT | SO_SNDLOWAT, _) => 1,
             (SO_PEERCRED, Family::Unix(own)) => {
                 let process = own.peer_process().unwrap_or(0);
-                return Ok(Credentials { process, user: USER, group: USER }.encode());
+                return Ok(Credentials::of(process).encode());
             }
             _ => return socket.options.get(SOL_SOCKET, name),
         };
