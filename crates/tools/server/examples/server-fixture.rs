@@ -97,14 +97,12 @@ mod linux {
         }
     }
 
-    /// Works for a long time without waiting, first without system calls and then with many.
+    /// Works without system calls for long enough that the watchdog examines it.
     fn compute() {
         let mut remaining = 1_u64 << 30;
         // SAFETY: The loop only changes the counter. It is in memory, so the registers repeat.
         unsafe { std::arch::asm!("2: dec qword ptr [{}]", "jnz 2b", in(reg) &mut remaining) };
-        let mut log = File::open(std::env::current_exe().unwrap()).unwrap();
-        let replayed = (0..310_000).filter(|_| log.read_exact(&mut [0]).is_ok()).count();
-        println!("replayed {replayed} records");
+        println!("{remaining} steps remain");
     }
 
     /// Stands in for the function behind `std::random_device` in a C++ program.

@@ -370,7 +370,7 @@ fn trial_names_what_the_runner_cannot_do() {
 fn long_computation_is_not_an_endless_loop() {
     // As the setup, the computation is not repeated after a restart.
     let text = format!("setup = [{:?}, 'compute']\n{}", fixture_path(), description(&["rename"]));
-    run(&load(&text).unwrap(), 1, "", &[]).assert_logged("replayed 310000 records");
+    run(&load(&text).unwrap(), 1, "", &[]).assert_logged("0 steps remain");
 }
 
 #[test]

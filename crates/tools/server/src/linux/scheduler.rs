@@ -447,3 +447,36 @@ impl fmt::Display for LazyName {
         f.write_str(&call_name(self.0))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Zeros;
+
+    impl Random for Zeros {
+        fn next_u64(&mut self) -> u64 {
+            0
+        }
+    }
+
+    /// Returns the number of calls after which a machine counts as stuck, if each call copies
+    /// `copied` bytes and every `period`th one does work.
+    fn calls_until_stuck(period: u64, copied: u64) -> Option<u64> {
+        let mut scheduler = Scheduler::new(&mut Zeros).unwrap();
+        (1..=2 * MAX_FUTILE_CALLS).find(|count| {
+            if count % period == 0 {
+                scheduler.record_work(count * CALL_COST);
+            }
+            scheduler.record_copy(copied);
+            scheduler.count_call(count * CALL_COST)
+        })
+    }
+
+    #[test]
+    fn moving_data_allows_more_calls_but_not_endlessly_many() {
+        assert_eq!(calls_until_stuck(u64::MAX, 0), Some(MAX_FUTILE_CALLS));
+        assert_eq!(calls_until_stuck(1000, 100), None);
+        assert!(calls_until_stuck(1, 1 << 20).is_some());
+    }
+}
