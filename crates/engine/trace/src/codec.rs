@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::hash::Hash;
 use std::marker::PhantomData;
 
+#[cfg(feature = "schema")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -19,8 +20,10 @@ use squall_system::{
 };
 
 use crate::hash::RunHash;
+#[cfg(feature = "schema")]
+use crate::json::LineSchema;
 use crate::json::{
-    ClientText, Data, DigestText, FLAT, FaultText, Line, LineSchema, LinkText, MessageText,
+    ClientText, Data, DigestText, FLAT, FaultText, Line, LinkText, MessageText,
     NodeList, NodeText, OpText, Word, present, read,
 };
 use crate::subject::{EventSubject, FaultId, MessageId};
@@ -37,6 +40,7 @@ pub(crate) trait Codec<T> {
     /// Adds the node, message or other entity that the field names to the subject of its event.
     fn add_subject(_value: &T, _subject: &mut EventSubject) {}
 
+    #[cfg(feature = "schema")]
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>);
 }
 
@@ -59,6 +63,7 @@ pub(crate) trait KindTable: Sized {
     fn add_subject(&self, _subject: &mut EventSubject) {}
 
     /// Adds the fields of the kind that `schema` describes, if it is one of this enum's kinds.
+    #[cfg(feature = "schema")]
     fn add_schema(_schema: &mut LineSchema<'_>) {}
 }
 
@@ -109,6 +114,7 @@ macro_rules! codecs {
                 $add;
             })?
 
+            #[cfg(feature = "schema")]
             fn add_schema(key: &str, about: &str, schema: &mut $crate::json::LineSchema<'_>) {
                 schema.field::<$Wire>([$($key,)? key][0], about);
             }
@@ -265,6 +271,7 @@ impl<T, F: Codec<T>> Codec<Option<T>> for Maybe<F> {
         value.iter().for_each(|value| F::add_subject(value, subject));
     }
 
+    #[cfg(feature = "schema")]
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
         F::add_schema(key, about, schema);
         schema.required.retain(|required| required != key);
@@ -293,6 +300,7 @@ impl<T: Default + PartialEq, F: Codec<T>> Codec<T> for NonDefault<F> {
         }
     }
 
+    #[cfg(feature = "schema")]
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
         Maybe::<F>::add_schema(key, about, schema);
     }
@@ -309,6 +317,7 @@ impl<T, F: Codec<T>> Codec<T> for Unhashed<F> {
 
     fn hash(_: &T, _: &mut RunHash) {}
 
+    #[cfg(feature = "schema")]
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
         F::add_schema(key, about, schema);
     }
@@ -333,6 +342,7 @@ impl<T: KindTable> Codec<T> for Nested {
         value.add_subject(subject);
     }
 
+    #[cfg(feature = "schema")]
     fn add_schema(_: &str, _: &str, schema: &mut LineSchema<'_>) {
         T::add_schema(schema);
     }
@@ -369,6 +379,7 @@ macro_rules! fields {
                     $($Codec::add_subject(&value.$field, subject);)*
                 }
 
+                #[cfg(feature = "schema")]
                 fn add_schema(_: &str, _: &str, schema: &mut $crate::json::LineSchema<'_>) {
                     $(let key = first!($($key,)? stringify!($field));
                     <$Codec as Codec<$Value>>::add_schema(key, concat!($($part),*), schema);)*
@@ -463,6 +474,7 @@ impl KindTable for Box<Outcome> {
         }
     }
 
+    #[cfg(feature = "schema")]
     fn add_schema(schema: &mut LineSchema<'_>) {
         match schema.kind {
             "op.ok" => schema.field::<SuccessWire>(FLAT, ""),
@@ -471,7 +483,8 @@ impl KindTable for Box<Outcome> {
     }
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct ClientOpWire {
     /// The operation ID. `c2.5` is operation 5 of client 2.
     op: OpText,
@@ -479,7 +492,8 @@ struct ClientOpWire {
     client: ClientText,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct RequestWire {
     /// The ID of the request.
     req: RequestId,
@@ -487,7 +501,8 @@ struct RequestWire {
     op: OpText,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct MessageWire {
     /// The receiver for `msg.recv`, and the sender for all other message events.
     node: NodeText,
@@ -504,7 +519,8 @@ impl MessageWire {
     }
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct SummaryWire<'a> {
     /// The message type.
     r#type: Word<MessageKind>,
@@ -520,7 +536,8 @@ struct SummaryWire<'a> {
     d: RaftFields,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct RaftFields {
     /// The number of log entries in the message.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -556,7 +573,8 @@ impl<'a> SummaryWire<'a> {
     }
 }
 
-#[derive(Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct OpWire<'a> {
     /// The function that the client calls, such as `get` or `put`.
     f: Cow<'a, str>,
@@ -584,7 +602,8 @@ impl<'a> OpWire<'a> {
     }
 }
 
-#[derive(Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct SuccessWire {
     /// The return value, if the operation has one.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
@@ -597,7 +616,8 @@ struct SuccessWire {
 }
 
 /// Whether a compare-and-swap succeeded, or the value of a key, or null if the key is absent.
-#[derive(Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[serde(untagged)]
 enum Answer {
     Swapped(bool),
@@ -624,7 +644,8 @@ impl SuccessWire {
     }
 }
 
-#[derive(Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct AdminWire {
     /// The requested operation: `reconfigure` or `transfer`.
     f: CowStr,
@@ -680,7 +701,8 @@ impl AdminWire {
     }
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct ViolationWire {
     /// The check that failed.
     check: CowStr,

@@ -1,5 +1,6 @@
 //! Structured descriptions of injected faults: their targets and parameters.
 
+#[cfg(feature = "schema")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use squall_history::CowStr;
@@ -51,7 +52,8 @@ fields! {
 }
 
 /// The value of a fault parameter.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 #[serde(untagged)]
 pub enum FaultParameter {
     /// A numeric value. The parameter's name ends in the unit, as in `every_ns`.
@@ -63,7 +65,7 @@ pub enum FaultParameter {
     /// A set of nodes.
     Nodes(
         #[serde(with = "crate::json::node_list")]
-        #[schemars(with = "NodeList")]
+        #[cfg_attr(feature = "schema", schemars(with = "NodeList"))]
         NodeSet,
     ),
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+#[cfg(feature = "schema")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,7 +15,8 @@ use crate::json::{ClientText, FLAT, Line, NodeText, read};
 pub const TRACE_VERSION: &str = "6.0";
 
 /// Identifies the binary that wrote a trace.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 pub struct BuildInfo {
     /// The Squall version.
     pub squall: String,
@@ -62,11 +64,12 @@ pub struct TraceHeader {
 }
 
 /// The first line of a trace.
-#[derive(Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "header")]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "header"))]
 pub(crate) struct HeaderWire {
     /// Identifies the file as a Squall trace.
-    #[schemars(extend("const" = "trace"))]
+    #[cfg_attr(feature = "schema", schemars(extend("const" = "trace")))]
     squall: String,
     /// The format version.
     v: String,
@@ -80,7 +83,8 @@ pub(crate) struct HeaderWire {
     cluster: Cluster,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct Inputs {
     /// The name of the scenario.
     name: String,
@@ -97,7 +101,8 @@ struct Inputs {
     injected_bug: Option<String>,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct Plan {
     /// All planned faults, both scripted and random. The first one has the ID `f1`.
     faults: Vec<Value>,
@@ -105,7 +110,8 @@ struct Plan {
     knobs: BTreeMap<String, u64>,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(JsonSchema))]
 struct Cluster {
     /// All nodes, including those that may join later.
     nodes: Vec<NodeText>,

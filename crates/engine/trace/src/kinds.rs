@@ -63,6 +63,7 @@ macro_rules! lines {
                 }
             }
 
+            #[cfg(feature = "schema")]
             fn add_schema(schema: &mut $crate::json::LineSchema<'_>) {
                 $(if $crate::kinds::name!(is $name, schema.kind) {
                     $(let key = first!($($key,)? stringify!($field));

@@ -9,7 +9,7 @@
 //!   checked.
 //! * **Trace files.** A trace is a JSON Lines file: a [`TraceHeader`] with the inputs of the run,
 //!   one line per event, periodic [`Checkpoint`]s, and a [`TraceFooter`] with the verdict.
-//!   [`TraceWriter`] writes it, [`TraceReader`] reads and verifies it, and [`trace_schema()`]
+//!   [`TraceWriter`] writes it, [`TraceReader`] reads and verifies it, and `trace_schema`
 //!   describes it for programs in other languages.
 //! * **Inspection.** [`text`] formats events for display, a [`Query`] filters them, and
 //!   [`client_history`] extracts the client operations.
@@ -19,6 +19,13 @@
 //! The output of this crate is a pure function of its input: it uses no clocks, threads or floating
 //! point, and does I/O only through `Read` and `Write`. It treats the scenario in a header as
 //! opaque JSON.
+//!
+//! # Feature flags
+//!
+//! Both are on by default.
+//!
+//! * `schema`: `trace_schema`, the JSON Schema of trace files.
+//! * `zstd`: reading and writing compressed traces.
 //!
 //! # Examples
 //!
@@ -52,6 +59,7 @@ pub mod read;
 mod subject;
 mod suggest;
 pub mod text;
+#[cfg(feature = "schema")]
 pub mod trace_schema;
 pub mod verdict;
 pub mod violation;
@@ -74,7 +82,10 @@ pub use read::{LoadedTrace, MAX_LINE_BYTES, TraceError, TraceLine, TraceReader, 
 
 pub use subject::{EventSubject, FaultId, MessageId};
 pub use suggest::closest_match;
+#[cfg(feature = "schema")]
 pub use trace_schema::trace_schema;
 pub use verdict::Verdict;
 pub use violation::Violation;
-pub use write::{CHECKPOINT_INTERVAL, TraceWriter, zstd_encoder};
+#[cfg(feature = "zstd")]
+pub use write::zstd_encoder;
+pub use write::{CHECKPOINT_INTERVAL, TraceWriter};

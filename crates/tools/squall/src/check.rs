@@ -1,17 +1,16 @@
 //! Runs a simulation as a `cargo test` test, and turns a failure into a panic message.
 
 use std::collections::{BTreeMap, BTreeSet};
-
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;
+use std::path::Path;
 
-use squall_report::SuggestedCommands;
 use squall_scenario::SweepExpectation;
 use squall_trace::text::{format_log_line, shell_quote};
 
 use crate::expectation::Requirement;
-use crate::recording::{self, REPORT_FILE, TRACE_FILE};
+use crate::recording::{self, Recording, TRACE_FILE};
 use crate::scenario::ScenarioSource;
 
 use crate::{Scenario, Simulation, SimulationReport, Sut, Verdict, Violation, logging, seed};
@@ -40,7 +39,9 @@ impl Simulation {
     /// Runs a range of seeds, and panics at the first one that does not end as the scenario expects.
     ///
     /// The panic message explains the violation and ends with a command that reproduces it. The
-    /// trace and an HTML report are saved in the [artifact directory](Self::artifact_dir).
+    /// trace is saved in the [artifact directory](Self::artifact_dir), and so is an HTML report if
+    /// the `html` feature is on.
+    ///
     /// Unsupported settings, and kinds of fault that never had an effect, are printed to stderr.
     ///
     /// A case file is a single saved run, so only its own seed runs, whatever seeds are requested.
@@ -109,9 +110,18 @@ impl Simulation {
 
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
         print_diagnostics(report);
-        let mut details = self.save(report, reproduce).unwrap_or_else(|error| {
-            format!("  cannot save the trace in {}: {error}\n", self.artifact_dir.display())
-        });
+        let mut details = String::new();
+        if !report.violations().is_empty() {
+            details = self.save(report, reproduce).unwrap_or_else(|error| {
+                let unsaved = report.record_failure(|| Ok(io::sink())).ok().flatten();
+                let text = unsaved.map_or_else(
+                    || describe_nondeterminism(report),
+                    |recording| explain(report, &recording),
+                );
+                let directory = self.artifact_dir.display();
+                format!("{text}  cannot save the trace in {directory}: {error}\n")
+            });
+        }
         if let keys @ [_, ..] = &report.workarounds()[..] {
             details +=
                 &format!("  avoided    known bugs in the library, with {}\n", keys.join(", "));
@@ -119,50 +129,61 @@ impl Simulation {
         format!("{report}\n\n{details}  reproduce  {reproduce}")
     }
 
-    /// Saves the trace and the HTML report of a failure. Returns its explanation, followed by the
-    /// paths of the files and the commands that examine them.
+    /// Saves the trace of a failure, and its HTML report if that feature is on. Returns its
+    /// explanation, followed by the paths of the files and the commands that examine them.
     fn save(&self, report: &SimulationReport, reproduce: &str) -> io::Result<String> {
-        if report.violations().is_empty() {
-            return Ok(String::new());
-        }
-        let Some((recording, bytes)) = report.record_failure()? else {
-            return Ok(describe_nondeterminism(report));
-        };
         let directory =
             std::path::absolute(&self.artifact_dir)?.join(recording::run_id(report.hash()));
-        let (path, page) =
-            (directory.join(format!("{TRACE_FILE}.zst")), directory.join(REPORT_FILE));
-        let trace = shell_quote(&path.to_string_lossy());
-        let saved = fs::create_dir_all(&directory).and_then(|()| fs::write(&path, bytes));
-        let mut text = if recording.has_diverged {
-            describe_nondeterminism(report)
-        } else {
-            let indent = |line: &String| format!("  {line}").trim_end().to_owned() + "\n";
-            String::from_iter(recording.explanation().iter().map(indent))
-                + "\n  notation   "
-                + NOTATION
-                + "\n"
+        let path = directory.join(TRACE_FILE);
+        fs::create_dir_all(&directory)?;
+        let Some(recording) = report.record_failure(|| File::create(&path))? else {
+            fs::remove_file(&path)?;
+            return Ok(describe_nondeterminism(report));
         };
-        if let Err(error) = saved {
-            return Ok(format!(
-                "{text}  cannot save the trace in {}: {error}\n",
-                directory.display()
-            ));
-        }
-        text += &format!("  trace      {trace}\n");
+        let trace = shell_quote(&path.to_string_lossy());
         let inspect = format!("{} inspect {trace}", self.sut.command().unwrap_or("squall"));
-        let commands =
-            SuggestedCommands { reproduce: reproduce.to_owned(), inspect: inspect.clone() };
-        if let Some(input) = recording.into_report(commands) {
-            squall_report::write_report(&input, &mut File::create(&page)?)?;
-            text += &format!("  report     {}\n", shell_quote(&page.to_string_lossy()));
-        }
+        let mut text = explain(report, &recording);
+        text += &format!("  trace      {trace}\n");
+        text += &save_html(recording, &directory, reproduce, &inspect)?;
         text += &format!("  inspect    {inspect} --why\n");
         text.extend(
             self.sut.command().map(|command| format!("  shrink     {command} shrink {trace}\n")),
         );
         Ok(text)
     }
+}
+
+/// Returns the indented explanation of a recorded failure.
+fn explain(report: &SimulationReport, recording: &Recording) -> String {
+    if recording.has_diverged {
+        return describe_nondeterminism(report);
+    }
+    let indent = |line: &String| format!("  {line}").trim_end().to_owned() + "\n";
+    let lines = String::from_iter(recording.explanation().iter().map(indent));
+    format!("{lines}\n  notation   {NOTATION}\n")
+}
+
+/// Saves the HTML report of a failure in `directory`, and returns the line that names it.
+#[cfg(feature = "html")]
+fn save_html(
+    recording: Recording,
+    directory: &Path,
+    reproduce: &str,
+    inspect: &str,
+) -> io::Result<String> {
+    let commands = squall_report::SuggestedCommands {
+        reproduce: reproduce.to_owned(),
+        inspect: inspect.to_owned(),
+    };
+    let Some(input) = recording.into_report(commands) else { return Ok(String::new()) };
+    let page = directory.join(recording::REPORT_FILE);
+    squall_report::write_report(&input, &mut File::create(&page)?)?;
+    Ok(format!("  report     {}\n", shell_quote(&page.to_string_lossy())))
+}
+
+#[cfg(not(feature = "html"))]
+fn save_html(_: Recording, _: &Path, _: &str, _: &str) -> io::Result<String> {
+    Ok(String::new())
 }
 
 /// The parts of a scenario that had no effect in any of the seeds of a test.

@@ -23,7 +23,7 @@
 //! ```
 //!
 //! The panic message names the violated check, shows the events that led to the violation, and
-//! gives the paths of a saved trace and an HTML report. Its last line reruns only the failing seed:
+//! gives the path of a saved trace. Its last line reruns only the failing seed:
 //!
 //! ```text
 //! SQUALL_SEED=17 cargo test survives_chaos
@@ -165,8 +165,11 @@
 //!
 //! # Feature flags
 //!
+//! All features are off by default, which keeps the first build of a test short.
+//!
 //! * `cli`: the `cli` module and `squall::main`, which give your system the full command line, with
-//!   parallel sweeps, replay, shrinking and trace inspection.
+//!   parallel sweeps, replay, shrinking and trace inspection. Also enables `html`.
+//! * `html`: a failing test saves an interactive HTML report next to its trace.
 //! * `tokio`: the `tokio` module, which runs unmodified tokio applications as systems under test.
 //! * `openraft`, `openraft-storage-v1`, `openraft-0-10`: the `openraft` or `openraft_0_10` module,
 //!   which tests an application's own openraft storage and state machine.

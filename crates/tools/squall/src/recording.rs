@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use squall_report::why::{ExplainTarget, explain_failure};
+#[cfg(feature = "html")]
 use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
 use squall_simulator::RunReport;
@@ -19,6 +20,7 @@ pub(crate) const RUNS_DIRECTORY: &str = ".squall/runs";
 pub(crate) const TRACE_FILE: &str = "trace.jsonl";
 
 /// The file name of a saved run's HTML report.
+#[cfg(feature = "html")]
 pub(crate) const REPORT_FILE: &str = "report.html";
 
 /// The maximum number of events to hold in memory. Longer runs get a less detailed failure
@@ -112,25 +114,26 @@ impl Recording {
         Ok(Recording { has_diverged: hash != report.hash, report, trace })
     }
 
-    /// Reruns a failure to record it, and returns the recording with its compressed trace.
+    /// Reruns a failure to record it, and returns the recording with the writer of its trace.
     ///
-    /// If the system is nondeterministic, this makes several attempts to get the same `signature`.
-    /// Returns `None` if no attempt has the signature.
-    pub(crate) fn of_failure(
+    /// If the system is nondeterministic, this makes several attempts to get the same `signature`,
+    /// and calls `create` for each. Returns `None` if no attempt has the signature.
+    pub(crate) fn of_failure<W: Write>(
         header: &TraceHeader,
         logs: Option<&LogFilter>,
         (hash, signature): (u64, &str),
+        create: impl Fn() -> io::Result<W>,
         run: Run<'_>,
-    ) -> io::Result<Option<(Recording, Vec<u8>)>> {
+    ) -> io::Result<Option<(Recording, W)>> {
         const MAX_ATTEMPTS: usize = 10;
         for attempt in 0..MAX_ATTEMPTS {
-            let mut encoder = squall_trace::zstd_encoder(Vec::new())?;
-            let recording = Recording::new(header, logs, &mut encoder, run)?;
+            let mut out = create()?;
+            let recording = Recording::new(header, logs, &mut out, run)?;
             let RunReport { hash: found, verdict, .. } = &recording.report;
             if *found == hash || verdict.violations().iter().any(|one| one.signature() == signature)
             {
                 let has_diverged = recording.has_diverged || attempt > 0 || *found != hash;
-                return Ok(Some((Recording { has_diverged, ..recording }, encoder.finish()?)));
+                return Ok(Some((Recording { has_diverged, ..recording }, out)));
             }
         }
         Ok(None)
@@ -142,6 +145,7 @@ impl Recording {
     }
 
     /// Returns the input for an HTML report, or `None` if the run has too many events.
+    #[cfg(feature = "html")]
     pub(crate) fn into_report(self, commands: SuggestedCommands) -> Option<ReportInput> {
         (self.report.events <= MAX_BUFFERED_EVENTS)
             .then(|| ReportInput::from_trace(self.trace, commands))

@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{self, Write};
 use std::sync::OnceLock;
 
+#[cfg(feature = "html")]
 use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
 use squall_simulator::{LivenessNote, RunReport};
@@ -218,21 +219,26 @@ impl SimulationReport {
     }
 
     /// Reruns a failure to record it; see [`Recording::of_failure`].
-    pub(crate) fn record_failure(&self) -> io::Result<Option<(Recording, Vec<u8>)>> {
+    pub(crate) fn record_failure<W: Write>(
+        &self,
+        create: impl Fn() -> io::Result<W>,
+    ) -> io::Result<Option<Recording>> {
         let header = recording::trace_header(&self.sut, &self.plan, &self.overrides);
         let (logs, signature) =
             (logging::filter_from_env().ok().flatten(), self.report.verdict.signature());
         let expected = (self.report.hash, signature.as_deref().unwrap_or_default());
-        Recording::of_failure(&header, logs.as_ref(), expected, &|observer| {
+        let recorded = Recording::of_failure(&header, logs.as_ref(), expected, create, &|observer| {
             self.sut.run(&self.plan, observer)
-        })
+        })?;
+        Ok(recorded.map(|(recording, _)| recording))
     }
 
-    /// Runs the seed again and writes a self-contained HTML report.
+    /// Runs the seed again and writes a self-contained HTML report. Needs the `html` feature.
     ///
     /// # Errors
     ///
     /// Returns any error from writing to `out`.
+    #[cfg(feature = "html")]
     pub fn write_html(&self, mut out: impl Write) -> io::Result<()> {
         let mut trace = Vec::new();
         self.write_trace(&mut trace)?;

@@ -27,17 +27,21 @@ pub(crate) fn save(
     paths: Option<(PathBuf, PathBuf)>,
     reproduce: Option<&str>,
 ) -> SavedFailure {
-    let recorded =
-        Recording::of_failure(header, record::stored_logs(), (hash, signature), &|observer| {
-            registry::run(plan, observer)
-        });
-    let Ok(Some((recording, bytes))) = recorded else { return SavedFailure::default() };
+    let recorded = Recording::of_failure(
+        header,
+        record::stored_logs(),
+        (hash, signature),
+        || squall_trace::zstd_encoder(Vec::new()),
+        &|observer| registry::run(plan, observer),
+    );
+    let Ok(Some((recording, encoder))) = recorded else { return SavedFailure::default() };
     let (is_same, explanation) = (!recording.has_diverged, recording.explanation());
     let (directory, is_run) = (saved_runs::directory(hash), paths.is_none());
     let default =
         || (directory.join(format!("{}.zst", saved_runs::TRACE)), directory.join(html::PAGE));
     let (trace, page) = paths.unwrap_or_else(default);
-    if let Err(error) = saved_runs::write_atomically(&trace, |out| out.write_all(&bytes)) {
+    let written = saved_runs::write_atomically(&trace, |out| out.write_all(&encoder.finish()?));
+    if let Err(error) = written {
         error.warn();
         return SavedFailure { is_same, explanation, trace: None, page: None };
     }
