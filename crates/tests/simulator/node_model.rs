@@ -169,7 +169,7 @@ impl System for Mirrored {
 
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 fn built_in(name: &str) -> Scenario {
-    let path = format!("{}/../../../scenarios/{name}.toml", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../../scenarios/{name}.toml", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).expect("the scenario file exists");
     let scenario = squall_scenario::parse_scenario(name, &text, &[]);
     scenario.unwrap_or_else(|problems| panic!("{}", problems.render(false)))
@@ -226,7 +226,7 @@ fn snapshot_clears_pending_conf_change() {
     // n3 appends a membership change at index 745, a snapshot at 716 replaces its log, and it then
     // becomes leader and appends another change at 750.
     let name = "swarm-pass-1a53c2.case.toml";
-    let path = format!("{}/../../../traces/regressions/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../../traces/regressions/{name}", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read(path).expect("the case file exists");
     let case = squall_scenario::parse_case_bytes(name, &text, &[]);
     let case = case.unwrap_or_else(|problems| panic!("{}", problems.render(false)));

@@ -1,4 +1,4 @@
-//! Runs the golden scripts in `tests/scripts/store`, which show the store's file effects and how it
+//! Runs the golden scripts in `scripts/store`, which show the store's file effects and how it
 //! recovers from crashes and corruption.
 //!
 //! ```text
@@ -242,7 +242,7 @@ macro_rules! scripts {
     ($($name:ident)*) => {$(
         #[test]
         fn $name() {
-            let path = concat!("tests/scripts/store/", stringify!($name), ".txt");
+            let path = concat!("node/scripts/store/", stringify!($name), ".txt");
             goldenscript::run(&mut Runner::default(), path).expect("script runs");
         }
     )*};

@@ -12,7 +12,7 @@ use squall_simulator::crash_test::{
 
 /// Builds a short plan from the `crash-points` scenario with the given overrides.
 fn short(operations: usize, overrides: &[(&str, &str)]) -> Result<Plan, CrashTestPlanError> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scenarios");
     let text =
         std::fs::read_to_string(root.join("crash-points.toml")).expect("the scenario file exists");
     let overrides: Vec<_> =

@@ -48,7 +48,7 @@ fn problems(name: &str, file: &str) -> Vec<String> {
 
 #[test]
 fn reported_incidents_can_be_reproduced() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/reported");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("simulator/reported");
     let files = fs::read_dir(directory).expect("the directory exists");
     let mut paths: Vec<_> =
         files.map(|file| file.expect("the directory is readable").path()).collect();

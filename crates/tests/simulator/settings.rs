@@ -141,7 +141,7 @@ fn shrinker_confirms_a_stall_with_the_original_deadline() {
 
 #[test]
 fn checked_in_schemas_describe_the_reference_node() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let schemas = [
         ("scenarios/scenario.schema.json", scenario_schema(Config::SUPPORT.options)),
         ("traces/case.schema.json", case_schema(Config::SUPPORT.options)),

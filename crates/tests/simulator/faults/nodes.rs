@@ -243,7 +243,7 @@ fn swarm_entries_are_independent() {
 
 #[test]
 fn every_fault_of_a_plan_is_a_known_variant() {
-    let text = include_str!("../../../../../../scenarios/swarm.toml");
+    let text = include_str!("../../../../scenarios/swarm.toml");
     let everything =
         squall_scenario::parse_scenario("swarm.toml", text, &[]).expect("valid scenario");
     for seed in 0..20 {

@@ -17,7 +17,7 @@ mod faults;
 mod final_keys;
 mod forward;
 mod hostile;
-#[path = "../../../../reference/binary/examples/keeper/keeper.rs"]
+#[path = "../../reference/binary/examples/keeper/keeper.rs"]
 mod keeper;
 mod links;
 mod livelock;

@@ -514,7 +514,7 @@ fn a_healed_quorum_must_elect() {
 fn unhealed_nodes_stay_down_or_isolated() {
     let text = std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../../scenarios/membership-storm.toml"
+        "/../../scenarios/membership-storm.toml"
     ));
     let text = text.expect("the scenario file exists");
     let heal = [("limits.heal".to_owned(), "quorum".to_owned())];

@@ -12,7 +12,7 @@ use squall_trace::Verdict;
 pub(crate) fn scenarios() -> Vec<Scenario> {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut scenarios = Vec::new();
-    for dir in ["../../../scenarios", "tests/scenarios"] {
+    for dir in ["../../scenarios", "simulator/scenarios"] {
         let files = std::fs::read_dir(package.join(dir)).expect("the directory exists");
         let mut paths: Vec<_> =
             files.map(|file| file.expect("the directory is readable").path()).collect();

@@ -165,7 +165,7 @@ fn swarm_share_scales_the_number_of_enabled_entries() {
 #[test]
 fn given_values_are_not_sampled() {
     let sut = squall_bugs::reference_node();
-    let text = include_str!("../../../../../scenarios/swarm.toml");
+    let text = include_str!("../../../scenarios/swarm.toml");
     let source = ScenarioSource::toml("s", &format!("{text}\n[node]\nasync-persist = true"));
     let scenario = source.load(&sut).expect("valid scenario");
     for seed in 0..10 {

@@ -10,7 +10,7 @@ use squall_trace::{Event, EventKind, Verdict};
 
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 fn scenario(name: &str) -> Scenario {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scenarios");
     let text = std::fs::read_to_string(root.join(name)).expect("the scenario file exists");
     squall_scenario::parse_scenario(name, &text, &[])
         .unwrap_or_else(|p| panic!("{}", p.render(false)))

@@ -73,7 +73,7 @@ const CONTRACTS: [(&str, Contract); 5] = [
 
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
 fn built_in() -> Vec<Scenario> {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../scenarios");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scenarios");
     let entries = std::fs::read_dir(directory).expect("the scenarios directory exists").flatten();
     let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
     paths.retain(|path| path.extension().is_some_and(|kind| kind == "toml"));
@@ -243,7 +243,7 @@ fn monitor_detects_contract_breaches() {
 
 #[test]
 fn book_lists_the_rules_that_each_variation_turns_off() {
-    let chapter = include_str!("../../../../book/src/design/specification.md");
+    let chapter = include_str!("../../book/src/design/specification.md");
     for variation in squall_system::RaftVariation::ALL {
         let start = format!("| `{}` |", variation.name());
         let row = chapter.lines().find(|line| line.starts_with(&start)).expect(&start);

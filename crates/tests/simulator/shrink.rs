@@ -6,7 +6,7 @@ use squall_simulator::shrink::{DEFAULT_BUDGET, ShrinkResult, shrink};
 
 /// Returns the built-in `swarm` scenario with the given bug injected.
 fn swarm(bug: &str) -> Scenario {
-    let text = include_str!("../../../../../scenarios/swarm.toml");
+    let text = include_str!("../../../scenarios/swarm.toml");
     let bug = ("inject-bug".to_owned(), bug.to_owned());
     // The specification would end most runs before any fault, leaving little to shrink.
     let late = ("node.check-spec".to_owned(), "false".to_owned());
@@ -81,7 +81,7 @@ fn shrunk_runs_pass_without_the_bug() {
 
 #[test]
 fn generic_failure_shrinks_to_named_anomaly() {
-    let text = include_str!("../../../../../scenarios/single-node.toml");
+    let text = include_str!("../../../scenarios/single-node.toml");
     let bug = ("inject-bug".to_owned(), "single-voter-early-ack".to_owned());
     let scenario =
         parse_scenario("single-node.toml", text, &[bug]).expect("valid built-in scenario");
