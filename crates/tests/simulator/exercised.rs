@@ -90,7 +90,7 @@ fn refused_reads_exercise_nothing() {
     let text =
         "node.check-spec = false\nworkload.mix = { get = 1, put = 1 }\nlimits.duration = '1s'";
     let report = report(text, Some(unreadable));
-    assert!(matches!(&report.verdict, Verdict::Unknown(why) if why.contains("tested nothing")));
+    assert_eq!(report.verdict.signature().as_deref(), Some("liveness/no-read"));
     assert!(idle(&report).contains(&"linearizable"), "{:?}", idle(&report));
 }
 

@@ -177,6 +177,6 @@ fn key_that_is_too_large_to_read_is_not_a_liveness_failure() {
             { client = 1, at = "600ms", get = { key = "$b" } },
         ]
     "#;
-    let plan = squall_simulator::build_plan(&scenario(text, ["k0", "k1"]), 1);
+    let plan = squall_simulator::build_plan(&scenario(text, ["k0", "k-longest"]), 1);
     assert_eq!(operations_in(Phase::FinalReads, reject_operations, &plan).0, Verdict::Pass);
 }

@@ -26,6 +26,7 @@ mod long;
 mod missed;
 mod node_model;
 mod partial_reports;
+mod partial_service;
 mod random_scenarios;
 mod releases;
 mod reported;

@@ -48,7 +48,7 @@ check! {
         NoLeader = "no-leader",
         /// the leader's log remained uncommitted after healing
         NoCommit = "no-commit",
-        /// a node stayed down or did not catch up after healing
+        /// a node stayed down, did not catch up or did not serve reads after healing
         NotConverged = "not-converged",
         /// a node accepted a request and never responded
         NoAnswer = "no-answer",
@@ -97,6 +97,18 @@ pub enum LivenessNote {
     Exempt(NodeSet),
     /// Too many nodes were lost permanently, so the cluster was not required to recover.
     QuorumLost,
+    /// Less than half of the workload's reads, or of its writes, succeeded.
+    MostlyUnsuccessful {
+        /// `reads` or `writes`.
+        class: &'static str,
+        /// The number of these operations that succeeded.
+        succeeded: u64,
+        /// The number of these operations that ended.
+        total: u64,
+    },
+    /// Nothing shows that these members caught up. They report no applied index, and they didn't
+    /// serve the final reads, as is normal for a system that serves reads only at its leader.
+    ReplicasNotCompared(NodeSet),
 }
 
 impl fmt::Display for LivenessNote {
@@ -118,6 +130,12 @@ impl fmt::Display for LivenessNote {
             ),
             LivenessNote::QuorumLost => {
                 f.write_str("progress was not required, because too many nodes were lost for good")
+            }
+            LivenessNote::MostlyUnsuccessful { class, succeeded, total } => {
+                write!(f, "only {succeeded} of {total} {class} succeeded")
+            }
+            LivenessNote::ReplicasNotCompared(nodes) => {
+                write!(f, "replicas were not compared, because {nodes} did not serve reads")
             }
         }
     }
@@ -250,9 +268,8 @@ impl AvailabilityMeter {
                 self.complete(event, self.classes[id.client as usize], outcome);
             }
             EventKind::Phase { name } if self.is_probing != (*name == Phase::Probe) => {
-                (self.is_probing, self.last_event) = (!self.is_probing, event.seq);
-                self.update_quorum(event.at);
-                self.is_recovering = false;
+                self.last_event = event.seq;
+                self.set_probing(event.at, !self.is_probing);
             }
             EventKind::AdminInvoke { id, .. } => {
                 let wait = Outage { start: event.at, duration: 0, first_event: event.seq };
@@ -263,6 +280,14 @@ impl AvailabilityMeter {
             }
             _ => {}
         }
+    }
+
+    /// Stops or resumes timing the clients, around operations that may fail in a healthy cluster.
+    /// Timing also resumes with the next phase.
+    pub fn set_probing(&mut self, now: Nanos, is_probing: bool) {
+        self.is_probing = is_probing;
+        self.update_quorum(now);
+        self.is_recovering = false;
     }
 
     /// Records the committed membership as of `event`.

@@ -12,14 +12,14 @@
 //! current phase requires. Once the conditions are ideal, they also ignore the workload's timeouts
 //! and the nodes' leader hints: they try every node in turn, with growing patience.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use squall_checker::liveness::{Liveness, is_permanent_refusal};
 use squall_environment::KeyedRng;
 use squall_history::{OpId, Outcome};
 use squall_scenario::{Pacing, PacingOverride, Scenario, ScriptedOp, Workload};
 use squall_system::{
-    ClientId, Key, Nanos, NodeId, Op, ReadMode, Refusal, Reply, Request, RequestId, Response,
+    ClientId, Nanos, NodeId, Op, ReadMode, Refusal, Reply, Request, RequestId, Response,
     SessionSeq,
 };
 use squall_trace::{Event, EventKind, FaultId, Violation};
@@ -68,8 +68,33 @@ pub(crate) struct Client {
     pending_reads: VecDeque<Op>,
     /// A write like the one that the current phase requires after all other operations.
     last_write: Option<Op>,
-    /// If the latest required operation failed, its ID and whether it was a read.
-    last_failure: Option<(OpId, bool)>,
+    /// The latest required operation, if it failed.
+    last_failure: Option<Failure>,
+    /// The reads to try at particular replicas. The first may be in flight.
+    replica_reads: VecDeque<ReplicaRead>,
+    replica_results: Vec<ReplicaResult>,
+}
+
+/// A required operation that failed.
+struct Failure {
+    id: OpId,
+    is_read: bool,
+    /// A description of the refusal, if it was a permanent one without justification.
+    false_refusal: Option<String>,
+}
+
+/// A read that only `node` may serve. It is attempted once.
+#[derive(Clone)]
+pub(crate) struct ReplicaRead {
+    pub(crate) node: NodeId,
+    pub(crate) op: Op,
+}
+
+/// A [`ReplicaRead`] that has ended.
+pub(crate) struct ReplicaResult {
+    pub(crate) read: ReplicaRead,
+    pub(crate) id: OpId,
+    pub(crate) is_served: bool,
 }
 
 /// An operation in flight.
@@ -83,6 +108,8 @@ struct Operation {
     attempt: u32,
     /// Whether the operation belongs to a phase after the fault phase, and must succeed.
     is_required: bool,
+    /// The node that must serve the operation, if it is a [`ReplicaRead`].
+    replica: Option<NodeId>,
     /// Whether an earlier attempt may have taken effect.
     ambiguous: bool,
     waiting_for: WaitingFor,
@@ -126,6 +153,8 @@ impl Client {
             pending_reads: VecDeque::new(),
             last_write: None,
             last_failure: None,
+            replica_reads: VecDeque::new(),
+            replica_results: Vec::new(),
         }
     }
 
@@ -216,6 +245,7 @@ impl Client {
                     }
                 }
             },
+            _ if self.is_reading_replicas() => now,
             _ if !self.needs_write
                 && self.pending_reads.is_empty()
                 && self.last_write.is_none() =>
@@ -279,10 +309,13 @@ impl Client {
                     Some((generated.op, Some(generated.key_index), to))
                 }
             },
+            _ if self.is_reading_replicas() => {
+                self.replica_reads.front().map(|read| (read.op.clone(), None, None))
+            }
             // Reads and writes take turns, so that a stall of one doesn't hide the other.
             _ if self.needs_write
                 && (self.pending_reads.is_empty()
-                    || self.last_failure.is_none_or(|(_, was_read)| was_read)) =>
+                    || self.last_failure.as_ref().is_none_or(|failure| failure.is_read)) =>
             {
                 let write = self.generator.final_write(workload, self.id, self.number + 1);
                 write.map(|op| (op, None, None))
@@ -312,6 +345,7 @@ impl Client {
             deadline,
             attempt: 0,
             is_required: !world.phases.is_fault_phase(),
+            replica: self.replica_reads.front().map(|read| read.node),
             ambiguous: false,
             waiting_for: WaitingFor::Reply,
             session: None,
@@ -326,7 +360,7 @@ impl Client {
         let workload = &world.scenario().workload;
         let read = workload.read;
         let operation = self.operation.as_mut().expect("an operation is in flight");
-        let to = operation.to.take().unwrap_or(self.preferred_node);
+        let to = operation.replica.or(operation.to.take()).unwrap_or(self.preferred_node);
         operation.attempt += 1;
         let is_logged = !operation.op.is_read() || read == ReadMode::Log;
         let needs_session = workload.sessions && is_logged;
@@ -409,6 +443,9 @@ impl Client {
     /// Handles an attempt that timed out or whose reply reported an unknown outcome.
     fn attempt_timed_out(&mut self, world: &mut World<'_>) {
         let operation = self.operation();
+        if operation.replica.is_some() {
+            return self.give_up(world, "timeout");
+        }
         if operation.waiting_for == WaitingFor::Reply {
             operation.ambiguous = true;
             if !operation.op.is_read() && operation.session.is_none() {
@@ -429,6 +466,7 @@ impl Client {
         let operation = self.operation.as_mut().expect("an operation is in flight");
         let is_read = operation.op.is_read();
         let is_safe = is_read || operation.session.is_some() || !operation.ambiguous;
+        let may_retry = is_safe && operation.replica.is_none();
         match refusal {
             Refusal::NotLeader { hint } => self.choose_next_node(world, hint),
             // Retrying in a new session is safe for reads, and for writes that cannot have been
@@ -449,7 +487,7 @@ impl Client {
             }
             _ => self.choose_next_node(world, 0),
         }
-        if !is_safe {
+        if !may_retry {
             return self.give_up(world, refusal.name());
         }
         let at = world.now() + Timeouts::of(world).backoff;
@@ -488,44 +526,58 @@ impl Client {
     }
 
     fn end_operation(&mut self, world: &mut World<'_>, from: NodeId, outcome: Outcome, cause: u64) {
-        let Operation { id, op, is_required, .. } =
+        let Operation { id, op, is_required, replica, .. } =
             self.operation.take().expect("an operation is in flight");
-        self.script_index = None;
+        let is_scripted = self.script_index.take().is_some();
         if matches!(outcome, Outcome::Unknown(_)) {
             self.session = None;
         }
+        let is_unsupported =
+            matches!(&outcome, Outcome::Failed(reason) if *reason == Refusal::Unsupported.name());
         if is_required {
-            self.end_required(world, (id, op.is_read()), &outcome);
+            world.outcomes.observe_required(&op, &outcome);
+            match replica {
+                Some(node) => self.end_replica_read(world, id, ReplicaRead { node, op }, &outcome),
+                None => self.end_required(world, id, &op, &outcome),
+            }
+        } else if !(is_scripted && is_unsupported) {
+            // An unsupported step of a script is reported as missed instead.
+            world.outcomes.observe(op, &outcome);
         }
-        world.failures.observe(op, &outcome, is_required);
         world.record(cause, EventKind::Return { id, outcome: Box::new(outcome), node: from });
         self.schedule_next_op(world);
     }
 
     /// Updates the required operations after one of them has ended.
-    fn end_required(
-        &mut self,
-        world: &mut World<'_>,
-        (id, is_read): (OpId, bool),
-        outcome: &Outcome,
-    ) {
-        let is_done = match outcome {
-            Outcome::Ok { .. } => true,
-            // A key that the system rejects as too large cannot hold data that might be lost.
-            Outcome::Failed(reason) if is_read => *reason == Refusal::TooLarge.name(),
-            Outcome::Failed(reason) => is_permanent_refusal(reason),
-            Outcome::Unknown(_) => false,
-        };
-        self.last_failure = (!is_done).then_some((id, is_read));
-        if !is_done {
+    fn end_required(&mut self, world: &mut World<'_>, id: OpId, op: &Op, outcome: &Outcome) {
+        if !is_done(world, op, outcome) {
+            let false_refusal = describe_false_refusal(id, op, outcome);
+            self.last_failure = Some(Failure { id, is_read: op.is_read(), false_refusal });
             return;
         }
+        self.last_failure = None;
         world.phases.progress_at = world.phases.progress_at.max(world.now());
-        match is_read {
+        match op.is_read() {
             true => drop(self.pending_reads.pop_front()),
             false if self.needs_write => self.needs_write = false,
             false => self.last_write = None,
         }
+    }
+
+    /// Records the result of a read at one replica. A failure cancels that replica's other reads.
+    fn end_replica_read(
+        &mut self,
+        world: &World<'_>,
+        id: OpId,
+        read: ReplicaRead,
+        outcome: &Outcome,
+    ) {
+        let is_served = is_done(world, &read.op, outcome);
+        self.replica_reads.pop_front();
+        if !is_served {
+            self.replica_reads.retain(|other| other.node != read.node);
+        }
+        self.replica_results.push(ReplicaResult { read, id, is_served });
     }
 
     /// Returns a violation if the client has an operation in flight, or has yet to complete a
@@ -538,10 +590,29 @@ impl Client {
             (false, true) => (Liveness::NoRead, "a read"),
             _ => (Liveness::NoProgress, "any operation"),
         };
+        let failure = self.last_failure.as_ref();
         let current = self.operation.as_ref().map(|operation| operation.id);
-        let ops = self.last_failure.map(|(id, _)| id).or(current).into_iter().collect();
-        let message = format!("client c{} could not complete {problem}", self.id);
+        let ops = failure.map(|failure| failure.id).or(current).into_iter().collect();
+        let mut message = format!("client c{} could not complete {problem}", self.id);
+        if let Some(refusal) = failure.and_then(|failure| failure.false_refusal.as_ref()) {
+            message += &format!(" ({refusal})");
+        }
         Some(Violation { ops, ..Violation::new(kind, message) })
+    }
+
+    /// Makes an idle client try each of `reads` once.
+    pub(crate) fn read_replicas(&mut self, world: &mut World<'_>, reads: Vec<ReplicaRead>) {
+        assert!(self.is_idle(), "the required operations have ended");
+        self.replica_reads = reads.into();
+        self.schedule_next_op(world);
+    }
+
+    pub(crate) fn is_reading_replicas(&self) -> bool {
+        !self.replica_reads.is_empty()
+    }
+
+    pub(crate) fn take_replica_results(&mut self) -> Vec<ReplicaResult> {
+        std::mem::take(&mut self.replica_results)
     }
 
     /// Makes the client perform `reads` and, unless the workload is read-only, a write if `writes`
@@ -551,6 +622,8 @@ impl Client {
         self.needs_write =
             writes && self.generator.final_write(workload, self.id, self.number + 1).is_some();
         (self.pending_reads, self.last_write, self.last_failure) = (reads.into(), None, None);
+        self.replica_reads.clear();
+        self.replica_results.clear();
         if !world.phases.healed.contains(self.preferred_node) {
             self.choose_next_node(world, 0);
         }
@@ -618,28 +691,24 @@ impl Client {
     }
 }
 
-/// The workload's operations that have failed without a later success of the same kind on the same
-/// key, each with its number of failures.
-#[derive(Default)]
-pub(crate) struct Failures(BTreeMap<(Key, &'static str, bool), (u64, Op)>);
-
-impl Failures {
-    fn observe(&mut self, op: Op, outcome: &Outcome, is_required: bool) {
-        let class = || (op.key().clone(), op.kind().name(), op.is_read());
-        match outcome {
-            Outcome::Ok { .. } if self.0.is_empty() => {}
-            Outcome::Ok { .. } => drop(self.0.remove(&class())),
-            Outcome::Failed(reason) if is_permanent_refusal(reason) => {}
-            _ if is_required => {}
-            _ => self.0.entry(class()).or_insert((0, op)).0 += 1,
-        }
+/// Returns `true` if a required operation has succeeded, or is excused because it is too large.
+fn is_done(world: &World<'_>, op: &Op, outcome: &Outcome) -> bool {
+    match outcome {
+        Outcome::Ok { .. } => true,
+        Outcome::Failed(reason) => world.outcomes.is_justified(op, reason),
+        Outcome::Unknown(_) => false,
     }
+}
 
-    /// Returns the operation that has failed most often. If the cluster is stuck only for some keys
-    /// or kinds of operation, it is the most likely to be one of those.
-    pub(crate) fn worst(&self) -> Option<Op> {
-        self.0.values().max_by_key(|(count, _)| count).map(|(_, op)| op.clone())
-    }
+/// Describes an unjustified permanent refusal. Returns `None` for any other kind of failure.
+fn describe_false_refusal(id: OpId, op: &Op, outcome: &Outcome) -> Option<String> {
+    let Outcome::Failed(reason) = outcome else { return None };
+    let contradiction = match *reason == Refusal::TooLarge.name() {
+        true => "an operation of at least that size has succeeded".to_owned(),
+        false => format!("the contract declares `{}`", op.name()),
+    };
+    is_permanent_refusal(reason)
+        .then(|| format!("op {id} was refused as `{reason}`, although {contradiction}"))
 }
 
 /// The timeouts of a client, in nanoseconds.

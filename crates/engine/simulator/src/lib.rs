@@ -33,6 +33,7 @@ mod erased;
 mod ideal;
 mod links;
 mod nemesis;
+mod outcomes;
 mod phase;
 mod plan;
 mod probes;

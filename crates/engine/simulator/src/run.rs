@@ -16,8 +16,9 @@
 //!    [`probe`], in which a quorum must make progress while the other nodes stay faulty.
 //! 2. **Settle.** All faults end. The cluster must elect a leader, commit its log and converge.
 //! 3. **Final reads.** Clients read every key, which exposes lost writes to the linearizability
-//!    checker. With `limits.idle`, a pause for the [resource check](squall_checker::resources)
-//!    follows.
+//!    checker. If the nodes don't report what they have applied, [each of them](replicas) must
+//!    serve these reads. With `limits.idle`, a pause for the
+//!    [resource check](squall_checker::resources) follows.
 //! 4. **Final writes.** Each client writes to a fresh key, which proves that the cluster can still
 //!    commit without overwriting evidence. Every accepted request must also have been answered,
 //!    and the workload's least successful operation must succeed.
@@ -41,6 +42,7 @@
 
 mod ending;
 mod probe;
+mod replicas;
 
 use std::rc::Rc;
 
@@ -164,6 +166,7 @@ struct Simulator<'a> {
     hindsight: Hindsight,
     probe: probe::Probe,
     wait: ending::Wait,
+    replica_reads: Option<replicas::ReplicaReads>,
 }
 
 impl<'a> Simulator<'a> {
@@ -178,6 +181,7 @@ impl<'a> Simulator<'a> {
             hindsight,
             probe: probe::Probe::default(),
             wait: ending::Wait::default(),
+            replica_reads: None,
             world,
         }
     }

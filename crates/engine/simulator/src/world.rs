@@ -30,13 +30,14 @@ use squall_trace::{
 };
 
 use crate::assertions::{AssertionMonitor, AssertionResults};
-use crate::client::Failures;
 use crate::contract::{EffectivePlan, UnsupportedFeature};
 use crate::counters::Counters;
 use crate::erased::Message;
+use crate::ideal;
 use crate::links::client_endpoint;
 use crate::nemesis::conditions::{Action, TriggeringEvent};
 use crate::nemesis::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
+use crate::outcomes::Outcomes;
 use crate::phase::{Phase, PhaseState};
 use crate::probes::Probes;
 use crate::protocol::Bounds;
@@ -93,7 +94,7 @@ pub(crate) struct World<'a> {
     pub(crate) active_faults: Vec<ActiveFault>,
     /// The total size of the snapshot messages sent to healed nodes, in bytes.
     pub(crate) snapshot_bytes: u64,
-    pub(crate) failures: Failures,
+    pub(crate) outcomes: Outcomes,
     pub(crate) transport: Transport,
     /// The requests and replies that a clog is holding back, in order of arrival.
     held_client_messages: Vec<ScheduledEvent>,
@@ -155,7 +156,7 @@ impl<'a> World<'a> {
             recorder,
             held_client_messages: Vec::new(),
             snapshot_bytes: 0,
-            failures: Failures::default(),
+            outcomes: Outcomes::default(),
             phases: PhaseState::START,
             active_faults: Vec::new(),
             transport: Transport::new(&plan.scenario, contract.link, &rng),
@@ -797,10 +798,24 @@ impl<'a> World<'a> {
         checks
     }
 
+    /// Returns the reason for an inconclusive verdict if most writes had an unknown outcome, and
+    /// neither a fault nor the scenario's conditions can account for that.
+    fn unexplained_outcomes(&self) -> Option<String> {
+        let writes = self.outcomes.describe_unknown_writes()?;
+        let shortfalls = ideal::shortfalls(self.scenario(), self.effective_plan.election_timeout());
+        (self.recorder.counters.faults == 0 && shortfalls.is_empty())
+            .then(|| format!("{writes}, under ideal conditions and without any fault"))
+    }
+
     /// Runs the final checks and builds the report. If the run must be repeated,
     /// also returns the length and hash of the events that the observer has already
     /// received.
     pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
+        for note in self.outcomes.notes() {
+            self.recorder.availability.note(note);
+            self.recorder.counters.mostly_unsuccessful = 1;
+        }
+        let unexplained = self.unexplained_outcomes();
         let availability = self.recorder.availability.finish(self.queue.now());
         self.check_recovery_time();
         let may_test_nothing = self.scenario().exempt.contains_key("linearizable");
@@ -850,6 +865,7 @@ impl<'a> World<'a> {
                 .or(unchecked)
                 .or(undecided)
                 .or_else(vacuous)
+                .or(unexplained)
                 .map_or(Verdict::Pass, Verdict::Unknown)
         } else {
             Verdict::Fail(found)

@@ -98,6 +98,14 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     let known = summary.signatures.iter().filter(|group| group.expected);
     caveats.extend(Caveat::list("known failures", known.map(|group| &group.sig)));
 
+    let weak_runs = [
+        ("mostly-unsuccessful", "most reads or most writes did not succeed"),
+        ("replicas-not-compared", "replicas could not be compared"),
+    ];
+    for (counter, what) in weak_runs {
+        caveats.extend(tables::count_runs(summary, counter, what).map(Caveat::sentence));
+    }
+
     let skipped = scenarios().flat_map(|scenario| &scenario.skipped);
     let pairs = skipped.flat_map(|(reason, items)| items.keys().map(|item| (&**reason, &**item)));
     caveats.extend(Caveat::skipped(pairs, is_verbose));

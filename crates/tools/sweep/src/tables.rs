@@ -230,20 +230,18 @@ fn availability(summary: &SweepSummary) -> Vec<String> {
         let (SlowestRun { t, seed }, scenario) = each.max_by_key(|(run, _)| run.t)?;
         Some(format!("longest for {name}: {} ({scenario}, seed {seed})", format_time(t)))
     };
-    let runs = |counter: &str, what: &str| {
-        let each = summary.scenarios.iter().filter_map(|one| one.counters.get(counter));
-        let runs = Some(each.map(|counter| counter.sum).sum()).filter(|runs| *runs > 0)?;
-        Some(format!(
-            "{what} in {} of {} runs",
-            format_thousands(runs),
-            format_thousands(summary.run)
-        ))
-    };
-    let probes = runs("probes-under-faults", "progress tested with faults in place");
-    let slow = runs("slow-recoveries", "slow recovery");
+    let probes = count_runs(summary, "probes-under-faults", "progress tested with faults in place");
+    let slow = count_runs(summary, "slow-recoveries", "slow recovery");
     let reads = longest("reads", |stats| stats.longest_read_outage);
     let writes = longest("writes", |stats| stats.longest_write_outage);
     [reads, writes, probes, slow].into_iter().flatten().collect()
+}
+
+/// Formats `what` with the number of runs in which `counter` is 1. Returns `None` if there are none.
+pub(crate) fn count_runs(summary: &SweepSummary, counter: &str, what: &str) -> Option<String> {
+    let each = summary.scenarios.iter().filter_map(|one| one.counters.get(counter));
+    let runs = Some(each.map(|counter| counter.sum).sum()).filter(|runs| *runs > 0)?;
+    Some(format!("{what} in {} of {} runs", format_thousands(runs), format_thousands(summary.run)))
 }
 
 /// Describes, for each scenario with enough runs, how much coverage its most recent seeds added.

@@ -111,7 +111,7 @@ impl Simulator<'_> {
             Phase::FinalWrites => {
                 operations.or_else(|| self.unsettled()).or_else(|| self.unanswered_request())
             }
-            _ => operations,
+            _ => self.continue_replica_reads().or(operations),
         }
     }
 
@@ -142,6 +142,7 @@ impl Simulator<'_> {
                 self.world.enter(Phase::FinalReads);
                 self.read_keys(&self.final_reads());
             }
+            Phase::FinalReads if self.begin_replica_reads(Self::final_reads) => {}
             Phase::FinalReads if self.stay_idle() => {}
             Phase::FinalReads => {
                 self.world.enter(Phase::FinalWrites);
@@ -151,6 +152,7 @@ impl Simulator<'_> {
                 self.repeat_worst_failure();
             }
             Phase::FinalWrites => self.begin_durability_check(),
+            Phase::DurabilityCheck if self.begin_replica_reads(Self::durability_reads) => {}
             _ => self.read_disks(),
         }
         self.restart_wait();
@@ -173,7 +175,7 @@ impl Simulator<'_> {
 
     /// Makes the first client repeat the workload's least successful operation.
     fn repeat_worst_failure(&mut self) {
-        if let Some((client, op)) = self.clients.first_mut().zip(self.world.failures.worst()) {
+        if let Some((client, op)) = self.clients.first_mut().zip(self.world.outcomes.worst()) {
             client.require_like(&mut self.world, op);
         }
     }
@@ -375,6 +377,16 @@ impl Simulator<'_> {
         final_reads(&self.world.scenario().workload, self.clients.iter().map(Client::generator))
     }
 
+    /// Returns the final reads, and a read of each client's final write.
+    fn durability_reads(&self) -> Vec<Op> {
+        let scenario = self.world.scenario();
+        let mut reads = self.final_reads();
+        reads.extend(
+            (1..=scenario.cluster.clients).map(|id| final_write_read(&scenario.workload, id)),
+        );
+        reads
+    }
+
     /// Distributes `reads` round-robin among the clients.
     fn read_keys(&mut self, reads: &[Op]) {
         let count = self.clients.len();
@@ -421,12 +433,7 @@ impl Simulator<'_> {
                 self.cluster[id].crash(&mut self.world, CrashMode::Power, 0, BLACKOUT);
             }
         }
-        let scenario = self.world.scenario();
-        let mut reads = self.final_reads();
-        reads.extend(
-            (1..=scenario.cluster.clients).map(|id| final_write_read(&scenario.workload, id)),
-        );
-        self.read_keys(&reads);
+        self.read_keys(&self.durability_reads());
         if let Some(client) = self.clients.first_mut() {
             client.require_new_key(&mut self.world);
         }

@@ -1,0 +1,220 @@
+//! Tests that a system doesn't pass if only some of its replicas, keys or operations work.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use squall_simulator::{LivenessNote, RunReport};
+use squall_system::{
+    BootContext, Capabilities, Contract, Effects, Halt, Input, Key, NodeId, Op, ReadPath, Refusal,
+    Reply, Request, Response, RestartContract, System, Value,
+};
+use squall_trace::Verdict;
+
+/// The circumstances of a request.
+struct Call<'a> {
+    node: NodeId,
+    incarnation: u64,
+    now: u64,
+    op: &'a Op,
+}
+
+enum Behavior {
+    Serve,
+    Ignore,
+    /// Serves the request from an empty store.
+    Forget,
+    /// Executes the request, but doesn't reveal its outcome.
+    Conceal,
+    Refuse(Refusal),
+}
+
+use Behavior::{Conceal, Forget, Ignore, Refuse, Serve};
+
+const FOLLOWER: Behavior = Refuse(Refusal::NotLeader { hint: 0 });
+
+#[derive(Clone)]
+struct Config {
+    behavior: fn(&Call<'_>) -> Behavior,
+    /// All nodes share one store, which stands in for perfect replication.
+    store: Rc<RefCell<BTreeMap<Key, Value>>>,
+}
+
+/// A node that reports nothing about its state, like a server binary.
+struct Node {
+    config: Config,
+    id: NodeId,
+    incarnation: u64,
+}
+
+impl System for Node {
+    type Config = Config;
+    type Message = ();
+
+    fn contract(_: &Config) -> Contract {
+        let capabilities = Capabilities { cas: true, ..Capabilities::NONE };
+        Contract { restart: RestartContract::Durable, capabilities, ..Contract::MINIMAL }
+    }
+
+    fn boot(config: &Config, boot: BootContext, _: &Effects<()>) -> Result<Self, Halt> {
+        Ok(Node { config: config.clone(), id: boot.id, incarnation: boot.incarnation })
+    }
+
+    fn handle(&mut self, now: u64, input: Input<()>, effects: &Effects<()>) {
+        let Input::Request { id, request: Request::Op { op, .. } } = input else { return };
+        let call = Call { node: self.id, incarnation: self.incarnation, now, op: &op };
+        let execute = || {
+            let mut store = self.config.store.borrow_mut();
+            let (value, output) = op.apply(store.get(op.key()));
+            store.extend(value.map(|value| (op.key().clone(), value)));
+            output
+        };
+        let output = match (self.config.behavior)(&call) {
+            Serve => execute(),
+            Forget => op.apply(None).1,
+            Ignore => return,
+            Conceal => {
+                execute();
+                return effects.reply(id, Reply::Unknown("concealed"));
+            }
+            Refuse(refusal) => return effects.reply(id, Reply::Failed(refusal)),
+        };
+        let response = Response::Output(output);
+        effects.reply(id, Reply::Ok { response, index: 0, path: ReadPath::Log });
+    }
+}
+
+/// Runs three nodes without faults. The only client starts at n1, and stays there while it is served.
+fn run(extra: &str, behavior: fn(&Call<'_>) -> Behavior) -> RunReport {
+    let text = format!(
+        "about = 'A test.'\n\
+         cluster = {{ nodes = 3, clients = 1 }}\n\
+         limits = {{ duration = '2s', settle = '2s' }}\n\
+         [workload]\nkeys = 3\nroam = 0\npace = {{ closed = {{ think = '10ms' }} }}\n\
+         mix = {{ get = 2, put = 2, cas = 1 }}\n{extra}"
+    );
+    let scenario = squall_scenario::parse_scenario("test.toml", &text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    let plan = squall_simulator::build_plan(&scenario, 1);
+    let config = Config { behavior, store: Rc::default() };
+    squall_simulator::run_system::<Node>(&plan, &config, &mut |_| {})
+}
+
+#[track_caller]
+fn assert_fails(report: &RunReport, signature: &str, words: &str) {
+    let first = report.verdict.violations().first();
+    let first = first.unwrap_or_else(|| panic!("{:?}", report.verdict));
+    assert_eq!(first.signature(), signature, "{}", first.message);
+    assert!(first.message.contains(words), "{}", first.message);
+}
+
+#[test]
+fn replicas_that_all_serve_reads_pass_without_a_note() {
+    let report = run("", |_| Serve);
+    assert_eq!((report.verdict, report.availability.notes), (Verdict::Pass, Vec::new()));
+}
+
+#[test]
+fn replica_that_does_not_serve_the_final_reads_fails() {
+    let behaviors: [fn(&Call<'_>) -> Behavior; 4] = [
+        |call| if call.node == 3 { Ignore } else { Serve },
+        |call| if call.node == 3 { FOLLOWER } else { Serve },
+        |call| if call.node == 3 && call.op.key() == "k2" { Ignore } else { Serve },
+        |call| if call.node == 3 && call.incarnation > 0 { Ignore } else { Serve },
+    ];
+    for behavior in behaviors {
+        let message = "n3 is running but does not serve the final reads, unlike {n1 n2}";
+        assert_fails(&run("", behavior), "liveness/not-converged", message);
+    }
+}
+
+#[test]
+fn diverged_replica_fails() {
+    let report = run("", |call| if call.node == 3 && call.op.is_read() { Forget } else { Serve });
+    assert_eq!(report.verdict.violations()[0].check, "linearizable");
+}
+
+#[test]
+fn replica_that_catches_up_late_passes() {
+    let report = run("", |call| if call.node == 3 && call.now < 4_000_000_000 { Ignore } else { Serve });
+    assert_eq!((report.verdict, report.availability.notes), (Verdict::Pass, Vec::new()));
+    assert_eq!(report.availability.recoveries.count(), 1, "only the power failure is a recovery");
+}
+
+#[test]
+fn system_that_reads_only_at_its_leader_passes_with_a_note() {
+    let behaviors: [fn(&Call<'_>) -> Behavior; 2] = [
+        |call| if call.node == 1 { Serve } else { FOLLOWER },
+        |call| if call.node == 1 { Serve } else { Ignore },
+    ];
+    for behavior in behaviors {
+        let report = run("", behavior);
+        let note = LivenessNote::ReplicasNotCompared([2, 3].into_iter().collect());
+        assert_eq!((report.verdict, report.availability.notes), (Verdict::Pass, vec![note]));
+        assert_eq!(report.counters.replicas_not_compared, 1);
+    }
+}
+
+#[test]
+fn change_of_leader_during_the_reads_is_not_a_stuck_replica() {
+    // The final reads begin at 2 s, so both leaders serve some in the first round.
+    let report = run("", |call| match call.node {
+        1 if call.now < 2_150_000_000 => Serve,
+        2 if call.now > 2_000_000_000 => Serve,
+        _ => FOLLOWER,
+    });
+    let note = LivenessNote::ReplicasNotCompared([3].into_iter().collect());
+    assert_eq!((report.verdict, report.availability.notes), (Verdict::Pass, vec![note]));
+}
+
+#[test]
+fn refusal_of_a_declared_operation_fails() {
+    let report = run("", |call| match call.op {
+        Op::Cas { .. } => Refuse(Refusal::Unsupported),
+        _ => Serve,
+    });
+    let words = "was refused as `unsupported`, although the contract declares `cas`";
+    assert_fails(&report, "liveness/no-write", words);
+}
+
+#[test]
+fn refusal_of_a_size_that_succeeded_elsewhere_fails() {
+    let words = "was refused as `too-large`, although an operation of at least that size";
+    let report = run("", |call| match call.op.key() == "k1" && !call.op.is_read() {
+        true => Refuse(Refusal::TooLarge),
+        false => Serve,
+    });
+    assert_fails(&report, "liveness/no-write", words);
+    let report = run("", |call| if call.op.key() == "k1" { Refuse(Refusal::TooLarge) } else { Serve });
+    assert_fails(&report, "liveness/no-read", words);
+}
+
+#[test]
+fn consistent_size_limit_passes() {
+    // A compare-and-swap with an expected value is twice as large as any other write.
+    let report = run("", |call| match call.op.expected_value() {
+        Some(Some(_)) => Refuse(Refusal::TooLarge),
+        _ => Serve,
+    });
+    assert!(report.counters.failed > 10, "{:?}", report.counters);
+    assert_eq!(report.verdict, Verdict::Pass);
+}
+
+#[test]
+fn run_in_which_most_writes_are_unknown_says_so() {
+    let conceal = |call: &Call<'_>| match call.op.is_read() || call.now.is_multiple_of(5) {
+        true => Serve,
+        false => Conceal,
+    };
+    let Verdict::Unknown(reason) = run("", conceal).verdict else { panic!("no fault explains it") };
+    assert!(reason.contains("writes succeeded") && reason.contains("without any fault"), "{reason}");
+
+    let report = run("[[fault]]\ncrash = { at = '1s', for = '10ms', target = 'n3' }", conceal);
+    assert_eq!(report.verdict, Verdict::Pass);
+    let [LivenessNote::MostlyUnsuccessful { class: "writes", succeeded, total }] =
+        report.availability.notes[..]
+    else {
+        panic!("{:?}", report.availability.notes)
+    };
+    assert!(succeeded > 0 && 3 * succeeded < total, "{succeeded} of {total}");
+}
