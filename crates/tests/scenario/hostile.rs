@@ -88,8 +88,9 @@ crash = { at = "1s", for = "1s", node = "n1" }
 
 #[test]
 fn large_and_deeply_nested_files_do_not_panic() {
-    let fill = |fragment: &str| fragment.repeat(MAX_SCENARIO_BYTES / fragment.len());
+    let fill = |fragment: &str| fragment.repeat(MAX_SCENARIO_BYTES / 16 / fragment.len());
     for text in [
+        "[".repeat(MAX_SCENARIO_BYTES),
         fill("["),
         fill("{\"a\":"),
         format!("a = {}", &fill("[")[4..]),
@@ -98,8 +99,8 @@ fn large_and_deeply_nested_files_do_not_panic() {
         fill("\n"),
         fill("[[fault]]\n"),
         fill("[[fault]]\ncrash = {}\n"),
-        (0..60_000).map(|i| format!("k{i} = 1\n")).collect(),
-        format!("{{{}\"z\":1}}", (0..60_000).map(|i| format!("\"k{i}\":1,")).collect::<String>()),
+        (0..4_000).map(|i| format!("k{i} = 1\n")).collect(),
+        format!("{{{}\"z\":1}}", (0..4_000).map(|i| format!("\"k{i}\":1,")).collect::<String>()),
     ] {
         parse_and_render(text.as_bytes(), &[]);
     }

@@ -136,7 +136,8 @@ fn diverged_replica_fails() {
 
 #[test]
 fn replica_that_catches_up_late_passes() {
-    let report = run("", |call| if call.node == 3 && call.now < 4_000_000_000 { Ignore } else { Serve });
+    let report =
+        run("", |call| if call.node == 3 && call.now < 4_000_000_000 { Ignore } else { Serve });
     assert_eq!((report.verdict, report.availability.notes), (Verdict::Pass, Vec::new()));
     assert_eq!(report.availability.recoveries.count(), 1, "only the power failure is a recovery");
 }
@@ -185,7 +186,8 @@ fn refusal_of_a_size_that_succeeded_elsewhere_fails() {
         false => Serve,
     });
     assert_fails(&report, "liveness/no-write", words);
-    let report = run("", |call| if call.op.key() == "k1" { Refuse(Refusal::TooLarge) } else { Serve });
+    let report =
+        run("", |call| if call.op.key() == "k1" { Refuse(Refusal::TooLarge) } else { Serve });
     assert_fails(&report, "liveness/no-read", words);
 }
 
@@ -207,7 +209,10 @@ fn run_in_which_most_writes_are_unknown_says_so() {
         false => Conceal,
     };
     let Verdict::Unknown(reason) = run("", conceal).verdict else { panic!("no fault explains it") };
-    assert!(reason.contains("writes succeeded") && reason.contains("without any fault"), "{reason}");
+    assert!(
+        reason.contains("writes succeeded") && reason.contains("without any fault"),
+        "{reason}"
+    );
 
     let report = run("[[fault]]\ncrash = { at = '1s', for = '10ms', target = 'n3' }", conceal);
     assert_eq!(report.verdict, Verdict::Pass);

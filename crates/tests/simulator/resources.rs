@@ -3,7 +3,7 @@
 use squall_bugs::{EffectFilter, Effects, InjectionPoint, NodeEffect, NodeInput};
 use squall_history::linearizability::SearchLimits;
 use squall_node::RaftNode;
-use squall_system::options::SECOND;
+use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{Input, MessageKind, System};
 use squall_trace::EventKind;
 
@@ -48,14 +48,20 @@ struct Repeater {
     kind: MessageKind,
     is_immediate: bool,
     is_answered: bool,
+    /// The time of the latest answer that was followed by a repetition.
+    answered_at: u64,
     last: Option<NodeEffect>,
 }
 
 impl EffectFilter for Repeater {
     fn handle(&mut self, node: &mut RaftNode, now: u64, input: NodeInput, effects: &Effects) {
-        self.is_answered |= now > SECOND
-            && matches!(&input, Input::Message { message, .. }
+        let is_answer = matches!(&input, Input::Message { message, .. }
             if RaftNode::summary(message).kind == MessageKind::HeartbeatResponse);
+        // Otherwise every real heartbeat would start another exchange, which makes the test slow.
+        if is_answer && now > self.answered_at + MILLISECOND / 4 {
+            self.is_answered = true;
+            self.answered_at = now;
+        }
         node.handle(now, input, effects);
     }
 
@@ -76,7 +82,13 @@ macro_rules! repeating {
     ($kind:ident, $is_immediate:literal) => {
         InjectionPoint::Filter(|| {
             let (kind, is_immediate) = (MessageKind::$kind, $is_immediate);
-            Box::new(Repeater { kind, is_immediate, is_answered: false, last: None })
+            Box::new(Repeater {
+                kind,
+                is_immediate,
+                is_answered: false,
+                answered_at: SECOND,
+                last: None,
+            })
         })
     };
 }

@@ -19,8 +19,7 @@ use squall_environment::KeyedRng;
 use squall_history::{OpId, Outcome};
 use squall_scenario::{Pacing, PacingOverride, Scenario, ScriptedOp, Workload};
 use squall_system::{
-    ClientId, Nanos, NodeId, Op, ReadMode, Refusal, Reply, Request, RequestId, Response,
-    SessionSeq,
+    ClientId, Nanos, NodeId, Op, ReadMode, Refusal, Reply, Request, RequestId, Response, SessionSeq,
 };
 use squall_trace::{Event, EventKind, FaultId, Violation};
 

@@ -141,7 +141,9 @@ impl Outcomes {
     pub(crate) fn describe_unknown_writes(&self) -> Option<String> {
         let Tally { total, succeeded, unknown } = self.writes;
         (total >= MIN_SAMPLE && 2 * unknown > total).then(|| {
-            format!("only {succeeded} of {total} writes succeeded, and {unknown} had an unknown outcome")
+            format!(
+                "only {succeeded} of {total} writes succeeded, and {unknown} had an unknown outcome"
+            )
         })
     }
 }

@@ -23,8 +23,8 @@ use crate::hash::RunHash;
 #[cfg(feature = "schema")]
 use crate::json::LineSchema;
 use crate::json::{
-    ClientText, Data, DigestText, FLAT, FaultText, Line, LinkText, MessageText,
-    NodeList, NodeText, OpText, Word, present, read,
+    ClientText, Data, DigestText, FLAT, FaultText, Line, LinkText, MessageText, NodeList, NodeText,
+    OpText, Word, present, read,
 };
 use crate::subject::{EventSubject, FaultId, MessageId};
 use crate::violation::Violation;

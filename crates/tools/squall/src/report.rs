@@ -227,9 +227,10 @@ impl SimulationReport {
         let (logs, signature) =
             (logging::filter_from_env().ok().flatten(), self.report.verdict.signature());
         let expected = (self.report.hash, signature.as_deref().unwrap_or_default());
-        let recorded = Recording::of_failure(&header, logs.as_ref(), expected, create, &|observer| {
-            self.sut.run(&self.plan, observer)
-        })?;
+        let recorded =
+            Recording::of_failure(&header, logs.as_ref(), expected, create, &|observer| {
+                self.sut.run(&self.plan, observer)
+            })?;
         Ok(recorded.map(|(recording, _)| recording))
     }
 

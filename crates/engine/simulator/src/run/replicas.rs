@@ -97,7 +97,8 @@ impl Simulator<'_> {
     pub(super) fn begin_replica_reads(&mut self, reads: fn(&Self) -> Vec<Op>) -> bool {
         let phase = self.world.phases.phase();
         let replicas = self.replicas();
-        let is_known = |state: &ReplicaReads| state.phase == phase || state.step == Step::Incomparable;
+        let is_known =
+            |state: &ReplicaReads| state.phase == phase || state.step == Step::Incomparable;
         if self.replica_reads.as_ref().is_some_and(is_known)
             || replicas.len() < 2
             || replicas.iter().all(|node| self.cluster.status(node).applied.is_some())

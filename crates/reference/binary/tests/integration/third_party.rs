@@ -90,10 +90,11 @@ fn init_template_passes_its_scenario() {
 fn async_system_is_run_and_checked() {
     let tmp = TestDir::empty("quorum");
     let sweep = ["sweep", "chaos", "partitions", "--seeds", "1", "--seed", "0", "--sut", "quorum"];
-    let result = run(&tmp, "", &sweep);
+    let result = run(&tmp, "", &[&sweep[..], &["--set=limits.duration=1s"]].concat());
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("2 passed, 0 failed"), "{result:?}");
-    let result = run(&tmp, "once", &["run", "chaos", "--seed", "18", "--sut", "quorum"]);
+    let failing = ["run", "chaos", "--seed", "18", "--sut", "quorum", "--set=limits.duration=1s"];
+    let result = run(&tmp, "once", &failing);
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("linearizable/"), "{result:?}");
 }

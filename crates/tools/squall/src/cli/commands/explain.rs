@@ -5,7 +5,7 @@
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
 use squall_system::RaftVariation;
-use squall_trace::CoveragePoint;
+use squall_trace::{CoveragePoint, EventKind};
 
 use crate::InjectedBug;
 use crate::cli::output::{Color, CommandError};
@@ -270,6 +270,7 @@ fn coverage_point(name: &str) -> Result<String, CommandError> {
 
 /// Formats an event kind and its fields, or returns `None` if the kind doesn't exist.
 fn event(kind: &str) -> Option<String> {
+    EventKind::all().find(|(name, _)| *name == kind)?;
     let schema = squall_trace::trace_schema();
     let lines = schema["oneOf"].as_array()?;
     let line = lines.iter().find(|line| line["properties"]["k"]["const"] == kind)?;
@@ -280,4 +281,32 @@ fn event(kind: &str) -> Option<String> {
         text.push_str(&format!("  {name:<10} {}\n", format::wrap_text(&about(value), 13, 13)));
     }
     Some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_term_has_an_explanation_that_fits_80_columns() {
+        registry::register_systems(vec![crate::demo::sut()]);
+        let mut words: Vec<String> = Vec::new();
+        words.extend(squall_simulator::all_checks().map(|(check, _)| check.to_owned()));
+        words.extend(squall_simulator::all_signatures().map(|(signature, _)| signature));
+        words.extend(squall_sweep::WORKER_FAILURE_SIGNATURES.iter().map(|one| one.0.to_owned()));
+        words.extend(keys::all_key_docs().into_iter().map(|key| key.path));
+        words.extend(EventKind::all().map(|(kind, _)| kind.to_owned()));
+        words.extend(CoveragePoint::ALL.iter().map(|point| format!("coverage/{}", point.name())));
+        words.extend(exit::EXIT_CODES.iter().map(|exit| exit.code.to_string()));
+        words.push("S001".to_owned());
+        assert!(words.len() > 400, "{words:?}");
+        for word in words {
+            let text = explanation(&word).unwrap_or_else(|error| panic!("{}", error.message));
+            assert!(text.contains(&word), "{word}: {text}");
+            for line in format::wrap_lines(&text).lines() {
+                // Commands must stay copyable.
+                assert!(line.chars().count() <= 80 || line.contains("squall "), "{word}: {line}");
+            }
+        }
+    }
 }
