@@ -9,6 +9,7 @@ mod claims;
 mod conformance;
 mod definition;
 mod exhaustive;
+mod format_detection;
 mod formats;
 mod fuzz;
 mod hard;

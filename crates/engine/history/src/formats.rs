@@ -34,8 +34,6 @@ mod memory;
 mod model;
 mod objects;
 mod porcupine;
-#[cfg(test)]
-mod tests;
 mod unsupported;
 mod value;
 

@@ -388,7 +388,7 @@ macro_rules! fields {
         };
 
         #[cfg(test)]
-        $crate::line::arbitrary::any_fields!($Type { $($field: $Value,)* });
+        $crate::line::arbitrary::any_fields!($Type { $($field),* });
     };
 }
 

@@ -74,12 +74,11 @@ macro_rules! lines {
 
         #[cfg(test)]
         impl $crate::line::arbitrary::AnyValue for $Type {
-            fn any() -> proptest::strategy::BoxedStrategy<Self> {
-                use proptest::strategy::{Strategy, Union};
-                Union::new([$({
-                    let fields = ($(<$Value as $crate::line::arbitrary::AnyValue>::any(),)*);
-                    fields.prop_map(|($($field,)*)| $Type::$Kind { $($field),* }).boxed()
-                }),*]).boxed()
+            #[allow(unused_variables)]
+            fn generate(source: &mut $crate::line::arbitrary::Source) -> Self {
+                let kinds: &[fn(&mut $crate::line::arbitrary::Source) -> Self] =
+                    &[$(|source| $Type::$Kind { $($field: source.any()),* }),*];
+                source.choose(kinds)(source)
             }
         }
     };

@@ -1,17 +1,20 @@
-//! Proptest strategies for events. The declaration macros combine the per-type strategies in this
-//! module, so new event kinds are covered automatically.
+//! Arbitrary events for property tests. The declaration macros combine the per-type generators in
+//! this module, so new event kinds are covered automatically.
+//!
+//! Values are generated directly and don't shrink. They are small, and a composition of proptest's
+//! generic strategies for each kind would take longer to compile than the rest of the crate.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::sync::Arc;
 
-use proptest::collection::vec;
-use proptest::option;
 use proptest::prelude::*;
-use proptest::sample::select;
+use proptest::test_runner::TestRng;
 use squall_history::{CowStr, OpId, Outcome};
+use squall_system::diagnostics::Level;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskError, DiskFault, EffectKind, EntryKind,
-    HaltReason, MessageKind, MessageName, MessageSummary, NodeSet, Op, OpKind, Output, RaftEvent,
+    HaltReason, MessageKind, MessageName, MessageSummary, NodeSet, Op, OpKind, Output,
     RaftEventKind, RaftEventKinds, RaftVariation, ReadPath, Role,
 };
 
@@ -21,182 +24,160 @@ use crate::fault::FaultParameter;
 use crate::subject::MessageId;
 use crate::violation::Violation;
 
-/// A type with a default proptest strategy.
+/// A source of arbitrary values.
+pub(crate) struct Source(TestRng);
+
+impl Source {
+    pub(crate) fn any<T: AnyValue>(&mut self) -> T {
+        T::generate(self)
+    }
+
+    pub(crate) fn choose<T: Copy>(&mut self, values: &[T]) -> T {
+        values[self.below(values.len() as u64) as usize]
+    }
+
+    fn below(&mut self, bound: u64) -> u64 {
+        self.0.next_u64() % bound
+    }
+
+    fn list<T>(&mut self, max: u64, item: fn(&mut Source) -> T) -> Vec<T> {
+        (0..self.below(max + 1)).map(|_| item(self)).collect()
+    }
+
+    fn node(&mut self) -> u64 {
+        1 + self.below(NodeSet::MAX)
+    }
+}
+
+/// A type whose values can be generated.
 pub(crate) trait AnyValue: Sized {
+    fn generate(source: &mut Source) -> Self;
+
     /// Returns a strategy that generates arbitrary values of this type.
-    fn any() -> BoxedStrategy<Self>;
+    fn any() -> impl Strategy<Value = Self>
+    where
+        Self: Debug,
+    {
+        Just(()).prop_perturb(|(), rng| Source(rng).any())
+    }
 }
 
-/// Builds nested pairs from a list of identifiers, as an expression or a pattern. This works around
-/// proptest's limit of twelve elements per tuple.
-macro_rules! all {
-    ($last:ident) => { $last };
-    ($first:ident, $($rest:ident),*) => {
-        ($first, $crate::line::arbitrary::all!($($rest),*))
-    };
-}
-
-/// Implements [`AnyValue`] for a boxed struct with the given fields.
+/// Implements [`AnyValue`] for a struct with the given fields.
 macro_rules! any_fields {
-    ($Type:ident { $($field:ident: $Value:ty,)* }) => {
-        impl $crate::line::arbitrary::AnyValue for Box<$Type> {
-            fn any() -> proptest::strategy::BoxedStrategy<Self> {
-                use proptest::strategy::Strategy;
-                $(let $field = <$Value as $crate::line::arbitrary::AnyValue>::any();)*
-                let fields = $crate::line::arbitrary::all!($($field),*);
-                let build = |$crate::line::arbitrary::all!($($field),*)| Box::new($Type { $($field),* });
-                fields.prop_map(build).boxed()
+    ($Type:ident { $($field:ident),* }) => {
+        impl $crate::line::arbitrary::AnyValue for $Type {
+            fn generate(source: &mut $crate::line::arbitrary::Source) -> Self {
+                $Type { $($field: source.any()),* }
             }
         }
     };
 }
 
-pub(crate) use {all, any_fields};
+pub(crate) use any_fields;
+
+any_fields!(OpId { client, number });
+any_fields!(Violation { check, kind, message, at, ops, nodes, indexes, core });
+any_fields!(MessageSummary { kind, name, reject, entries, bytes, term, index, log_term, commit });
 
 macro_rules! any {
-    ($($Type:ty: $values:expr;)*) => {
-        $(impl AnyValue for $Type {
-            fn any() -> BoxedStrategy<Self> {
-                $values.boxed()
+    ($source:ident; $($(impl<$($T:ident),*>)? for $Type:ty: $value:expr;)*) => {
+        $(impl$(<$($T: AnyValue),*>)? AnyValue for $Type {
+            fn generate($source: &mut Source) -> Self {
+                $value
             }
         })*
     };
 }
 
-any! {
-    u64: prop_oneof![1..64_u64, any::<u64>()];
-    Option<u64>: option::of(u64::any());
-    Option<bool>: any::<Option<bool>>();
-    Option<CowStr>: option::of(CowStr::any());
-    Vec<String>: vec(String::any(), 0..3);
-    Vec<RaftVariation>: vec(select(RaftVariation::ALL.to_vec()), 0..3);
-    ReplyKind: select(ReplyKind::ALL.to_vec());
-    Option<Box<str>>: option::of(Box::<str>::any());
-    Option<MessageName>: String::any().prop_map(|name| MessageName::new(&name));
-    RaftEventKinds: vec(select(RaftEventKind::ALL.to_vec()), 0..4).prop_map(RaftEventKinds::from_iter);
-    u32: any::<u32>();
-    bool: any::<bool>();
-    NodeSet: any::<u64>().prop_map(NodeSet::from_bits);
-    String: prop_oneof!["[ -~]{0,12}", ".{0,6}", Just("\u{0}\u{1f}\u{7f}\"\\\n\u{2028}😀".to_string())];
-    Option<String>: option::of(String::any());
-    CowStr: String::any().prop_map(CowStr::from);
-    Box<str>: String::any().prop_map(Into::into);
-    Arc<str>: String::any().prop_map(Into::into);
-    Option<Arc<str>>: option::of(Arc::<str>::any());
-    bytes::Bytes: prop_oneof![
-        vec(any::<u8>(), 0..6).prop_map(Into::into),
-        String::any().prop_map(Into::into),
-    ];
-    Vec<(u64, u64)>: vec(any::<(u64, u64)>(), 0..4);
-    Vec<NodeSet>: vec(NodeSet::any(), 0..3);
-    Vec<(CowStr, FaultParameter)>: vec((CowStr::any(), FaultParameter::any()), 0..3);
-    FaultParameter: prop_oneof![
-        any::<i64>().prop_map(FaultParameter::Number),
-        CowStr::any().prop_map(FaultParameter::Text),
-        any::<bool>().prop_map(FaultParameter::Flag),
-        NodeSet::any().prop_map(FaultParameter::Nodes),
-    ];
-    BTreeMap<String, u64>: proptest::collection::btree_map("[a-z.]{1,8}", any::<u64>(), 0..3);
-    squall_system::diagnostics::Level: select(squall_system::diagnostics::Level::ALL.to_vec());
-    Role: select(Role::ALL.to_vec());
-    EntryKind: select(EntryKind::ALL.to_vec());
-    ReadPath: select(ReadPath::ALL.to_vec());
-    MessageKind: select(MessageKind::ALL.to_vec());
-    HaltReason: select(HaltReason::ALL.to_vec());
-    Option<DiskError>: option::of(select(DiskError::ALL.to_vec()));
-    DiskFault: select(DiskFault::ALL.to_vec());
-    EffectKind: select(DISK_KINDS.map(|(_, act, _)| act).to_vec());
-    Option<EffectKind>: option::of(select(EffectKind::ALL.to_vec()));
-    CrashKind: select(CrashKind::ALL.to_vec());
-    DropReason: select(DropReason::ALL.to_vec());
-    Phase: select(Phase::ALL.to_vec());
-    MessageId: any::<[u32; 3]>().prop_map(|[from, to, number]| MessageId {
-        from: from.into(),
-        to: to.into(),
-        number: number.into(),
-    });
-    OpId: any::<[u64; 2]>().prop_map(|[client, number]| OpId { client, number });
-    Box<Op>: op().prop_map(Box::new);
-    Box<Outcome>: outcome().prop_map(Box::new);
-    Box<AdminRequest>: admin().prop_map(Box::new);
-    Box<Violation>: violation().prop_map(Box::new);
-    MessageSummary: summary();
+any! { source;
+    impl<T> for Option<T>: source.any::<bool>().then(|| source.any());
+    impl<T> for Vec<T>: source.list(3, T::generate);
+    impl<T> for Box<T>: Box::new(source.any());
+    impl<A, B> for (A, B): (source.any(), source.any());
+    for u64: if source.any() { source.node() } else { source.0.next_u64() };
+    for u32: source.0.next_u32();
+    for bool: source.below(2) == 0;
+    for NodeSet: NodeSet::from_bits(source.0.next_u64());
+    for String: text(source);
+    for CowStr: text(source).into();
+    for Box<str>: text(source).into();
+    for Arc<str>: text(source).into();
+    for bytes::Bytes: match source.any() {
+        true => source.list(5, |source| source.below(256) as u8).into(),
+        false => text(source).into(),
+    };
+    for MessageName: MessageName::new(&format!("m{}", text(source))).expect("the name is not empty");
+    for RaftEventKinds: source.list(3, |source| source.choose(&RaftEventKind::ALL)).into_iter().collect();
+    for BTreeMap<String, u64>: source.any::<Vec<_>>().into_iter().collect();
+    for FaultParameter: match source.below(4) {
+        0 => FaultParameter::Number(source.0.next_u64() as i64),
+        1 => FaultParameter::Text(source.any()),
+        2 => FaultParameter::Flag(source.any()),
+        _ => FaultParameter::Nodes(source.any()),
+    };
+    for RaftVariation: source.choose(&RaftVariation::ALL);
+    for ReplyKind: source.choose(&ReplyKind::ALL);
+    for Level: source.choose(&Level::ALL);
+    for Role: source.choose(&Role::ALL);
+    for EntryKind: source.choose(&EntryKind::ALL);
+    for ReadPath: source.choose(&ReadPath::ALL);
+    for MessageKind: source.choose(&MessageKind::ALL);
+    for HaltReason: source.choose(&HaltReason::ALL);
+    for DiskError: source.choose(&DiskError::ALL);
+    for DiskFault: source.choose(&DiskFault::ALL);
+    for EffectKind: source.choose(&DISK_KINDS.map(|(_, act, _)| act));
+    for CrashKind: source.choose(&CrashKind::ALL);
+    for DropReason: source.choose(&DropReason::ALL);
+    for Phase: source.choose(&Phase::ALL);
+    for MessageId: MessageId {
+        from: source.any::<u32>().into(),
+        to: source.any::<u32>().into(),
+        number: source.any::<u32>().into(),
+    };
+    for Op: source.choose(&OpKind::ALL).to_op(source.any(), source.any(), source.any());
+    for Output: match source.below(3) {
+        0 => Output::Value(source.any()),
+        1 => Output::Swapped(source.any()),
+        _ => Output::Done,
+    };
+    for Outcome: match source.below(3) {
+        0 => Outcome::Ok { output: source.any(), path: source.any(), index: source.any() },
+        1 => Outcome::Failed(source.any()),
+        _ => Outcome::Unknown(source.any()),
+    };
+    for ConfChange: match source.below(3) {
+        0 => ConfChange::AddVoter(source.node()),
+        1 => ConfChange::AddLearner(source.node()),
+        _ => ConfChange::Remove(source.node()),
+    };
+    for AdminRequest: match source.any() {
+        true => AdminRequest::Transfer { to: source.node() },
+        false => AdminRequest::Reconfigure {
+            changes: source.any(),
+            transition: source.choose(&[ConfTransition::Auto, ConfTransition::Joint]),
+        },
+    };
+    for Event: Event {
+        seq: source.any(),
+        at: source.any(),
+        cause: source.any::<Option<u64>>().unwrap_or(Event::NO_CAUSE),
+        kind: match source.any() {
+            true => EventKind::Raft { node: source.any(), raft_event: source.any() },
+            false => source.any(),
+        },
+    };
 }
 
-fn op() -> BoxedStrategy<Op> {
-    let bytes = bytes::Bytes::any;
-    (select(&OpKind::ALL[..]), bytes(), option::of(bytes()), bytes())
-        .prop_map(|(kind, key, expect, value)| kind.to_op(key, expect, value))
-        .boxed()
-}
-
-fn outcome() -> BoxedStrategy<Outcome> {
-    let output = prop_oneof![
-        option::of(bytes::Bytes::any()).prop_map(Output::Value),
-        Just(Output::Done),
-        any::<bool>().prop_map(Output::Swapped),
-    ];
-    prop_oneof![
-        (output, ReadPath::any(), any::<u64>()).prop_map(|(output, path, index)| Outcome::Ok {
-            output,
-            path,
-            index
-        }),
-        CowStr::any().prop_map(Outcome::Failed),
-        CowStr::any().prop_map(Outcome::Unknown),
-    ]
-    .boxed()
-}
-
-fn admin() -> BoxedStrategy<AdminRequest> {
-    let node = || 1..=NodeSet::MAX;
-    let change = prop_oneof![
-        node().prop_map(ConfChange::AddVoter),
-        node().prop_map(ConfChange::AddLearner),
-        node().prop_map(ConfChange::Remove),
-    ];
-    let transition = select(vec![ConfTransition::Auto, ConfTransition::Joint]);
-    prop_oneof![
-        node().prop_map(|to| AdminRequest::Transfer { to }),
-        (vec(change, 0..4), transition)
-            .prop_map(|(changes, transition)| AdminRequest::Reconfigure { changes, transition }),
-    ]
-    .boxed()
-}
-
-fn summary() -> BoxedStrategy<MessageSummary> {
-    let head = (MessageKind::any(), any::<Option<bool>>(), any::<Option<u32>>(), any::<u32>());
-    (head, Option::<MessageName>::any(), any::<[Option<u64>; 4]>())
-        .prop_map(|((kind, reject, entries, bytes), name, [term, index, log_term, commit])| {
-            MessageSummary { kind, name, reject, entries, bytes, term, index, log_term, commit }
-        })
-        .boxed()
-}
-
-fn violation() -> BoxedStrategy<Violation> {
-    let numbers = || vec(any::<u64>(), 0..3);
-    let lists = (vec(OpId::any(), 0..3), vec(u64::any(), 0..3), numbers(), numbers());
-    (CowStr::any(), String::any(), String::any(), any::<u64>(), lists)
-        .prop_map(|(check, kind, message, at, (ops, nodes, indexes, core))| Violation {
-            check,
-            kind,
-            message,
-            at,
-            ops,
-            nodes,
-            indexes,
-            core,
-        })
-        .boxed()
+fn text(source: &mut Source) -> String {
+    let characters = match source.below(3) {
+        0 => source.list(12, |source| char::from(b' ' + source.below(95) as u8)),
+        1 => source.list(6, |source| char::from_u32(source.below(0x2_0000) as u32).unwrap_or('\n')),
+        _ => return "\u{0}\u{1f}\u{7f}\"\\\n\u{2028}😀".to_owned(),
+    };
+    String::from_iter(characters)
 }
 
 /// Returns a strategy for arbitrary events, about half of which are Raft events.
-pub(crate) fn event() -> BoxedStrategy<Event> {
-    let noted = (u64::any(), RaftEvent::any())
-        .prop_map(|(node, raft_event)| EventKind::Raft { node, raft_event });
-    let kind = prop_oneof![EventKind::any(), noted];
-    let cause = prop_oneof![Just(Event::NO_CAUSE), any::<u64>()];
-    (any::<u64>(), any::<u64>(), cause, kind)
-        .prop_map(|(seq, at, cause, kind)| Event { seq, at, cause, kind })
-        .boxed()
+pub(crate) fn event() -> impl Strategy<Value = Event> {
+    Event::any()
 }

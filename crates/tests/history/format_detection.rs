@@ -1,7 +1,9 @@
 //! Tests for format detection, and for the errors that describe unsupported input.
 
-use super::{FormatHints, HistoryFormat, HistoryModel, detect_format, parse_history};
-use crate::linearizability::{BriefVerdict, SearchLimits};
+use squall_history::formats::{
+    FormatHints, HistoryFormat, HistoryModel, detect_format, parse_history,
+};
+use squall_history::linearizability::{BriefVerdict, SearchLimits};
 
 #[track_caller]
 fn rejection(bytes: &[u8]) -> String {
@@ -163,8 +165,10 @@ fn check_edn(operations: &[(u64, &str, &str, &str)], model: Option<&str>) -> (&'
     let hints = FormatHints { model, ..FormatHints::default() };
     let found = parse_history(lines.collect::<String>().as_bytes(), &hints)
         .expect("the history should parse");
-    let decision =
-        crate::linearizability::check_linearizable(&found.history, SearchLimits::new(100_000));
+    let decision = squall_history::linearizability::check_linearizable(
+        &found.history,
+        SearchLimits::new(100_000),
+    );
     (found.model.name(), decision == BriefVerdict::Yes)
 }
 

@@ -1,0 +1,55 @@
+//! Tests of writing cases.
+
+use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, parse_case, parse_scenario};
+
+#[test]
+fn case_round_trips() {
+    let text = r#"
+        name = "odd"
+        about = "Quotes \" and \\, a line\nand \u007f."
+        profile = "raftexample"
+        cluster = { nodes = 3, spares = 2 }
+        net = { delay = { dist = "long-tail", min = "1ms", median = "2ms", max = "1s" }, loss = 0.5 }
+        workload = { pace = { open = { every = "3ms" } }, mix = { get = 1, put = 2 } }
+        op = [{ client = 1, at = "1s", put = { key = "k", value = { hex = "00ff" } } }]
+        fault = [
+          { id = "a b", partition = { at = "1s", for = "2s", groups = [["n1", "n2"], ["n3"]] } },
+          { crash = { at = "3s", for = "1s", target = "leader", effect = 3, place = "after" } },
+          { membership = { at = "4s", kind = "add", draw = "18446744073709551615" } },
+        ]
+    "#;
+    let scenario = parse_scenario("odd.toml", text, &[]).expect("valid scenario");
+    let recorded = CaseOrigin {
+        squall: "0.1.0".to_owned(),
+        system: "raft-rs 0.7.0".to_owned(),
+        hash: "0123456789ab".to_owned(),
+        events: 7,
+    };
+    for (seed, signature) in [(3, "linearizable/stale-read"), (u64::MAX, "durability/*")] {
+        let expect = ExpectedCaseVerdict::Fail {
+            signature: signature.to_owned(),
+            also: vec!["sut/*".to_owned()],
+        };
+        let run = (seed, scenario.faults.as_slice());
+        let title = "What it \"shows\".".to_owned();
+        let case = Case::from_run(title, expect, &scenario, run, recorded.clone());
+        let text = case.to_toml();
+        let read = parse_case("odd.case.toml", &text, &[]);
+        assert_eq!(read.map_err(|p| p.render(false)), Ok(case), "{text}");
+    }
+}
+
+#[test]
+fn fault_free_case_pins_empty_fault_list() {
+    let scenario = parse_scenario("s.toml", "about = \"x\"", &[]).expect("valid scenario");
+    let recorded = CaseOrigin {
+        squall: String::new(),
+        system: String::new(),
+        hash: "0123456789ab".to_owned(),
+        events: 0,
+    };
+    let expect = ExpectedCaseVerdict::Pass { former_signature: None };
+    let case = Case::from_run("t".to_owned(), expect, &scenario, (1, &[]), recorded);
+    let text = case.to_toml();
+    assert!(text.contains("fault = []") && !text.contains("[net]"), "{text}");
+}
