@@ -176,7 +176,7 @@ function eventSummary(run, pos) {
 /** For a power failure, returns a field for each file that had been written since its last sync. */
 function unsyncedFields({ events, about }, pos) {
   const isPowerFailure = ({ k, how }) => k === 'node.crash' && how === 'power';
-  if (!isPowerFailure(events[pos]) || about.elided) return [];
+  if (!isPowerFailure(events[pos]) || pos >= about.complete) return [];
   const files = new Map();
   for (const event of events.slice(0, pos).filter(({ node, err }) => node === events[pos].node && !err)) {
     const { k, file, len, t } = event;

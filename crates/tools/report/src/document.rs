@@ -12,7 +12,7 @@ use squall_history::linearizability::{
     Counterexample, DetailedVerdict, Linearization, SearchLimits, explain, linearizations,
 };
 use squall_history::{History, HistoryBuilder, OpId};
-use squall_system::{Nanos, NodeId};
+use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::logs::{EventOrLog, interleave};
 use squall_trace::{Event, EventKind, Violation, format_hash, text, write_line};
 
@@ -44,6 +44,7 @@ pub(crate) fn build_document(input: &ReportInput) -> String {
     let mut count = 0;
     for (event, keep) in input.events.iter().zip(&elided.keep) {
         if *keep {
+            states.record_changes(usize::max(count, 1) - 1);
             let comma = if count == 0 { "" } else { ",\n" };
             lines.push_str(comma);
             write_line(event, &mut lines);
@@ -51,9 +52,11 @@ pub(crate) fn build_document(input: &ReportInput) -> String {
             texts.push_str(&Value::from(event_text(event)).to_string());
             count += 1;
         }
-        states.observe(event, usize::max(count, 1) - 1);
+        states.observe(event);
     }
+    states.record_changes(usize::max(count, 1) - 1);
     about["logs"] = log_records(input, &elided.keep);
+    about["complete"] = elided.keep.iter().take_while(|keep| **keep).count().into();
     about["elided"] = elided.banner.into();
     let states = states.finish();
     format!(
@@ -239,23 +242,33 @@ pub(crate) struct StateChanges {
     table: StateTable,
     /// The log index of the violation.
     focus: Option<u64>,
+    /// The nodes whose state may have changed since it was last recorded.
+    touched: NodeSet,
     last: BTreeMap<NodeId, (NodeState, Fields)>,
     changes: BTreeMap<NodeId, Vec<Value>>,
 }
 
 impl StateChanges {
-    /// Records any change in node state that `event` causes. `index` is the event's position in the
-    /// report. For an event that the report omits, it is the position of the preceding included
-    /// event.
-    pub(crate) fn observe(&mut self, event: &Event, index: usize) {
-        let Some(node) = self.table.observe(event) else { return };
+    fn observe(&mut self, event: &Event) {
+        if let Some(node) = self.table.observe(event) {
+            self.touched.insert(node);
+        }
+    }
+
+    /// Records the changes since the last call. `index` is the position of the latest event in the
+    /// report, which also stands for the omitted events that follow it.
+    fn record_changes(&mut self, index: usize) {
+        let mut changed = std::mem::take(&mut self.touched);
+        if changed.is_empty() {
+            return;
+        }
         // One node's event can remove another node, which may never have an event again.
-        let stale = self
-            .last
-            .iter()
-            .filter(|(id, (state, _))| state.removed != self.table.is_removed(**id));
-        let changed: Vec<NodeId> = stale.map(|(id, _)| *id).chain([node]).collect();
-        changed.into_iter().for_each(|id| self.record(id, index));
+        for (id, (state, _)) in &self.last {
+            if state.removed != self.table.is_removed(*id) {
+                changed.insert(*id);
+            }
+        }
+        changed.iter().for_each(|id| self.record(id, index));
     }
 
     fn record(&mut self, node: NodeId, index: usize) {

@@ -2,7 +2,8 @@
 //!
 //! Rare events, such as elections, faults and client operations, are kept for the whole run.
 //! Frequent ones, such as messages and disk writes, are kept only for a period around the
-//! violation.
+//! violation. That period ends soon after it, because a run can continue for long after it has
+//! failed, and rendering those events would take most of the time.
 
 use squall_system::RaftEvent;
 use squall_trace::text::format_time;
@@ -10,6 +11,9 @@ use squall_trace::{Event, EventKind};
 
 /// The maximum number of events that an HTML report contains.
 pub const MAX_REPORT_EVENTS: usize = 200_000;
+
+/// The maximum number of frequent events after the violation that a report contains.
+const MAX_LATER_EVENTS: usize = 2_000;
 
 /// The result of choosing which events to include in a report.
 pub(crate) struct Elided {
@@ -23,24 +27,25 @@ pub(crate) struct Elided {
 /// which the run failed. `inspect` is a shell command that prints all events, which is quoted in
 /// the notice about omitted events.
 pub(crate) fn elide_events(events: &[Event], focus: usize, limit: usize, inspect: &str) -> Elided {
-    if events.len() <= limit {
-        return Elided { keep: vec![true; events.len()], banner: String::new() };
-    }
     let mut keep: Vec<bool> = events.iter().map(|event| !is_frequent(&event.kind)).collect();
     let rare = keep.iter().filter(|keep| **keep).count();
     if rare > limit {
         // Even the rare events exceed the limit, so drop the earliest ones.
         keep.iter_mut().filter(|keep| **keep).take(rare - limit).for_each(|keep| *keep = false);
     }
-    let frequent: Vec<usize> =
+    let mut frequent: Vec<usize> =
         (0..events.len()).filter(|at| is_frequent(&events[*at].kind)).collect();
-    let room = limit.saturating_sub(rare).min(frequent.len());
-    // Take four fifths of the frequent events from before the violation.
     let before = frequent.partition_point(|at| *at <= focus);
+    frequent.truncate(before + MAX_LATER_EVENTS);
+    let room = limit.saturating_sub(rare).min(frequent.len());
+    // Take at least four fifths of the frequent events from before the violation.
     let first = before.saturating_sub(room / 5 * 4).min(frequent.len() - room);
     let window = &frequent[first..first + room];
     window.iter().for_each(|at| keep[*at] = true);
     let missing = events.len() - keep.iter().filter(|keep| **keep).count();
+    if missing == 0 {
+        return Elided { keep, banner: String::new() };
+    }
     let kept = match (window.first(), window.last()) {
         (Some(from), Some(to)) => {
             format!(
@@ -115,6 +120,14 @@ mod tests {
         let elided = elide_events(&events(1000), 999, 50, "look");
         assert_eq!(elided.keep.iter().filter(|keep| **keep).count(), 50);
         assert!(elided.keep[990]);
+    }
+
+    #[test]
+    fn frequent_events_long_after_the_violation_are_omitted() {
+        let elided = elide_events(&events(10_000), 1_000, MAX_REPORT_EVENTS, "look");
+        assert!(elided.keep[..3_000].iter().all(|keep| *keep));
+        assert!((4_000..10_000).all(|at| elided.keep[at] == (at % 10 == 0)));
+        assert!(elided.banner.contains("omits 6100 of"), "{}", elided.banner);
     }
 
     #[test]
