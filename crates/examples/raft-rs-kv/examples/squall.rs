@@ -1,5 +1,5 @@
 //! The `squall` command line for this application, with parallel sweeps and shrinking. Try
-//! `cargo run --profile test --example squall -- sweep chaos`.
+//! `cargo run --profile test -F cli --example squall -- sweep chaos`.
 
 #[path = "../tests/simulation/sut.rs"]
 mod sut;

@@ -9,7 +9,7 @@ use squall::system::{Capabilities, Contract, Digest, Key, Op, Output, Value};
 
 pub fn sut() -> squall::Sut {
     squall::openraft::sut::<Kv>("openraft-kv", env!("CARGO_PKG_VERSION"))
-        .with_command("cargo run --profile test --example squall --")
+        .with_command("cargo run --profile test -F cli --example squall --")
 }
 
 struct Kv(StateMachine);

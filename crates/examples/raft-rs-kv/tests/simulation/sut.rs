@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub fn sut<B: Backend + 'static>() -> squall::Sut {
     squall::Sut::new::<TokioNode<Kv<B>>>("raft-rs-kv", env!("CARGO_PKG_VERSION"), |run| run.node)
-        .with_command("cargo run --profile test --example squall --")
+        .with_command("cargo run --profile test -F cli --example squall --")
 }
 
 struct Kv<B>(PhantomData<B>);

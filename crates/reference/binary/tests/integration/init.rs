@@ -203,11 +203,11 @@ fn system_workflow_extracts_reproduce_command() {
     let filter =
         text.lines().find(|line| line.contains("sed -nE")).expect("the workflow has a sed filter");
     let sweep = "squall sweep partitions --seeds 1..2 --set limits.duration=1s \
-                 --inject-bug read-local | sed 's/ squall / cargo run --release -- /' > sweep.txt";
+                 --inject-bug read-local | sed 's/ squall / cargo run --release -F cli -- /' > sweep.txt";
     let result = CompletedProcess::from_output(
         tmp.shell(&format!("{sweep}; {filter}")).output().expect("sh"),
     );
-    let expected = "cargo run --release -- run partitions --seed 1 --set limits.duration=1s \
+    let expected = "cargo run --release -F cli -- run partitions --seed 1 --set limits.duration=1s \
                     --inject-bug read-local\n";
     assert_eq!(result.stdout, expected, "{result:?}");
 }

@@ -263,14 +263,13 @@ fn application_files(
     squall: Option<&str>,
 ) -> Result<Files, CommandError> {
     let [squall, assert] = dependency_source(squall.or(own_checkout()), "assert")?;
-    let command = "cargo run --profile test --example squall --";
-    let workflow =
-        include_str!("init/system/workflow.yml").replace("cargo run --release --", command);
+    let command = "cargo run --profile test -F cli --example squall --";
+    let workflow = include_str!("init/system/workflow.yml")
+        .replace("cargo run --release -F cli --", command)
+        .replace("run: cargo run", "run: CARGO_PROFILE_TEST_OPT_LEVEL=1 cargo run");
     let mut files = repository_files(Some(workflow));
     files.push(("Cargo.toml", manifest.replace("SDK_SOURCE", &assert).replace("SOURCE", &squall)));
-    // Squall's own test suite runs these tests too, and can afford fewer seeds.
-    let more_seeds = |text: &str| text.replace("SEEDS: u64 = 1;", "SEEDS: u64 = 10;");
-    files.extend(sources.iter().map(|(path, text)| (*path, more_seeds(text))));
+    files.extend(sources.iter().map(|(path, text)| (*path, (*text).to_owned())));
     // Like `cargo init`, name the package after its directory, unless a dependency has that name.
     let is_free = |name: &String| !manifest.contains(&format!("\n{name} = "));
     let name = package_name(directory).filter(is_free).unwrap_or_else(|| example.to_owned());

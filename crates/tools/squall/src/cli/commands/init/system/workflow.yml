@@ -36,13 +36,13 @@ jobs:
       - run: cargo test
       - name: Run the regression corpus
         if: ${{ hashFiles('traces/**') != '' }}
-        run: cargo run --release -- corpus verify
+        run: cargo run --release -F cli -- corpus verify
       - name: Use different seeds for every commit
         if: ${{ github.event_name == 'pull_request' }}
-        run: cargo run --release -- sweep swarm scenarios/*.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
+        run: cargo run --release -F cli -- sweep swarm scenarios/*.toml --seed git --seeds 100000 --budget 3m | tee sweep.txt
       - name: Use different seeds every night
         if: ${{ github.event_name != 'pull_request' }}
-        run: cargo run --release -- sweep swarm scenarios/*.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
+        run: cargo run --release -F cli -- sweep swarm scenarios/*.toml --seed $((GITHUB_RUN_NUMBER * 10000000)) --seeds 10000000 --budget 2h
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: ${{ failure() }}
         with:
@@ -56,7 +56,7 @@ jobs:
           touch sweep.txt
           {
             echo 'commands<<END'
-            sed -nE 's/^ +(reproduce +)?(cargo run --release -- run [A-Za-z0-9 ._/=,-]+)$/\2/p' sweep.txt
+            sed -nE 's/^ +(reproduce +)?(cargo run --release -F cli -- run [A-Za-z0-9 ._/=,-]+)$/\2/p' sweep.txt
             echo 'END'
           } >> "$GITHUB_OUTPUT"
 
