@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+#[cfg(test)]
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -87,7 +88,8 @@ impl SystemDescription {
 }
 
 /// The response to `describe`.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields, expecting = "an object with `name` and `version`")]
 pub(crate) struct JsonDescription {
     /// The version of the protocol that the program speaks. The default is 1.
@@ -130,7 +132,8 @@ pub(crate) struct JsonDescription {
     only_model: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum LinkGuarantee {
     /// Every message arrives once, in order. This is the default.
@@ -141,7 +144,8 @@ pub(crate) enum LinkGuarantee {
     Datagrams,
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 enum Restart {
     /// Nodes never restart. This is the default.
@@ -150,7 +154,8 @@ enum Restart {
     Durable,
 }
 
-#[derive(PartialEq, Deserialize, JsonSchema)]
+#[derive(PartialEq, Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 enum Capability {
     Delete,
@@ -168,9 +173,8 @@ enum Capability {
     ToleratesDegradedNodes,
 }
 
-#[derive(
-    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, serde::Serialize, JsonSchema,
-)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, serde::Serialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(rename_all = "snake_case")]
 enum Setting {
     ElectionTimeout,
@@ -183,7 +187,8 @@ enum Setting {
 }
 
 /// A system-specific option. Durations are in nanoseconds.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct DeclaredOption {
     key: String,
@@ -203,7 +208,8 @@ struct DeclaredOption {
     workaround: Option<bool>,
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(rename_all = "lowercase")]
 enum OptionType {
     Boolean,
@@ -212,7 +218,8 @@ enum OptionType {
 }
 
 /// A bug that a scenario can inject into a program.
-#[derive(Debug, Deserialize, JsonSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DeclaredBug {
     /// The ID that selects this bug in `--inject-bug`.

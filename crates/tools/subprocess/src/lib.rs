@@ -24,8 +24,7 @@ mod request;
 mod response;
 mod wire;
 
-use schemars::generate::SchemaSettings;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 pub use child::{PROTOCOL_LOG_TARGET, SubprocessCommand};
 pub use description::{DeclaredBug, DescribeError, SystemDescription};
@@ -37,25 +36,48 @@ pub use node::{SubprocessConfig, SubprocessMessage, SubprocessNode};
 pub const PROTOCOL_VERSION: u64 = 1;
 
 /// Returns the JSON Schema of one line of the protocol, in either direction.
-///
-/// It is generated from the types that read and write the lines.
 #[must_use]
 pub fn protocol_schema() -> Value {
-    let mut written = SchemaSettings::draft2020_12().for_serialize().into_generator();
-    let mut read = SchemaSettings::draft2020_12().for_deserialize().into_generator();
-    let lines = [
-        written.subschema_for::<request::HostRequest<'_>>(),
-        read.subschema_for::<description::JsonDescription>(),
-        read.subschema_for::<response::TurnResponse>(),
-        read.subschema_for::<model::StepResponse>(),
-        read.subschema_for::<model::GenerateResponse>(),
-    ];
-    let mut definitions = written.take_definitions(true);
-    definitions.extend(read.take_definitions(true));
-    json!({
-        "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": format!("Squall subprocess protocol, version {PROTOCOL_VERSION}"),
-        "anyOf": lines,
-        "$defs": definitions,
-    })
+    serde_json::from_str(SCHEMA).expect("the schema is valid JSON")
+}
+
+/// The schema, which a test generates from the types that read and write the lines.
+const SCHEMA: &str = include_str!("../protocol.schema.json");
+
+#[cfg(test)]
+mod tests {
+    use schemars::generate::SchemaSettings;
+    use serde_json::json;
+
+    use super::*;
+
+    fn generate_schema() -> Value {
+        let mut written = SchemaSettings::draft2020_12().for_serialize().into_generator();
+        let mut read = SchemaSettings::draft2020_12().for_deserialize().into_generator();
+        let lines = [
+            written.subschema_for::<request::HostRequest<'_>>(),
+            read.subschema_for::<description::JsonDescription>(),
+            read.subschema_for::<response::TurnResponse>(),
+            read.subschema_for::<model::StepResponse>(),
+            read.subschema_for::<model::GenerateResponse>(),
+        ];
+        let mut definitions = written.take_definitions(true);
+        definitions.extend(read.take_definitions(true));
+        json!({
+            "$schema": "https://json-schema.org/draft/2020-12/schema",
+            "title": format!("Squall subprocess protocol, version {PROTOCOL_VERSION}"),
+            "anyOf": lines,
+            "$defs": definitions,
+        })
+    }
+
+    #[test]
+    fn checked_in_schema_is_current() {
+        let current = format!("{:#}\n", generate_schema());
+        if std::env::var_os("SQUALL_RECORD").is_some() {
+            let path = concat!(env!("CARGO_MANIFEST_DIR"), "/protocol.schema.json");
+            return std::fs::write(path, current).expect("cannot write the schema");
+        }
+        assert!(SCHEMA == current, "protocol.schema.json is outdated; rerun with SQUALL_RECORD=1");
+    }
 }

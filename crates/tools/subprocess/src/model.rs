@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+#[cfg(test)]
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -20,7 +21,8 @@ use crate::{SubprocessCommand, wire};
 const MAX_CACHE_BYTES: usize = 32 << 20;
 
 /// A program's declaration of a custom model: a replicated object other than a key-value store.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DeclaredModel {
     name: String,
@@ -30,7 +32,8 @@ pub(crate) struct DeclaredModel {
     calls: Vec<DeclaredCall>,
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct DeclaredCall {
     name: String,
@@ -38,7 +41,8 @@ struct DeclaredCall {
 }
 
 /// The response to `step`.
-#[derive(Clone, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Default, Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct StepResponse {
     /// The new state. Equal states must be equal strings.
@@ -47,7 +51,8 @@ pub(crate) struct StepResponse {
 }
 
 /// The response to `generate`.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct GenerateResponse {
     /// An operation with its argument, such as `enqueue 7`.

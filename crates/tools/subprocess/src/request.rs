@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+#[cfg(test)]
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -15,7 +16,8 @@ use crate::SubprocessMessage;
 use crate::wire::{Base64, JsonBytes, JsonNodeSet};
 
 /// A line that Squall writes to a process. The process responds with exactly one line.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum HostRequest<'a> {
     /// Asks the program for its name, version and capabilities. The response is a
@@ -53,7 +55,8 @@ pub(crate) enum HostRequest<'a> {
 }
 
 /// The identity, settings and files of a starting node.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 pub(crate) struct BootRequest {
     pub(crate) id: NodeId,
     /// The number of times this node has been started before.
@@ -92,9 +95,10 @@ pub(crate) struct BootRequest {
 }
 
 /// An event that is delivered to a node.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(rename_all = "snake_case")]
-#[schemars(rename = "Input")]
+#[cfg_attr(test, schemars(rename = "Input"))]
 pub(crate) enum JsonInput {
     /// The timer with this name fired.
     Timer(&'static str),
@@ -120,7 +124,8 @@ pub(crate) enum JsonInput {
     Stop {},
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub(crate) enum JsonRequest {
     /// Returns the key's value.
@@ -145,7 +150,8 @@ pub(crate) enum JsonRequest {
     Transfer { to: NodeId },
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 pub(crate) struct Operands {
     key: JsonBytes,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -162,15 +168,17 @@ pub(crate) struct Operands {
 }
 
 /// A client session's ID, and the request's sequence number within that session.
-#[derive(Serialize, JsonSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 struct Session {
     id: u64,
     seq: u64,
 }
 
 /// A failed file effect.
-#[derive(Serialize, JsonSchema)]
-#[schemars(rename = "DiskFailure")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(JsonSchema))]
+#[cfg_attr(test, schemars(rename = "DiskFailure"))]
 pub(crate) struct JsonFailure {
     effect: &'static str,
     path: String,

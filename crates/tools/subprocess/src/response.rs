@@ -1,5 +1,6 @@
 //! The lines that a node's process writes. The doc comments appear in the schema.
 
+#[cfg(test)]
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -13,7 +14,8 @@ use squall_trace::Word;
 use crate::wire::{Base64, JsonBytes, JsonNodeSet};
 
 /// The response to `boot` or to a batch of inputs.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields, expecting = "an object with `turn` and `effects`")]
 pub(crate) struct TurnResponse {
     /// The number of the turn being answered, or 0 for `boot`. If it is omitted, Squall has to wait
@@ -25,7 +27,8 @@ pub(crate) struct TurnResponse {
 }
 
 /// A partial update of a node's status. Omitted fields keep their previous values.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields, expecting = "the fields of `status`")]
 pub(crate) struct StatusUpdate {
     role: Option<Word<Role>>,
@@ -63,9 +66,10 @@ impl StatusUpdate {
 }
 
 /// An action that a node asks Squall to perform.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-#[schemars(rename = "Effect")]
+#[cfg_attr(test, schemars(rename = "Effect"))]
 pub(crate) enum JsonEffect {
     /// Appends to a file, creating it if necessary.
     Append { path: String, data: Base64 },
@@ -101,7 +105,8 @@ pub(crate) enum JsonEffect {
 
 /// A message to send. `kind` and the fields after it are an optional summary of the body. Omitted
 /// ones are treated as unknown.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields, expecting = "the fields of `send`")]
 pub(crate) struct SendArgs {
     pub(crate) to: NodeId,
@@ -136,13 +141,17 @@ impl SendArgs {
 
 /// A reply to a client request. Exactly one of `value`, `done`, `swapped`, `changed`, `session`,
 /// `refused` and `unknown` must be set.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields, expecting = "the fields of `reply`")]
 pub(crate) struct ReplyArgs {
     pub(crate) id: RequestId,
     /// The result of a read or call, which is `null` for an absent key.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(with = "Option<JsonBytes>", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(
+        test,
+        schemars(with = "Option<JsonBytes>", skip_serializing_if = "Option::is_none")
+    )]
     value: Option<Option<JsonBytes>>,
     /// True if the operation succeeded. Used for put, delete, append, and model calls that return
     /// no result.
@@ -171,9 +180,10 @@ fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<JsonBytes
     Option::deserialize(from).map(Some)
 }
 
-#[derive(Deserialize, JsonSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(rename_all = "kebab-case")]
-#[schemars(rename = "Refusal")]
+#[cfg_attr(test, schemars(rename = "Refusal"))]
 enum JsonRefusal {
     NotLeader,
     Dropped,
@@ -262,9 +272,10 @@ macro_rules! json_events {
         },
     )* }) => {
         /// A change in a node's Raft state.
-        #[derive(Deserialize, JsonSchema)]
+        #[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
         #[serde(rename_all = "snake_case", deny_unknown_fields)]
-        #[schemars(rename = "RaftEvent")]
+        #[cfg_attr(test, schemars(rename = "RaftEvent"))]
         pub(crate) enum JsonRaftEvent {
             $($(#[$doc])* $Kind { $($(#[$part])* $field: <$Value as EventField>::Json,)* },)*
         }
@@ -279,9 +290,10 @@ macro_rules! json_events {
             }
         }
 
-        #[derive(Deserialize, JsonSchema)]
+        #[derive(Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
         #[serde(rename_all = "snake_case")]
-        #[schemars(rename = "RaftEventKind")]
+        #[cfg_attr(test, schemars(rename = "RaftEventKind"))]
         pub(crate) enum JsonEventKind { $($Kind,)* }
 
         impl From<JsonEventKind> for RaftEventKind {

@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+#[cfg(test)]
 use schemars::JsonSchema;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -34,8 +35,8 @@ pub(crate) fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<T, String> {
 }
 
 /// Bytes in standard base64, with padding.
-#[derive(JsonSchema)]
-pub(crate) struct Base64(#[schemars(with = "String")] pub(crate) Vec<u8>);
+#[cfg_attr(test, derive(JsonSchema))]
+pub(crate) struct Base64(#[cfg_attr(test, schemars(with = "String"))] pub(crate) Vec<u8>);
 
 impl Serialize for Base64 {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
@@ -52,7 +53,8 @@ impl<'de> Deserialize<'de> for Base64 {
 
 /// A key or value. Valid UTF-8 is encoded as a string, and anything else as an object with a
 /// `base64` field.
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(untagged, expecting = "expected a string, or an object with `base64`")]
 pub(crate) enum JsonBytes {
     Text(String),
@@ -76,7 +78,8 @@ impl JsonBytes {
 }
 
 /// A list of node IDs.
-#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[cfg_attr(test, derive(JsonSchema))]
 #[serde(try_from = "Vec<NodeId>", into = "Vec<NodeId>")]
 pub(crate) struct JsonNodeSet(pub(crate) NodeSet);
 

@@ -115,14 +115,9 @@ fn conformance_treats_a_missing_program_as_invalid_input() {
 }
 
 #[test]
-fn checked_in_protocol_schema_is_current() {
-    let path = crate::test_dir::scenarios().join("../crates/tools/subprocess/protocol.schema.json");
-    let schema = TestDir::empty("exec-schema").run(&["schema", "protocol"]).stdout;
-    if std::env::var_os("SQUALL_RECORD").is_some() {
-        std::fs::write(&path, &schema).expect("the schema is writable");
-    }
-    let is_current = std::fs::read_to_string(path).is_ok_and(|saved| saved == schema);
-    assert!(is_current, "run with SQUALL_RECORD=1, and decide whether the version must change");
+fn schema_command_prints_the_protocol_schema() {
+    let schema = include_str!("../../../../tools/subprocess/protocol.schema.json");
+    assert!(TestDir::empty("protocol-schema").run(&["schema", "protocol"]).stdout == schema);
 }
 
 #[test]
