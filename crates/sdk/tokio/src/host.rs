@@ -12,7 +12,6 @@ use squall_system::{
 };
 
 use crate::Application;
-use crate::net::Segment;
 use crate::node::Exit;
 use crate::process::Process;
 use crate::rpc::Envelope;
@@ -39,7 +38,7 @@ pub struct Packet(pub(crate) Body);
 #[derive(Clone)]
 pub(crate) enum Body {
     Rpc(Envelope),
-    Tcp(Segment),
+    Tcp(squall_posix::net::Packet),
 }
 
 impl<A> TokioNode<A> {
@@ -48,8 +47,9 @@ impl<A> TokioNode<A> {
     fn run(&mut self, now: Nanos, effects: &Effects<Packet>) -> Option<Halt> {
         let (process, node) = (&self.process, &self.process.node);
         let uptime = process.advance(now);
-        node.with_sockets(|sockets| sockets.advance(uptime));
-        let deadline = process.run().into_iter().chain(node.state().sockets.deadline()).min();
+        node.with_sockets(|sockets| sockets.network.advance(uptime));
+        let deadline =
+            process.run().into_iter().chain(node.state().sockets.network.deadline()).min();
         node.flush_effects(effects);
         // Most timeouts are cancelled or postponed, so a timer that is too early is left running.
         if let Some(at) = deadline.filter(|at| self.timer.is_none_or(|timer| *at < timer)) {

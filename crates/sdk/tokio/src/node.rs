@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use crate::host::{Body, Packet};
 use crate::incoming::{Incoming, Queue};
-use crate::net::Sockets;
+use crate::net::{Sockets, TCP_TOKEN};
 use crate::rpc::Endpoints;
 
 thread_local! {
@@ -53,7 +53,6 @@ struct Shared {
 }
 
 /// The mutable state of a node. Application code must not be called while this state is locked.
-#[derive(Default)]
 pub(crate) struct State {
     /// The effects that have not been passed to the simulator yet.
     pub(crate) outbox: Vec<Effect<Packet>>,
@@ -261,7 +260,19 @@ impl Node {
             has_disk_failed: AtomicBool::new(false),
             has_exited: AtomicBool::new(false),
             stop: watch::Sender::new(false),
-            state: Mutex::default(),
+            state: Mutex::new(State {
+                outbox: Vec::new(),
+                endpoints: Endpoints::default(),
+                sockets: Sockets::new(boot.id, boot.incarnation),
+                requests: Queue::default(),
+                status: NodeStatus::default(),
+                status_fn: None,
+                entry_fn: None,
+                handles_stop: false,
+                unreachable: NodeSet::EMPTY,
+                ids_assigned: 0,
+                exit: None,
+            }),
         }))
     }
 
@@ -309,7 +320,7 @@ impl Node {
         self.state().exit.take()
     }
 
-    /// Returns a new ID for a call or a connection. The ID is unique on this node, even across
+    /// Returns a new ID for a call. The ID is unique on this node, even across
     /// restarts.
     pub(crate) fn unique_id(&self) -> u64 {
         let mut state = self.state();
@@ -335,21 +346,21 @@ impl Node {
             }
             Input::Message { from, message: Packet(Body::Tcp(segment)) } => {
                 self.with_sockets(|sockets| {
-                    sockets.set_time(now);
-                    sockets.receive(self.id(), self.incarnation(), from, segment);
+                    sockets.network.advance(now);
+                    sockets.network.receive(from, segment);
                 });
             }
             Input::Link { peer, up: true } => self.state().unreachable.remove(peer),
             Input::Link { peer, up: false } => {
-                let state = &mut *self.state();
-                state.unreachable.insert(peer);
-                state.endpoints.peer_down(peer);
-                state.sockets.peer_down(peer);
+                self.state().unreachable.insert(peer);
+                self.state().endpoints.peer_down(peer);
+                self.with_sockets(|sockets| sockets.network.peer_is_down(peer));
+            }
+            Input::Delivery { token: TCP_TOKEN, to, delivered: false } => {
+                self.with_sockets(|sockets| sockets.network.peer_is_down(to));
             }
             Input::Delivery { token, to, delivered: false } => {
-                let state = &mut *self.state();
-                state.endpoints.fail_call(to, token);
-                state.sockets.syn_undelivered(to, token);
+                self.state().endpoints.fail_call(to, token);
             }
             Input::Stop if handles_stop => drop(self.0.stop.send_replace(true)),
             Input::Stop => self.halt(Halt::stopped()),
@@ -378,7 +389,7 @@ impl Node {
     pub(crate) fn clear(&self) {
         let mut state = self.state();
         let callbacks = (state.status_fn.take(), state.entry_fn.take());
-        let queues = (std::mem::take(&mut state.endpoints), std::mem::take(&mut state.sockets));
+        let queues = (std::mem::take(&mut state.endpoints), state.sockets.take_waiters());
         drop(state);
         drop((callbacks, queues));
     }

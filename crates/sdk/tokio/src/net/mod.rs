@@ -13,8 +13,8 @@
 //!
 //! # Addresses
 //!
-//! The node with ID 3 has the host name `n3` and the [IP address](ip) `10.0.0.3`. `localhost` and
-//! `127.0.0.1` refer to the calling node, and bypass the network.
+//! The node with ID 3 has the host name `n3` and the [IP address](ip) `127.0.0.13`, as a server
+//! binary would. `localhost` and `127.0.0.1` refer to the calling node, and bypass the network.
 //!
 //! ```no_run
 //! use squall_tokio::net::{TcpListener, TcpStream};
@@ -39,16 +39,15 @@
 //!
 //! | Cause | Effect |
 //! |---|---|
-//! | Loss or a partition | The connection stalls. Data is retransmitted after 200 ms, backing off to 800 ms. |
-//! | No response for 15 s | The connection fails with [`TimedOut`](io::ErrorKind::TimedOut). |
+//! | Loss or a partition | The connection stalls. Data is retransmitted after 200 ms, backing off to 800 ms. It never times out, which takes minutes on Linux. |
 //! | The peer crashed | The next data sent causes [`ConnectionReset`](io::ErrorKind::ConnectionReset). A node that only reads never notices. |
 //! | The peer is down or not listening | Connecting fails with [`ConnectionRefused`](io::ErrorKind::ConnectionRefused). |
-//! | The peer doesn't read | Writes wait once 512 KiB are buffered. |
+//! | The peer doesn't read | Writes wait once about 4 MiB are buffered. |
 //!
 //! The simulator can't see Raft messages inside a stream, so a fault that targets one kind of
 //! message matches nothing. [`Node::call`] and [`Node::send`] don't have this limitation.
 
-mod connection;
+mod sockets;
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
@@ -56,22 +55,27 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use squall_posix::net::{End, address_of, node_at};
 use squall_system::{Effect, NodeId, NodeSet};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use self::connection::{Key, PollIo};
-pub(crate) use self::connection::{Segment, Sockets};
+use self::sockets::PollIo;
+pub(crate) use self::sockets::Sockets;
 use crate::Node;
 use crate::host::{Body, Packet};
 
-/// Returns the IP address of a node, which is `10.0.0.ID`.
+/// The token of the delivery reports for TCP packets. No call has this ID.
+pub(crate) const TCP_TOKEN: u64 = 0;
+
+/// Returns the IP address of a node: `127.0.0.11` for n1, and so on.
 ///
 /// # Panics
 ///
-/// Panics if `node` is greater than 255.
+/// Panics if `node` is greater than 63.
 #[must_use]
 pub fn ip(node: NodeId) -> IpAddr {
-    Ipv4Addr::new(10, 0, 0, node.try_into().expect("a node ID is at most 255")).into()
+    assert!(node <= NodeSet::MAX, "a node ID is at most {}", NodeSet::MAX);
+    address_of(node).into()
 }
 
 /// Returns the ID of the node with this [IP address](ip), or `None` if it is not a valid node
@@ -79,8 +83,18 @@ pub fn ip(node: NodeId) -> IpAddr {
 #[must_use]
 pub fn node_id(ip: IpAddr) -> Option<NodeId> {
     let IpAddr::V4(ip) = ip else { return None };
-    let [10, 0, 0, id] = ip.octets() else { return None };
-    Some(id.into()).filter(|id| (1..=NodeSet::MAX).contains(id))
+    node_at(ip).filter(|id| *id <= NodeSet::MAX)
+}
+
+/// Returns the IPv4 address that stands for `address`, if there is one. The network has no IPv6.
+fn to_ipv4(address: SocketAddr) -> Option<SocketAddrV4> {
+    let ip = match address.ip().to_canonical() {
+        IpAddr::V4(ip) => ip,
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv4Addr::UNSPECIFIED,
+        IpAddr::V6(Ipv6Addr::LOCALHOST) => Ipv4Addr::LOCALHOST,
+        IpAddr::V6(_) => return None,
+    };
+    Some(SocketAddrV4::new(ip, address.port()))
 }
 
 /// Resolves a host name such as `n3` or `localhost`, or parses an IP address.
@@ -89,10 +103,11 @@ pub fn node_id(ip: IpAddr) -> Option<NodeId> {
 ///
 /// Returns [`ErrorKind::NotFound`] for any other name.
 pub fn lookup(host: &str) -> io::Result<IpAddr> {
-    let node = host.strip_prefix('n').and_then(|id| id.parse::<u8>().ok());
+    let node = host.strip_prefix('n').and_then(|id| id.parse::<NodeId>().ok());
+    let node = node.filter(|id| *id <= NodeSet::MAX);
     let address = match host {
         "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
-        _ => node.map(|id| ip(id.into())).or(host.trim_matches(['[', ']']).parse().ok()),
+        _ => node.map(ip).or(host.trim_matches(['[', ']']).parse().ok()),
     };
     address.ok_or_else(|| {
         let message = format!("unknown host `{host}`; simulated nodes are named n1, n2 and so on");
@@ -149,17 +164,16 @@ impl<T: ToSocketAddrs + ?Sized> ToSocketAddrs for &T {
 }
 
 impl Node {
-    /// Calls `run` with the node's sockets, and sends the resulting segments.
+    /// Calls `run` with the node's sockets, and sends the resulting packets.
     pub(crate) fn with_sockets<T>(&self, run: impl FnOnce(&mut Sockets) -> T) -> T {
         crate::process::write_back_mappings();
         let state = &mut *self.state();
         let result = run(&mut state.sockets);
-        while let Some((to, segment)) = state.sockets.outgoing.pop_front() {
-            if to == self.id() {
-                state.sockets.receive(to, self.incarnation(), to, segment);
-            } else if !self.has_exited() {
-                let report = segment.syn_token().filter(|_| state.unreachable.contains(to));
-                state.outbox.push(Effect::Send { to, message: Packet(Body::Tcp(segment)), report });
+        state.sockets.wake_ready();
+        for (to, packet) in state.sockets.network.outgoing.drain(..) {
+            if !self.has_exited() {
+                let report = state.unreachable.contains(to).then_some(TCP_TOKEN);
+                state.outbox.push(Effect::Send { to, message: Packet(Body::Tcp(packet)), report });
             }
         }
         result
@@ -175,24 +189,21 @@ fn current_node() -> io::Result<Node> {
 #[derive(Debug)]
 pub struct TcpListener {
     node: Node,
-    address: SocketAddr,
+    address: SocketAddrV4,
 }
 
 impl TcpListener {
-    /// Listens on a port of the calling node. Port 0 selects a free port. A listener on a loopback
-    /// address only accepts connections from its own node.
+    /// Listens on a port of the calling node. Port 0 selects a free port. A listener on
+    /// `localhost` only accepts connections from its own node.
     ///
     /// # Errors
     ///
     /// Returns an error if the port is in use, or if the address belongs to another node.
     pub async fn bind(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
-        let (node, address) = (current_node()?, address.to_socket_addr()?);
-        let host = address.ip();
-        if !host.is_unspecified() && !host.is_loopback() && host != ip(node.id()) {
-            return Err(ErrorKind::AddrNotAvailable.into());
-        }
-        let port = node.with_sockets(|sockets| sockets.bind(address.port(), host.is_loopback()))?;
-        Ok(TcpListener { node, address: SocketAddr::new(host, port) })
+        let node = current_node()?;
+        let address = to_ipv4(address.to_socket_addr()?).ok_or(ErrorKind::AddrNotAvailable)?;
+        let address = node.with_sockets(|sockets| sockets.bind(address))?;
+        Ok(TcpListener { node, address })
     }
 
     /// Waits for a connection, and returns it with the peer's address. This method is cancel safe.
@@ -209,9 +220,8 @@ impl TcpListener {
         &self,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
-        let (node, port) = (self.node.clone(), self.address.port());
-        let (key, peer_port) = ready!(node.with_sockets(|all| all.poll_accept(port, context)));
-        let stream = TcpStream::new(node, key, port, peer_port);
+        let end = ready!(self.node.with_sockets(|all| all.poll_accept(self.address, context)));
+        let stream = TcpStream::new(self.node.clone(), end);
         let peer = stream.0.peer;
         Poll::Ready(Ok((stream, peer)))
     }
@@ -222,13 +232,13 @@ impl TcpListener {
     ///
     /// Never fails. The signature matches tokio's.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.address)
+        Ok(self.address.into())
     }
 }
 
 impl Drop for TcpListener {
     fn drop(&mut self) {
-        self.node.with_sockets(|sockets| sockets.unbind(self.address.port()));
+        self.node.with_sockets(|sockets| sockets.unbind(self.address));
     }
 }
 
@@ -249,32 +259,31 @@ pub struct OwnedWriteHalf(Arc<Socket>);
 #[derive(Debug)]
 struct Socket {
     node: Node,
-    key: Key,
+    end: End,
     local: SocketAddr,
     peer: SocketAddr,
 }
 
 impl TcpStream {
-    fn new(node: Node, key: Key, local_port: u16, peer_port: u16) -> TcpStream {
-        let local = SocketAddr::new(ip(node.id()), local_port);
-        TcpStream(Socket { node, key, local, peer: SocketAddr::new(ip(key.peer), peer_port) })
+    fn new(node: Node, end: End) -> TcpStream {
+        let (local, peer) = node.with_sockets(|sockets| {
+            let connection = sockets.network.connection(end);
+            (connection.local.into(), connection.remote.into())
+        });
+        TcpStream(Socket { node, end, local, peer })
     }
 
     /// Opens a connection from the calling node to `address`.
     ///
     /// # Errors
     ///
-    /// Returns an error if the address doesn't belong to a node, or if that node is down, isn't
-    /// listening on the port, or doesn't respond within 15 seconds.
+    /// Returns an error if the address doesn't belong to a node, or if that node is down or isn't
+    /// listening on the port.
     pub async fn connect(address: impl ToSocketAddrs) -> io::Result<TcpStream> {
-        let (node, address) = (current_node()?, address.to_socket_addr()?);
-        let peer = match address.ip() {
-            host if host.is_loopback() || host.is_unspecified() => node.id(),
-            host => node_id(host).ok_or(ErrorKind::HostUnreachable)?,
-        };
-        let id = node.unique_id();
-        let (key, port) = node.with_sockets(|sockets| sockets.connect(id, peer, address.port()));
-        let stream = TcpStream::new(node, key, port, address.port());
+        let node = current_node()?;
+        let address = to_ipv4(address.to_socket_addr()?).ok_or(ErrorKind::HostUnreachable)?;
+        let end = node.with_sockets(|sockets| sockets.network.connect(address));
+        let stream = TcpStream::new(node, end.ok_or(ErrorKind::HostUnreachable)?);
         std::future::poll_fn(|context| stream.0.poll(context, Sockets::poll_connected)).await?;
         Ok(stream)
     }
@@ -320,22 +329,22 @@ impl Socket {
     fn poll<T>(
         &self,
         context: &mut Context<'_>,
-        poll: impl FnOnce(&mut Sockets, Key, &Context<'_>) -> PollIo<T>,
+        poll: impl FnOnce(&mut Sockets, End, &Context<'_>) -> PollIo<T>,
     ) -> Poll<io::Result<T>> {
         let budget = ready!(tokio::task::coop::poll_proceed(context));
-        let result = ready!(self.node.with_sockets(|sockets| poll(sockets, self.key, context)));
+        let result = ready!(self.node.with_sockets(|sockets| poll(sockets, self.end, context)));
         budget.made_progress();
-        Poll::Ready(result.map_err(io::Error::from))
+        Poll::Ready(result)
     }
 
     fn shut_down(&self) {
-        self.node.with_sockets(|sockets| sockets.shut_down(self.key));
+        self.node.with_sockets(|sockets| sockets.network.shut_down(self.end));
     }
 }
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        self.node.with_sockets(|sockets| sockets.close(self.key));
+        self.node.with_sockets(|sockets| sockets.close(self.end));
     }
 }
 
@@ -353,7 +362,7 @@ macro_rules! async_read {
                 context: &mut Context<'_>,
                 out: &mut ReadBuf<'_>,
             ) -> Poll<io::Result<()>> {
-                self.0.poll(context, |sockets, key, context| sockets.poll_read(key, context, out))
+                self.0.poll(context, |sockets, end, context| sockets.poll_read(end, context, out))
             }
         }
     )*};
@@ -375,8 +384,7 @@ macro_rules! async_write {
                 context: &mut Context<'_>,
                 parts: &[IoSlice<'_>],
             ) -> Poll<io::Result<usize>> {
-                let parts = parts.iter().map(|part| &**part);
-                self.0.poll(context, |sockets, key, context| sockets.poll_write(key, context, parts))
+                self.0.poll(context, |sockets, end, context| sockets.poll_write(end, context, parts))
             }
 
             fn is_write_vectored(&self) -> bool {

@@ -114,7 +114,7 @@ fn connections_are_refused_and_reset() {
         Ok(())
     });
     let (refused, reset) = ("Some(ConnectionRefused)", "Err(ConnectionReset)");
-    assert_eq!(client.fault(CRASH).log(), [refused, reset, refused, reset, "10.0.0.1:7"]);
+    assert_eq!(client.fault(CRASH).log(), [refused, reset, refused, reset, "127.0.0.11:7"]);
 }
 
 /// Creates a script whose client connects, waits 1.4 s and sends one byte to an echo server. It
@@ -137,14 +137,14 @@ fn restarted_peer_resets_old_connections() {
 }
 
 #[test]
-fn partition_stalls_a_connection_until_it_times_out() {
+fn partition_stalls_a_connection_until_it_heals() {
     let partition = |length: &str| {
         let fault =
             format!("partition = {{ at = '1s', for = '{length}', pairs = [['n1', 'n2']] }}");
         late_ping().seconds(30).fault(&fault).log()
     };
     assert_eq!(partition("3500ms"), ["(Ok(1), 3)"]);
-    assert_eq!(partition("25s"), ["(Err(TimedOut), 15)"]);
+    assert_eq!(partition("25s"), ["(Ok(1), 25)"]);
 }
 
 #[test]
@@ -163,5 +163,5 @@ fn writes_wait_for_a_slow_reader() {
         log.push((written >> 10, read >> 10));
         Ok(())
     });
-    assert_eq!(local.log(), ["AddrInUse", "(512, 512)"]);
+    assert_eq!(local.log(), ["AddrInUse", "(4352, 4352)"]);
 }

@@ -1,0 +1,161 @@
+//! Connects the simulated TCP stack to tokio's tasks, by waking those that wait for a socket.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, IoSlice};
+use std::net::SocketAddrV4;
+use std::task::{Context, Poll, Waker};
+
+use squall_posix::net::{End, Error, Network, Readiness};
+use squall_system::{NodeId, NodeSet};
+use tokio::io::ReadBuf;
+
+/// The condition that a task waits for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Interest {
+    Accept(SocketAddrV4),
+    Read(End),
+    Write(End),
+}
+
+impl Interest {
+    fn is_ready(self, network: &Network) -> bool {
+        let has = |end, event| network.connection(end).readiness().events & event != 0;
+        match self {
+            Interest::Accept(address) => !network.listeners.get(address).items.is_empty(),
+            Interest::Read(end) => has(end, Readiness::READABLE),
+            Interest::Write(end) => has(end, Readiness::WRITABLE),
+        }
+    }
+}
+
+/// A node's TCP stack, and the tasks that wait for its open sockets.
+pub(crate) struct Sockets {
+    pub(crate) network: Network,
+    waiters: Waiters,
+    /// The stack's count of received packets when the waiters were last checked.
+    checked: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct Waiters(BTreeMap<Interest, Vec<Waker>>);
+
+impl Sockets {
+    pub(crate) fn new(node: NodeId, incarnation: u64) -> Self {
+        let mut network = Network::new(node, NodeSet::MAX, incarnation);
+        // A node doesn't know which peers exist, so it can't tell them that it has restarted. They
+        // find out from its first packet.
+        network.outgoing.clear();
+        Sockets { network, waiters: Waiters::default(), checked: 0 }
+    }
+
+    /// Wakes the tasks whose sockets have become ready.
+    pub(super) fn wake_ready(&mut self) {
+        let received = self.network.packets_received;
+        if std::mem::replace(&mut self.checked, received) == received {
+            return;
+        }
+        self.waiters.0.retain(|interest, wakers| {
+            if interest.is_ready(&self.network) {
+                wakers.drain(..).for_each(Waker::wake);
+            }
+            !wakers.is_empty()
+        });
+    }
+
+    pub(crate) fn take_waiters(&mut self) -> Waiters {
+        std::mem::take(&mut self.waiters)
+    }
+
+    fn wait<T>(&mut self, interest: Interest, context: &Context<'_>) -> Poll<T> {
+        let wakers = self.waiters.0.entry(interest).or_default();
+        if !wakers.iter().any(|waker| waker.will_wake(context.waker())) {
+            wakers.push(context.waker().clone());
+        }
+        Poll::Pending
+    }
+
+    /// Listens on `address`, or on a free port if its port is 0. Returns the bound address.
+    pub(super) fn bind(&mut self, mut address: SocketAddrV4) -> io::Result<SocketAddrV4> {
+        if self.network.owner(*address.ip()) != self.network.owner(self.network.address()) {
+            return Err(ErrorKind::AddrNotAvailable.into());
+        }
+        if address.port() == 0 {
+            address.set_port(self.network.ephemeral_port());
+        }
+        match self.network.listeners.bind(address) {
+            true => Ok(address),
+            false => Err(ErrorKind::AddrInUse.into()),
+        }
+    }
+
+    pub(super) fn unbind(&mut self, address: SocketAddrV4) {
+        self.waiters.0.remove(&Interest::Accept(address));
+        for end in self.network.listeners.unbind(address) {
+            self.network.reset(end);
+        }
+    }
+
+    pub(super) fn close(&mut self, end: End) {
+        self.waiters.0.remove(&Interest::Read(end));
+        self.waiters.0.remove(&Interest::Write(end));
+        self.network.close(end);
+    }
+
+    pub(super) fn poll_accept(&mut self, at: SocketAddrV4, context: &Context<'_>) -> Poll<End> {
+        match self.network.listeners.route(at).and_then(|queue| queue.items.pop_front()) {
+            Some(end) => Poll::Ready(end),
+            None => self.wait(Interest::Accept(at), context),
+        }
+    }
+
+    pub(super) fn poll_connected(&mut self, end: End, context: &Context<'_>) -> PollIo<()> {
+        let connection = self.network.connection(end);
+        match connection.error {
+            _ if connection.is_established() => Poll::Ready(Ok(())),
+            Some(error) => failure(error),
+            None => self.wait(Interest::Write(end), context),
+        }
+    }
+
+    pub(super) fn poll_read(
+        &mut self,
+        end: End,
+        context: &Context<'_>,
+        out: &mut ReadBuf<'_>,
+    ) -> PollIo<()> {
+        let connection = self.network.connection(end);
+        if connection.readable.is_empty() && !connection.is_at_end && out.remaining() > 0 {
+            return match connection.error {
+                Some(error) => failure(error),
+                None => self.wait(Interest::Read(end), context),
+            };
+        }
+        out.put_slice(&self.network.read(end, out.remaining()));
+        Poll::Ready(Ok(()))
+    }
+
+    pub(super) fn poll_write(
+        &mut self,
+        end: End,
+        context: &Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> PollIo<usize> {
+        let connection = self.network.connection(end);
+        let room = match connection.error.map_or_else(|| connection.send_room(), Err) {
+            Ok(room) => room,
+            Err(Error::WouldBlock) => return self.wait(Interest::Write(end), context),
+            Err(error) => return failure(error),
+        };
+        let mut bytes = Vec::new();
+        for part in parts {
+            bytes.extend_from_slice(&part[..part.len().min(room - bytes.len())]);
+        }
+        self.network.write(end, &bytes).map_or_else(failure, |()| Poll::Ready(Ok(bytes.len())))
+    }
+}
+
+pub(super) type PollIo<T> = Poll<io::Result<T>>;
+
+fn failure<T>(error: Error) -> PollIo<T> {
+    Poll::Ready(Err(io::Error::from_raw_os_error(error.errno())))
+}
