@@ -193,7 +193,11 @@ fn outage_caused_by_the_baseline_conditions_is_a_slow_recovery() {
         ("cluster.cpu-bandwidth = 1000", "`cluster.cpu-bandwidth`"),
     ] {
         let notes = notes(conditions);
-        assert!(notes.starts_with("slow recovery") && notes.ends_with(cause), "{cause}: {notes}");
+        let expected = format!("ideal conditions instead of {cause}");
+        assert!(
+            notes.starts_with("slow recovery") && notes.contains(&expected),
+            "{cause}: {notes}"
+        );
     }
 }
 

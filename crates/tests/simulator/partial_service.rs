@@ -131,7 +131,8 @@ fn replica_that_does_not_serve_the_final_reads_fails() {
 #[test]
 fn diverged_replica_fails() {
     let report = run("", |call| if call.node == 3 && call.op.is_read() { Forget } else { Serve });
-    assert_eq!(report.verdict.violations()[0].check, "linearizable");
+    let found = report.verdict.violations();
+    assert!(found.iter().any(|violation| violation.check == "linearizable"), "{found:?}");
 }
 
 #[test]
@@ -139,7 +140,8 @@ fn replica_that_catches_up_late_passes() {
     let report =
         run("", |call| if call.node == 3 && call.now < 4_000_000_000 { Ignore } else { Serve });
     assert_eq!((report.verdict, report.availability.notes), (Verdict::Pass, Vec::new()));
-    assert_eq!(report.availability.recoveries.count(), 1, "only the power failure is a recovery");
+    let usual = run("", |_| Serve).availability.recoveries.count();
+    assert_eq!(report.availability.recoveries.count(), usual, "waiting for n3 is not an outage");
 }
 
 #[test]

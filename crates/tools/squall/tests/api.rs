@@ -63,7 +63,9 @@ fn systems_with_different_models_of_the_same_name_run_in_parallel() {
             let call =
                 operations[0].op.as_model_call().expect("the operation is bound to its model");
             assert_eq!(call.model.step("", "add", "").1, model.0.to_string());
-            assert!(operations.iter().all(|op| matches!(op.outcome, Outcome::Ok { .. })));
+            // The final reads also ask the followers, which refuse them.
+            let mut writes = operations.iter().filter(|operation| !operation.op.is_read());
+            assert!(writes.all(|write| matches!(write.outcome, Outcome::Ok { .. })));
         }
     };
     std::thread::scope(|scope| {

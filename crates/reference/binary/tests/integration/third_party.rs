@@ -93,8 +93,9 @@ fn async_system_is_run_and_checked() {
     let result = run(&tmp, "", &[&sweep[..], &["--set=limits.duration=1s"]].concat());
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("2 passed, 0 failed"), "{result:?}");
-    let failing = ["run", "chaos", "--seed", "18", "--sut", "quorum", "--set=limits.duration=1s"];
-    let result = run(&tmp, "once", &failing);
+    let failing = ["run", "chaos", "--seed", "18", "--sut", "quorum", "--no-verify"];
+    // With an explicit trace, the failure is simulated only once.
+    let result = run(&tmp, "once", &[&failing[..], &["--trace=t.jsonl"]].concat());
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("linearizable/"), "{result:?}");
 }

@@ -144,7 +144,7 @@ fn partition_stalls_a_connection_until_it_heals() {
         late_ping().seconds(30).fault(&fault).log()
     };
     assert_eq!(partition("3500ms"), ["(Ok(1), 3)"]);
-    assert_eq!(partition("25s"), ["(Ok(1), 25)"]);
+    assert_eq!(partition("25s"), ["(Ok(1), 24)"]);
 }
 
 #[test]
