@@ -4,7 +4,9 @@
 //! one the worker reported also checks determinism.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use squall_sweep::summary::{FailureGroup, RunId};
 use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
@@ -54,9 +56,12 @@ pub(crate) fn save(
     };
     saved_runs::mark_unsaved();
     let first = summary.failures().min_by_key(|signature| &signature.first);
-    if let Some(FailureGroup { first: RunId { seed, scenario }, sig, .. }) = first
+    let first = first.filter(|_| summary.nondeterminism.is_empty());
+    let is_saved_below =
+        |run: &RunId| summary.failures().take(MAX_TRACES).any(|group| group.earliest == *run);
+    if let Some(FailureGroup { first: run @ RunId { seed, scenario }, sig, .. }) = first
         && let Some(hash) = hash(set, scenario, *seed)
-        && summary.nondeterminism.is_empty()
+        && !is_saved_below(run)
     {
         record_failure(set.plan(), scenario, *seed, (hash, sig), None);
     }
@@ -86,6 +91,9 @@ pub(crate) fn save(
                 continue;
             }
         }
+        if first.is_some_and(|first| first.first == signature.earliest) {
+            copy_to_saved_runs(&path, hash);
+        }
         if path.with_file_name(&page).is_file() {
             saved.html_report_paths.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
         }
@@ -102,6 +110,15 @@ pub(crate) fn save(
         }
     }
     saved
+}
+
+/// Makes a trace the `latest` run, without recording it again.
+fn copy_to_saved_runs(trace: &Path, hash: u64) {
+    let copy = saved_runs::directory(hash).join(format!("{}.zst", saved_runs::TRACE));
+    match saved_runs::write_atomically(&copy, |out| io::copy(&mut File::open(trace)?, out)) {
+        Ok(_) => saved_runs::remove_old(),
+        Err(error) => error.warn(),
+    }
 }
 
 fn path(store: &ResultsDir, scenario: &str, seed: u64) -> PathBuf {
