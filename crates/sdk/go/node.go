@@ -196,7 +196,7 @@ func SyncFile(path string) FileOp { return FileOp{"sync", fileJSON{Path: path}} 
 // RemoveFile removes a file, if it exists.
 func RemoveFile(path string) FileOp { return FileOp{"remove", fileJSON{Path: path}} }
 
-// RenameFile renames a file within its directory, replacing any file at the destination.
+// RenameFile renames a file, replacing any file at the destination.
 func RenameFile(from, to string) FileOp {
 	return FileOp{"rename", map[string]string{"from": from, "to": to}}
 }

@@ -3,8 +3,8 @@
 //! # Crash model
 //!
 //! Writes go to a page cache, where reads see them immediately. They survive a process crash, but a
-//! power failure may lose them unless they have been synced. The model makes very few guarantees,
-//! so that code which is correct here doesn't depend on a particular file system (Pillai et al.,
+//! power failure may lose them unless they have been synced. [`CrashModel::Minimal`] makes very few
+//! guarantees, so that code which is correct here doesn't depend on a particular file system (Pillai et al.,
 //! "All File Systems Are Not Created Equal", 2014):
 //!
 //! * Syncing a file makes its content durable. Syncing a directory makes the creations, renames and
@@ -28,48 +28,68 @@
 //! | second | `old.\0\0\0\0BBBB` |
 //! | both | `old.AAAABBBB` |
 //!
+//! Programs that were written for Linux rely on more, which the other [`CrashModel`]s provide.
+//! Files are written in whole sectors, holes take no space, lengths change in order, and old
+//! changes are written back. With [`CrashModel::Ext4`], names and lengths go through a journal, of
+//! which a power failure keeps a prefix. A sync commits the journal up to the last record that it
+//! needs. ext4 usually commits later ones too, but not if a commit has happened in between.
+//!
+//! | Sync | Needs the records of |
+//! |---|---|
+//! | [`Effect::SyncData`] | the file's creation and resizings, and the writes in the range that extended it or filled a hole |
+//! | [`Effect::Sync`] | those, and the changes to the file's names |
+//! | [`Effect::SyncDir`] | the changes to the directory's entries and its own name |
+//!
 //! # Implementation
 //!
 //! The disk stores only the cached state of each file, plus an undo record for every unsynced
 //! change. A sync discards the undo records. A power failure undoes all changes from newest to
 //! oldest, which recovers the durable state, and then reapplies the survivors in their original
-//! order. The extra memory and the work per file are proportional to the unsynced data.
+//! order. The extra memory and the work per file are proportional to the unsynced data. If the
+//! undo records of a disk exceed 64 MiB, all of its changes become durable.
 //!
 //! Whether a change will survive is determined by random words that are sampled when the change is
 //! made. Every operation consumes the same number of words, so the outcome of one never shifts the
 //! randomness of the next. [`Disk::simulate_power_loss_with`] enumerates outcomes instead of sampling them.
 
 mod calls;
+mod durability;
 pub mod fault;
 mod inode;
+mod names;
 mod namespace;
 mod options;
 mod outcome;
 mod shared;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-use squall_system::files::copy_range;
+use squall_system::contents::PAGE_BYTES;
+use squall_system::files::MAX_READ_BYTES;
 use squall_system::options::SECOND;
-use squall_system::{DiskError, Effect, FilePath, Nanos, NodeId};
+use squall_system::{
+    CrashModel, DiskError, Effect, FileContents, FileKind, FilePath, FileTree, Nanos, NodeId,
+    StoredFile,
+};
 
 use crate::rng::{KeyedRng, MILLION, RngStream, StreamKey, mix, scale_to_bound};
 use calls::Calls;
 use fault::OperationKind;
-use inode::Inode;
-use namespace::{InodeId, Namespace};
-use outcome::{OpOutcome, OpRandomness, Survivors};
+use inode::{Inode, RECORD_BYTES, Space};
+use namespace::{InodeId, Namespace, ROOT, Target};
+use outcome::{OpOutcome, OpRandomness, Stamp, Survivors};
 
 pub use fault::{DiskFault, DiskFaultRates, DiskFaultSpec, InjectedDiskFault, PathPrefix};
 pub use options::{DiskOptions, PowerLossReport};
 pub use shared::SharedDisk;
 
-/// The maximum size of a file, in bytes. A write beyond it fails with [`DiskError::Full`].
-pub const MAX_FILE_BYTES: u64 = 1 << 30;
+/// The maximum length of a file whose holes take no space, in bytes.
+const MAX_SPARSE_BYTES: u64 = 1 << 44;
 
 /// The maximum total size of a disk's files, in bytes, which bounds the simulator's memory use. A
 /// write beyond it fails with [`DiskError::Full`].
-const MAX_DISK_BYTES: u64 = 2 * MAX_FILE_BYTES;
+const MAX_DISK_BYTES: u64 = 2 << 30;
 
 /// The offset in a disk's random stream from which latencies are sampled. Operation outcomes are
 /// sampled from offset 0.
@@ -97,22 +117,24 @@ impl ActiveFault {
     }
 }
 
-/// A point-in-time copy of all files on a disk, used to simulate restoring a backup or cloning
-/// another node's data.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DiskImage(Vec<(FilePath, Vec<u8>)>);
-
 /// The disk of one node. The [module documentation](self) describes its crash model.
 #[derive(Clone, Debug)]
 pub struct Disk {
     options: DiskOptions,
-    /// See [`Disk::with_whole_sectors`].
-    writes_whole_sectors: bool,
+    model: CrashModel,
+    now: Nanos,
+    /// The number of operations that have been executed.
+    sequence: u64,
+    next_write_back: Nanos,
+    /// The paths for the next call to [`Disk::take_written_back`].
+    written_back: Vec<FilePath>,
+    /// An upper bound on the memory use of all undo records, in bytes.
+    undo_bytes: u64,
     names: Namespace,
     inodes: Vec<Option<Inode>>,
     free: Vec<InodeId>,
     unsynced_byte_count: u64,
-    /// The total size of all files, in bytes.
+    /// The space that all files take, in bytes.
     used: u64,
     /// The baseline fault rates from `options`.
     base_rates: DiskFaultRates,
@@ -161,7 +183,12 @@ impl Disk {
         reads.seek(READ_ERROR_STREAM_START);
         Disk {
             options,
-            writes_whole_sectors: false,
+            model: CrashModel::Minimal,
+            now: 0,
+            sequence: 0,
+            next_write_back: 0,
+            written_back: Vec::new(),
+            undo_bytes: 0,
             used: 0,
             faults: Vec::new(),
             base_rates: options.rates(),
@@ -182,13 +209,10 @@ impl Disk {
         }
     }
 
-    /// Sets whether files are written in whole sectors, as through Linux's page cache.
-    ///
-    /// If so, a partial write ends at a sector boundary, and a write also rewrites the rest of the
-    /// sectors that it touches. A sector then always holds one of its past states.
+    /// Sets the guarantees of a disk that is still empty. The default is [`CrashModel::Minimal`].
     #[must_use]
-    pub fn with_whole_sectors(self, writes_whole_sectors: bool) -> Self {
-        Disk { writes_whole_sectors, ..self }
+    pub fn with_crash_model(self, model: CrashModel) -> Self {
+        Disk { model, ..self }
     }
 
     /// Samples the duration of a file operation, in nanoseconds. Call this exactly once per
@@ -218,8 +242,13 @@ impl Disk {
     fn transfer_time<M>(&self, effect: &Effect<M>) -> Nanos {
         match self.options.bandwidth {
             Some(bandwidth) if effect.is_sync() => {
-                let file = self.names.find(effect.path());
-                let bytes = file.map_or(0, |id| self.inode(id).dirty_bytes());
+                let range = match effect {
+                    Effect::Resolved(called) => return self.transfer_time(&called.effect),
+                    Effect::SyncData { range, .. } => self.whole_sectors(range),
+                    _ => 0..u64::MAX,
+                };
+                let file = self.names.find_file(effect.path());
+                let bytes = file.map_or(0, |id| self.inode(id).dirty_bytes_in(&range));
                 bytes.saturating_mul(SECOND) / bandwidth
             }
             _ => 0,
@@ -230,14 +259,15 @@ impl Disk {
     ///
     /// # Errors
     ///
-    /// * [`DiskError::NotFound`] if the file to truncate, rename or sync doesn't exist.
+    /// * [`DiskError::NotFound`] if the file to truncate, rename or sync doesn't exist, or if
+    ///   another file is in the way.
     /// * [`DiskError::Full`] if the disk is full, in which case the part that fits is written, or
-    ///   if the file would exceed [`MAX_FILE_BYTES`].
+    ///   if the file would exceed the maximum length.
     /// * [`DiskError::Io`] if an injected fault fires.
     ///
     /// # Panics
     ///
-    /// Panics if `effect` is not a file operation, or is a rename across directories.
+    /// Panics if `effect` is not a file operation.
     #[inline]
     pub fn perform<M>(&mut self, effect: &Effect<M>) -> Result<u64, DiskError> {
         self.operate(effect, false)
@@ -276,25 +306,35 @@ impl Disk {
 
     fn lose_power(&mut self, mut survivors: Survivors<'_>) -> PowerLossReport {
         let mut loss = PowerLossReport::default();
-        let sector = self.options.sector_bytes as usize;
+        let sector = self.sector_bytes();
         self.discard_pending_calls();
         self.discard_lookahead();
-        self.names.power_loss(&mut survivors, &mut loss);
+        if self.model != CrashModel::Minimal {
+            self.write_back_expired();
+        }
+        let is_journaled = self.model == CrashModel::Ext4;
+        let first_lost = self.names.power_loss(&mut survivors, is_journaled, &mut loss);
+        let order = self.content_order(first_lost);
         // Process the most recently used file last, so that its newest change is the most
         // significant digit of the outcome number.
         let recent = self.recent.as_ref().map_or(usize::MAX, |(_, id)| *id as usize);
         let (last, others): (Vec<_>, Vec<_>) =
             self.inodes.iter_mut().enumerate().partition(|(id, _)| *id == recent);
         for inode in others.into_iter().chain(last).filter_map(|(_, inode)| inode.as_mut()) {
-            inode.power_loss(&mut survivors, sector, &mut loss);
+            inode.power_loss(&mut survivors, sector, order, &mut loss);
+            inode.links = 0;
         }
         loss.outcomes = survivors.outcomes();
         self.unsynced_byte_count = 0;
         self.recent = None;
-        for id in 0..self.inodes.len() {
-            self.release(id as InodeId);
+        self.undo_bytes = 0;
+        for (_, id) in self.names.files() {
+            self.inode_mut(id).links += 1;
         }
         self.count_used();
+        for id in 0..self.inodes.len() {
+            self.release_if_unlinked(id as InodeId);
+        }
         self.lost_silently |= loss.lost_after_sync > 0;
         self.assert_consistent();
         loss
@@ -312,13 +352,13 @@ impl Disk {
             && (FilePath::ptr_eq(recent, path) || recent == path)
         {
             debug_assert_eq!(
-                self.names.find(path),
+                self.names.find_file(path),
                 Some(*id),
                 "the cached inode of {path} is stale"
             );
             return Some(*id);
         }
-        let id = self.names.find(path)?;
+        let id = self.names.find_file(path)?;
         self.recent = Some((path.clone(), id));
         Some(id)
     }
@@ -326,7 +366,7 @@ impl Disk {
     /// Asserts that names, inodes and byte counts are consistent. This scans every file.
     fn assert_consistent(&self) {
         let files = || self.inodes.iter().flatten();
-        let used: u64 = files().map(|inode| inode.content().len() as u64).sum();
+        let used: u64 = files().map(|inode| self.space_of(inode)).sum();
         assert!(self.used == used, "files hold {used} bytes, but the counter says {}", self.used);
         let dirty: u64 = files().map(Inode::dirty_bytes).sum();
         assert!(
@@ -336,20 +376,36 @@ impl Disk {
         );
         let [live, free, all] = [files().count(), self.free.len(), self.inodes.len()];
         assert!(live + free == all, "{live} used and {free} free inodes do not add up to {all}");
-        for (path, id) in self.names.iter() {
-            assert!(self.inodes[id as usize].is_some(), "{path} refers to free inode {id}");
-        }
-        self.names.assert_no_hard_links();
-        let mut is_named = vec![false; all];
-        self.names.referenced().for_each(|id| is_named[id as usize] = true);
+        let mut links = vec![0; all];
+        self.names.files().into_iter().for_each(|(_, id)| links[id as usize] += 1);
         for (id, inode) in self.inodes.iter().enumerate() {
-            let Some(inode) = inode else { continue };
-            inode.assert_dirty_count();
-            assert!(is_named[id], "inode {id} is in use but has no name");
+            let counted = inode.as_ref().map_or(0, |inode| inode.links);
+            assert!(counted == links[id], "inode {id} has {} names, not {counted}", links[id]);
         }
-        if let Some((path, id)) = &self.recent {
-            assert!(self.names.find(path) == Some(*id), "the cached inode {id} of {path} is stale");
+        files().for_each(Inode::assert_dirty_count);
+    }
+
+    #[inline]
+    fn sector_bytes(&self) -> u64 {
+        self.options.sector_bytes.into()
+    }
+
+    fn new_file_space(&self) -> Space {
+        match self.model {
+            CrashModel::Minimal => Space::Dense,
+            CrashModel::Posix | CrashModel::Ext4 => Space::Sparse { reserved: 0 },
         }
+    }
+
+    #[inline]
+    fn max_file_bytes(&self) -> u64 {
+        if self.model == CrashModel::Minimal { MAX_READ_BYTES } else { MAX_SPARSE_BYTES }
+    }
+
+    /// Returns the space that a file takes. In the minimal model, a removed file keeps its space
+    /// until the removal is durable.
+    fn space_of(&self, inode: &Inode) -> u64 {
+        if inode.links > 0 || self.model == CrashModel::Minimal { inode.space() } else { 0 }
     }
 
     #[inline]
@@ -384,32 +440,20 @@ impl Disk {
         randomness: OpRandomness,
         outcome: OpOutcome,
     ) -> Result<u64, DiskError> {
-        match effect {
-            Effect::Append { path, data } => self.write(path, None, data, randomness, outcome),
+        self.sequence += 1;
+        let stamp = Stamp { sequence: self.sequence, time: self.now, randomness };
+        let result = match effect {
+            Effect::Append { path, data } => self.write(path, None, data, stamp, outcome),
             Effect::Write { path, offset, data } => {
-                self.write(path, Some(*offset), data, randomness, outcome)
+                self.write(path, Some(*offset), data, stamp, outcome)
             }
-            Effect::Sync { path } => self.sync(path, outcome),
-            Effect::SyncDir { dir } => self.sync_dir(dir, outcome),
-            other => self.change(other, other.path(), randomness, outcome),
-        }
-    }
-
-    fn change<M>(
-        &mut self,
-        effect: &Effect<M>,
-        path: &FilePath,
-        randomness: OpRandomness,
-        outcome: OpOutcome,
-    ) -> Result<u64, DiskError> {
-        if let OpOutcome::Fails(_) = outcome {
-            return Err(self.fail_with(DiskFault::IoError, path, 0));
-        }
-        match effect {
-            Effect::Truncate { path, len } => self.truncate(path, *len, randomness, outcome),
-            Effect::Rename { from, to } => self.rename(from, to, randomness, outcome),
-            _ => Ok(self.remove(path, randomness, outcome)),
-        }
+            Effect::Sync { path } => self.sync(path, None, outcome),
+            Effect::SyncData { path, range } => self.sync(path, Some(range), outcome),
+            Effect::SyncDir { dir } => self.sync_dir(dir, outcome).map(|()| 0),
+            other => self.change(other, stamp, outcome).map(|()| 0),
+        };
+        self.limit_undo_records();
+        result
     }
 
     /// Decides an operation's outcome from its random numbers and the active faults.
@@ -435,23 +479,14 @@ impl Disk {
         path: &FilePath,
         offset: Option<u64>,
         data: &[u8],
-        randomness: OpRandomness,
+        stamp: Stamp,
         outcome: OpOutcome,
     ) -> Result<u64, DiskError> {
         let known = self.find(path);
-        let end = known.map_or(0, |id| self.inode(id).content().len() as u64);
-        let offset = offset.unwrap_or(end);
-        let new_end = offset.saturating_add(data.len() as u64);
-        if new_end > MAX_FILE_BYTES || self.used + new_end.saturating_sub(end) > MAX_DISK_BYTES {
-            return Err(DiskError::Full);
-        }
-        // Only the bytes that extend the file need free space.
-        let room = (end + self.limit.saturating_sub(self.used)).saturating_sub(offset);
-        let fits = data.len().min(usize::try_from(room).unwrap_or(usize::MAX));
-        let align = |len: usize| match self.writes_whole_sectors && len < data.len() {
-            true => {
-                len.saturating_sub((offset as usize + len) % self.options.sector_bytes as usize)
-            }
+        let offset = offset.unwrap_or_else(|| known.map_or(0, |id| self.inode(id).len()));
+        let fits = self.fitting_prefix(known, offset, data.len())?;
+        let align = |len: usize| match self.model != CrashModel::Minimal && len < data.len() {
+            true => len.saturating_sub(((offset + len as u64) % self.sector_bytes()) as usize),
             false => len,
         };
         let wanted = align(outcome.prefix(data.len()));
@@ -461,7 +496,7 @@ impl Disk {
         let id = match known {
             Some(id) => id,
             None if written > 0 || outcome.takes_effect() && !is_full => {
-                self.create(path, randomness)
+                self.create(path, FileKind::Regular, None, stamp)?
             }
             None if is_full => return Err(self.fail_with(DiskFault::Full, path, 0)),
             None if matches!(outcome, OpOutcome::Fails(_)) => {
@@ -469,20 +504,13 @@ impl Disk {
             }
             None => return Ok(0),
         };
-        let used = self.used;
         if let OpOutcome::Misdirected(bits) = outcome {
-            self.misdirect(path, id, offset, &data[..written], randomness, bits);
-        } else if self.writes_whole_sectors && written > 0 {
-            self.put_sectors(id, offset as usize, &data[..written], randomness);
+            self.misdirect(path, id, offset, &data[..written], stamp, bits);
+        } else if self.model != CrashModel::Minimal && written > 0 {
+            self.put_sectors(id, offset, &data[..written], stamp);
         } else {
-            self.put(id, offset, &data[..written], randomness);
+            self.put(id, offset, &data[..written], stamp);
         }
-        assert!(
-            self.used <= self.limit.max(used),
-            "a write increased usage from {used} to {} bytes, beyond the limit of {}",
-            self.used,
-            self.limit
-        );
         let bytes = written as u64;
         match outcome {
             OpOutcome::Fails(_) => Err(self.fail_with(DiskFault::IoError, path, bytes)),
@@ -491,153 +519,107 @@ impl Disk {
         }
     }
 
+    /// Returns the length of the longest prefix of a write for which the disk has room. `file` is
+    /// `None` for a new file. Fails if the write exceeds the simulator's own limits.
+    #[inline]
+    fn fitting_prefix(
+        &self,
+        file: Option<InodeId>,
+        offset: u64,
+        len: usize,
+    ) -> Result<usize, DiskError> {
+        if offset.saturating_add(len as u64) > self.max_file_bytes() {
+            return Err(DiskError::Full);
+        }
+        let needed = |len: usize| {
+            let range = offset..offset + len as u64;
+            match file {
+                Some(id) => self.inode(id).space_needed(range),
+                None => self.new_file_space().needed_by_new_file(range),
+            }
+        };
+        let room = self.limit.saturating_sub(self.used);
+        match needed(len) {
+            all if self.used + all > MAX_DISK_BYTES => Err(DiskError::Full),
+            all if all <= room => Ok(len),
+            _ => {
+                let mut fitting = 0;
+                let mut excessive = len;
+                while excessive - fitting > 1 {
+                    let middle = fitting.midpoint(excessive);
+                    *(if needed(middle) <= room { &mut fitting } else { &mut excessive }) = middle;
+                }
+                Ok(fitting)
+            }
+        }
+    }
+
     /// Writes `data` together with the current contents of the sectors that it touches.
-    fn put_sectors(&mut self, id: InodeId, offset: usize, data: &[u8], randomness: OpRandomness) {
-        let (sector, content) = (self.options.sector_bytes as usize, self.inode(id).content());
-        let start = offset - offset % sector;
-        let end = (offset + data.len()).next_multiple_of(sector).min(content.len());
-        let mut sectors = content.get(start..end).unwrap_or_default().to_vec();
-        inode::put(&mut sectors, offset - start, data);
-        self.put(id, start as u64, &sectors, randomness);
+    fn put_sectors(&mut self, id: InodeId, offset: u64, data: &[u8], stamp: Stamp) {
+        let content = self.inode(id).content();
+        let end = offset + data.len() as u64;
+        let sectors = self.whole_sectors(&(offset..end));
+        let mut bytes = content.read(sectors.start..offset);
+        bytes.resize((offset - sectors.start) as usize, 0);
+        bytes.extend_from_slice(data);
+        bytes.append(&mut content.read(end..sectors.end));
+        self.put(id, sectors.start, &bytes, stamp);
     }
 
     /// Writes `data` to a file's cache, and updates the disk's byte counts.
     #[inline]
-    fn put(&mut self, id: InodeId, offset: u64, data: &[u8], randomness: OpRandomness) {
-        let sector = self.options.sector_bytes as usize;
+    fn put(&mut self, id: InodeId, offset: u64, data: &[u8], stamp: Stamp) {
+        let sector = self.sector_bytes();
+        let range = offset..offset + data.len() as u64;
         let inode = self.inode_mut(id);
-        let before = inode.content().len();
-        inode.write(offset, data, randomness);
-        inode.remap(offset as usize, data.len(), sector);
-        let [after, end] = [inode.content().len(), offset as usize + data.len()];
-        let expected = if data.is_empty() { before } else { before.max(end) };
-        assert!(
-            after == expected,
-            "a file of {before} bytes has {after} after a write up to offset {end}"
-        );
-        let grown = inode.content().len() - before;
-        self.used += grown as u64;
+        let needed = inode.space_needed(range.clone());
+        let overwritten = inode.len().min(range.end).saturating_sub(offset);
+        inode.write(offset, data, stamp);
+        inode.remap(range, sector);
+        self.used += needed;
+        self.undo_bytes += RECORD_BYTES + overwritten;
         self.unsynced_byte_count += data.len() as u64;
     }
 
-    fn truncate(
+    /// Sets a file's length. If `reserves` is set, allocates its holes instead of ever shrinking it.
+    fn resize(
         &mut self,
         path: &FilePath,
         len: u64,
-        randomness: OpRandomness,
-        outcome: OpOutcome,
-    ) -> Result<u64, DiskError> {
+        reserves: bool,
+        stamp: Stamp,
+    ) -> Result<(), DiskError> {
         let id = self.find(path).ok_or(DiskError::NotFound)?;
-        if outcome.takes_effect() {
-            let before = self.inode(id).content().len() as u64;
-            self.inode_mut(id).truncate(len, randomness);
-            let after = self.inode(id).content().len() as u64;
-            assert!(
-                after == before.min(len),
-                "a file of {before} bytes has {after} after truncation to {len}"
-            );
-            self.used -= before.saturating_sub(len);
+        if len > self.max_file_bytes() {
+            return Err(DiskError::Full);
         }
-        Ok(0)
-    }
-
-    fn sync(&mut self, path: &FilePath, outcome: OpOutcome) -> Result<u64, DiskError> {
-        let id = self.find(path).ok_or(DiskError::NotFound)?;
-        let dirty = self.inode(id).dirty_bytes();
-        let all = self.unsynced_byte_count;
-        assert!(dirty <= all, "{path} has {dirty} dirty bytes, but the disk total is {all}");
-        match outcome {
-            OpOutcome::Interrupted(bits) => return Ok(self.inode_mut(id).sync_some(bits)),
-            OpOutcome::Fails(_) => return Err(self.fail_with(DiskFault::IoError, path, dirty)),
-            OpOutcome::SyncKeeps => return Err(self.fail_with(DiskFault::SyncKeeps, path, dirty)),
-            OpOutcome::SyncDrops { evicts } => {
-                self.drop_dirty(id, evicts);
-                return Err(self.fail_with(DiskFault::SyncDrops, path, dirty));
-            }
-            OpOutcome::LyingSync => {
-                self.inode_mut(id).pretend_sync();
-                self.record_fault(DiskFault::LyingSync, path.clone(), dirty);
-            }
-            OpOutcome::Whole | OpOutcome::Misdirected(_) => {
-                self.unsynced_byte_count -= self.inode_mut(id).sync();
-                let left = all - self.unsynced_byte_count;
-                assert!(left == dirty, "a sync of {dirty} dirty bytes made {left} durable");
-            }
+        let takes_space = reserves || self.model == CrashModel::Minimal;
+        if takes_space && self.fitting_prefix(Some(id), 0, len as usize)? < len as usize {
+            return Err(self.fail_with(DiskFault::Full, path, 0));
         }
-        Ok(dirty)
-    }
-
-    fn rename(
-        &mut self,
-        from: &FilePath,
-        to: &FilePath,
-        randomness: OpRandomness,
-        outcome: OpOutcome,
-    ) -> Result<u64, DiskError> {
-        self.find(from).ok_or(DiskError::NotFound)?;
-        if outcome.takes_effect() && from != to {
-            self.names.rename(from, to, randomness);
-            self.recent = None;
-            self.names.assert_no_hard_links();
+        let inode = self.inode_mut(id);
+        let before = inode.space();
+        let is_resized = len > inode.len() || len < inode.len() && !reserves;
+        if is_resized {
+            inode.resize(len, stamp);
         }
-        Ok(0)
-    }
-
-    fn remove(&mut self, path: &FilePath, randomness: OpRandomness, outcome: OpOutcome) -> u64 {
-        if outcome.takes_effect() {
-            self.names.remove(path, randomness);
-            self.recent = None;
+        if reserves {
+            inode.reserve(len);
         }
-        0
-    }
-
-    fn sync_dir(&mut self, dir: &FilePath, outcome: OpOutcome) -> Result<u64, DiskError> {
-        match outcome {
-            OpOutcome::Interrupted(bits) => self.names.sync_some(dir, bits),
-            OpOutcome::Fails(_) => return Err(self.fail_with(DiskFault::IoError, dir, 0)),
-            OpOutcome::SyncKeeps | OpOutcome::SyncDrops { .. } => {
-                return Err(self.fail_with(DiskFault::SyncKeeps, dir, 0));
-            }
-            OpOutcome::LyingSync => {
-                self.names.pretend_sync(dir);
-                self.record_fault(DiskFault::LyingSync, dir.clone(), 0);
-            }
-            OpOutcome::Whole | OpOutcome::Misdirected(_) => {
-                for id in self.names.sync(dir) {
-                    self.release(id);
-                }
-                self.assert_consistent();
-            }
+        let after = inode.space();
+        self.used = self.used + after - before;
+        self.undo_bytes += 2 * RECORD_BYTES + PAGE_BYTES + before.saturating_sub(after);
+        if is_resized && self.model == CrashModel::Ext4 {
+            self.names.change(Target::File(id), None, None, stamp);
         }
-        Ok(0)
+        Ok(())
     }
 
-    fn create(&mut self, path: &FilePath, randomness: OpRandomness) -> InodeId {
-        let id = self.free.pop().unwrap_or_else(|| {
-            self.inodes.push(None);
-            (self.inodes.len() - 1) as InodeId
-        });
-        let slot = &mut self.inodes[id as usize];
-        assert!(slot.is_none(), "inode {id} is already in use");
-        *slot = Some(Inode::default());
-        self.names.create(path, id, randomness.for_directory_entry());
-        self.recent = Some((path.clone(), id));
-        id
-    }
-
-    /// Frees an inode if no path refers to it and no power failure could restore such a path.
-    fn release(&mut self, id: InodeId) {
-        let slot = &mut self.inodes[id as usize];
-        if slot.is_some() && !self.names.refers_to(id) {
-            let inode = slot.take().expect("the inode is in use");
-            let (dirty, all) = (inode.dirty_bytes(), self.unsynced_byte_count);
-            assert!(
-                dirty <= all,
-                "inode {id} has {dirty} dirty bytes, but the disk total is {all}"
-            );
-            assert!(!self.free.contains(&id), "inode {id} is already free");
+    /// Frees an inode if it has no name. No unsynced change to a name may refer to it.
+    fn release_if_unlinked(&mut self, id: InodeId) {
+        if let Some(inode) = self.inodes[id as usize].take_if(|inode| inode.links == 0) {
             self.unsynced_byte_count -= inode.dirty_bytes();
-            self.used = self.used.saturating_sub(inode.content().len() as u64);
+            self.used -= self.space_of(&inode);
             self.free.push(id);
         }
     }
@@ -647,9 +629,12 @@ impl Disk {
     /// # Errors
     ///
     /// Returns [`DiskError::Io`] if one of the file's sectors is unreadable or an I/O error is
-    /// injected.
+    /// injected, and [`DiskError::Full`] if the file is longer than [`MAX_READ_BYTES`].
     pub fn read(&mut self, path: &str) -> Result<Option<Vec<u8>>, DiskError> {
-        self.read_with(path, 0..usize::MAX, <[u8]>::to_vec)
+        if self.len(path).is_some_and(|len| len > MAX_READ_BYTES) {
+            return Err(DiskError::Full);
+        }
+        self.read_with(path, 0..u64::MAX, |content| content.read(0..u64::MAX))
     }
 
     /// Reads from `offset` into `buffer`, and returns the number of bytes read, or `None` if the
@@ -665,23 +650,38 @@ impl Disk {
         offset: u64,
         buffer: &mut [u8],
     ) -> Result<Option<usize>, DiskError> {
-        let start = usize::try_from(offset).unwrap_or(usize::MAX);
-        let range = start..start.saturating_add(buffer.len());
-        self.read_with(path, range, |content| copy_range(content, offset, buffer))
+        let range = offset..offset.saturating_add(buffer.len() as u64);
+        self.read_with(path, range, |content| content.read_into(offset, buffer))
+    }
+
+    /// Performs a read of `range`, without copying any bytes.
+    ///
+    /// # Errors
+    ///
+    /// Fails in the same cases as [`Disk::read_at`].
+    pub fn check_read(&mut self, path: &str, range: Range<u64>) -> Result<(), DiskError> {
+        self.read_with(path, range, |_| ()).map(drop)
+    }
+
+    /// Returns the contents of a file regardless of any faults, or `None` if it doesn't exist.
+    #[must_use]
+    pub fn contents(&self, path: &str) -> Option<FileContents> {
+        let visible = self.visible();
+        visible.names.find_file(path).map(|id| visible.inode(id).content().clone())
     }
 
     fn read_with<T>(
         &mut self,
         path: &str,
-        range: Range<usize>,
-        read: impl FnOnce(&[u8]) -> T,
+        range: Range<u64>,
+        read: impl FnOnce(&FileContents) -> T,
     ) -> Result<Option<T>, DiskError> {
         let word = self.reads.next_u64();
         let rates = if self.faults.is_empty() { self.rates } else { self.rates_on(path) };
         let visible = self.visible();
-        let Some(id) = visible.names.find(path) else { return Ok(None) };
+        let Some(id) = visible.names.find_file(path) else { return Ok(None) };
         let inode = visible.inode(id);
-        let readable = inode.is_readable(range, self.options.sector_bytes as usize);
+        let readable = inode.is_readable(range, self.sector_bytes());
         if readable && !fault::fires(word, DiskFault::IoError, rates.io_error) {
             return Ok(Some(read(inode.content())));
         }
@@ -694,7 +694,7 @@ impl Disk {
     #[must_use]
     pub fn len(&self, path: &str) -> Option<u64> {
         let visible = self.visible();
-        visible.names.find(path).map(|id| visible.inode(id).content().len() as u64)
+        visible.names.find_file(path).map(|id| visible.inode(id).len())
     }
 
     /// Returns the full paths of the files directly in `dir`, in ascending order.
@@ -789,7 +789,7 @@ impl Disk {
         std::mem::take(&mut self.has_returned_error)
     }
 
-    /// Returns the total size of all files, in bytes.
+    /// Returns the space that all files take, in bytes.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.used
@@ -871,11 +871,11 @@ impl Disk {
     /// the same way as bytes in [`Disk::flip_bits`].
     pub fn lose_sectors(&mut self, stream: &mut RngStream, count: u32, files: Option<&PathPrefix>) {
         self.discard_lookahead();
-        let sector = self.options.sector_bytes as usize;
+        let sector = self.sector_bytes();
         for _ in 0..count {
             if let Some((path, id, byte)) = self.pick_file_then_byte(stream.next_u64(), files) {
-                self.inode_mut(id).lose_sector(byte / sector, sector);
-                self.record_fault(DiskFault::Unreadable, path, sector as u64);
+                self.inode_mut(id).lose_sector(byte / sector);
+                self.record_fault(DiskFault::Unreadable, path, sector);
             }
         }
     }
@@ -897,7 +897,9 @@ impl Disk {
         self.inodes.clear();
         self.free.clear();
         self.recent = None;
-        [self.used, self.unsynced_byte_count] = [0, 0];
+        self.used = 0;
+        self.unsynced_byte_count = 0;
+        self.undo_bytes = 0;
     }
 
     /// Performs a misdirected write. The data overwrites a random sector of some file, or is lost
@@ -909,50 +911,30 @@ impl Disk {
         id: InodeId,
         offset: u64,
         data: &[u8],
-        randomness: OpRandomness,
+        stamp: Stamp,
         bits: u64,
     ) {
-        let len = self.inode(id).content().len() as u64;
+        let len = self.inode(id).len();
         let end = offset + data.len() as u64;
         if end > len {
             let start = offset.max(len);
-            self.put(id, start, &vec![0; (end - start) as usize], randomness);
+            self.put(id, start, &vec![0; (end - start) as usize], stamp);
         }
-        let sector = self.options.sector_bytes as usize;
+        let sector = self.sector_bytes();
         if bits & 7 != 0
             && let Some((_, victim, byte)) = self.pick_byte(mix(bits))
-            && (victim != id || byte / sector != offset as usize / sector)
+            && (victim != id || byte / sector != offset / sector)
         {
             self.inode_mut(victim).overwrite(byte / sector * sector, data);
         }
-        let (now, grown) = (self.inode(id).content().len() as u64, len.max(end));
+        let (now, grown) = (self.inode(id).len(), len.max(end));
         assert!(data.is_empty() || now == grown, "{path} has {now} bytes, expected {grown}");
         self.lost_silently = true;
         self.record_fault(DiskFault::Misdirect, path.clone(), data.len() as u64);
     }
 
-    /// Marks a file's dirty data clean after a failed sync. If `evicts` is set, the cache is also
-    /// reloaded from the disk, so any loss becomes visible immediately.
-    fn drop_dirty(&mut self, id: InodeId, evicts: bool) {
-        let dirty = self.inode(id).dirty_bytes();
-        let all = self.unsynced_byte_count;
-        assert!(dirty <= all, "inode {id} has {dirty} dirty bytes, but the disk total is {all}");
-        if evicts {
-            let options = self.options;
-            let mut loss = PowerLossReport::default();
-            self.inode_mut(id).evict(&options, &mut loss);
-            self.count_used();
-            self.lost_silently |= loss.lost_after_sync > 0;
-        } else {
-            self.inode_mut(id).drop_dirty();
-        }
-        self.unsynced_byte_count -= dirty;
-        self.assert_consistent();
-    }
-
     fn count_used(&mut self) {
-        let lengths = self.inodes.iter().flatten().map(|inode| inode.content().len() as u64);
-        self.used = lengths.sum();
+        self.used = self.inodes.iter().flatten().map(|inode| self.space_of(inode)).sum();
     }
 
     /// Picks a non-empty file uniformly at random, and then a random offset in that file.
@@ -960,63 +942,92 @@ impl Disk {
         &self,
         bits: u64,
         pattern: Option<&PathPrefix>,
-    ) -> Option<(FilePath, InodeId, usize)> {
-        let is_match = |path: &str| pattern.is_none_or(|files| files.matches(path));
-        let has_bytes = |id| !self.inode(id).content().is_empty();
-        let files = || self.names.iter().filter(|(path, id)| has_bytes(*id) && is_match(path));
-        let count = files().count() as u64;
-        let (path, id) = files().nth((count > 0).then(|| scale_to_bound(bits, count))? as usize)?;
-        let len = self.inode(id).content().len() as u64;
-        Some((path.clone(), id, scale_to_bound(mix(bits), len) as usize))
+    ) -> Option<(FilePath, InodeId, u64)> {
+        let mut files = self.names.files();
+        files.retain(|(path, id)| {
+            self.inode(*id).stored_bytes() > 0 && pattern.is_none_or(|files| files.matches(path))
+        });
+        if files.is_empty() {
+            return None;
+        }
+        let (path, id) = files.swap_remove(scale_to_bound(bits, files.len() as u64) as usize);
+        let inode = self.inode(id);
+        Some((path, id, inode.stored_offset(scale_to_bound(mix(bits), inode.stored_bytes()))))
     }
 
     /// Picks a byte uniformly at random from all files, and returns its file and offset.
-    fn pick_byte(&self, bits: u64) -> Option<(FilePath, InodeId, usize)> {
-        let files = || {
-            self.names.iter().map(|(path, id)| {
-                let content: &Inode = self.inode(id);
-                (path, id, content.content().len() as u64)
-            })
-        };
-        let total: u64 = files().map(|(_, _, len)| len).sum();
+    fn pick_byte(&self, bits: u64) -> Option<(FilePath, InodeId, u64)> {
+        let files = self.names.files();
+        let total: u64 = files.iter().map(|(_, id)| self.inode(*id).stored_bytes()).sum();
         if total == 0 {
             return None;
         }
-        let mut at = scale_to_bound(bits, total);
-        assert!(at < total, "byte {at} is out of range for {total} bytes");
-        for (path, id, len) in files() {
-            if at < len {
-                return Some((path.clone(), id, at as usize));
+        let mut index = scale_to_bound(bits, total);
+        for (path, id) in files {
+            let inode = self.inode(id);
+            match index.checked_sub(inode.stored_bytes()) {
+                Some(rest) => index = rest,
+                None => return Some((path, id, inode.stored_offset(index))),
             }
-            at -= len;
         }
         panic!("the files hold fewer than {total} bytes")
     }
 
-    /// Copies all files, including their unsynced content.
+    /// Copies all files and directories, including their unsynced changes.
     #[must_use]
-    pub fn capture_image(&self) -> DiskImage {
-        let file = |(path, id): (&FilePath, _)| (path.clone(), self.inode(id).content().to_vec());
-        DiskImage(self.names.iter().map(file).collect())
+    pub fn capture_image(&self) -> FileTree {
+        let mut first_names = BTreeMap::new();
+        let copy = |(index, (path, target))| match target {
+            Target::Directory(id) => StoredFile {
+                path,
+                kind: FileKind::Directory,
+                mode: self.names.mode(id),
+                contents: FileContents::default(),
+                same_as: None,
+            },
+            Target::File(id) => StoredFile {
+                path,
+                kind: self.inode(id).kind.clone(),
+                mode: self.inode(id).mode,
+                contents: self.inode(id).content().clone(),
+                same_as: Some(*first_names.entry(id).or_insert(index)).filter(|at| *at != index),
+            },
+        };
+        let files = self.names.walk().into_iter().enumerate().map(copy).collect();
+        FileTree { mode: self.names.mode(ROOT), files }
     }
 
-    /// Durably replaces all files with those in the image. If that changes anything, it counts as
-    /// [silent data loss](Disk::has_silent_data_loss).
-    pub fn restore_image(&mut self, copy: &DiskImage) {
-        self.lost_silently |= self.capture_image() != *copy;
+    /// Durably replaces all files with those in an image from [`Disk::capture_image`]. If that
+    /// changes anything, it counts as [silent data loss](Disk::has_silent_data_loss).
+    pub fn restore_image(&mut self, image: &FileTree) {
+        self.lost_silently |= self.capture_image() != *image;
         self.clear();
-        for (id, (path, data)) in (0..).zip(&copy.0) {
-            let id: InodeId = id;
-            self.inodes.push(Some(Inode::durable(data.clone())));
-            self.names.insert_durable(path, id);
+        self.names.set_mode(ROOT, image.mode);
+        let mut targets: Vec<Target> = Vec::new();
+        for StoredFile { path, kind, mode, contents, same_as } in &image.files {
+            let target = match same_as {
+                Some(index) => targets[*index],
+                None if *kind == FileKind::Directory => self.names.new_directory(*mode),
+                None => {
+                    let space = self.new_file_space();
+                    self.inodes.push(Some(Inode::new(
+                        kind.clone(),
+                        *mode,
+                        contents.clone(),
+                        space,
+                    )));
+                    Target::File(self.inodes.len() as InodeId - 1)
+                }
+            };
+            if let Target::File(id) = target {
+                self.inode_mut(id).links += 1;
+            }
+            let slot = self.names.slot(path).expect("a directory precedes its files");
+            self.names.set(&slot, Some(target));
+            targets.push(target);
         }
         self.count_used();
         self.assert_consistent();
-        assert!(
-            self.unsynced_byte_count == 0,
-            "{} bytes are dirty after a restore",
-            self.unsynced_byte_count
-        );
         self.record_fault(DiskFault::Restore, String::new().into(), self.used);
     }
 }
@@ -1055,10 +1066,10 @@ mod tests {
     }
 
     #[test]
-    fn with_whole_sectors_a_sector_always_holds_one_of_its_past_states() {
-        let is_consistent = |whole_sectors, seed| {
+    fn with_a_page_cache_a_sector_always_holds_one_of_its_past_states() {
+        let is_consistent = |model, seed| {
             let disk = Disk::new(DiskOptions::default(), 1, &KeyedRng::new(seed));
-            let mut disk = disk.with_whole_sectors(whole_sectors);
+            let mut disk = disk.with_crash_model(model);
             let append = |data| TestEffect::Append { path: "wal".into(), data };
             write(&mut disk, "wal", &[1; 100]);
             disk.perform(&TestEffect::SyncDir { dir: "".into() }).expect("no fault is active");
@@ -1072,8 +1083,8 @@ mod tests {
             let is_in_order = first[200] == 0 || first[100] == 2;
             is_in_order && is_uniform(&first[200..]) && is_uniform(second)
         };
-        assert!((0..100).all(|seed| is_consistent(true, seed)));
-        assert!(!(0..100).all(|seed| is_consistent(false, seed)));
+        assert!((0..100).all(|seed| is_consistent(CrashModel::Posix, seed)));
+        assert!(!(0..100).all(|seed| is_consistent(CrashModel::Minimal, seed)));
     }
 
     #[test]

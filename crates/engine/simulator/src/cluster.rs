@@ -32,9 +32,8 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Creates the scenario's nodes with empty disks. None of them is started.
     pub(crate) fn new(world: &World<'_>, program: Rc<dyn Program>) -> Self {
-        let whole_sectors = world.effective_plan.contract.writes_whole_sectors;
-        let disk =
-            |id| Disk::new(world.scenario().disk, id, &world.rng).with_whole_sectors(whole_sectors);
+        let model = world.effective_plan.contract.crash_model;
+        let disk = |id| Disk::new(world.scenario().disk, id, &world.rng).with_crash_model(model);
         let node = |id| SimNode::new(id, &*program, disk(id), world.bounds());
         Cluster { nodes: (1..=world.nodes()).map(node).collect(), program }
     }
@@ -243,7 +242,7 @@ impl Cluster {
             let node = &mut self[id];
             node.clear();
             node.lifecycle = NodeLifecycle::Down;
-            node.disk_mut().simulate_power_loss();
+            node.lose_power(world, None);
             let found = Box::new(self.read_disk(world, id));
             world.record(Event::NO_CAUSE, EventKind::DiskContents { node: id, found });
         }

@@ -5,10 +5,9 @@
 //! unbounded output is a [`ProtocolError`], which fails the run as `sut/protocol-error`.
 
 use squall_history::OpId;
-use squall_system::files::parent_dir;
 use squall_system::{
-    Effect, Halt, HaltReason, Nanos, NodeId, NodeSet, NodeStatus, Output, OutputKind, RaftEvent,
-    Reply, Request, RequestId, Response,
+    Effect, FileKind, Halt, HaltReason, Nanos, NodeId, NodeSet, NodeStatus, Output, OutputKind,
+    RaftEvent, Reply, Request, RequestId, Response,
 };
 
 /// The maximum number of effects that a node may queue.
@@ -64,8 +63,6 @@ pub(crate) enum ProtocolError {
     LongName(usize),
     #[error("it used the path {0:?}, which is not a relative path inside its data directory")]
     InvalidPath(String),
-    #[error("it renamed {0:?} to {1:?}, which is in a different directory")]
-    RenameAcrossDirectories(String, String),
     #[error("it submitted `{0}`, but only file effects can run in the background")]
     NotAFileEffect(&'static str),
     #[error("it pushed a resolved effect that did not come from a pending `DiskHandle` call")]
@@ -267,15 +264,12 @@ pub(crate) fn check_file_effect<M>(effect: &Effect<M>) -> Checked {
             Err(ProtocolError::UnknownDiskCall)
         }
         Effect::Resolved(resolved) => check_file_effect(&resolved.effect),
-        Effect::SyncDir { dir } if dir.is_empty() => Ok(()),
-        Effect::Rename { from, to } => {
-            check_path(from).and(check_path(to))?;
-            match parent_dir(from) == parent_dir(to) {
-                true => Ok(()),
-                false => {
-                    Err(ProtocolError::RenameAcrossDirectories(from.to_string(), to.to_string()))
-                }
-            }
+        Effect::SyncDir { dir: path } | Effect::SetMode { path, .. } if path.is_empty() => Ok(()),
+        Effect::Rename { from, to } | Effect::Link { from, to } => {
+            check_path(from).and(check_path(to))
+        }
+        Effect::Create { path, kind: FileKind::Symlink(target), .. } => {
+            check_path(path).and(check_length(target))
         }
         _ if effect.is_disk_effect() => check_path(effect.path()),
         _ => Err(ProtocolError::NotAFileEffect(effect.name())),

@@ -394,8 +394,8 @@ macro_rules! fields {
 
 pub(crate) use {codecs, fields, first};
 
-/// The kind of line and the description for each disk operation, in the order of [`EffectKind`].
-pub(crate) const DISK_KINDS: [(KindName, EffectKind, &str); 7] = [
+/// The kind of line and the description for each disk operation.
+pub(crate) const DISK_KINDS: [(KindName, EffectKind, &str); 11] = [
     (KindName::new("disk.append"), EffectKind::Append, "An append to a file completes or fails."),
     (KindName::new("disk.write"), EffectKind::Write, "A write at an offset completes or fails."),
     (KindName::new("disk.truncate"), EffectKind::Truncate, "A file truncation completes or fails."),
@@ -403,12 +403,28 @@ pub(crate) const DISK_KINDS: [(KindName, EffectKind, &str); 7] = [
     (KindName::new("disk.rename"), EffectKind::Rename, "A file rename completes or fails."),
     (KindName::new("disk.remove"), EffectKind::Remove, "A file removal completes or fails."),
     (KindName::new("disk.sync-dir"), EffectKind::SyncDir, "A directory fsync completes or fails."),
+    (
+        KindName::new("disk.create"),
+        EffectKind::Create,
+        "The creation of a file or directory completes or fails.",
+    ),
+    (
+        KindName::new("disk.link"),
+        EffectKind::Link,
+        "The creation of a hard link completes or fails.",
+    ),
+    (
+        KindName::new("disk.set-mode"),
+        EffectKind::SetMode,
+        "A change to permissions completes or fails.",
+    ),
+    (KindName::new("disk.allocate"), EffectKind::Allocate, "A preallocation completes or fails."),
 ];
 
 impl KindTable for EffectKind {
     #[inline]
     fn name(&self) -> KindName {
-        DISK_KINDS[*self as usize].0
+        DISK_KINDS.iter().find(|(_, act, _)| act == self).expect("the event is a disk operation").0
     }
 
     fn kinds() -> Vec<(&'static str, &'static str)> {

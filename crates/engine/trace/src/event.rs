@@ -284,12 +284,26 @@ events! {
             act: EffectKind = Nested,
             /// The path of the file or directory.
             path: FilePath = Text("file"),
-            /// The previous path of a renamed file.
+            /// The previous path of a renamed or linked file.
             source: Option<FilePath> = Annotation,
             /// The number of bytes written or synced.
             bytes: u64 = Number("len"),
             /// The error, if the operation failed.
             error: Option<DiskError> = MaybeName("err"),
+        },
+        /// A server or tokio application starts to sync a file or directory.
+        SyncStart "disk.sync-start" {
+            /// The node that owns the disk.
+            node: NodeId = Node,
+            /// The path of the file or directory.
+            path: FilePath = Text("file"),
+        },
+        /// Changes to a file or directory become durable without a sync of their own.
+        WriteBack "disk.write-back" {
+            /// The node that owns the disk.
+            node: NodeId = Node,
+            /// The path of the file or directory.
+            path: FilePath = Text("file"),
         },
         /// A disk fault is injected.
         DiskFault "disk.fault" {

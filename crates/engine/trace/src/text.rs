@@ -8,8 +8,8 @@ use std::fmt::{self, Write as _};
 use squall_history::{OpId, Outcome};
 use squall_system::diagnostics::LogRecord;
 use squall_system::{
-    AdminRequest, ConfChange, ConfTransition, EffectKind, MessageKind, MessageSummary, Nanos,
-    NodeId, Op, Output, RaftEvent, Role,
+    AdminRequest, ConfChange, ConfTransition, DiskError, EffectKind, MessageKind, MessageSummary,
+    Nanos, NodeId, Op, Output, RaftEvent, Role,
 };
 
 use crate::codec::action_name;
@@ -155,10 +155,10 @@ pub fn describe_event(kind: &EventKind) -> String {
             format!("{} to n{} corrupted [{message}]", kind.label(name), message.to)
         }
         EventKind::Disk { act, path, source, bytes, error, .. } => {
-            let source = source.as_ref().map_or(String::new(), |source| format!("{source} to "));
-            let error = error.map_or(String::new(), |error| format!(" failed: {}", error.name()));
-            format!("disk {} {source}{path}{}{error}", act.name(), size_suffix(*bytes))
+            disk_operation(*act, path, source.as_deref(), *bytes, *error)
         }
+        EventKind::SyncStart { path, .. } => format!("disk starts to sync {}", visible_path(path)),
+        EventKind::WriteBack { path, .. } => format!("disk writes back {}", visible_path(path)),
         EventKind::DiskFault { fault, what, path, bytes, .. } => {
             let file = if path.is_empty() { String::new() } else { format!(" in {path}") };
             let (size, fault) = (size_suffix(*bytes), fault_suffix(*fault));
@@ -217,6 +217,22 @@ fn fault_label(id: FaultId, name: &str) -> String {
 
 fn fault_suffix(fault: FaultId) -> String {
     if fault == 0 { String::new() } else { format!(" (fault f{fault})") }
+}
+
+fn disk_operation(
+    act: EffectKind,
+    path: &str,
+    source: Option<&str>,
+    bytes: u64,
+    error: Option<DiskError>,
+) -> String {
+    let source = source.map_or(String::new(), |source| format!("{source} to "));
+    let error = error.map_or(String::new(), |error| format!(" failed: {}", error.name()));
+    format!("disk {} {source}{path}{}{error}", act.name(), size_suffix(bytes))
+}
+
+fn visible_path(path: &str) -> &str {
+    if path.is_empty() { "." } else { path }
 }
 
 fn size_suffix(bytes: u64) -> String {

@@ -130,7 +130,7 @@ impl System for RaftNode {
             stops_on_disk_error: false,
             allows_rejoining: true,
             min_voters: 1,
-            writes_whole_sectors: false,
+            crash_model: squall_system::CrashModel::Minimal,
             files: FilePrefixes::DEFAULT,
             overrides: &[ConfigOverrides::MEMBERS_KEY],
             settings: Config::SUPPORT,

@@ -90,6 +90,7 @@ fn common_contract(old: Contract, new: Contract) -> Contract {
         capabilities,
         raft_events,
         min_voters,
+        crash_model: old.crash_model.max(new.crash_model),
         overrides: &[ConfigOverrides::RELEASE_KEY],
         variations: if old.variations == new.variations {
             new.variations

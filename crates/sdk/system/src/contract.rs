@@ -27,12 +27,8 @@ pub struct Contract {
     pub link: LinkContract,
     /// Whether nodes can recover from a crash.
     pub restart: RestartContract,
-    /// Whether the system relies on files being written in whole sectors, as Linux writes them.
-    ///
-    /// If true, an interrupted or failed write ends at a sector boundary, and a sector that survives
-    /// a power failure includes all earlier writes to it. If false, a write can end at any byte, and
-    /// the writes to one sector survive independently.
-    pub writes_whole_sectors: bool,
+    /// The guarantees that the system expects from its file system in a crash.
+    pub crash_model: CrashModel,
     /// Whether a node may respond to a disk error by panicking or exiting, as most applications do.
     ///
     /// If true, any panic or halt that follows an I/O error or a disk-full error is treated as
@@ -143,6 +139,26 @@ pub enum RestartContract {
     Volatile,
 }
 
+/// The guarantees that a node's file system gives in a crash, from the weakest to the strongest.
+///
+/// In all of them, a sync makes a file's contents or a directory's entries durable, and a power
+/// failure may lose or tear any unsynced write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CrashModel {
+    /// No further guarantees. A write can end at any byte, the writes to one sector survive
+    /// independently, and an unsynced change is at risk however old it is.
+    Minimal,
+    /// Linux's page cache, on a file system that keeps only the promises of POSIX.
+    ///
+    /// A sector always holds one of its past states, and a file's length changes in order.
+    /// Unsynced names become durable after 5 seconds and unsynced data after 30. Until then, a name
+    /// needs a sync of its directory.
+    Posix,
+    /// Like [`CrashModel::Posix`], with the journal of ext4: changes to names and lengths become
+    /// durable in order. A sync commits them up to the last change to its own file's metadata.
+    Ext4,
+}
+
 /// The features that a system supports in addition to put and get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capabilities {
@@ -209,7 +225,7 @@ impl Contract {
     pub const MINIMAL: Contract = Contract {
         link: LinkContract::STREAMS,
         restart: RestartContract::Volatile,
-        writes_whole_sectors: false,
+        crash_model: CrashModel::Minimal,
         stops_on_disk_error: false,
         allows_rejoining: true,
         capabilities: Capabilities::NONE,

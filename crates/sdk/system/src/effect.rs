@@ -5,8 +5,9 @@
 //! message. A crash can occur before, during or after any effect.
 
 use std::convert::Infallible;
+use std::ops::Range;
 
-use crate::files::{DiskError, FilePath};
+use crate::files::{DiskError, FileKind, FilePath};
 use crate::halt::Halt;
 use crate::id::{Nanos, NodeId, RequestId};
 use crate::input::Timer;
@@ -17,7 +18,10 @@ use crate::request::Reply;
 ///
 /// File effects modify the operating system's page cache. A change is only guaranteed to survive a
 /// power failure after [`Effect::Sync`] (for contents) or [`Effect::SyncDir`] (for names).
-/// Directories are created implicitly.
+/// Missing directories are created implicitly, and are durable at once.
+///
+/// A read sees a queued [`Effect::Create`], [`Effect::Link`], [`Effect::Allocate`] or rename of a
+/// directory only if it was made through a [`crate::DiskHandle`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect<M> {
     /// Appends `data` to a file, creating the file if necessary.
@@ -37,7 +41,7 @@ pub enum Effect<M> {
         /// The bytes to write.
         data: Vec<u8>,
     },
-    /// Truncates a file to `len` bytes.
+    /// Truncates a file to `len` bytes, or extends it with zeros.
     Truncate {
         /// The file to truncate.
         path: FilePath,
@@ -50,14 +54,53 @@ pub enum Effect<M> {
         /// The file to sync.
         path: FilePath,
     },
-    /// Renames a file, replacing any existing file at the destination.
+    /// Makes the part of a file's contents in `range` durable, with only the metadata that is
+    /// needed to read it back (fdatasync, msync or `O_DSYNC`).
+    SyncData {
+        /// The file to sync.
+        path: FilePath,
+        /// The byte offsets to sync.
+        range: Range<u64>,
+    },
+    /// Creates an empty file, a directory or a special file under a name that is not in use.
+    Create {
+        /// The path of the new file.
+        path: FilePath,
+        /// The type of the new file.
+        kind: FileKind,
+        /// The permission bits, which the disk only stores.
+        mode: u32,
+    },
+    /// Gives a file another name, which must not be in use (a hard link).
+    Link {
+        /// A current path.
+        from: FilePath,
+        /// The additional path.
+        to: FilePath,
+    },
+    /// Sets the permission bits of a file or directory. The change is durable at once.
+    SetMode {
+        /// The file or directory.
+        path: FilePath,
+        /// The permission bits, which the disk only stores.
+        mode: u32,
+    },
+    /// Reserves space for the first `len` bytes of a file, and extends it with zeros if it is
+    /// shorter (fallocate).
+    Allocate {
+        /// The file to allocate.
+        path: FilePath,
+        /// The number of bytes to reserve.
+        len: u64,
+    },
+    /// Renames a file or directory, replacing any file or empty directory at the destination.
     Rename {
         /// The current path.
         from: FilePath,
-        /// The new path, which must be in the same directory.
+        /// The new path.
         to: FilePath,
     },
-    /// Removes a file. Does nothing if the file doesn't exist.
+    /// Removes a file or an empty directory. Does nothing if it doesn't exist.
     Remove {
         /// The file to remove.
         path: FilePath,
@@ -178,6 +221,14 @@ crate::named! {
         Halt = "halt",
         /// Submits file effects for background execution.
         Submit = "submit",
+        /// Creates a file or directory.
+        Create = "create",
+        /// Gives a file another name.
+        Link = "link",
+        /// Sets a file's permission bits.
+        SetMode = "set-mode",
+        /// Reserves space for a file.
+        Allocate = "allocate",
     }
 }
 
@@ -185,8 +236,10 @@ impl EffectKind {
     /// Returns whether effects of this kind operate on a file or directory.
     #[must_use]
     pub fn is_disk_effect(self) -> bool {
-        use EffectKind::{Append, Remove, Rename, Sync, SyncDir, Truncate, Write};
+        use EffectKind::{Allocate, Append, Create, Link, Remove, Rename, SetMode};
+        use EffectKind::{Sync, SyncDir, Truncate, Write};
         matches!(self, Append | Write | Truncate | Sync | Rename | Remove | SyncDir)
+            || matches!(self, Create | Link | SetMode | Allocate)
     }
 }
 
@@ -198,7 +251,11 @@ impl<M> Effect<M> {
             Effect::Append { .. } => EffectKind::Append,
             Effect::Write { .. } => EffectKind::Write,
             Effect::Truncate { .. } => EffectKind::Truncate,
-            Effect::Sync { .. } => EffectKind::Sync,
+            Effect::Sync { .. } | Effect::SyncData { .. } => EffectKind::Sync,
+            Effect::Create { .. } => EffectKind::Create,
+            Effect::Link { .. } => EffectKind::Link,
+            Effect::SetMode { .. } => EffectKind::SetMode,
+            Effect::Allocate { .. } => EffectKind::Allocate,
             Effect::Rename { .. } => EffectKind::Rename,
             Effect::Remove { .. } => EffectKind::Remove,
             Effect::SyncDir { .. } => EffectKind::SyncDir,
@@ -230,14 +287,14 @@ impl<M> Effect<M> {
     #[must_use]
     pub fn is_sync(&self) -> bool {
         match self {
-            Effect::Sync { .. } | Effect::SyncDir { .. } => true,
+            Effect::Sync { .. } | Effect::SyncData { .. } | Effect::SyncDir { .. } => true,
             Effect::Resolved(resolved) => resolved.effect.is_sync(),
             _ => false,
         }
     }
 
-    /// Returns the file or directory that the effect operates on. For a rename, this is the
-    /// destination.
+    /// Returns the file or directory that the effect operates on. For a rename or a link, this is
+    /// the destination.
     ///
     /// # Panics
     ///
@@ -249,6 +306,11 @@ impl<M> Effect<M> {
             | Effect::Write { path, .. }
             | Effect::Truncate { path, .. }
             | Effect::Sync { path }
+            | Effect::SyncData { path, .. }
+            | Effect::Create { path, .. }
+            | Effect::SetMode { path, .. }
+            | Effect::Allocate { path, .. }
+            | Effect::Link { to: path, .. }
             | Effect::Remove { path }
             | Effect::Rename { to: path, .. }
             | Effect::SyncDir { dir: path } => path,
@@ -279,6 +341,11 @@ impl<M> Effect<M> {
             Effect::Write { path, offset, data } => Effect::Write { path, offset, data },
             Effect::Truncate { path, len } => Effect::Truncate { path, len },
             Effect::Sync { path } => Effect::Sync { path },
+            Effect::SyncData { path, range } => Effect::SyncData { path, range },
+            Effect::Create { path, kind, mode } => Effect::Create { path, kind, mode },
+            Effect::Link { from, to } => Effect::Link { from, to },
+            Effect::SetMode { path, mode } => Effect::SetMode { path, mode },
+            Effect::Allocate { path, len } => Effect::Allocate { path, len },
             Effect::Rename { from, to } => Effect::Rename { from, to },
             Effect::Remove { path } => Effect::Remove { path },
             Effect::SyncDir { dir } => Effect::SyncDir { dir },
@@ -294,5 +361,3 @@ impl<M> Effect<M> {
         }
     }
 }
-
-impl FileEffect {}

@@ -18,11 +18,15 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::rc::Rc;
 
 use crate::SharedFiles;
+use crate::contents::FileContents;
 use crate::effect::{Effect, FileEffect, ResolvedEffect};
-use crate::files::{DiskError, DiskOutcome, FilePath, Files, copy_range, parent_dir};
+use crate::files::{
+    DiskError, DiskOutcome, FilePath, FileTree, Files, MAX_READ_BYTES, copy_range, parent_dir,
+};
 use crate::halt::Halt;
 use crate::id::{Nanos, NodeId, RequestId};
 use crate::input::Timer;
@@ -389,11 +393,21 @@ trait DiskOps {
     fn read_at(&self, path: &str, at: u64, into: &mut [u8]) -> Result<Option<usize>, DiskError>;
     fn len(&self, path: &str) -> Result<Option<u64>, DiskError>;
     fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError>;
+    fn files(&self) -> &dyn Files;
 }
 
 /// All methods return a [`DiskError`] if the disk fails the operation.
 #[expect(clippy::missing_errors_doc, reason = "documented on the impl block")]
 impl DiskHandle {
+    /// Performs any file effect.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `effect` is not a file effect.
+    pub fn perform(&self, effect: FileEffect) -> Result<(), DiskError> {
+        self.calls.call(effect)
+    }
+
     /// Appends `data` to a file, creating the file if necessary.
     pub fn append(&self, path: &str, data: &[u8]) -> Result<(), DiskError> {
         self.calls.call(Effect::Append { path: path.into(), data: data.to_vec() })
@@ -405,7 +419,7 @@ impl DiskHandle {
         self.calls.call(Effect::Write { path: path.into(), offset, data: data.to_vec() })
     }
 
-    /// Truncates a file to `len` bytes.
+    /// Truncates a file to `len` bytes, or extends it with zeros.
     pub fn truncate(&self, path: &str, len: u64) -> Result<(), DiskError> {
         self.calls.call(Effect::Truncate { path: path.into(), len })
     }
@@ -415,7 +429,7 @@ impl DiskHandle {
         self.calls.call(Effect::Sync { path: path.into() })
     }
 
-    /// Renames a file within its directory, replacing any existing file at the destination.
+    /// Renames a file, replacing any existing file at the destination.
     pub fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         self.calls.call(Effect::Rename { from: from.into(), to: to.into() })
     }
@@ -454,6 +468,25 @@ impl DiskHandle {
     /// Returns the full paths of the files in a directory, in ascending order.
     pub fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
         self.calls.list(dir)
+    }
+
+    /// Returns the contents of a file with its holes. See [`Files::contents`]. Effects that were
+    /// pushed directly and are still queued may be missing.
+    #[must_use]
+    pub fn contents(&self, path: &str) -> Option<FileContents> {
+        self.calls.files().contents(path)
+    }
+
+    /// Checks whether a read of `range` succeeds, without copying any bytes.
+    pub fn check_read(&self, path: &str, range: Range<u64>) -> Result<(), DiskError> {
+        self.calls.files().check_read(path, range)
+    }
+
+    /// Returns all files and directories. See [`Files::tree`]. Effects that were pushed directly
+    /// and are still queued may be missing.
+    #[must_use]
+    pub fn tree(&self) -> Option<FileTree> {
+        self.calls.files().tree()
     }
 }
 
@@ -502,6 +535,10 @@ impl<M> DiskOps for Effects<M> {
 
     fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
         self.list(dir)
+    }
+
+    fn files(&self) -> &dyn Files {
+        &*self.shared.files
     }
 }
 
@@ -578,8 +615,8 @@ fn apply<M>(effect: &Effect<M>, content: &mut Option<Vec<u8>>) {
             bytes[start..end].copy_from_slice(data);
         }
         Effect::Truncate { len, .. } => {
-            if let Some(bytes) = content {
-                bytes.truncate(usize::try_from(*len).unwrap_or(usize::MAX));
+            if let Some(bytes) = content.as_mut().filter(|_| *len <= MAX_READ_BYTES) {
+                bytes.resize(*len as usize, 0);
             }
         }
         _ => unreachable!("`{}` does not modify file contents", effect.name()),

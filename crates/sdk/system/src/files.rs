@@ -1,14 +1,19 @@
 //! The file system interface of a node, and the types for disk errors and faults.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
+use crate::contents::FileContents;
 use crate::effect::{Effect, FileEffect};
 use crate::halt::{Halt, HaltReason};
 
 /// The path of a file or directory, relative to the node's data directory, with `/` as the
 /// separator. Cheap to clone.
 pub type FilePath = Arc<str>;
+
+/// The maximum length of a file that can be read as a whole, in bytes.
+pub const MAX_READ_BYTES: u64 = 1 << 30;
 
 /// A node's file system. Hosts implement this trait; systems access it through [`crate::Effects`].
 pub trait Files {
@@ -50,6 +55,27 @@ pub trait Files {
         Ok(self.read(path)?.map(|content| content.len() as u64))
     }
 
+    /// Returns the contents of a file with its holes, or `None` if it doesn't exist. Unlike a read,
+    /// this suffers no injected faults; see [`Files::check_read`].
+    fn contents(&self, path: &str) -> Option<FileContents> {
+        self.read(path).ok()?.map(|bytes| bytes.as_slice().into())
+    }
+
+    /// Checks whether a read of `range` succeeds, without copying any bytes.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the disk fails the read.
+    fn check_read(&self, path: &str, range: Range<u64>) -> Result<(), DiskError> {
+        self.read_at(path, range.start, &mut []).map(drop)
+    }
+
+    /// Returns all files and directories, or `None` if the host doesn't support this. Only the
+    /// simulator does.
+    fn tree(&self) -> Option<FileTree> {
+        None
+    }
+
     /// Determines the result of a file effect before the host executes it. Subsequent reads must
     /// reflect the effect.
     ///
@@ -61,6 +87,46 @@ pub trait Files {
     /// Forgets all effects that were passed to [`Files::resolve`] but have not been executed.
     /// Called when the effect queue is empty or has been cleared.
     fn discard_resolved(&self) {}
+}
+
+/// The type of a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum FileKind {
+    /// A file with contents.
+    #[default]
+    Regular,
+    /// A directory.
+    Directory,
+    /// A symbolic link with this target. The disk only stores the target, and never follows it.
+    Symlink(Arc<str>),
+    /// A named pipe.
+    Fifo,
+    /// The name of a Unix socket.
+    Socket,
+}
+
+/// A copy of all files and directories on a disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FileTree {
+    /// The permission bits of the top-level directory, if they have been set.
+    pub mode: Option<u32>,
+    /// The files and directories, in ascending order of path.
+    pub files: Vec<StoredFile>,
+}
+
+/// A file or directory in a [`FileTree`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredFile {
+    /// The path of the file.
+    pub path: FilePath,
+    /// The type of the file.
+    pub kind: FileKind,
+    /// The permission bits, if they have been set.
+    pub mode: Option<u32>,
+    /// The contents of a regular file.
+    pub contents: FileContents,
+    /// The index of an earlier entry of the tree that is a hard link to the same file, if any.
+    pub same_as: Option<usize>,
 }
 
 impl fmt::Display for DiskError {

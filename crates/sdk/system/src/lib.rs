@@ -68,6 +68,7 @@
 //!   internals to the checkers and to traces.
 //! * [`Halt`] is the reason why a node exited or refused to start.
 
+pub mod contents;
 pub mod contract;
 pub mod diagnostics;
 pub mod digest;
@@ -90,14 +91,17 @@ pub mod settings;
 pub mod status;
 pub mod summary;
 
+pub use contents::FileContents;
 pub use contract::{
-    Capabilities, Contract, FilePrefixes, LinkContract, ModelSupport, RaftVariation,
+    Capabilities, Contract, CrashModel, FilePrefixes, LinkContract, ModelSupport, RaftVariation,
     RestartContract,
 };
 pub use digest::Digest;
 pub use effect::{Effect, EffectKind, FileEffect, ResolvedEffect};
 pub use effects::{DiskHandle, Effects};
-pub use files::{DiskError, DiskFailure, DiskFault, DiskOutcome, FilePath, Files};
+pub use files::{
+    DiskError, DiskFailure, DiskFault, DiskOutcome, FileKind, FilePath, FileTree, Files, StoredFile,
+};
 pub use halt::{Halt, HaltReason};
 pub use id::{ClientId, Nanos, NodeId, NodeSet, RequestId};
 pub use input::{Input, Timer};

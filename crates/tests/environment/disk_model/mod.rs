@@ -1,7 +1,10 @@
 //! Property tests that compare the disk with a simple reference model, and statistical tests of
 //! power failures.
 
+#[cfg(target_os = "linux")]
+mod ext4;
 mod model;
+mod tree;
 
 use model::{Model, Op, View};
 use proptest::prelude::*;
@@ -114,6 +117,7 @@ fn perform(disk: &mut Disk, model: &mut Model, op: &Op) -> Result<(), TestCaseEr
             }
             Err(if fault.kind == DiskFault::Full { DiskError::Full } else { DiskError::Io })
         }
+        (DiskFault::Full, Op::Truncate(..)) => Err(DiskError::Full),
         (DiskFault::IoError, _) => Err(DiskError::Io),
         (DiskFault::SyncKeeps, Op::Sync(_) | Op::SyncDir(_)) => Err(DiskError::Io),
         (DiskFault::LyingSync, Op::Sync(_) | Op::SyncDir(_)) => Ok(()),

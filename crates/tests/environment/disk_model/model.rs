@@ -26,6 +26,7 @@ pub(crate) enum Op {
 enum Change {
     Write(usize, Vec<u8>),
     Truncate(usize),
+    Extend(usize),
 }
 
 #[derive(Clone, Debug)]
@@ -83,7 +84,9 @@ impl Model {
             Op::Write(path, offset, data) => self.write(path, *offset as usize, data),
             Op::Truncate(path, len) => {
                 let file = find(path).ok_or(DiskError::NotFound)?;
-                let change = Change::Truncate(*len as usize);
+                let len = *len as usize;
+                let grows = len > self.files[file].content().len();
+                let change = if grows { Change::Extend(len) } else { Change::Truncate(len) };
                 self.files[file].changes.push((change, State::Dirty));
             }
             Op::Sync(path) => {
@@ -204,10 +207,9 @@ impl File {
                 continue;
             }
             match change {
-                Change::Truncate(len) => {
-                    for mut content in possible.clone() {
-                        content.truncate(*len);
-                        possible.insert(content);
+                Change::Truncate(_) | Change::Extend(_) => {
+                    for content in possible.clone() {
+                        possible.insert(change.on(content));
                     }
                 }
                 // Each sector of a write survives independently.
@@ -230,6 +232,7 @@ impl Change {
         match self {
             Change::Write(offset, data) => write(&mut content, *offset, data),
             Change::Truncate(len) => content.truncate(*len),
+            Change::Extend(len) => content.resize(*len, 0),
         }
         content
     }

@@ -102,7 +102,8 @@ function drawPending(pen, states, y) {
 }
 
 /** The symbol for each kind of disk operation. */
-const DISK_MARKS = { 'disk.append': '▫', 'disk.write': '▫', 'disk.truncate': '◃', 'disk.sync': '▪', 'disk.sync-dir': '◆', 'disk.rename': '→', 'disk.remove': '×' };
+const DISK_MARKS = { 'disk.append': '▫', 'disk.write': '▫', 'disk.truncate': '◃', 'disk.sync': '▪', 'disk.sync-dir': '◆', 'disk.rename': '→', 'disk.remove': '×',
+  'disk.create': '+', 'disk.link': '+', 'disk.allocate': '▹', 'disk.sync-start': '▸' };
 
 /**
  * Returns the number of visible disk operations per node above which the disk lane is left out. It

@@ -187,7 +187,7 @@ function unsyncedFields({ events, about }, pos) {
       files.set(file, writes);
     }
     // A rename's event has only the destination, so the source's writes stay under the old name.
-    if (['disk.sync', 'disk.remove', 'disk.rename'].includes(k)) files.delete(file);
+    if (['disk.sync', 'disk.write-back', 'disk.remove', 'disk.rename'].includes(k)) files.delete(file);
   }
   const list = (writes) => (writes.length > 4 ? [`${writes.length - 4} earlier writes`, ...writes.slice(-4)] : writes).join(', ');
   return [...files].filter(([, writes]) => writes.length).map(([file, writes]) => ['unsynced', `${file}: ${list(writes)}`]);

@@ -75,7 +75,9 @@ fn is_frequent(kind: &EventKind) -> bool {
                 | RaftEvent::SnapshotInstalled { .. }
         ),
         EventKind::Disk { error, .. } => error.is_none(),
-        EventKind::Send { .. }
+        EventKind::SyncStart { .. }
+        | EventKind::WriteBack { .. }
+        | EventKind::Send { .. }
         | EventKind::Receive { .. }
         | EventKind::Drop { .. }
         | EventKind::Duplicate { .. }

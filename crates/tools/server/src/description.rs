@@ -336,7 +336,7 @@ impl Server {
         Contract {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
-            writes_whole_sectors: true,
+            crash_model: squall_system::CrashModel::Posix,
             allows_rejoining: false,
             min_voters: self.0.min_nodes,
             stops_on_disk_error: true,

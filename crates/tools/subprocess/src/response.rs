@@ -79,7 +79,7 @@ pub(crate) enum JsonEffect {
     Truncate { path: String, len: u64 },
     /// Makes a file's contents durable.
     Sync { path: String },
-    /// Renames a file within its directory.
+    /// Renames a file.
     Rename { from: String, to: String },
     /// Removes a file, if it exists.
     Remove { path: String },

@@ -31,6 +31,13 @@ pub(super) struct Calls {
     count: u64,
 }
 
+impl Calls {
+    /// Returns whether every call has been performed.
+    pub(super) fn is_idle(&self) -> bool {
+        self.pending.is_empty()
+    }
+}
+
 /// The recorded outcome of a call that hasn't been performed yet.
 #[derive(Clone, Debug)]
 struct PendingCall {
@@ -63,6 +70,7 @@ impl Disk {
         lookahead.faults.clone_from(&self.faults);
         (lookahead.rates, lookahead.limit) = (self.rates, self.limit);
         lookahead.injected.clear();
+        lookahead.written_back.clear();
         let outcome =
             lookahead.decide_outcome(randomness, OperationKind::of(effect), effect.path(), false);
         let result = lookahead.execute(effect, randomness, outcome).map(|_| ());
@@ -140,6 +148,7 @@ impl Disk {
             // The fault may have ended since the call, so report what was recorded then.
             self.injected.truncate(injected_before);
             self.injected.extend(injected);
+            self.advance(self.now);
         }
         result
     }

@@ -89,7 +89,7 @@ pub struct InjectedDiskFault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OperationKind {
     Write,
-    /// A truncation, rename or removal.
+    /// A change to names or metadata, such as a truncation, rename or removal.
     Change,
     Sync,
     SyncDir,
@@ -100,7 +100,7 @@ impl OperationKind {
     pub(super) fn of<M>(effect: &Effect<M>) -> Self {
         match effect {
             Effect::Append { .. } | Effect::Write { .. } => OperationKind::Write,
-            Effect::Sync { .. } => OperationKind::Sync,
+            Effect::Sync { .. } | Effect::SyncData { .. } => OperationKind::Sync,
             Effect::SyncDir { .. } => OperationKind::SyncDir,
             _ => OperationKind::Change,
         }

@@ -3,184 +3,377 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::outcome::{OpRandomness, Survival, Survivors, Tear};
-use super::{DiskOptions, MAX_FILE_BYTES, PowerLossReport};
+use squall_system::contents::PAGE_BYTES;
+use squall_system::{FileContents, FileKind};
+
+use super::outcome::{Stamp, Survival, Survivors, Tear};
+use super::{DiskOptions, PowerLossReport};
 use crate::rng::mix;
 
-/// A file's content, independent of its name.
+/// The approximate memory use of an undo record, without the bytes that it saves.
+pub(super) const RECORD_BYTES: u64 = 128;
+
+/// A file other than a directory, independent of its names.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inode {
-    data: Vec<u8>,
+    pub(super) kind: FileKind,
+    pub(super) mode: Option<u32>,
+    /// The number of names that the file has now.
+    pub(super) links: u32,
+    /// The sequence number of the last change to the file's names or length.
+    pub(super) metadata_changed: u64,
+    /// The sequence number of the file's creation or last resizing. Its data can't be read back
+    /// without that change.
+    pub(super) layout_changed: u64,
+    data: FileContents,
+    space: Space,
     /// The undo log, oldest change first.
     dirty: Vec<ContentChange>,
     /// The number of bytes written since the last sync, which the next successful sync will report.
     dirty_bytes: u64,
     /// The indexes of the unreadable sectors.
-    unreadable: BTreeSet<usize>,
+    unreadable: BTreeSet<u64>,
+}
+
+/// The way in which a file takes up disk space.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Space {
+    /// Every byte takes space.
+    #[default]
+    Dense,
+    /// Holes take no space, except below the offset `reserved`, which is a multiple of the page size.
+    Sparse { reserved: u64 },
+}
+
+impl Space {
+    /// Returns the disk space that an empty file needs to store the bytes in `range`.
+    pub(super) fn needed_by_new_file(self, range: Range<u64>) -> u64 {
+        Inode { space: self, ..Inode::default() }.space_needed(range)
+    }
+}
+
+/// The rule that orders a file's unsynced changes in a power failure.
+#[derive(Clone, Copy)]
+pub(super) enum Order {
+    /// All changes survive independently.
+    None,
+    /// Once a resizing is lost, the file's length no longer changes.
+    PerFile,
+    /// The file's length no longer changes from this sequence number on, which is that of the first
+    /// lost record of the journal.
+    Journal { first_lost: u64 },
 }
 
 impl Inode {
     /// Creates a file whose content is already durable.
-    pub(super) fn durable(data: Vec<u8>) -> Self {
-        Inode { data, ..Inode::default() }
+    pub(super) fn new(kind: FileKind, mode: Option<u32>, data: FileContents, space: Space) -> Self {
+        Inode { kind, mode, data, space, ..Inode::default() }
     }
 
     /// Returns the content as reads see it, including unsynced changes.
     #[inline]
-    pub(super) fn content(&self) -> &[u8] {
+    pub(super) fn content(&self) -> &FileContents {
         &self.data
+    }
+
+    #[inline]
+    pub(super) fn len(&self) -> u64 {
+        self.data.len()
+    }
+
+    /// Returns the disk space that the file takes, in bytes.
+    pub(super) fn space(&self) -> u64 {
+        match self.space {
+            Space::Dense => self.len(),
+            Space::Sparse { reserved: 0 } => self.data.memory_bytes() - self.unused_tail(0),
+            Space::Sparse { reserved } => {
+                let pages = self.data.pages(reserved..u64::MAX).count() as u64;
+                reserved + pages * PAGE_BYTES - self.unused_tail(reserved)
+            }
+        }
+    }
+
+    /// Returns the number of bytes of the file's last page that are beyond its end, unless that page
+    /// takes no space.
+    fn unused_tail(&self, reserved: u64) -> u64 {
+        let len = self.len();
+        let is_allocated = len <= reserved || !self.data.has_hole_in(len - 1..len);
+        if is_allocated { len.next_multiple_of(PAGE_BYTES) - len } else { 0 }
+    }
+
+    /// Returns the additional disk space that the file needs to store the bytes in `range`.
+    #[inline]
+    pub(super) fn space_needed(&self, range: Range<u64>) -> u64 {
+        match self.space {
+            _ if range.is_empty() => 0,
+            Space::Dense => range.end.saturating_sub(self.len()),
+            Space::Sparse { reserved } => {
+                let start = (range.start - range.start % PAGE_BYTES).max(reserved);
+                let end = range.end.next_multiple_of(PAGE_BYTES);
+                let pages = self.data.pages(start..end).count() as u64;
+                let holes = end.saturating_sub(start) - pages * PAGE_BYTES;
+                match end.checked_sub(range.end.max(self.len())) {
+                    Some(new_tail) => holes + self.unused_tail(reserved) - new_tail,
+                    None => holes,
+                }
+            }
+        }
+    }
+
+    /// Makes the holes in the first `len` bytes take space, so that writes to them need none.
+    pub(super) fn reserve(&mut self, len: u64) {
+        if let Space::Sparse { reserved } = &mut self.space {
+            *reserved = len.next_multiple_of(PAGE_BYTES).max(*reserved);
+        }
+    }
+
+    fn release_space_beyond_end(&mut self) {
+        if let Space::Sparse { reserved } = &mut self.space {
+            *reserved = self.data.len().next_multiple_of(PAGE_BYTES).min(*reserved);
+        }
+    }
+
+    /// Returns the number of bytes that a fault can damage, which excludes a sparse file's holes.
+    pub(super) fn stored_bytes(&self) -> u64 {
+        match self.space {
+            Space::Dense => self.len(),
+            Space::Sparse { .. } => {
+                self.data.pages(0..u64::MAX).map(|(_, page)| page.len() as u64).sum()
+            }
+        }
+    }
+
+    /// Returns the offset of the byte with this index among the [stored](Self::stored_bytes) ones.
+    pub(super) fn stored_offset(&self, index: u64) -> u64 {
+        match self.space {
+            Space::Dense => index,
+            Space::Sparse { .. } => {
+                let page = self.data.pages(0..u64::MAX).nth((index / PAGE_BYTES) as usize);
+                page.expect("the index is in range").0 + index % PAGE_BYTES
+            }
+        }
     }
 
     pub(super) fn dirty_bytes(&self) -> u64 {
         self.dirty_bytes
     }
 
+    /// Returns the number of unsynced bytes in `range`.
+    pub(super) fn dirty_bytes_in(&self, range: &Range<u64>) -> u64 {
+        if *range == (0..u64::MAX) {
+            return self.dirty_bytes;
+        }
+        let pending = self.dirty.iter().filter(|change| change.is_pending());
+        pending.map(|change| change.kind.overlap(range)).sum()
+    }
+
+    /// Returns the approximate memory use of the undo log, in bytes.
+    pub(super) fn undo_bytes(&self) -> u64 {
+        let saved = |change: &ContentChange| match &change.kind {
+            ContentChangeKind::Write { bytes, .. } => bytes.len() as u64,
+            ContentChangeKind::Resize { removed, .. } => removed.memory_bytes(),
+        };
+        self.dirty.iter().map(|change| RECORD_BYTES + saved(change)).sum()
+    }
+
     /// Asserts that `dirty_bytes` covers all dirty writes. It may be larger, because an interrupted
     /// sync doesn't reduce it.
     pub(super) fn assert_dirty_count(&self) {
-        let dirty = self.dirty.iter().filter(|change| change.state == Durability::Dirty);
-        let (bytes, counted) = (dirty.map(|change| change.kind.bytes()).sum(), self.dirty_bytes);
+        let dirty = self.dirty.iter().filter(|change| change.is_pending());
+        let bytes = dirty.map(|change| change.kind.bytes()).sum();
+        let counted = self.dirty_bytes;
         assert!(counted >= bytes, "{bytes} bytes are dirty, but the counter says {counted}");
     }
 
-    /// Writes `data` at `offset`, filling any gap with zeros. An empty write does nothing.
+    /// Writes `data` at `start`, filling any gap with zeros. An empty write does nothing.
     #[inline]
-    pub(super) fn write(&mut self, offset: u64, data: &[u8], randomness: OpRandomness) {
+    pub(super) fn write(&mut self, start: u64, data: &[u8], stamp: Stamp) {
         if data.is_empty() {
             return;
         }
-        let bytes_max = MAX_FILE_BYTES - data.len() as u64;
-        assert!(
-            offset <= bytes_max,
-            "writing {} bytes at offset {offset} exceeds the maximum file size",
-            data.len()
-        );
-        let start = offset as usize;
-        let [end, old_len] = [start + data.len(), self.data.len()];
-        let bytes = match start < old_len {
-            true => self.data[start..end.min(old_len)].to_vec(),
-            false => Vec::new(),
-        };
-        put(&mut self.data, start, data);
+        let end = start + data.len() as u64;
+        let old_len = self.len();
+        let bytes = if start < old_len { self.data.read(start..end) } else { Vec::new() };
+        let allocates = end > self.durable_len() || self.data.has_hole_in(start..end);
+        self.data.write(start, data);
         self.dirty_bytes += data.len() as u64;
-        debug_assert!(
-            self.data[start..end] == *data,
-            "{start}..{end} does not contain the written data"
-        );
-        self.push(randomness, ContentChangeKind::Write { start, end, old_len, bytes });
+        self.push(stamp, ContentChangeKind::Write { start, end, old_len, bytes, allocates });
     }
 
-    /// Truncates the file to `len` bytes, if it is longer.
-    pub(super) fn truncate(&mut self, len: u64, randomness: OpRandomness) {
-        if len < self.data.len() as u64 {
-            let len = len as usize;
-            let tail = self.data.split_off(len);
-            self.push(randomness, ContentChangeKind::Truncate { len, tail });
-        }
-    }
-
-    /// Makes all dirty changes durable, and returns the number of bytes synced.
+    /// Returns the length that the file had before its oldest unsynced change.
     #[inline]
-    pub(super) fn sync(&mut self) -> u64 {
-        if self.dirty.iter().any(|change| change.state == Durability::Dropped) {
-            // Keep the log: undoing a dropped change requires undoing all later ones first.
-            for change in &mut self.dirty {
-                if change.state == Durability::Dirty {
-                    change.state = Durability::Durable;
-                }
-            }
-        } else {
-            self.dirty.clear();
+    fn durable_len(&self) -> u64 {
+        match self.dirty.first().map(|change| &change.kind) {
+            Some(ContentChangeKind::Write { old_len, .. }) => *old_len,
+            Some(ContentChangeKind::Resize { removed, .. }) => removed.len(),
+            None => self.len(),
         }
-        std::mem::take(&mut self.dirty_bytes)
     }
 
-    /// Simulates a sync that reports success but does nothing: flags all changes as acknowledged
-    /// without making them durable. Returns the number of dirty bytes.
-    pub(super) fn pretend_sync(&mut self) -> u64 {
-        self.dirty.iter_mut().for_each(|change| change.reported_durable = true);
-        self.dirty_bytes
+    /// Truncates the file to `len` bytes, or extends it with a hole.
+    pub(super) fn resize(&mut self, len: u64, stamp: Stamp) {
+        let removed = self.data.resize(len);
+        self.release_space_beyond_end();
+        self.metadata_changed = stamp.sequence;
+        self.layout_changed = stamp.sequence;
+        self.push(stamp, ContentChangeKind::Resize { len, removed });
     }
 
-    /// Marks dirty writes clean without writing them, as Linux does after a failed fsync. Returns
-    /// the number of bytes dropped. Truncations are journaled metadata, so they stay dirty.
-    pub(super) fn drop_dirty(&mut self) -> u64 {
-        for change in &mut self.dirty {
-            if change.state == Durability::Dirty
-                && matches!(change.kind, ContentChangeKind::Write { .. })
-            {
-                change.state = Durability::Dropped;
-            }
+    /// Returns the sequence number of the last unsynced write to `range` that needs a new length or
+    /// new blocks, or 0 if there is none.
+    pub(super) fn last_allocation(&self, range: &Range<u64>) -> u64 {
+        let allocation = self.dirty.iter().rfind(|change| {
+            matches!(change.kind, ContentChangeKind::Write { allocates: true, .. })
+                && change.state != Durability::Durable
+                && change.kind.overlap(range) > 0
+        });
+        allocation.map_or(0, |change| change.stamp.sequence)
+    }
+
+    /// Makes all resizings and the writes to `range` durable. Returns the number of bytes synced.
+    #[inline]
+    pub(super) fn sync(&mut self, range: &Range<u64>) -> u64 {
+        let synced = self.dirty_bytes_in(range);
+        if *range != (0..u64::MAX) {
+            self.split_writes_at(range.start);
+            self.split_writes_at(range.end);
         }
-        std::mem::take(&mut self.dirty_bytes)
-    }
-
-    /// Reloads the cache from the disk after a failed sync. Truncations persist, and unsynced
-    /// writes survive or are lost as in a power failure.
-    pub(super) fn evict(&mut self, options: &DiskOptions, loss: &mut PowerLossReport) {
         for change in &mut self.dirty {
-            if matches!(change.kind, ContentChangeKind::Truncate { .. }) {
+            if change.is_pending() && change.kind.is_synced_with(range) {
                 change.state = Durability::Durable;
             }
         }
-        self.power_loss(&mut Survivors::Random(options), options.sector_bytes as usize, loss);
+        self.dirty_bytes -= synced;
+        self.trim_log();
+        synced
     }
 
-    /// Overwrites existing bytes, bypassing the undo log. Never extends the file.
-    pub(super) fn overwrite(&mut self, start: usize, bytes: &[u8]) {
-        let (end, len) = ((start + bytes.len()).min(self.data.len()), self.data.len());
-        assert!(start <= len, "offset {start} is beyond the end of a file of {len} bytes");
-        if start < end {
-            self.data[start..end].copy_from_slice(&bytes[..end - start]);
+    /// Makes the changes that satisfy `is_due` durable, as background write-back does. Returns
+    /// whether there were any.
+    pub(super) fn write_back(&mut self, is_due: impl Fn(&Stamp) -> bool) -> bool {
+        let mut has_written = false;
+        for change in self.dirty.iter_mut().take_while(|change| is_due(&change.stamp)) {
+            if change.is_pending() {
+                change.state = Durability::Durable;
+                self.dirty_bytes -= change.kind.bytes();
+                has_written = true;
+            }
+        }
+        self.trim_log();
+        has_written
+    }
+
+    /// Makes the current content durable, even the writes that a failed sync has dropped. Returns
+    /// whether there were any unsynced changes.
+    pub(super) fn discard_undo_log(&mut self) -> bool {
+        self.dirty_bytes = 0;
+        !std::mem::take(&mut self.dirty).is_empty()
+    }
+
+    /// Discards the oldest undo records while they are durable. Later durable ones must stay,
+    /// because undoing a change requires undoing all later ones first.
+    fn trim_log(&mut self) {
+        let durable = self.dirty.iter().take_while(|change| change.state == Durability::Durable);
+        self.dirty.drain(..durable.count());
+    }
+
+    /// Splits each unsynced write that spans `offset` into two, which can be synced separately.
+    fn split_writes_at(&mut self, offset: u64) {
+        let mut index = 0;
+        while let Some(change) = self.dirty.get_mut(index) {
+            index += 1;
+            if change.is_pending()
+                && let Some(kind) = change.kind.split_off(offset)
+            {
+                let second = ContentChange { kind, ..*change };
+                self.dirty.insert(index, second);
+            }
+        }
+    }
+
+    /// Simulates a sync of `range` that reports success but does nothing: flags the changes as
+    /// acknowledged without making them durable.
+    pub(super) fn pretend_sync(&mut self, range: &Range<u64>) {
+        for change in &mut self.dirty {
+            change.reported_durable |= change.kind.is_synced_with(range);
+        }
+    }
+
+    /// Marks dirty writes clean without writing them, as Linux does after a failed fsync.
+    /// Resizings are journaled metadata, so they stay dirty.
+    pub(super) fn drop_dirty(&mut self) {
+        for change in &mut self.dirty {
+            if change.is_pending() && matches!(change.kind, ContentChangeKind::Write { .. }) {
+                change.state = Durability::Dropped;
+            }
+        }
+        self.dirty_bytes = 0;
+    }
+
+    /// Reloads the cache from the disk after a failed sync. Resizings persist, and unsynced writes
+    /// survive or are lost as in a power failure.
+    pub(super) fn evict(
+        &mut self,
+        options: &DiskOptions,
+        order: Order,
+        loss: &mut PowerLossReport,
+    ) {
+        for change in &mut self.dirty {
+            if matches!(change.kind, ContentChangeKind::Resize { .. }) {
+                change.state = Durability::Durable;
+            }
+        }
+        let sector = options.sector_bytes.into();
+        self.power_loss(&mut Survivors::Random(options), sector, order, loss);
+    }
+
+    /// Overwrites stored bytes, bypassing the undo log. Never changes the file's length or space.
+    pub(super) fn overwrite(&mut self, start: u64, bytes: &[u8]) {
+        let end = (start + bytes.len() as u64).min(self.len());
+        assert!(start <= end, "offset {start} is beyond the end of a file of {} bytes", self.len());
+        if self.space_needed(start..end) == 0 {
+            self.data.write(start, &bytes[..(end - start) as usize]);
         }
     }
 
     /// Flips one bit, bypassing the undo log.
-    pub(super) fn flip_bit(&mut self, byte: usize, bit: u32) {
+    pub(super) fn flip_bit(&mut self, offset: u64, bit: u32) {
         assert!(bit < 8, "bit index {bit} is out of range");
-        self.data[byte] ^= 1 << bit;
+        let byte = self.data.read(offset..offset + 1)[0];
+        self.data.write(offset, &[byte ^ 1 << bit]);
     }
 
     /// Makes a sector unreadable until it is overwritten.
-    pub(super) fn lose_sector(&mut self, sector: usize, sector_bytes: usize) {
-        let len = self.data.len();
-        assert!(
-            sector * sector_bytes < len,
-            "sector {sector} is beyond the end of a file of {len} bytes"
-        );
+    pub(super) fn lose_sector(&mut self, sector: u64) {
         self.unreadable.insert(sector);
     }
 
     /// Returns whether all sectors that overlap the range `bytes` are readable.
-    pub(super) fn is_readable(&self, bytes: Range<usize>, sector_bytes: usize) -> bool {
-        let end = bytes.end.min(self.data.len()).div_ceil(sector_bytes);
+    pub(super) fn is_readable(&self, bytes: Range<u64>, sector_bytes: u64) -> bool {
+        let end = bytes.end.min(self.len()).div_ceil(sector_bytes);
         let start = (bytes.start / sector_bytes).min(end);
         self.unreadable.range(start..end).next().is_none()
     }
 
     /// Makes the sectors that a write touches readable again, as a drive does by remapping them.
-    pub(super) fn remap(&mut self, start: usize, len: usize, sector_bytes: usize) {
-        if !self.unreadable.is_empty() && len > 0 {
-            let touched = start / sector_bytes..=(start + len - 1) / sector_bytes;
+    pub(super) fn remap(&mut self, written: Range<u64>, sector_bytes: u64) {
+        if !self.unreadable.is_empty() && !written.is_empty() {
+            let touched = written.start / sector_bytes..written.end.div_ceil(sector_bytes);
             self.unreadable.retain(|sector| !touched.contains(sector));
         }
     }
 
-    /// Makes a random subset of the dirty changes durable, as an interrupted sync does. Returns the
-    /// number of bytes synced.
-    pub(super) fn sync_some(&mut self, bits: u64) -> u64 {
+    /// Stores a random subset of the dirty changes in `range`, as an interrupted sync does. Returns
+    /// the number of bytes stored.
+    pub(super) fn sync_some(&mut self, range: &Range<u64>, bits: u64, is_ordered: bool) -> u64 {
         let mut bytes = 0;
         for change in &mut self.dirty {
-            if change.state == Durability::Dirty && mix(bits ^ change.randomness.sectors) & 1 == 1 {
-                change.state = Durability::Durable;
+            let is_chosen = mix(bits ^ change.stamp.randomness.sectors) & 1 == 1;
+            if change.state == Durability::Dirty && change.kind.is_synced_with(range) && is_chosen {
+                change.state = if is_ordered { Durability::Issued } else { Durability::Durable };
                 bytes += change.kind.bytes();
             }
         }
-        assert!(
-            bytes <= self.dirty_bytes,
-            "synced {bytes} bytes, but only {} were dirty",
-            self.dirty_bytes
-        );
         bytes
     }
 
@@ -189,56 +382,132 @@ impl Inode {
     pub(super) fn power_loss(
         &mut self,
         survivors: &mut Survivors<'_>,
-        sector: usize,
+        sector: u64,
+        order: Order,
         loss: &mut PowerLossReport,
     ) {
         let mut changes = std::mem::take(&mut self.dirty);
         for change in changes.iter_mut().rev() {
             change.kind.undo(&mut self.data);
         }
+        // Once the length is frozen, only the bytes before this offset can change, in place.
+        let mut frozen: Option<u64> = None;
         for change in &changes {
-            let survival = match change.state {
-                Durability::Durable => Survival::Whole,
-                Durability::Dirty | Durability::Dropped => {
-                    survivors.decide(change.randomness, change.kind.sectors(sector))
+            if matches!(order, Order::Journal { first_lost } if change.stamp.sequence >= first_lost)
+            {
+                frozen.get_or_insert(self.len());
+            }
+            let survival = change.survival(survivors, sector, order, frozen.is_some());
+            let is_whole = match change.kind {
+                ContentChangeKind::Write { start, ref bytes, .. } => {
+                    let limit = frozen.filter(|_| change.state != Durability::Durable);
+                    let room = limit.unwrap_or(u64::MAX).saturating_sub(start);
+                    let allowed = &bytes[..room.min(bytes.len() as u64) as usize];
+                    let kept = self.redo_write(start, allowed, sector, survival);
+                    loss.lost_bytes += (bytes.len() - kept) as u64;
+                    loss.torn_writes += u32::from(kept > 0 && kept < bytes.len());
+                    kept == bytes.len()
+                }
+                ContentChangeKind::Resize { len, ref removed } if survival == Survival::Whole => {
+                    let only_shrinks = matches!(order, Order::None) && len < removed.len();
+                    self.data.resize(if only_shrinks { len.min(self.len()) } else { len });
+                    true
+                }
+                ContentChangeKind::Resize { len, .. } => {
+                    if !matches!(order, Order::None) {
+                        frozen = Some(frozen.unwrap_or(self.len()).min(len));
+                    }
+                    false
                 }
             };
-            let whole = change.kind.redo(survival, sector, &mut self.data, loss);
-            loss.lost_after_sync += u32::from(change.reported_durable && !whole);
+            loss.lost_after_sync += u32::from(change.reported_durable && !is_whole);
         }
-        let beyond = self.data.len() as u64 > MAX_FILE_BYTES;
-        assert!(!beyond, "a power failure grew a file to {} bytes", self.data.len());
+        self.release_space_beyond_end();
         changes.clear();
         self.dirty = changes;
         self.dirty_bytes = 0;
     }
 
+    /// Reapplies the surviving part of a write, and returns its length.
+    fn redo_write(&mut self, start: u64, bytes: &[u8], sector: u64, survival: Survival) -> usize {
+        match survival {
+            Survival::Lost => 0,
+            Survival::Torn(tear) => self.redo_torn_write(start, bytes, sector, tear),
+            Survival::Whole => {
+                self.data.write(start, bytes);
+                bytes.len()
+            }
+        }
+    }
+
+    fn redo_torn_write(&mut self, start: u64, bytes: &[u8], sector: u64, tear: Tear) -> usize {
+        let end = start + bytes.len() as u64;
+        let sectors = start / sector..end.div_ceil(sector);
+        let mut kept = 0;
+        for number in sectors.clone().filter(|number| tear.keeps(*number, &sectors)) {
+            let from = start.max(number * sector);
+            let to = end.min((number + 1) * sector);
+            self.data.write(from, &bytes[(from - start) as usize..(to - start) as usize]);
+            kept += (to - from) as usize;
+        }
+        kept
+    }
+
     #[inline]
-    fn push(&mut self, randomness: OpRandomness, kind: ContentChangeKind) {
-        self.dirty.push(ContentChange {
-            randomness,
-            state: Durability::Dirty,
-            reported_durable: false,
-            kind,
-        });
+    fn push(&mut self, stamp: Stamp, kind: ContentChangeKind) {
+        let state = Durability::Dirty;
+        self.dirty.push(ContentChange { stamp, state, reported_durable: false, kind });
     }
 }
 
 /// An unsynced change to a file's content.
 #[derive(Clone, Debug)]
-pub(super) struct ContentChange {
-    pub(super) randomness: OpRandomness,
-    pub(super) state: Durability,
+struct ContentChange {
+    stamp: Stamp,
+    state: Durability,
     /// Whether a faulty sync reported this change as durable without writing it.
-    pub(super) reported_durable: bool,
-    pub(super) kind: ContentChangeKind,
+    reported_durable: bool,
+    kind: ContentChangeKind,
+}
+
+impl ContentChange {
+    /// Returns whether a sync would make this change durable.
+    fn is_pending(&self) -> bool {
+        matches!(self.state, Durability::Dirty | Durability::Issued)
+    }
+
+    /// Decides whether the change survives a power failure. `is_frozen` says whether the file's
+    /// length can no longer change.
+    fn survival(
+        &self,
+        survivors: &mut Survivors<'_>,
+        sector: u64,
+        order: Order,
+        is_frozen: bool,
+    ) -> Survival {
+        let randomness = self.stamp.randomness;
+        match (&self.kind, self.state) {
+            (_, Durability::Durable) => Survival::Whole,
+            (ContentChangeKind::Resize { .. }, _) if is_frozen => Survival::Lost,
+            (_, Durability::Issued) => Survival::Whole,
+            (ContentChangeKind::Resize { .. }, _) => match order {
+                Order::Journal { .. } => Survival::Whole,
+                Order::None | Order::PerFile => survivors.decide(randomness, 1),
+            },
+            (ContentChangeKind::Write { start, end, .. }, _) => {
+                survivors.decide(randomness, end.div_ceil(sector) - start / sector)
+            }
+        }
+    }
 }
 
 /// The durability of a change that is still in the undo log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Durability {
+enum Durability {
     /// The change is only in the cache. A sync will make it durable.
     Dirty,
+    /// An interrupted sync has stored the change, but not the metadata that it may depend on.
+    Issued,
     /// The change is durable. Its undo record is kept, because a crash may undo an earlier change
     /// to the same file.
     Durable,
@@ -250,129 +519,76 @@ pub(super) enum Durability {
 /// The undo record of a change. It stores only the bytes that the change removed from the cache, so
 /// an append needs no copy of its data.
 #[derive(Clone, Debug)]
-pub(super) enum ContentChangeKind {
+enum ContentChangeKind {
     /// A write to the range `start..end`.
     Write {
-        start: usize,
-        end: usize,
+        start: u64,
+        end: u64,
         /// The file's length before the write.
-        old_len: usize,
+        old_len: u64,
         /// The bytes that the write overwrote; empty for an append. [`ContentChangeKind::undo`]
         /// replaces them with the written bytes, so that the write can be reapplied.
         bytes: Vec<u8>,
+        /// Whether the write went beyond the durable length or filled a hole.
+        allocates: bool,
     },
-    /// A truncation to `len` bytes.
-    Truncate {
-        len: usize,
-        /// The bytes that were removed.
-        tail: Vec<u8>,
-    },
+    /// A truncation or extension to `len` bytes.
+    Resize { len: u64, removed: FileContents },
 }
 
 impl ContentChangeKind {
     /// Returns the number of bytes that the change wrote.
-    pub(super) fn bytes(&self) -> u64 {
+    fn bytes(&self) -> u64 {
+        self.overlap(&(0..u64::MAX))
+    }
+
+    /// Returns the number of bytes that the change wrote within `range`.
+    fn overlap(&self, range: &Range<u64>) -> u64 {
+        match *self {
+            ContentChangeKind::Write { start, end, .. } => {
+                end.min(range.end).saturating_sub(start.max(range.start))
+            }
+            ContentChangeKind::Resize { .. } => 0,
+        }
+    }
+
+    fn is_synced_with(&self, range: &Range<u64>) -> bool {
+        matches!(self, ContentChangeKind::Resize { .. }) || self.overlap(range) > 0
+    }
+
+    /// Shortens a write that spans `offset`, and returns the rest of it.
+    fn split_off(&mut self, offset: u64) -> Option<ContentChangeKind> {
         match self {
-            ContentChangeKind::Write { start, end, .. } => (end - start) as u64,
-            ContentChangeKind::Truncate { .. } => 0,
+            ContentChangeKind::Write { start, end, old_len, bytes, allocates }
+                if *start < offset && offset < *end =>
+            {
+                Some(ContentChangeKind::Write {
+                    start: offset,
+                    end: std::mem::replace(end, offset),
+                    old_len: offset.max(*old_len),
+                    bytes: bytes.split_off(bytes.len().min((offset - *start) as usize)),
+                    allocates: *allocates,
+                })
+            }
+            _ => None,
         }
     }
 
     /// Reverts the change in `data`. Changes must be undone from newest to oldest.
-    pub(super) fn undo(&mut self, data: &mut Vec<u8>) {
+    fn undo(&mut self, data: &mut FileContents) {
         match self {
-            ContentChangeKind::Write { start, end, old_len, bytes } => {
+            ContentChangeKind::Write { start, end, old_len, bytes, .. } => {
                 let expected = (*old_len).max(*end);
                 assert_eq!(data.len(), expected, "changes must be undone in reverse order");
-                let written = data[*start..*end].to_vec();
-                data[*start..*start + bytes.len()].copy_from_slice(bytes);
-                data.truncate(*old_len);
-                assert_eq!(data.len(), *old_len, "undoing a write must restore the length");
+                let written = data.read(*start..*end);
+                data.write(*start, bytes);
+                data.resize(*old_len);
                 *bytes = written;
             }
-            ContentChangeKind::Truncate { len, tail } => {
+            ContentChangeKind::Resize { len, removed } => {
                 assert_eq!(data.len(), *len, "changes must be undone in reverse order");
-                assert!(!tail.is_empty(), "a truncation to {len} bytes removed nothing");
-                data.append(tail);
+                data.restore(removed.clone());
             }
         }
     }
-
-    /// Returns the number of sectors that this change touches. The change must already have been
-    /// undone.
-    pub(super) fn sectors(&self, sector: usize) -> usize {
-        match self {
-            ContentChangeKind::Write { start, bytes, .. } => {
-                (start + bytes.len()).div_ceil(sector) - start / sector
-            }
-            ContentChangeKind::Truncate { .. } => 1,
-        }
-    }
-
-    /// Reapplies the part of an undone change that survives a power failure, and records the lost
-    /// part in `loss`. Returns `true` if the whole change survived.
-    pub(super) fn redo(
-        &self,
-        survival: Survival,
-        sector: usize,
-        data: &mut Vec<u8>,
-        loss: &mut PowerLossReport,
-    ) -> bool {
-        match (self, survival) {
-            (ContentChangeKind::Write { start, bytes, .. }, Survival::Whole) => {
-                put(data, *start, bytes)
-            }
-            (ContentChangeKind::Write { start, bytes, .. }, Survival::Torn(tear)) => {
-                let (all, written) = (self.bytes(), bytes.len() as u64);
-                assert!(
-                    all == written,
-                    "a write of {all} bytes has {written} saved bytes; it must be undone first"
-                );
-                let kept = put_torn(data, *start, bytes, sector, tear);
-                loss.lost_bytes += (bytes.len() - kept) as u64;
-                loss.torn_writes += u32::from(kept > 0 && kept < bytes.len());
-                return kept == bytes.len();
-            }
-            (ContentChangeKind::Write { .. }, Survival::Lost) => {
-                loss.lost_bytes += self.bytes();
-                return false;
-            }
-            (ContentChangeKind::Truncate { len, .. }, Survival::Whole) => data.truncate(*len),
-            (ContentChangeKind::Truncate { .. }, Survival::Torn(_) | Survival::Lost) => {
-                return false;
-            }
-        }
-        true
-    }
-}
-
-#[inline]
-pub(super) fn put(data: &mut Vec<u8>, start: usize, bytes: &[u8]) {
-    if start == data.len() {
-        data.extend_from_slice(bytes);
-        return;
-    }
-    let end = start + bytes.len();
-    if data.len() < end {
-        data.resize(end, 0);
-    }
-    data[start..end].copy_from_slice(bytes);
-}
-
-/// Performs a torn write: writes only the sectors of `bytes` that `tear` selects, and returns the
-/// number of bytes written.
-fn put_torn(data: &mut Vec<u8>, start: usize, bytes: &[u8], sector: usize, tear: Tear) -> usize {
-    let end = start + bytes.len();
-    let (first, last) = (start / sector, end.div_ceil(sector));
-    let mut kept = 0;
-    for number in first..last {
-        if tear.keeps(number, first, last) {
-            let from = start.max(number * sector);
-            let to = end.min((number + 1) * sector);
-            put(data, from, &bytes[from - start..to - start]);
-            kept += to - from;
-        }
-    }
-    assert!(kept <= bytes.len(), "{kept} bytes survived from a write of {}", bytes.len());
-    kept
 }

@@ -1,245 +1,401 @@
-//! The mapping from paths to inodes, and the undo log of its unsynced changes.
+//! The tree of directories, and the undo log of its unsynced changes.
 //!
-//! A creation, rename or removal becomes durable when its directory is synced. In a power failure,
-//! each unsynced change survives or is lost independently. Survivors are reapplied in their
-//! original order, and a rename or removal does nothing if its file isn't at the expected path.
+//! With a journal, the log is the journal: a power failure keeps a prefix of it, and a commit makes
+//! a prefix durable.
+//!
+//! Without one, a change becomes durable when its directory is synced, and each unsynced change
+//! survives or is lost independently. Survivors are reapplied in their original order, and a rename
+//! or removal does nothing if its file isn't at the expected path. That alone could detach a
+//! subtree, for example if the removal of a directory survived but the move of its last file did
+//! not. A change that involves more than one directory is therefore a *barrier*: it is durable only
+//! if all earlier changes are, and if it is lost, so are all later ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use squall_system::FilePath;
 use squall_system::files::parent_dir;
 
 use super::PowerLossReport;
-use super::outcome::{OpRandomness, Survival, Survivors};
+use super::outcome::{Stamp, Survival, Survivors};
 use crate::rng::mix;
 
-/// Identifies a file independently of its name.
+/// Identifies a file other than a directory, independently of its names.
 pub(super) type InodeId = u32;
 
-/// The directory entries of one disk. There are no hard links: each inode has at most one name.
+pub(super) type DirectoryId = u64;
+
+pub(super) const ROOT: DirectoryId = 0;
+
+/// The file or directory that a name refers to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Target {
+    File(InodeId),
+    Directory(DirectoryId),
+}
+
+/// A name within a directory.
+#[derive(Clone, Debug)]
+pub(super) struct Slot {
+    directory: DirectoryId,
+    /// The full path at the time of the change. Its last component is the name.
+    path: FilePath,
+}
+
+impl Slot {
+    fn name(&self) -> &str {
+        file_name(&self.path)
+    }
+}
+
 #[derive(Clone, Debug, Default)]
+struct Directory {
+    mode: Option<u32>,
+    entries: BTreeMap<Arc<str>, Target>,
+}
+
+/// The directories of one disk.
+#[derive(Clone, Debug)]
 pub(super) struct Namespace {
-    names: BTreeMap<FilePath, InodeId>,
+    /// All directories that have a name, or may have one again after a power failure.
+    directories: BTreeMap<DirectoryId, Directory>,
+    last_directory: DirectoryId,
     /// The undo log, oldest change first.
     dirty: Vec<NameChange>,
 }
 
+/// A change that moves `target` between two names. A creation or link has no `from`, and a removal
+/// has no `to`. A change with neither is the journal's record of a resizing.
 #[derive(Clone, Debug)]
 struct NameChange {
-    randomness: OpRandomness,
+    stamp: Stamp,
     /// Whether an interrupted sync persisted this change while leaving other changes pending.
     durable: bool,
     /// Whether a faulty sync reported the change as durable without writing it.
     reported_durable: bool,
-    inode: InodeId,
-    kind: NameChangeKind,
+    target: Target,
+    from: Option<Slot>,
+    to: Option<Slot>,
+    /// The previous target of `to`.
+    replaced: Option<Target>,
 }
 
-#[derive(Clone, Debug)]
-enum NameChangeKind {
-    Create {
-        path: FilePath,
-    },
-    Rename {
-        from: FilePath,
-        to: FilePath,
-        /// The inode that the rename displaced, if any.
-        replaced: Option<InodeId>,
-    },
-    Remove {
-        path: FilePath,
-    },
+impl NameChange {
+    fn slots(&self) -> impl Iterator<Item = &Slot> {
+        self.from.iter().chain(&self.to)
+    }
+
+    fn is_in(&self, directory: DirectoryId) -> bool {
+        self.slots().any(|slot| slot.directory == directory)
+    }
+
+    fn is_barrier(&self) -> bool {
+        self.from.as_ref().is_some_and(|from| {
+            matches!(self.target, Target::Directory(_))
+                || self.to.as_ref().is_some_and(|to| to.directory != from.directory)
+        })
+    }
+
+    /// Returns the file or directory that lost a name in this change.
+    fn unlinked(&self) -> Option<Target> {
+        self.replaced.or((self.from.is_some() && self.to.is_none()).then_some(self.target))
+    }
+}
+
+/// The consequences of making some changes durable.
+#[derive(Default)]
+pub(super) struct Settled {
+    /// The paths of the directories that changed.
+    pub(super) directories: BTreeSet<FilePath>,
+    /// The files that lost a name, and to which no unsynced change refers, in order of the changes.
+    pub(super) unlinked: Vec<InodeId>,
+}
+
+impl Default for Namespace {
+    fn default() -> Self {
+        Namespace {
+            directories: BTreeMap::from([(ROOT, Directory::default())]),
+            last_directory: ROOT,
+            dirty: Vec::new(),
+        }
+    }
 }
 
 impl Namespace {
-    #[inline]
-    pub(super) fn find(&self, path: &str) -> Option<InodeId> {
-        // Fast path: most lookups are for the newest log segment, which tends to sort last.
-        match self.names.last_key_value() {
-            Some((last, inode)) if **last == *path => Some(*inode),
-            _ => self.names.get(path).copied(),
+    /// Returns the target of `path`. The empty path is the top-level directory.
+    pub(super) fn find(&self, path: &str) -> Option<Target> {
+        path.split_terminator('/').try_fold(Target::Directory(ROOT), |parent, name| match parent {
+            Target::Directory(id) => self.directories[&id].entries.get(name).copied(),
+            Target::File(_) => None,
+        })
+    }
+
+    pub(super) fn find_file(&self, path: &str) -> Option<InodeId> {
+        match self.find(path)? {
+            Target::File(id) => Some(id),
+            Target::Directory(_) => None,
         }
+    }
+
+    pub(super) fn find_directory(&self, path: &str) -> Option<DirectoryId> {
+        match self.find(path)? {
+            Target::Directory(id) => Some(id),
+            Target::File(_) => None,
+        }
+    }
+
+    /// Returns the slot for `path`, if its directory exists.
+    pub(super) fn slot(&self, path: &FilePath) -> Option<Slot> {
+        let directory = self.find_directory(parent_dir(path)).filter(|_| !path.is_empty())?;
+        Some(Slot { directory, path: path.clone() })
+    }
+
+    /// Returns the slot for `path`, and creates its missing directories. Returns `None` if a file
+    /// is in the way.
+    pub(super) fn slot_with_parents(&mut self, path: &FilePath, stamp: Stamp) -> Option<Slot> {
+        let parent = parent_dir(path);
+        if self.find(parent).is_none() {
+            let slot = self.slot_with_parents(&parent.into(), stamp)?;
+            let target = self.new_directory(None);
+            // The directory can't be durable before the removal of its predecessor is.
+            let is_same =
+                |other: &Slot| other.directory == slot.directory && other.name() == slot.name();
+            if self.dirty.iter().flat_map(NameChange::slots).any(is_same) {
+                self.change(target, None, Some(slot), stamp);
+            } else {
+                self.set(&slot, Some(target));
+            }
+        }
+        self.slot(path)
+    }
+
+    /// Creates a directory that has no name yet.
+    pub(super) fn new_directory(&mut self, mode: Option<u32>) -> Target {
+        self.last_directory += 1;
+        self.directories.insert(self.last_directory, Directory { mode, ..Directory::default() });
+        Target::Directory(self.last_directory)
+    }
+
+    pub(super) fn mode(&self, id: DirectoryId) -> Option<u32> {
+        self.directories[&id].mode
+    }
+
+    pub(super) fn set_mode(&mut self, id: DirectoryId, mode: Option<u32>) {
+        self.directory_mut(id).mode = mode;
+    }
+
+    pub(super) fn is_empty(&self, id: DirectoryId) -> bool {
+        self.directories[&id].entries.is_empty()
+    }
+
+    fn directory_mut(&mut self, id: DirectoryId) -> &mut Directory {
+        self.directories.get_mut(&id).expect("the directory exists")
+    }
+
+    pub(super) fn get(&self, slot: &Slot) -> Option<Target> {
+        self.directories[&slot.directory].entries.get(slot.name()).copied()
+    }
+
+    /// Sets or removes an entry, bypassing the undo log. Returns its previous target.
+    pub(super) fn set(&mut self, slot: &Slot, target: Option<Target>) -> Option<Target> {
+        let entries = &mut self.directory_mut(slot.directory).entries;
+        match target {
+            Some(target) => entries.insert(slot.name().into(), target),
+            None => entries.remove(slot.name()),
+        }
+    }
+
+    /// Takes the name `from` away from `target` and gives it the name `to`, and logs the change.
+    pub(super) fn change(
+        &mut self,
+        target: Target,
+        from: Option<Slot>,
+        to: Option<Slot>,
+        stamp: Stamp,
+    ) {
+        if let Some(from) = &from {
+            let removed = self.set(from, None);
+            assert_eq!(removed, Some(target), "{} has another target", from.path);
+        }
+        let replaced = to.as_ref().and_then(|to| self.set(to, Some(target)));
+        self.dirty.push(NameChange {
+            stamp,
+            durable: false,
+            reported_durable: false,
+            target,
+            from,
+            to,
+            replaced,
+        });
     }
 
     /// Returns the paths of the files directly in `dir`, in ascending order.
     pub(super) fn list(&self, dir: &str) -> Vec<FilePath> {
-        self.names.keys().filter(|path| parent_dir(path) == dir).cloned().collect()
+        let Some(id) = self.find_directory(dir) else { return Vec::new() };
+        let entries = self.directories[&id].entries.iter();
+        let files = entries.filter(|(_, target)| matches!(target, Target::File(_)));
+        files.map(|(name, _)| join(dir, name)).collect()
     }
 
-    pub(super) fn create(&mut self, path: &FilePath, inode: InodeId, randomness: OpRandomness) {
-        assert!(!self.refers_to(inode), "cannot create {path}: inode {inode} already has a name");
-        let before = self.names.insert(path.clone(), inode);
-        assert!(before.is_none(), "{path} already exists");
-        self.push(randomness, inode, NameChangeKind::Create { path: path.clone() });
+    /// Returns all paths and their targets, in ascending order of path.
+    pub(super) fn walk(&self) -> Vec<(FilePath, Target)> {
+        let mut found = Vec::new();
+        let mut unvisited = vec![(FilePath::from(""), ROOT)];
+        while let Some((dir, id)) = unvisited.pop() {
+            for (name, &target) in &self.directories[&id].entries {
+                let path = join(&dir, name);
+                if let Target::Directory(child) = target {
+                    unvisited.push((path.clone(), child));
+                }
+                found.push((path, target));
+            }
+        }
+        found.sort_unstable();
+        found
     }
 
-    /// Adds a directory entry that is already durable.
-    pub(super) fn insert_durable(&mut self, path: &FilePath, inode: InodeId) {
-        let before = self.names.insert(path.clone(), inode);
-        assert!(before.is_none(), "{path} already exists");
+    /// Returns the paths of all files other than directories, in ascending order.
+    pub(super) fn files(&self) -> Vec<(FilePath, InodeId)> {
+        let file = |(path, target)| match target {
+            Target::File(id) => Some((path, id)),
+            Target::Directory(_) => None,
+        };
+        self.walk().into_iter().filter_map(file).collect()
     }
 
-    /// Renames an existing file within its directory.
-    pub(super) fn rename(&mut self, from: &FilePath, to: &FilePath, randomness: OpRandomness) {
-        assert_eq!(parent_dir(from), parent_dir(to), "cannot rename across directories");
-        assert_ne!(from, to, "cannot rename a file to its own name");
-        let inode = self.names.remove(from).expect("the source of a rename exists");
-        let replaced = self.names.insert(to.clone(), inode);
-        assert_ne!(replaced, Some(inode), "{from} and {to} referred to the same inode");
-        self.push(
-            randomness,
-            inode,
-            NameChangeKind::Rename { from: from.clone(), to: to.clone(), replaced },
-        );
+    /// Returns the number of unsynced changes.
+    pub(super) fn unsynced_count(&self) -> usize {
+        self.dirty.len()
     }
 
-    /// Removes the directory entry for `path`, if it exists.
-    pub(super) fn remove(&mut self, path: &FilePath, randomness: OpRandomness) {
-        if let Some(inode) = self.names.remove(path) {
-            self.push(randomness, inode, NameChangeKind::Remove { path: path.clone() });
+    /// Returns the sequence number of the last unsynced change to a directory's entries or name.
+    pub(super) fn last_change(&self, id: DirectoryId) -> Option<u64> {
+        let affects =
+            |change: &&NameChange| change.is_in(id) || change.target == Target::Directory(id);
+        self.dirty.iter().rfind(affects).map(|change| change.stamp.sequence)
+    }
+
+    /// Makes the changes in a directory durable, along with those before any barrier among them.
+    pub(super) fn sync(&mut self, id: DirectoryId) -> Settled {
+        let barrier = self.dirty.iter().rfind(|change| change.is_in(id) && change.is_barrier());
+        let through = barrier.map(|barrier| barrier.stamp.sequence);
+        self.settle(|change| change.is_in(id) || Some(change.stamp.sequence) <= through)
+    }
+
+    /// Makes the changes that satisfy `is_due` durable. They must be the oldest ones.
+    pub(super) fn commit(&mut self, is_due: impl Fn(&Stamp) -> bool) -> Settled {
+        self.settle(|change| is_due(&change.stamp))
+    }
+
+    fn settle(&mut self, is_durable: impl Fn(&NameChange) -> bool) -> Settled {
+        let mut settled = Settled::default();
+        for change in self.dirty.extract_if(.., |change| is_durable(change)) {
+            settled.directories.extend(change.slots().map(|slot| parent_dir(&slot.path).into()));
+            match change.unlinked() {
+                Some(Target::File(id)) => settled.unlinked.push(id),
+                Some(Target::Directory(id)) => drop(self.directories.remove(&id)),
+                None => {}
+            }
+        }
+        if settled.unlinked.is_empty() {
+            return settled;
+        }
+        let changes = self.dirty.iter();
+        let referenced: BTreeSet<Target> =
+            changes.flat_map(|change| change.replaced.into_iter().chain([change.target])).collect();
+        settled.unlinked.retain(|id| !referenced.contains(&Target::File(*id)));
+        settled
+    }
+
+    /// Makes a random subset of the changes in a directory durable, as an interrupted sync does
+    /// without a journal.
+    pub(super) fn sync_some(&mut self, id: DirectoryId, bits: u64) {
+        for change in self.dirty.iter_mut().filter(|change| change.is_in(id)) {
+            change.durable |= mix(bits ^ change.stamp.randomness.sectors) & 1 == 1;
         }
     }
 
-    /// Makes the changes in `dir` durable. Returns the inodes that they removed or displaced, which
-    /// the caller may be able to free.
-    pub(super) fn sync(&mut self, dir: &str) -> Vec<InodeId> {
-        let mut nameless = Vec::new();
-        self.dirty.retain(|change| {
-            if change.kind.directory() != dir {
-                return true;
-            }
-            match change.kind {
-                NameChangeKind::Create { .. } => {}
-                NameChangeKind::Rename { replaced, .. } => nameless.extend(replaced),
-                NameChangeKind::Remove { .. } => nameless.push(change.inode),
-            }
-            false
-        });
-        nameless
-    }
-
-    /// Makes a random subset of the changes in `dir` durable, as an interrupted sync does.
-    pub(super) fn sync_some(&mut self, dir: &str, bits: u64) {
-        for change in &mut self.dirty {
-            if change.kind.directory() == dir && mix(bits ^ change.randomness.sectors) & 1 == 1 {
-                change.durable = true;
-            }
-        }
-    }
-
-    /// Simulates a sync of `dir` that reports success but does nothing: flags its changes as
+    /// Simulates a sync of a directory that reports success but does nothing: flags the changes as
     /// acknowledged without making them durable.
-    pub(super) fn pretend_sync(&mut self, dir: &str) {
+    pub(super) fn pretend_sync(&mut self, id: DirectoryId) {
+        self.dirty.iter_mut().for_each(|change| change.reported_durable |= change.is_in(id));
+    }
+
+    /// Like [`Self::pretend_sync`], for a commit of the journal up to a sequence number.
+    pub(super) fn pretend_commit(&mut self, through: u64) {
         for change in &mut self.dirty {
-            change.reported_durable |= change.kind.directory() == dir;
+            change.reported_durable |= change.stamp.sequence <= through;
         }
     }
 
-    /// Iterates over all paths and their inodes, in ascending order of path.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&FilePath, InodeId)> {
-        self.names.iter().map(|(path, &inode)| (path, inode))
-    }
-
-    /// Returns `true` if a path refers to the inode, or could refer to it again after a power
-    /// failure.
-    pub(super) fn refers_to(&self, id: InodeId) -> bool {
-        self.referenced().any(|inode| inode == id)
-    }
-
-    /// Iterates over all inodes that satisfy [`Self::refers_to`], possibly with duplicates.
-    pub(super) fn referenced(&self) -> impl Iterator<Item = InodeId> {
-        let replaced = self.dirty.iter().filter_map(|change| match change.kind {
-            NameChangeKind::Rename { replaced, .. } => replaced,
-            NameChangeKind::Create { .. } | NameChangeKind::Remove { .. } => None,
-        });
-        let changed = self.dirty.iter().map(|change| change.inode);
-        self.names.values().copied().chain(changed).chain(replaced)
-    }
-
-    /// Simulates a power failure by undoing all unsynced directory changes, and then reapplying the
-    /// ones that survive.
-    pub(super) fn power_loss(&mut self, survivors: &mut Survivors<'_>, loss: &mut PowerLossReport) {
+    /// Simulates a power failure by undoing all unsynced changes, and then reapplying the ones that
+    /// survive. Returns the sequence number of the first lost change, if there is one.
+    pub(super) fn power_loss(
+        &mut self,
+        survivors: &mut Survivors<'_>,
+        is_journaled: bool,
+        loss: &mut PowerLossReport,
+    ) -> Option<u64> {
         let changes = std::mem::take(&mut self.dirty);
-        for change in changes.iter().rev() {
-            self.undo(change);
-        }
-        for change in &changes {
-            // Directory entries are atomic, so a torn change counts as lost.
-            if change.durable || survivors.decide(change.randomness, 1) == Survival::Whole {
+        changes.iter().rev().for_each(|change| self.undo(change));
+        let randomness: Vec<_> = changes.iter().map(|change| change.stamp.randomness).collect();
+        let prefix = is_journaled.then(|| survivors.decide_prefix(&randomness));
+        let mut first_lost = None;
+        let mut has_lost_barrier = false;
+        for (index, change) in changes.iter().enumerate() {
+            let survives = match prefix {
+                Some(prefix) => index < prefix,
+                None => {
+                    // Directory entries are atomic, so a torn change counts as lost.
+                    let is_stored =
+                        change.durable || survivors.decide(randomness[index], 1) == Survival::Whole;
+                    let is_blocked =
+                        has_lost_barrier || change.is_barrier() && first_lost.is_some();
+                    is_stored && !is_blocked
+                }
+            };
+            if survives {
                 self.redo(change);
             } else {
-                loss.lost_names += 1;
+                first_lost.get_or_insert(change.stamp.sequence);
+                has_lost_barrier |= change.is_barrier();
+                loss.lost_names += u32::from(change.slots().next().is_some());
                 loss.lost_after_sync += u32::from(change.reported_durable);
             }
         }
-    }
-
-    /// Asserts that no inode has two names.
-    pub(super) fn assert_no_hard_links(&self) {
-        let mut inodes: Vec<InodeId> = self.names.values().copied().collect();
-        inodes.sort_unstable();
-        assert!(inodes.is_sorted_by(|a, b| a < b), "an inode has two names: {:?}", self.names);
-    }
-
-    fn push(&mut self, randomness: OpRandomness, inode: InodeId, kind: NameChangeKind) {
-        self.dirty.push(NameChange {
-            randomness,
-            durable: false,
-            reported_durable: false,
-            inode,
-            kind,
-        });
+        let reachable: BTreeSet<_> = self.walk().into_iter().map(|(_, target)| target).collect();
+        self.directories.retain(|id, _| *id == ROOT || reachable.contains(&Target::Directory(*id)));
+        first_lost
     }
 
     fn undo(&mut self, change: &NameChange) {
-        let inode = change.inode;
-        match &change.kind {
-            NameChangeKind::Create { path } => {
-                let undone = self.names.remove(path);
-                assert_eq!(undone, Some(inode), "changes must be undone in reverse order");
-            }
-            NameChangeKind::Rename { from, to, replaced } => {
-                let undone = self.names.remove(to);
-                assert_eq!(undone, Some(inode), "changes must be undone in reverse order");
-                if let Some(replaced) = *replaced {
-                    self.names.insert(to.clone(), replaced);
-                }
-                let before = self.names.insert(from.clone(), inode);
-                assert!(before.is_none(), "changes must be undone in reverse order");
-            }
-            NameChangeKind::Remove { path } => {
-                let before = self.names.insert(path.clone(), inode);
-                assert!(before.is_none(), "changes must be undone in reverse order");
-            }
+        if let Some(to) = &change.to {
+            let undone = self.set(to, change.replaced);
+            assert_eq!(undone, Some(change.target), "changes must be undone in reverse order");
+        }
+        if let Some(from) = &change.from {
+            let before = self.set(from, Some(change.target));
+            assert_eq!(before, None, "changes must be undone in reverse order");
         }
     }
 
     fn redo(&mut self, change: &NameChange) {
-        let inode = change.inode;
-        match &change.kind {
-            NameChangeKind::Create { path } => {
-                self.names.insert(path.clone(), inode);
+        if let Some(from) = &change.from {
+            if self.get(from) != Some(change.target) {
+                return;
             }
-            NameChangeKind::Rename { from, to, .. } => {
-                if self.find(from) == Some(inode) {
-                    self.names.remove(from);
-                    self.names.insert(to.clone(), inode);
-                }
-            }
-            NameChangeKind::Remove { path } => {
-                if self.find(path) == Some(inode) {
-                    self.names.remove(path);
-                }
-            }
+            self.set(from, None);
+        }
+        if let Some(to) = &change.to {
+            self.set(to, Some(change.target));
         }
     }
 }
 
-impl NameChangeKind {
-    fn directory(&self) -> &str {
-        match self {
-            NameChangeKind::Create { path } | NameChangeKind::Remove { path } => parent_dir(path),
-            NameChangeKind::Rename { to, .. } => parent_dir(to),
-        }
-    }
+fn file_name(path: &str) -> &str {
+    path.rsplit_once('/').map_or(path, |(_, name)| name)
+}
+
+fn join(dir: &str, name: &Arc<str>) -> FilePath {
+    if dir.is_empty() { Arc::clone(name) } else { format!("{dir}/{name}").into() }
 }

@@ -1,6 +1,10 @@
 //! Random decisions about a disk operation: how far it executes, and how much of its data survives
 //! a power failure.
 
+use std::ops::Range;
+
+use squall_system::Nanos;
+
 use super::DiskOptions;
 use crate::rng::{RngStream, hits, mix, scale_to_bound};
 
@@ -17,6 +21,15 @@ pub(super) struct OpRandomness {
     pub(super) interruption: u64,
     /// Decides which faults fire.
     pub(super) fault: u64,
+}
+
+/// The position of an operation in its disk's history, and its random numbers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stamp {
+    /// The number of operations up to and including this one.
+    pub(super) sequence: u64,
+    pub(super) time: Nanos,
+    pub(super) randomness: OpRandomness,
 }
 
 /// How a disk operation turns out: it completes normally, is interrupted by a crash, or hits a
@@ -61,12 +74,12 @@ pub(super) enum Tear {
 }
 
 impl Tear {
-    /// Returns whether `sector` survives, in a write that covers the sectors `first..end`.
-    pub(super) fn keeps(self, sector: usize, first: usize, end: usize) -> bool {
+    /// Returns whether `sector` survives, in a write that covers `sectors`.
+    pub(super) fn keeps(self, sector: u64, sectors: &Range<u64>) -> bool {
         match self {
-            Tear::Random(bits) => mix(bits ^ sector as u64) & 1 == 1,
-            Tear::Start => sector < first.midpoint(end),
-            Tear::End => sector >= first.midpoint(end),
+            Tear::Random(bits) => mix(bits ^ sector) & 1 == 1,
+            Tear::Start => sector < sectors.start.midpoint(sectors.end),
+            Tear::End => sector >= sectors.start.midpoint(sectors.end),
         }
     }
 }
@@ -101,8 +114,28 @@ impl Survivors<'_> {
         }
     }
 
+    /// Decides how many records of a journal survive.
+    pub(super) fn decide_prefix(&mut self, records: &[OpRandomness]) -> usize {
+        match self {
+            Survivors::Random(options) => {
+                let survives = |record: &&OpRandomness| record.survival(options) == Survival::Whole;
+                let Some(first) = records.first().filter(survives) else { return 0 };
+                // Starting at a random record makes long prefixes as likely as short ones.
+                let start = 1 + scale_to_bound(first.sectors, records.len() as u64) as usize;
+                start + records[start..].iter().take_while(survives).count()
+            }
+            Survivors::Chosen { number, outcomes } => {
+                let ways = records.len() as u64 + 1;
+                let prefix = *number % ways;
+                *number /= ways;
+                *outcomes = outcomes.saturating_mul(ways);
+                prefix as usize
+            }
+        }
+    }
+
     /// Decides whether the next change, which spans `sectors` sectors, survives.
-    pub(super) fn decide(&mut self, randomness: OpRandomness, sectors: usize) -> Survival {
+    pub(super) fn decide(&mut self, randomness: OpRandomness, sectors: u64) -> Survival {
         const WAYS: [Survival; 4] = [
             Survival::Lost,
             Survival::Whole,

@@ -1,10 +1,10 @@
 //! A shared handle through which a node accesses its simulated disk.
 
 use std::cell::RefCell;
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::rc::Rc;
 
-use squall_system::{DiskError, DiskOutcome, FileEffect, FilePath, Files};
+use squall_system::{DiskError, DiskOutcome, FileContents, FileEffect, FilePath, FileTree, Files};
 
 use super::Disk;
 
@@ -54,6 +54,19 @@ impl Files for SharedDisk {
 
     fn len(&self, path: &str) -> Result<Option<u64>, DiskError> {
         Ok(self.borrow().len(path))
+    }
+
+    fn contents(&self, path: &str) -> Option<FileContents> {
+        self.borrow().contents(path)
+    }
+
+    fn check_read(&self, path: &str, range: Range<u64>) -> Result<(), DiskError> {
+        let result = self.borrow_mut().check_read(path, range);
+        self.borrow_mut().record_if_error(result)
+    }
+
+    fn tree(&self) -> Option<FileTree> {
+        Some(self.borrow().visible().capture_image())
     }
 
     fn resolve(&self, effect: &FileEffect) -> DiskOutcome {

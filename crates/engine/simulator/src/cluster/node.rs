@@ -37,16 +37,16 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use squall_checker::liveness::Liveness;
-use squall_environment::{Disk, NetworkOptions, RngStream, SharedDisk, StreamKey};
+use squall_environment::{Disk, NetworkOptions, PowerLossReport, RngStream, SharedDisk, StreamKey};
 use squall_history::OpId;
 use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage};
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    ConfigOverrides, DiskError, DiskFailure, DiskFault, Effect, EffectKind, EntryFingerprint,
-    FileEffect, Halt, HaltReason, Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind,
-    Refusal, Reply, Request, RequestId, Role, Timer,
+    ConfigOverrides, CrashModel, DiskError, DiskFailure, DiskFault, Effect, EffectKind,
+    EntryFingerprint, FileEffect, Halt, HaltReason, Input, Nanos, NodeId, NodeStatus, RaftEvent,
+    RaftEventKind, Refusal, Reply, Request, RequestId, Role, Timer,
 };
 use squall_trace::text::format_duration;
 use squall_trace::{CrashKind, Event, EventKind, FaultId, Violation};
@@ -823,6 +823,11 @@ impl SimNode {
             world
                 .record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes: 0 });
         }
+        // Only a node with threads can act while one of its syncs is in flight.
+        if effect.is_sync() && world.effective_plan.contract.crash_model != CrashModel::Minimal {
+            let path = effect.path().clone();
+            world.record(self.cause, EventKind::SyncStart { node: self.id, path });
+        }
         (latency + stalled, stalled > 0 || effect.is_sync())
     }
 
@@ -833,18 +838,46 @@ impl SimNode {
         effect: &Effect<M>,
         cause: u64,
     ) -> Result<(), DiskError> {
+        self.disk.borrow_mut().advance(world.now());
+        self.record_write_back(world, Event::NO_CAUSE);
         let result = self.disk.borrow_mut().perform(effect);
         let result = self.disk.borrow_mut().record_if_error(result);
         if self.disk.borrow().has_injected_faults() {
             self.record_disk_faults(world, 0);
         }
         let (bytes, error) = (result.unwrap_or(0), result.err());
-        let (path, source) = (effect.path().clone(), renamed_file(effect));
-        world.record(
+        let (path, source) = (effect.path().clone(), source_path(effect));
+        let seq = world.record(
             cause,
             EventKind::Disk { node: self.id, act: effect.kind(), path, source, bytes, error },
         );
+        self.record_write_back(world, seq);
         result.map(|_| ())
+    }
+
+    /// Records an event for each file and directory that the disk has made durable by itself.
+    #[inline]
+    fn record_write_back(&mut self, world: &mut World<'_>, cause: u64) {
+        let paths = self.disk.borrow_mut().take_written_back();
+        for path in paths {
+            world.record(cause, EventKind::WriteBack { node: self.id, path });
+        }
+    }
+
+    /// Cuts the disk's power. `outcome` selects which unsynced changes survive, and `None` makes
+    /// the choice random.
+    pub(super) fn lose_power(
+        &mut self,
+        world: &mut World<'_>,
+        outcome: Option<u64>,
+    ) -> PowerLossReport {
+        self.disk_mut().advance(world.now());
+        let loss = match outcome {
+            Some(outcome) => self.disk_mut().simulate_power_loss_with(outcome),
+            None => self.disk_mut().simulate_power_loss(),
+        };
+        self.record_write_back(world, Event::NO_CAUSE);
+        loss
     }
 
     /// Records a trace event for each fault that the disk has injected since the last call. Events
@@ -1029,6 +1062,7 @@ impl SimNode {
         let mut next_is_immediate = false;
         if effect.is_disk_effect() {
             let mut disk = self.disk.borrow_mut();
+            disk.advance(world.now());
             match armed.stage {
                 EffectStage::Before => {}
                 EffectStage::Inside => {
@@ -1251,6 +1285,7 @@ impl SimNode {
         let mut during = None;
         {
             let mut disk = self.disk.borrow_mut();
+            disk.advance(world.now());
             if let Some(effect) = &self.current {
                 during = Some(effect.kind());
                 disk.perform_interrupted(effect);
@@ -1293,18 +1328,9 @@ impl SimNode {
         self.clear();
         self.lifecycle = NodeLifecycle::Down;
         let (kind, loss) = match how {
-            CrashMode::Power => {
-                let mut disk = self.disk.borrow_mut();
-                let loss = match outcome {
-                    Some(outcome) => disk.simulate_power_loss_with(outcome),
-                    None => disk.simulate_power_loss(),
-                };
-                (CrashKind::Power, loss)
-            }
+            CrashMode::Power => (CrashKind::Power, self.lose_power(world, outcome)),
             // A stop that interrupts an effect cannot be graceful, so it counts as a kill.
-            CrashMode::Kill | CrashMode::Stop => {
-                (CrashKind::Kill, squall_environment::PowerLossReport::default())
-            }
+            CrashMode::Kill | CrashMode::Stop => (CrashKind::Kill, PowerLossReport::default()),
         };
         world.count_loss(&loss);
         self.cause = world.record(
@@ -1645,6 +1671,7 @@ fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
         (EffectClass::Sync, effect) => effect.is_sync(),
         (EffectClass::Name, effect) => {
             matches!(effect, Effect::Rename { .. } | Effect::Remove { .. })
+                || matches!(effect, Effect::Create { .. } | Effect::Link { .. })
         }
         (EffectClass::Send, effect) => {
             matches!(effect, Effect::Send { .. } | Effect::Reply { .. })
@@ -1692,11 +1719,11 @@ impl Submissions {
     }
 }
 
-/// Returns the previous path of the file that `effect` renames, if it is a rename.
-fn renamed_file<M>(effect: &Effect<M>) -> Option<squall_system::FilePath> {
+/// Returns the previous path of the file that `effect` renames or links.
+fn source_path<M>(effect: &Effect<M>) -> Option<squall_system::FilePath> {
     match effect {
-        Effect::Rename { from, .. } => Some(from.clone()),
-        Effect::Resolved(called) => renamed_file(&called.effect),
+        Effect::Rename { from, .. } | Effect::Link { from, .. } => Some(from.clone()),
+        Effect::Resolved(called) => source_path(&called.effect),
         _ => None,
     }
 }

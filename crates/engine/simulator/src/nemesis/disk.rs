@@ -16,12 +16,11 @@
 use std::collections::BTreeMap;
 
 use squall_checker::Membership;
-use squall_environment::disk::DiskImage;
 use squall_environment::{DiskFaultRates, DiskFaultSpec, RngStream};
 use squall_scenario::{
     CrashMode, DataLoss, Disk, DiskFaultKind, DiskFaultOptions, Fault, FaultTarget, Plan,
 };
-use squall_system::{Nanos, NodeId, NodeSet};
+use squall_system::{FileTree, Nanos, NodeId, NodeSet};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
@@ -237,7 +236,7 @@ impl Injector<'_, '_> {
 }
 
 /// For each `restore` fault, a backup of every node's disk, indexed by node ID minus one.
-pub(super) type Backups = BTreeMap<FaultId, Vec<DiskImage>>;
+pub(super) type Backups = BTreeMap<FaultId, Vec<FileTree>>;
 
 /// Returns the time of the backup for each `restore` fault that needs one.
 pub(crate) fn backup_times(plan: &Plan) -> impl Iterator<Item = (Nanos, FaultId)> {

@@ -66,8 +66,16 @@ impl<'a> UnsyncedChanges<'a> {
         if is_power_failure(event) {
             (self.writes, self.directory_changes) = Default::default();
         }
+        if let EventKind::WriteBack { path, .. } = &event.kind {
+            self.writes.remove(&**path);
+            self.directory_changes.retain(|file, _| parent_directory(file) != &**path);
+        }
         let Some((act, path)) = disk_operation(event) else { return };
         match act {
+            EffectKind::Create | EffectKind::Link => {
+                self.files.insert(path, act == EffectKind::Link);
+                self.directory_changes.insert(path, event);
+            }
             EffectKind::Append | EffectKind::Write => {
                 self.writes.entry(path).or_insert((event, None));
 
@@ -79,6 +87,7 @@ impl<'a> UnsyncedChanges<'a> {
             EffectKind::Rename => {
                 let EventKind::Disk { source: Some(source), .. } = &event.kind else { return };
                 let source = &**source;
+                self.forget_files_in(source);
                 self.directory_changes.remove(source);
                 self.files.remove(source);
                 self.files.insert(path, true);
@@ -102,6 +111,14 @@ impl<'a> UnsyncedChanges<'a> {
             }
             _ => {}
         }
+    }
+
+    /// Forgets the changes within a directory that has been renamed, since their paths are stale.
+    fn forget_files_in(&mut self, directory: &str) {
+        let is_outside =
+            |path: &str| !path.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'));
+        self.writes.retain(|path, _| is_outside(path));
+        self.directory_changes.retain(|path, _| is_outside(path));
     }
 }
 

@@ -55,6 +55,7 @@ impl Breakpoint {
             | EventKind::Raft { .. }
             | EventKind::Send { .. }
             | EventKind::Disk { .. }
+            | EventKind::SyncStart { .. }
             | EventKind::Halt { .. }
             | EventKind::Panic { .. } => own.take_while(|(_, turn)| turn.events <= seq).last(),
             _ => None,

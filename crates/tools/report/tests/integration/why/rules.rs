@@ -99,6 +99,7 @@ fn failed_recovery(script: &str, complaint: &str) -> Vec<&'static str> {
         match line.split_once(' ').unwrap_or((line, "")) {
             ("persisted", term) => trace.persisted(1, term.parse().unwrap(), 0),
             ("fail", path) => trace.failed(1, EffectKind::Sync, path),
+            ("write-back", path) => trace.add(EventKind::WriteBack { node: 1, path: path.into() }),
             ("restart", _) => {
                 trace.crash(1, CrashKind::Kill);
                 trace.start(1, 1);
@@ -127,6 +128,7 @@ fn failed_recovery_is_traced_to_the_change_that_the_node_relied_on() {
         ),
         ("append s.a; sync s.a; append s.b; rename s.b>s; sync-dir", "s: bad", "RenamedBeforeSync"),
         ("append wal/2; sync wal/2; append wal/1", "wal/2 is missing", "UnsyncedName"),
+        ("create wal/2; append wal/1", "wal/2 is missing", "UnsyncedName"),
         ("fail wal/1; sync wal/1; persisted 1", "wal/1 is corrupt", "PersistedAfterError"),
     ] {
         assert_eq!(failed_recovery(script, complaint), [expected], "{script}");
@@ -139,6 +141,9 @@ fn harmless_or_unrelated_unsynced_changes_are_not_blamed() {
         ("append wal/1", "wal/1 is corrupt"),
         ("append wal/1; append snap.tmp", "wal/1 is corrupt"),
         ("append wal/2; sync wal/2; sync-dir wal; remove wal/1; append wal/2", "wal/2: gap"),
+        ("append wal/1; write-back wal/1; persisted 1", "wal/1 is corrupt"),
+        ("create wal/2; write-back wal; append wal/1", "wal/2 is missing"),
+        ("append wal/1; rename wal>old; sync old/1; persisted 1", "wal/1 is corrupt"),
         ("append notes; persisted 1", "wal/1 is corrupt"),
         ("append snap.tmp; sync snap.tmp; rename snap.tmp>snap", "snap: bad header"),
         ("fail wal/1; write wal/1; sync wal/1; persisted 1", "wal/1 is corrupt"),

@@ -1,0 +1,211 @@
+//! The ways in which changes become durable: syncs, commits of the journal and write-back.
+
+use std::ops::Range;
+
+use squall_system::options::SECOND;
+use squall_system::{CrashModel, DiskError, FilePath, Nanos};
+
+use super::inode::{Inode, Order, RECORD_BYTES};
+use super::namespace::{InodeId, Settled};
+use super::outcome::{OpOutcome, Stamp};
+use super::{Disk, DiskFault, PowerLossReport};
+
+/// The age at which a change to a name becomes durable by itself (ext4's `commit` option).
+const NAME_EXPIRY: Nanos = 5 * SECOND;
+
+/// The age at which a write becomes durable by itself (Linux's `vm.dirty_expire_centisecs`).
+const DATA_EXPIRY: Nanos = 30 * SECOND;
+
+/// The time between two searches for expired changes.
+const WRITE_BACK_INTERVAL: Nanos = SECOND;
+
+/// The memory use of a disk's undo records at which all changes become durable, as they do when
+/// Linux exceeds its limit on dirty pages.
+const MAX_UNDO_BYTES: u64 = 64 << 20;
+
+impl Disk {
+    /// Sets the current time, which must not go backward. Except in [`CrashModel::Minimal`], old
+    /// changes become durable as time passes.
+    #[inline]
+    pub fn advance(&mut self, now: Nanos) {
+        self.now = now;
+        // The results of pending calls were predicted without any write-back.
+        if self.model != CrashModel::Minimal && now >= self.next_write_back && self.calls.is_idle()
+        {
+            self.write_back_expired();
+        }
+    }
+
+    /// Returns the files and directories in which changes have become durable without a sync of
+    /// their own since the previous call.
+    #[inline]
+    pub fn take_written_back(&mut self) -> Vec<FilePath> {
+        std::mem::take(&mut self.written_back)
+    }
+
+    pub(super) fn write_back_expired(&mut self) {
+        let now = self.now;
+        self.next_write_back = now.saturating_add(WRITE_BACK_INTERVAL);
+        let unsynced_names = self.names.unsynced_count();
+        self.commit(|stamp| now.saturating_sub(stamp.time) >= NAME_EXPIRY);
+        let has_written = self.write_back_files(|inode| {
+            inode.write_back(|stamp| now.saturating_sub(stamp.time) >= DATA_EXPIRY)
+        });
+        if has_written || self.names.unsynced_count() < unsynced_names {
+            self.discard_lookahead();
+        }
+    }
+
+    /// Makes all changes durable if their undo records take too much memory.
+    #[inline]
+    pub(super) fn limit_undo_records(&mut self) {
+        if self.undo_bytes > MAX_UNDO_BYTES {
+            let of_file = |inode: &Inode| inode.undo_bytes() + inode.space() - self.space_of(inode);
+            self.undo_bytes = self.inodes.iter().flatten().map(of_file).sum::<u64>()
+                + self.names.unsynced_count() as u64 * RECORD_BYTES;
+            // The lower threshold keeps the count from being repeated after every operation.
+            if self.undo_bytes > MAX_UNDO_BYTES / 2 {
+                self.commit(|_| true);
+                self.write_back_files(Inode::discard_undo_log);
+                self.undo_bytes = 0;
+            }
+        }
+    }
+
+    /// Calls `write_back` for each file, and reports those for which it returns `true`. Returns
+    /// whether there were any.
+    fn write_back_files(&mut self, write_back: impl Fn(&mut Inode) -> bool) -> bool {
+        let inodes = self.inodes.iter_mut();
+        let is_written: Vec<_> =
+            inodes.map(|slot| slot.as_mut().is_some_and(&write_back)).collect();
+        if !is_written.contains(&true) {
+            return false;
+        }
+        self.unsynced_byte_count = self.inodes.iter().flatten().map(Inode::dirty_bytes).sum();
+        let written = self.names.files().into_iter().filter(|(_, id)| is_written[*id as usize]);
+        self.written_back.extend(written.map(|(path, _)| path));
+        true
+    }
+
+    /// Makes the oldest changes to names durable.
+    fn commit(&mut self, is_due: impl Fn(&Stamp) -> bool) {
+        let settled = self.names.commit(is_due);
+        self.finish_commit(settled, None);
+    }
+
+    /// Frees the files that have lost their last name, and reports every directory but `synced`.
+    fn finish_commit(&mut self, settled: Settled, synced: Option<&FilePath>) {
+        let others = settled.directories.into_iter().filter(|dir| Some(dir) != synced);
+        self.written_back.extend(others);
+        settled.unlinked.into_iter().for_each(|id| self.release_if_unlinked(id));
+    }
+
+    /// Extends a byte range to the sectors that it touches.
+    pub(super) fn whole_sectors(&self, range: &Range<u64>) -> Range<u64> {
+        let sector = self.sector_bytes();
+        let end = range.end.checked_next_multiple_of(sector).unwrap_or(u64::MAX);
+        range.start - range.start % sector..end
+    }
+
+    /// Syncs a whole file if `range` is `None`, and otherwise only the data in that range.
+    pub(super) fn sync(
+        &mut self,
+        path: &FilePath,
+        range: Option<&Range<u64>>,
+        outcome: OpOutcome,
+    ) -> Result<u64, DiskError> {
+        let id = self.find(path).ok_or(DiskError::NotFound)?;
+        let inode = self.inode(id);
+        let needed = if range.is_some() { inode.layout_changed } else { inode.metadata_changed };
+        let range = range.map_or(0..u64::MAX, |range| self.whole_sectors(range));
+        let dirty = inode.dirty_bytes_in(&range);
+        let is_journaled = self.model == CrashModel::Ext4;
+        let commits_through = is_journaled.then(|| needed.max(inode.last_allocation(&range)));
+        match outcome {
+            OpOutcome::Interrupted(bits) => {
+                let is_ordered = self.model != CrashModel::Minimal;
+                return Ok(self.inode_mut(id).sync_some(&range, bits, is_ordered));
+            }
+            OpOutcome::Fails(_) => return Err(self.fail_with(DiskFault::IoError, path, dirty)),
+            OpOutcome::SyncKeeps => return Err(self.fail_with(DiskFault::SyncKeeps, path, dirty)),
+            OpOutcome::SyncDrops { evicts } => {
+                self.drop_dirty(id, evicts);
+                return Err(self.fail_with(DiskFault::SyncDrops, path, dirty));
+            }
+            OpOutcome::LyingSync => {
+                self.inode_mut(id).pretend_sync(&range);
+                if let Some(last) = commits_through {
+                    self.names.pretend_commit(last);
+                }
+                self.record_fault(DiskFault::LyingSync, path.clone(), dirty);
+            }
+            OpOutcome::Whole | OpOutcome::Misdirected(_) => {
+                self.unsynced_byte_count -= self.inode_mut(id).sync(&range);
+                if let Some(last) = commits_through {
+                    self.commit(|stamp| stamp.sequence <= last);
+                }
+            }
+        }
+        Ok(dirty)
+    }
+
+    pub(super) fn sync_dir(&mut self, dir: &FilePath, outcome: OpOutcome) -> Result<(), DiskError> {
+        let is_journaled = self.model == CrashModel::Ext4;
+        let directory = self.names.find_directory(dir);
+        let changed = directory.and_then(|id| Some((id, self.names.last_change(id)?)));
+        match (outcome, changed) {
+            (OpOutcome::Fails(_), _) => return Err(self.fail_with(DiskFault::IoError, dir, 0)),
+            (OpOutcome::SyncKeeps | OpOutcome::SyncDrops { .. }, _) => {
+                return Err(self.fail_with(DiskFault::SyncKeeps, dir, 0));
+            }
+            (OpOutcome::LyingSync, _) => {
+                match changed {
+                    Some((_, last)) if is_journaled => self.names.pretend_commit(last),
+                    Some((id, _)) => self.names.pretend_sync(id),
+                    None => {}
+                }
+                self.record_fault(DiskFault::LyingSync, dir.clone(), 0);
+            }
+            (_, None) => {}
+            (OpOutcome::Interrupted(bits), Some((id, _))) => self.names.sync_some(id, bits),
+            (OpOutcome::Whole | OpOutcome::Misdirected(_), Some((id, last))) => {
+                let settled = match is_journaled {
+                    true => self.names.commit(|stamp| stamp.sequence <= last),
+                    false => self.names.sync(id),
+                };
+                self.finish_commit(settled, Some(dir));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the rule for changes to contents, given the first lost change to a name.
+    pub(super) fn content_order(&self, first_lost: Option<u64>) -> Order {
+        match self.model {
+            CrashModel::Minimal => Order::None,
+            CrashModel::Posix => Order::PerFile,
+            CrashModel::Ext4 => Order::Journal { first_lost: first_lost.unwrap_or(u64::MAX) },
+        }
+    }
+
+    /// Marks a file's dirty data clean after a failed sync. If `evicts` is set, the cache is also
+    /// reloaded from the disk, so any loss becomes visible immediately.
+    fn drop_dirty(&mut self, id: InodeId, evicts: bool) {
+        self.unsynced_byte_count -= self.inode(id).dirty_bytes();
+        if evicts {
+            // The length that remains is durable, so the journal's earlier records must be too.
+            if self.model == CrashModel::Ext4 {
+                self.commit(|_| true);
+            }
+            let options = self.options;
+            let order = self.content_order(None);
+            let mut loss = PowerLossReport::default();
+            self.inode_mut(id).evict(&options, order, &mut loss);
+            self.count_used();
+            self.lost_silently |= loss.lost_after_sync > 0;
+        } else {
+            self.inode_mut(id).drop_dirty();
+        }
+        self.assert_consistent();
+    }
+}
