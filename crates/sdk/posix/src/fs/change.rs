@@ -1,0 +1,205 @@
+//! Planned changes, and their application to the cache.
+
+use std::os::unix::fs::FileExt;
+
+use squall_system::{DiskError, FileEffect, FileKind, Nanos};
+
+use super::mapping::Page;
+use super::names::Slot;
+use super::{FileSystem, Handle, InodeId, OpenFile, Result};
+
+/// The unit in which the disk stores a part of a write, in bytes.
+const MIN_SECTOR_BYTES: u64 = 512;
+
+/// An operation that has been checked, but has not taken effect yet.
+#[must_use = "a change has no effect until it is passed to `FileSystem::finish`"]
+pub struct Change {
+    pub(super) action: Action,
+    pub(super) effects: Vec<FileEffect>,
+    /// The modified pages of memory maps that the effects write.
+    pub(super) pages: Vec<(Handle, Page)>,
+}
+
+pub(super) enum Action {
+    Return(u64),
+    Create {
+        slot: Slot,
+        kind: FileKind,
+        mode: u32,
+    },
+    /// A link, a removal or a rename.
+    Move {
+        id: InodeId,
+        from: Option<Slot>,
+        to: Option<Slot>,
+    },
+    SetPermissions {
+        file: Handle,
+        mode: u32,
+    },
+    Write(Write),
+    Resize {
+        file: Handle,
+        len: u64,
+    },
+    Sync(Handle),
+}
+
+pub(super) struct Write {
+    pub(super) file: OpenFile,
+    pub(super) offset: u64,
+    pub(super) data: Vec<u8>,
+    /// Whether the file's offset moves past the data.
+    pub(super) advances: bool,
+    pub(super) syncs: bool,
+}
+
+impl Change {
+    pub(super) fn new(action: Action, effect: Option<FileEffect>) -> Self {
+        Change { action, effects: effect.into_iter().collect(), pages: Vec::new() }
+    }
+
+    /// Creates a change that does nothing, and has this result.
+    pub(super) fn immediate(result: u64) -> Self {
+        Change::new(Action::Return(result), None)
+    }
+
+    /// Returns the effects that the simulated disk must perform, in order. If there are none, the
+    /// change must be finished before any other.
+    #[must_use]
+    pub fn effects(&self) -> &[FileEffect] {
+        &self.effects
+    }
+
+    /// Removes and returns the [effects](Self::effects).
+    pub fn take_effects(&mut self) -> Vec<FileEffect> {
+        std::mem::take(&mut self.effects)
+    }
+}
+
+impl FileSystem {
+    /// Applies a change, given the `outcome` of its effects, which stop at the first error. Returns
+    /// the result that the method that planned the change describes, or else 0.
+    ///
+    /// # Errors
+    ///
+    /// Fails with `EIO` or `ENOSPC` if the disk has failed.
+    pub fn finish(
+        &mut self,
+        change: Change,
+        outcome: std::result::Result<(), DiskError>,
+        now: Nanos,
+    ) -> Result<u64> {
+        let result = match outcome {
+            Ok(()) => self.apply(change, now),
+            Err(error) => self.recover(change, error, now),
+        };
+        self.collect_orphans();
+        result
+    }
+
+    fn apply(&mut self, change: Change, now: Nanos) -> Result<u64> {
+        for (file, page) in change.pages {
+            self.modify_contents(file.inode(), |contents| contents.write(page.offset, &page.bytes));
+        }
+        match change.action {
+            Action::Return(result) => return Ok(result),
+            Action::Sync(_) => {}
+            Action::Create { slot: (directory, name), kind, mode } => {
+                let id = self.add_inode(kind, mode, self.inode(directory).volume, now);
+                self.add_name(id, directory, name);
+                self.inode_mut(directory).touch(now);
+                return Ok(id);
+            }
+            Action::Move { id, from, to } => {
+                for (directory, name) in from.iter().chain(&to) {
+                    self.remove_name(*directory, name);
+                    self.inode_mut(*directory).touch(now);
+                }
+                if let Some((directory, name)) = to {
+                    self.add_name(id, directory, name);
+                }
+                self.inode_mut(id).changed = now;
+            }
+            Action::SetPermissions { file, mode } => {
+                let inode = self.inode_mut(file.inode());
+                inode.permissions = mode;
+                inode.changed = now;
+            }
+            Action::Write(write) => return self.apply_write(&write, write.data.len(), now),
+            Action::Resize { file, len } => {
+                self.modify_contents(file.inode(), |contents| drop(contents.resize(len)));
+                let inode = self.inode_mut(file.inode());
+                inode.stored_len = inode.stored_len.min(len);
+                inode.touch(now);
+                inode.memory.iter().try_for_each(|memory| memory.set_len(len))?;
+                return Ok(file.inode());
+            }
+        }
+        Ok(0)
+    }
+
+    /// Applies the first `count` bytes of a write, and returns that number.
+    fn apply_write(&mut self, write: &Write, count: usize, now: Nanos) -> Result<u64> {
+        let id = write.file.inode();
+        let data = &write.data[..count];
+        self.modify_contents(id, |contents| contents.write(write.offset, data));
+        let inode = self.inode_mut(id);
+        inode.touch(now);
+        inode.memory.iter().try_for_each(|memory| memory.write_all_at(data, write.offset))?;
+        if write.advances {
+            write.file.set_offset(write.offset + count as u64);
+        }
+        Ok(count as u64)
+    }
+
+    /// Brings the cache in line with the disk after a failure. A failed write may have stored a
+    /// prefix, and a failed sync may have evicted unsynced data.
+    fn recover(&mut self, change: Change, error: DiskError, now: Nanos) -> Result<u64> {
+        let mut mapped: Vec<_> = change.pages.iter().map(|(file, _)| file.inode()).collect();
+        mapped.dedup();
+        mapped.into_iter().try_for_each(|id| self.reload(id))?;
+        match change.action {
+            Action::Sync(file) => self.reload(file.inode())?,
+            Action::Write(write) => {
+                let count = self.stored_prefix(&write)?;
+                let is_short = !write.syncs && (1..write.data.len()).contains(&count);
+                let write = Write { advances: write.advances && is_short, ..write };
+                let written = self.apply_write(&write, count, now)?;
+                self.reload(write.file.inode())?;
+                // As on Linux, the next write reports the error, if its cause persists.
+                if is_short {
+                    return Ok(written);
+                }
+            }
+            _ => {}
+        }
+        Err(error.into())
+    }
+
+    fn stored_contents(&self, id: InodeId) -> Result<Option<squall_system::FileContents>> {
+        let path = self.stored_path(id)?;
+        Ok(path.zip(self.mount(id).disk.as_ref()).and_then(|(path, disk)| disk.contents(&path)))
+    }
+
+    /// Returns the number of bytes of a failed write that the disk has.
+    fn stored_prefix(&self, write: &Write) -> Result<usize> {
+        let contents = self.stored_contents(write.file.inode())?.unwrap_or_default();
+        let stored = contents.read(write.offset..write.offset + write.data.len() as u64);
+        let count = stored.iter().zip(&write.data).take_while(|(old, new)| old == new).count();
+        // A partial write ends at a sector boundary. Any further bytes match by coincidence.
+        let excess = (write.offset + count as u64) % MIN_SECTOR_BYTES;
+        Ok(if count == write.data.len() { count } else { count.saturating_sub(excess as usize) })
+    }
+
+    fn reload(&mut self, id: InodeId) -> Result<()> {
+        if let Some(mut stored) = self.stored_contents(id)? {
+            // Mapped pages stay in memory. Where they now differ, they will be written again.
+            if self.inode(id).memory.is_some() {
+                stored.resize(self.inode(id).contents.len());
+            }
+            self.modify_contents(id, |contents| *contents = stored);
+        }
+        Ok(())
+    }
+}

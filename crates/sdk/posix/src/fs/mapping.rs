@@ -1,0 +1,152 @@
+//! Memory maps of files.
+//!
+//! The simulated disk can't be mapped, so all maps of a file refer to one real file in memory. A
+//! store to a map makes no call that a host could intercept. Instead, that memory is compared with
+//! the contents that the disk has: at each sync, and before anything else can reveal the store, such
+//! as a message. Each modified page becomes an ordinary unsynced write, which survives a kill but
+//! not a power failure.
+
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+
+use rustix::fs::{MemfdFlags, SeekFrom};
+use squall_system::contents::PAGE_BYTES;
+use squall_system::{Effect, FileContents, FileKind};
+
+use super::{Change, FileSystem, InodeId, Result, require};
+
+/// The number of bytes of a map that are compared at a time.
+const CHUNK_BYTES: u64 = 64 * PAGE_BYTES;
+
+pub(super) struct Page {
+    pub(super) offset: u64,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl FileSystem {
+    /// Returns the real file that the host must map in place of the file `id`. If the map is shared
+    /// and writable, the host must also call [`FileSystem::watch`].
+    ///
+    /// # Errors
+    ///
+    /// Fails with `ENODEV` unless `id` is a regular file, and with `EIO` if it can't be read.
+    pub fn memory(&mut self, id: InodeId) -> Result<&File> {
+        require(*self.kind(id) == FileKind::Regular, libc::ENODEV)?;
+        if self.inode(id).memory.is_none() {
+            self.check_readable(id, 0..u64::MAX)?;
+            let descriptor = rustix::fs::memfd_create("squall", MemfdFlags::CLOEXEC);
+            let memory = File::from(descriptor.map_err(io::Error::from)?);
+            copy_to(&self.inode(id).contents, &memory)?;
+            self.inode_mut(id).memory = Some(memory);
+        }
+        Ok(self.inode(id).memory.as_ref().expect("the memory has been created"))
+    }
+
+    /// Returns the file whose [memory](Self::memory) has the real inode number `number`.
+    #[must_use]
+    pub fn find_by_memory(&self, number: u64) -> Option<InodeId> {
+        let is_match = |memory: &File| memory.metadata().is_ok_and(|real| real.ino() == number);
+        let mut inodes = self.inodes.iter();
+        inodes.find(|(_, inode)| inode.memory.as_ref().is_some_and(is_match)).map(|(id, _)| *id)
+    }
+
+    /// Includes a file in every later [write-back](Self::write_back), because a map can modify it.
+    pub fn watch(&mut self, id: InodeId) {
+        if self.mount(id).disk.is_some() {
+            self.watched.insert(id);
+        }
+    }
+
+    /// Returns whether a map can modify any durable file.
+    #[must_use]
+    pub fn has_watched_files(&self) -> bool {
+        !self.watched.is_empty()
+    }
+
+    /// Plans to pass the stores to all maps on to the disk, without syncing them.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the real memory can't be read.
+    pub fn write_back(&self) -> Result<Change> {
+        let mut change = Change::immediate(0);
+        for &id in &self.watched {
+            self.write_back_range(&mut change, id, 0..u64::MAX)?;
+        }
+        Ok(change)
+    }
+
+    /// Adds the writes for the modified pages in `range` to a change.
+    pub(super) fn write_back_range(
+        &self,
+        change: &mut Change,
+        id: InodeId,
+        range: Range<u64>,
+    ) -> Result<()> {
+        if self.watched.contains(&id)
+            && let Some(path) = self.stored_path(id)?
+        {
+            for page in self.modified_pages(id, range)? {
+                let data = page.bytes.clone();
+                change.effects.push(Effect::Write {
+                    path: path.clone(),
+                    offset: page.offset,
+                    data,
+                });
+                change.pages.push((self.hold(id), page));
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the stores to a file's maps into its contents.
+    pub(super) fn absorb_stores(&mut self, id: InodeId) -> io::Result<()> {
+        for page in self.modified_pages(id, 0..u64::MAX)? {
+            self.modify_contents(id, |contents| contents.write(page.offset, &page.bytes));
+        }
+        Ok(())
+    }
+
+    /// Returns the pages that differ between a file's memory and its contents. `range` must consist
+    /// of whole pages.
+    pub(super) fn modified_pages(&self, id: InodeId, range: Range<u64>) -> io::Result<Vec<Page>> {
+        let inode = self.inode(id);
+        let mut pages = Vec::new();
+        let Some(memory) = &inode.memory else { return Ok(pages) };
+        let end = range.end.min(inode.contents.len());
+        let mut next = range.start;
+        while let Ok(start) = rustix::fs::seek(memory, SeekFrom::Data(next))
+            && start < end
+        {
+            next = end.min(start + CHUNK_BYTES);
+            let current = self.current_bytes(id, start..next)?;
+            let known = inode.contents.read(start..next);
+            let size = PAGE_BYTES as usize;
+            let offsets = (start..).step_by(size);
+            for (offset, (new, old)) in offsets.zip(current.chunks(size).zip(known.chunks(size))) {
+                if new != old {
+                    pages.push(Page { offset, bytes: new.to_vec() });
+                }
+            }
+        }
+        Ok(pages)
+    }
+
+    /// Returns the bytes in `range`, including the stores to maps.
+    pub(super) fn current_bytes(&self, id: InodeId, range: Range<u64>) -> io::Result<Vec<u8>> {
+        let inode = self.inode(id);
+        let Some(memory) = &inode.memory else { return Ok(inode.contents.read(range)) };
+        let len = range.end.min(inode.contents.len()).saturating_sub(range.start);
+        let mut bytes = vec![0; len as usize];
+        memory.read_exact_at(&mut bytes, range.start)?;
+        Ok(bytes)
+    }
+}
+
+/// Copies `contents` to an empty real file, and preserves its holes.
+pub(super) fn copy_to(contents: &FileContents, file: &File) -> io::Result<()> {
+    file.set_len(contents.len())?;
+    contents.pages(0..u64::MAX).try_for_each(|(offset, page)| file.write_all_at(page, offset))
+}
