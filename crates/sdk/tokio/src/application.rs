@@ -71,8 +71,8 @@ pub enum Storage {
     /// The simulated disk. Operations take simulated time and can fail, the node can crash during
     /// any of them, and a power failure loses or tears unsynced data.
     ///
-    /// Much as on ext4, the first sync of a new file also syncs its directory. A rename or removal
-    /// is only durable once the directory has been synced, explicitly or in this way.
+    /// Names follow the rules of [ext4](squall_system::CrashModel::Ext4): syncing a new file also makes
+    /// its name durable, along with all earlier creations, renames and removals.
     #[default]
     Simulated,
     /// The simulated disk with only the guarantees that POSIX requires. A power failure can lose a

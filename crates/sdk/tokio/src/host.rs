@@ -7,14 +7,14 @@ use std::rc::Rc;
 use squall_system::options::SECOND;
 use squall_system::panics::Panic;
 use squall_system::{
-    BootContext, ConfigOverrides, Contract, Effect, Effects, EntryFingerprint, Halt, HaltReason,
-    Input, MessageKind, MessageSummary, Nanos, NodeStatus, System, Timer,
+    BootContext, ConfigOverrides, Contract, CrashModel, Effect, Effects, EntryFingerprint, Halt,
+    HaltReason, Input, MessageKind, MessageSummary, Nanos, NodeStatus, System, Timer,
 };
 
-use crate::Application;
 use crate::node::Exit;
 use crate::process::Process;
 use crate::rpc::Envelope;
+use crate::{Application, Storage};
 
 const WAKE: Timer = Timer("tokio");
 
@@ -82,7 +82,11 @@ impl<A: Application> System for TokioNode<A> {
     type Message = Packet;
 
     fn contract(config: &A::Config) -> Contract {
-        A::contract(config)
+        let crash_model = match A::storage(config) {
+            Storage::Simulated => CrashModel::Ext4,
+            Storage::SimulatedPosix => CrashModel::Posix,
+        };
+        Contract { crash_model, ..A::contract(config) }
     }
 
     fn apply_overrides(config: &A::Config, overrides: &ConfigOverrides) -> A::Config {

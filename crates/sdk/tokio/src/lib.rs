@@ -124,9 +124,8 @@
 //!
 //! The following fail the run with a message that names the call: real sockets, DNS, child
 //! processes, a second runtime, and blocking the runtime's thread forever. So do writes outside the
-//! data directory, links, renaming a directory or across directories, waits in C code, and thread
-//! pools that nodes share. Test a storage engine that needs those, such as RocksDB or sled, as part of
-//! a whole server.
+//! data directory, waits in C code, and thread pools that nodes share. Test a storage engine that
+//! needs those, such as RocksDB or sled, as part of a whole server.
 //!
 //! Other behavior can't be intercepted:
 //!

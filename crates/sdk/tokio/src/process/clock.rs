@@ -88,6 +88,11 @@ impl Clock {
         saturate(self.origin(id) + i128::from(self.uptime()))
     }
 
+    /// Returns the wall-clock time for a file's timestamps. This doesn't count as a reading.
+    pub(super) fn wall_time(&self) -> Nanos {
+        saturate(self.origin(libc::CLOCK_REALTIME) + i128::from(self.uptime()))
+    }
+
     /// Returns whether the running thread has been busy-waiting for too long.
     pub(super) fn is_spinning_forever(&self) -> bool {
         let spins = self.readings_since_tick.get().saturating_sub(SPIN_READINGS);

@@ -1,108 +1,85 @@
-//! A POSIX file API on top of the simulated disk.
+//! The file API of libc, on top of the [simulated file system](squall_posix::fs).
 //!
-//! The simulated disk only stores files by path. This module adds directories, and the state that a
-//! kernel would keep in memory: descriptors, offsets, locks, and files that were removed while open. A
-//! directory is stored as an empty file in [`DIRECTORY_INDEX`], and is durable as soon as it is
-//! created.
-//!
-//! Methods that take a path return `None` if the path is outside the data directory. In that case,
-//! the real file system should handle the call.
+//! This module adds the descriptors, locks and memory maps of a process, and decides how a thread
+//! waits for the disk. Methods that take a path return `None` if the path is outside the data
+//! directory. In that case, the real file system should handle the call.
 
 use std::cell::{Cell, RefCell};
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, c_int};
 use std::ops::Range;
 use std::os::fd::{AsRawFd, RawFd};
-use std::path::Path;
 use std::rc::Rc;
 
-use libc::{EBADF, EEXIST, EINVAL, EIO, EISDIR, ENOENT, ENOTDIR, dirent64};
-use squall_system::files::{copy_range, parent_dir};
+use libc::{EBADF, EINVAL, EIO, ENOENT, ENOTDIR, dirent64};
+use squall_posix::fs::{
+    self, Change, Directory, Entry, FileKind, Follow, InodeId, Metadata, OpenFile, Place, Volume,
+};
 use squall_system::options::MILLISECOND;
-use squall_system::{Digest, DiskError, DiskHandle, Effect, Effects, Halt, HaltReason};
+use squall_system::{DiskError, DiskHandle, Effect, Effects, FileEffect, Halt, HaltReason, Nanos};
 
-use super::mapping::PageCache;
 use super::sys::{self, Errno};
 use super::thread::Thread;
-use crate::Storage;
 use crate::host::Packet;
 use crate::node::Exit;
 
-/// The hidden directory that records the application's directories, with one empty file for each.
-const DIRECTORY_INDEX: &str = ".directories";
+const UMASK: u32 = 0o022;
 
-/// The maximum file size in bytes. The simulated disk keeps files in memory and doesn't support
-/// sparse files.
-const MAX_FILE_BYTES: u64 = 1 << 30;
+/// The number of written bytes after which a thread waits for the disk even without a sync. Until
+/// then, the simulator keeps a copy of each write.
+const MAX_QUEUED_BYTES: usize = 64 << 20;
 
 type Result<T = usize> = std::result::Result<T, Errno>;
 
-/// A node's simulated file system, which lasts until the node's process exits.
+/// A path, and the descriptor of the directory from which it starts if it is relative.
+#[derive(Clone, Copy)]
+pub(super) struct PathAt<'a> {
+    pub(super) dir: RawFd,
+    pub(super) path: &'a CStr,
+}
+
+/// The files of a node's process, which last until it exits.
 pub(super) struct FileSystem {
-    /// The absolute path of the data directory. All other paths are relative to it.
-    root: String,
-    /// Whether syncing a file also syncs its directory entry, if the file is new.
-    syncs_new_names: bool,
+    files: RefCell<fs::FileSystem>,
     /// The node's effect queue and disk handle, or `None` once the node has crashed.
     disk: RefCell<Option<(Effects<Packet>, DiskHandle)>>,
-    descriptors: RefCell<BTreeMap<RawFd, Rc<OpenFile>>>,
-    /// The files whose creation is known to be durable. A later rename of such a file may not be
-    /// durable yet.
-    durable_files: RefCell<BTreeSet<String>>,
-    /// The page cache of each file that has been mapped into memory.
-    caches: RefCell<BTreeMap<String, PageCache>>,
-    /// The addresses of each memory map, and the file description that it keeps open.
-    mappings: RefCell<Vec<(Range<usize>, Rc<OpenFile>)>>,
+    descriptors: RefCell<BTreeMap<RawFd, Rc<Description>>>,
+    mappings: RefCell<Vec<Mapping>>,
+    /// The number of bytes written since a thread last waited for the disk.
+    queued_bytes: Cell<usize>,
 }
 
 /// An open file description, which duplicated descriptors share.
-pub(super) struct OpenFile {
-    target: RefCell<Target>,
+struct Description {
+    /// The open file, or `None` for `/dev/urandom`.
+    file: Option<OpenFile>,
     flags: c_int,
-    offset: Cell<u64>,
     /// The lock from `flock`: `LOCK_SH`, `LOCK_EX` or `LOCK_UN`.
     lock: Cell<c_int>,
-    /// The directory entries that `readdir` has yet to return, in reverse order. This is `None`
-    /// until the first call to `readdir`.
-    entries: RefCell<Option<Vec<(String, bool)>>>,
     /// The directory entry that `readdir` most recently returned.
     entry: RefCell<Option<Box<dirent64>>>,
 }
 
-#[derive(Clone)]
-enum Target {
-    File(Rc<str>),
-    Dir(Rc<str>),
-    /// The contents of a file that was removed or replaced while it was open.
-    Unlinked(Rc<RefCell<Vec<u8>>>),
-    /// The `/dev/urandom` device.
-    Random,
-}
-
-#[derive(Clone, Copy)]
-pub(super) struct Metadata {
-    pub(super) len: u64,
-    pub(super) inode: u64,
-    is_dir: bool,
-}
-
-impl Metadata {
-    pub(super) fn mode(self) -> u32 {
-        if self.is_dir { libc::S_IFDIR | 0o755 } else { libc::S_IFREG | 0o644 }
-    }
+/// A memory map, which keeps its file description open.
+struct Mapping {
+    addresses: Range<usize>,
+    /// The offset in the file of the first address.
+    offset: u64,
+    description: Rc<Description>,
 }
 
 impl FileSystem {
-    pub(super) fn new(effects: &Effects<Packet>, root: &Path, storage: Storage) -> FileSystem {
+    /// Mounts the node's disk at the absolute path `root`.
+    pub(super) fn new(effects: &Effects<Packet>, root: &str, seed: u64, now: Nanos) -> FileSystem {
+        let mut files = fs::FileSystem::new(seed);
+        let root = files.add_volume(root, Volume::Temporary, now);
+        files.load(root, effects.disk(), now);
         FileSystem {
-            root: root.to_string_lossy().into_owned(),
-            syncs_new_names: storage != Storage::SimulatedPosix,
+            files: RefCell::new(files),
             disk: RefCell::new(Some((effects.clone(), effects.disk()))),
             descriptors: RefCell::default(),
-            durable_files: RefCell::default(),
-            caches: RefCell::default(),
             mappings: RefCell::default(),
+            queued_bytes: Cell::new(0),
         }
     }
 
@@ -112,22 +89,20 @@ impl FileSystem {
 
     pub(super) fn disconnect(&self) {
         self.disk.take();
-        // An abandoned thread leaks the file system, which must not leak the caches' descriptors.
-        self.caches.take();
+        // An abandoned thread leaks the file system, which must not leak real descriptors.
+        self.files.borrow_mut().disconnect();
     }
 
     pub(super) fn unmap(&self, address: usize) {
-        self.mappings.borrow_mut().retain(|(addresses, _)| addresses.start != address);
+        self.mappings.borrow_mut().retain(|mapping| mapping.addresses.start != address);
     }
 
-    pub(super) fn mapped_file(&self, address: usize) -> Option<Rc<OpenFile>> {
+    /// Returns the file that is mapped at `address`, and the offset of that address in it.
+    pub(super) fn mapped_file(&self, address: usize) -> Option<(InodeId, u64)> {
         let mappings = self.mappings.borrow();
-        let found = mappings.iter().rfind(|(addresses, _)| addresses.contains(&address));
-        found.map(|(_, open)| Rc::clone(open))
-    }
-
-    fn has_writable_mapping(&self) -> bool {
-        self.caches.borrow().values().any(|cache| cache.is_writable)
+        let mapping = mappings.iter().rfind(|mapping| mapping.addresses.contains(&address))?;
+        let offset = mapping.offset + (address - mapping.addresses.start) as u64;
+        Some((mapping.description.file.as_ref()?.inode(), offset))
     }
 }
 
@@ -138,98 +113,44 @@ pub(super) struct Files<'a> {
     thread: &'a Thread,
 }
 
-/// Operations on paths. Relative paths are resolved against the directory descriptor `dir`.
+/// Operations on paths.
 impl<'a> Files<'a> {
-    pub(super) fn open(self, dir: RawFd, path: &CStr, flags: c_int) -> Option<Result> {
-        if matches!(path.to_bytes(), b"/dev/urandom" | b"/dev/random") {
-            return Some(self.add_descriptor(Target::Random, flags));
+    pub(super) fn open(self, at: PathAt<'_>, flags: c_int, mode: u32) -> Option<Result> {
+        if matches!(at.path.to_bytes(), b"/dev/urandom" | b"/dev/random") {
+            return Some(self.add_descriptor(None, flags));
         }
-        let modifies = flags & (libc::O_ACCMODE | libc::O_CREAT) != libc::O_RDONLY;
-        let located =
-            if modifies { self.locate_to_modify(dir, path) } else { self.locate(dir, path) };
-        Some(located?.and_then(|path| {
-            if flags & (libc::O_CREAT | libc::O_TRUNC) != 0 {
-                self.thread.wait_for_disk();
-            }
-            let target = self.open_target(&path, flags)?;
-            self.add_descriptor(target, flags)
-        }))
-    }
-
-    fn open_target(self, path: &str, flags: c_int) -> Result<Target> {
-        let has = |wanted: c_int| flags & wanted == wanted;
-        match self.lookup(path) {
-            Ok(_) if has(libc::O_CREAT | libc::O_EXCL) => return Err(Errno(EEXIST)),
-            Ok(Metadata { is_dir: true, .. }) => {
-                return match flags & libc::O_ACCMODE {
-                    _ if has(libc::O_TMPFILE) => Ok(Target::Unlinked(Rc::default())),
-                    libc::O_RDONLY => Ok(Target::Dir(path.into())),
-                    _ => Err(Errno(EISDIR)),
-                };
-            }
-            Ok(_) if has(libc::O_DIRECTORY) => return Err(Errno(ENOTDIR)),
-            Ok(Metadata { len: 1.., .. }) if has(libc::O_TRUNC) => {
-                self.modify_contents(path, 0..0, |disk| disk.truncate(path, 0))?;
-            }
-            Ok(_) => {}
-            Err(Errno(ENOENT)) if has(libc::O_CREAT) => {
-                self.require_dir(parent_dir(path))?;
-                self.modify(|disk| disk.append(path, &[]))?;
-            }
-            Err(error) => return Err(error),
+        if flags & (libc::O_CREAT | libc::O_TRUNC) != 0 {
+            self.thread.wait_for_disk();
         }
-        Ok(Target::File(path.into()))
+        let entry = match flags & (libc::O_ACCMODE | libc::O_CREAT) {
+            libc::O_RDONLY => self.locate(at, Follow::for_open(flags))?,
+            _ => self.locate_to_modify(at, Follow::for_open(flags))?,
+        };
+        let inode = self.change(|files| files.open(&entry?, flags, mode & !UMASK));
+        let file = inode.map(|inode| self.system.files.borrow().open_file(inode));
+        Some(file.and_then(|file| self.add_descriptor(Some(file), flags)))
     }
 
-    fn add_descriptor(self, target: Target, flags: c_int) -> Result {
-        self.add_description(Rc::new(OpenFile {
-            target: RefCell::new(target),
-            flags,
-            offset: Cell::new(0),
-            lock: Cell::new(libc::LOCK_UN),
-            entries: RefCell::default(),
-            entry: RefCell::default(),
-        }))
+    fn add_descriptor(self, file: Option<OpenFile>, flags: c_int) -> Result {
+        let lock = Cell::new(libc::LOCK_UN);
+        self.add_description(Rc::new(Description { file, flags, lock, entry: RefCell::default() }))
     }
 
-    fn add_description(self, open: Rc<OpenFile>) -> Result {
-        let is_dir = matches!(*open.target.borrow(), Target::Dir(_));
-        let fd = sys::open_placeholder(is_dir).map_err(|error| {
+    fn add_description(self, description: Rc<Description>) -> Result {
+        let is_dir =
+            |file: &OpenFile| *self.system.files.borrow().kind(file.inode()) == FileKind::Directory;
+        let fd = sys::open_placeholder(description.file.as_ref().is_some_and(is_dir));
+        let fd = fd.map_err(|error| {
             self.thread.process().unsupported(&format!("cannot open another file: {error}"))
         })?;
-        self.system.descriptors.borrow_mut().insert(fd, open);
+        self.system.descriptors.borrow_mut().insert(fd, description);
         Ok(fd as usize)
     }
 
     pub(super) fn get(self, fd: RawFd) -> Option<File<'a>> {
-        let open = Rc::clone(self.system.descriptors.borrow().get(&fd)?);
+        let description = Rc::clone(self.system.descriptors.borrow().get(&fd)?);
         self.write_back();
-        Some(File { files: self, open })
-    }
-
-    /// Implements `msync`, which syncs the whole file. Returns `None` if `address` is not in a memory
-    /// map of a simulated file.
-    pub(super) fn sync_mapping(self, address: usize, waits: bool) -> Option<Result> {
-        let file = File { files: self, open: self.system.mapped_file(address)? };
-        self.write_back();
-        Some(if waits { file.sync() } else { Ok(0) })
-    }
-
-    /// Writes the pages that have been modified through memory maps. If the disk fails, the node
-    /// exits, as it would with `SIGBUS`.
-    pub(super) fn write_back(self) {
-        let mut caches = self.system.caches.borrow_mut();
-        for (path, cache) in caches.iter_mut().filter(|(_, cache)| cache.is_writable) {
-            let pages = cache.take_dirty_pages().expect("a file in memory is readable");
-            let write = |(offset, page): &(u64, Vec<u8>)| {
-                self.modify(|disk| disk.write_at(path, *offset, page)).map(drop)
-            };
-            if pages.iter().try_for_each(write).is_err() {
-                let detail = format!("cannot write a page of the memory map of `{path}`");
-                let halt = Halt { reason: HaltReason::DiskFailed, detail };
-                self.thread.process().node.exit(Exit::Halt(halt));
-            }
-        }
+        Some(File { files: self, description })
     }
 
     /// Removes a descriptor from the simulated file system. Always returns `None`, because the real
@@ -239,443 +160,305 @@ impl<'a> Files<'a> {
         None
     }
 
-    /// Returns the metadata of a path, or of `dir` itself if the path is empty.
-    pub(super) fn metadata(self, dir: RawFd, path: &CStr) -> Option<Result<Metadata>> {
-        if path.is_empty() {
-            return Some(self.get(dir)?.metadata());
+    /// Returns the metadata of a path, or of its directory descriptor if the path is empty.
+    pub(super) fn metadata(self, at: PathAt<'_>, flags: c_int) -> Option<Result<Metadata>> {
+        if at.path.is_empty() {
+            return Some(Ok(self.get(at.dir)?.metadata()));
         }
-        Some(self.locate(dir, path)?.and_then(|path| self.lookup(&path)))
+        self.inspect(at, Follow::for_flags(flags), |files, inode| Ok(files.metadata(inode)))
     }
 
-    pub(super) fn canonicalize(self, path: &CStr) -> Option<Result<CString>> {
-        Some(self.locate(libc::AT_FDCWD, path)?.and_then(|path| {
-            self.lookup(&path)?;
-            let absolute = format!("{}/{path}", self.system.root);
-            CString::new(absolute.trim_end_matches('/')).map_err(|_| Errno(EINVAL))
-        }))
+    pub(super) fn check_access(self, at: PathAt<'_>, access: c_int) -> Option<Result> {
+        self.inspect(at, Follow::Yes, |files, inode| files.check_access(inode, access).map(|()| 0))
     }
 
-    pub(super) fn create_dir(self, dir: RawFd, path: &CStr) -> Option<Result> {
-        Some(self.locate_to_modify(dir, path)?.and_then(|path| {
-            self.thread.wait_for_disk();
-            if self.lookup(&path).is_ok() {
-                return Err(Errno(EEXIST));
+    pub(super) fn canonicalize(self, at: PathAt<'_>) -> Option<Result<CString>> {
+        self.inspect(at, Follow::Yes, |files, inode| {
+            CString::new(files.path(inode).ok_or(Errno(ENOENT))?).map_err(|_| Errno(EINVAL))
+        })
+    }
+
+    /// Copies as much of a symbolic link's target to `out` as fits, and returns that length.
+    pub(super) fn read_link(self, at: PathAt<'_>, out: &mut [u8]) -> Option<Result> {
+        self.inspect(at, Follow::No, |files, inode| match files.kind(inode) {
+            FileKind::Symlink(target) => {
+                Ok(squall_system::files::copy_range(target.as_bytes(), 0, out))
             }
-            self.require_dir(parent_dir(&path))?;
-            self.modify(|disk| disk.append(&index_entry(&path), &[]))?;
-            self.modify(|disk| disk.sync_dir(DIRECTORY_INDEX))
-        }))
+            _ => Err(Errno(EINVAL)),
+        })
     }
 
-    pub(super) fn remove(self, dir: RawFd, path: &CStr, is_dir: bool) -> Option<Result> {
-        Some(self.locate_to_modify(dir, path)?.and_then(|path| {
-            self.thread.wait_for_disk();
-            match (self.lookup(&path)?.is_dir, is_dir) {
-                (true, false) => Err(Errno(EISDIR)),
-                (false, true) => Err(Errno(ENOTDIR)),
-                (false, false) => self.unlink(&path, |disk| disk.remove(&path)),
-                (true, true) if path.is_empty() => Err(Errno(libc::EBUSY)),
-                (true, true) if !self.list(&path)?.is_empty() => Err(Errno(libc::ENOTEMPTY)),
-                (true, true) => {
-                    // The directory's files must not reappear after a power failure.
-                    self.modify(|disk| disk.sync_dir(&path))?;
-                    self.modify(|disk| disk.remove(&index_entry(&path)))?;
-                    self.modify(|disk| disk.sync_dir(DIRECTORY_INDEX))
-                }
-            }
-        }))
+    pub(super) fn create_dir(self, at: PathAt<'_>, mode: u32) -> Option<Result> {
+        self.modify(at, Follow::Never, |files, entry| {
+            files.create(entry, FileKind::Directory, mode & !UMASK)
+        })
     }
 
-    pub(super) fn rename(self, from: (RawFd, &CStr), to: (RawFd, &CStr)) -> Option<Result> {
-        let (from, to) = (self.locate_to_modify(from.0, from.1), self.locate_to_modify(to.0, to.1));
-        Some(
-            from?.and_then(|from| self.rename_file(&from, &to.unwrap_or(Err(Errno(libc::EXDEV)))?)),
-        )
+    pub(super) fn create_symlink(self, target: &CStr, at: PathAt<'_>) -> Option<Result> {
+        self.modify(at, Follow::Never, |files, entry| {
+            let target = target.to_str().map_err(|_| Errno(libc::EILSEQ))?;
+            files.create(entry, FileKind::Symlink(target.into()), 0o777)
+        })
     }
 
-    fn rename_file(self, from: &str, to: &str) -> Result {
+    pub(super) fn remove(self, at: PathAt<'_>, is_dir: bool) -> Option<Result> {
+        self.modify(at, Follow::Never, |files, entry| files.remove(entry, is_dir))
+    }
+
+    pub(super) fn set_permissions(self, at: PathAt<'_>, mode: u32) -> Option<Result> {
+        self.modify(at, Follow::Yes, |files, entry| files.set_permissions(entry.inode()?, mode))
+    }
+
+    pub(super) fn truncate(self, at: PathAt<'_>, len: i64) -> Option<Result> {
+        self.modify(at, Follow::Yes, |files, entry| {
+            files.resize(entry.inode()?, non_negative(len)?)
+        })
+    }
+
+    pub(super) fn rename(self, from: PathAt<'_>, to: PathAt<'_>, flags: u32) -> Option<Result> {
         self.thread.wait_for_disk();
-        let is_dir = self.lookup(from)?.is_dir;
-        self.require_dir(parent_dir(to))?;
-        if from == to {
-            return Ok(0);
-        }
-        if is_dir || parent_dir(from) != parent_dir(to) {
-            return Err(self.thread.process().unsupported_engine(&format!(
-                "the node renamed `{from}` to `{to}` (`rename`), but the simulated disk can only \
-                 rename files within their directory"
-            )));
-        }
-        if self.lookup(to).is_ok_and(|metadata| metadata.is_dir) {
-            return Err(Errno(EISDIR));
-        }
-        self.unlink(to, |disk| disk.rename(from, to))?;
-        for open in self.descriptions_of(from) {
-            open.target.replace(Target::File(to.into()));
-        }
-        let mut caches = self.system.caches.borrow_mut();
-        if let Some(cache) = caches.remove(from) {
-            caches.insert(to.to_owned(), cache);
-        }
-        let mut durable_files = self.system.durable_files.borrow_mut();
-        if durable_files.remove(from) {
-            durable_files.insert(to.to_owned());
-        }
-        Ok(0)
+        let from = self.locate_to_modify(from, Follow::Never)?;
+        let to = self.locate_to_modify(to, Follow::Never).unwrap_or(Err(Errno(libc::EXDEV)));
+        Some(self.change(|files| files.rename(&from?, &to?, flags)).map(|_| 0))
     }
 
-    /// Performs an operation that unlinks the file at `path`, such as removing or replacing it. The
-    /// file's contents remain accessible through its open descriptors.
-    fn unlink(self, path: &str, operation: impl FnOnce(&DiskHandle) -> DiskResult<()>) -> Result {
-        let descriptions = self.descriptions_of(path);
-        let contents = match descriptions.is_empty() {
-            true => None,
-            false => self.read(|disk| disk.read(path))?,
-        };
-        self.modify(operation)?;
-        self.system.durable_files.borrow_mut().remove(path);
-        self.system.caches.borrow_mut().remove(path);
-        let contents = Rc::new(RefCell::new(contents.unwrap_or_default()));
-        for open in descriptions {
-            open.target.replace(Target::Unlinked(Rc::clone(&contents)));
-        }
-        Ok(0)
+    pub(super) fn link(self, from: PathAt<'_>, to: PathAt<'_>, flags: c_int) -> Option<Result> {
+        self.thread.wait_for_disk();
+        let follow = if flags & libc::AT_SYMLINK_FOLLOW == 0 { Follow::No } else { Follow::Yes };
+        let from = self.locate(from, follow).unwrap_or(Err(Errno(libc::EXDEV)));
+        let to = self.locate_to_modify(to, Follow::Never)?;
+        Some(self.change(|files| files.link(from?.inode()?, &to?)).map(|_| 0))
     }
 
-    fn descriptions_of(self, path: &str) -> Vec<Rc<OpenFile>> {
-        let is_match = |open: &&Rc<OpenFile>| matches!(&*open.target.borrow(), Target::File(file) if **file == *path);
-        let (descriptors, mappings) =
-            (self.system.descriptors.borrow(), self.system.mappings.borrow());
-        let mapped = mappings.iter().map(|(_, open)| open);
-        descriptors.values().chain(mapped).filter(is_match).cloned().collect()
+    fn inspect<T>(
+        self,
+        at: PathAt<'_>,
+        follow: Follow,
+        inspect: impl FnOnce(&fs::FileSystem, InodeId) -> Result<T>,
+    ) -> Option<Result<T>> {
+        let inode = self.locate(at, follow)?.and_then(|entry| entry.inode());
+        Some(inode.and_then(|inode| inspect(&self.system.files.borrow(), inode)))
     }
 
-    /// Resolves `path` to a normalized path relative to the data directory, without `.` or `..`
-    /// components. Returns `None` if it is outside the data directory.
-    fn locate(self, dir: RawFd, path: &CStr) -> Option<Result<String>> {
-        let (root, text) = (&self.system.root, path.to_string_lossy());
-        let absolute = match text.starts_with('/') {
-            true => text.into_owned(),
-            false => match self.get(dir)?.target() {
-                Target::Dir(base) => format!("{root}/{base}/{text}"),
-                _ => return Some(Err(Errno(ENOTDIR))),
+    fn modify(
+        self,
+        at: PathAt<'_>,
+        follow: Follow,
+        plan: impl FnOnce(&fs::FileSystem, &Entry) -> Result<Change>,
+    ) -> Option<Result> {
+        self.thread.wait_for_disk();
+        let entry = self.locate_to_modify(at, follow)?;
+        Some(self.change(|files| plan(files, &entry?)).map(|_| 0))
+    }
+
+    /// Resolves a path. Returns `None` if it is outside the data directory.
+    fn locate(self, at: PathAt<'_>, follow: Follow) -> Option<Result<Entry>> {
+        let text = at.path.to_string_lossy();
+        let start = match text.starts_with('/') {
+            true => Directory::root(),
+            false => match &self.get(at.dir)?.description.file {
+                Some(file) => Directory::Own(self.system.files.borrow().hold(file.inode())),
+                None => return Some(Err(Errno(ENOTDIR))),
             },
         };
-        let mut parts = Vec::new();
-        for part in absolute.split('/') {
-            match part {
-                "" | "." => {}
-                ".." => drop(parts.pop()),
-                name => parts.push(name),
-            }
-        }
-        let (_, parts) = parts.split_first().filter(|(first, _)| **first == &root[1..])?;
+        let place = self.system.files.borrow().resolve(&start, &text, follow);
+        let entry = match place {
+            Ok(Place::Host(_)) => return None,
+            Ok(Place::Own(_)) if at.path.to_str().is_err() => Err(Errno(libc::EILSEQ)),
+            Ok(Place::Own(entry)) => Ok(entry),
+            Err(error) => Err(error),
+        };
         self.write_back();
-        Some(match parts {
-            _ if path.to_str().is_err() => Err(Errno(libc::EILSEQ)),
-            _ if parts.iter().any(|part| part.len() > 255) => Err(Errno(libc::ENAMETOOLONG)),
-            [DIRECTORY_INDEX, ..] => Err(Errno(libc::EACCES)),
-            _ => Ok(parts.join("/")),
-        })
+        Some(entry)
     }
 
     /// Resolves a path that is about to be modified. Unlike [`Files::locate`], this fails the run
     /// if the path refers to a real file, because such a file would be shared by all nodes and all
     /// runs.
-    fn locate_to_modify(self, dir: RawFd, path: &CStr) -> Option<Result<String>> {
-        let located = self.locate(dir, path);
-        if located.is_some() || path.to_bytes().starts_with(b"/dev/") {
+    fn locate_to_modify(self, at: PathAt<'_>, follow: Follow) -> Option<Result<Entry>> {
+        let located = self.locate(at, follow);
+        if located.is_some() || at.path.to_bytes().starts_with(b"/dev/") {
             return located;
         }
         Some(Err(self.thread.process().unsupported(&format!(
             "the node modified `{}`, which is outside its data directory; keep all files under \
              `Node::data_dir`",
-            path.to_string_lossy()
+            at.path.to_string_lossy()
         ))))
-    }
-
-    fn lookup(self, path: &str) -> Result<Metadata> {
-        let inode = Digest::new().add_bytes(path.as_bytes()).finish();
-        if let Some(len) = self.read(|disk| disk.len(path))? {
-            return Ok(Metadata { len, inode, is_dir: false });
-        }
-        if path.is_empty() || self.read(|disk| disk.len(&index_entry(path)))?.is_some() {
-            return Ok(Metadata { len: 4096, inode, is_dir: true });
-        }
-        self.require_dir(parent_dir(path)).and(Err(Errno(ENOENT)))
-    }
-
-    fn require_dir(self, path: &str) -> Result<()> {
-        if self.lookup(path)?.is_dir { Ok(()) } else { Err(Errno(ENOTDIR)) }
-    }
-
-    /// Returns the name of each entry in a directory, and whether the entry is itself a directory.
-    /// The order depends on the seed, because real file systems don't guarantee any order.
-    fn list(self, dir: &str) -> Result<Vec<(String, bool)>> {
-        let name = |path: &str| path.rsplit('/').next().unwrap_or(path).to_owned();
-        let files = self.read(|disk| disk.list(dir))?;
-        let index = self.read(|disk| disk.list(DIRECTORY_INDEX))?;
-        let dirs = index.iter().map(|entry| name(entry).replace("%2F", "/").replace("%25", "%"));
-        let mut names: Vec<_> = dirs
-            .filter(|path| parent_dir(path) == dir)
-            .map(|path| (name(&path), true))
-            .chain(files.iter().map(|path| (name(path), false)))
-            .collect();
-        let seed = Digest::new().add_u64(self.thread.process().seed);
-        names.sort_by_cached_key(|(name, _)| seed.add_bytes(name.as_bytes()).finish());
-        Ok(names)
-    }
-
-    /// Reads from the disk. After the node has exited, every read fails.
-    fn read<T>(self, read: impl FnOnce(&DiskHandle) -> DiskResult<T>) -> Result<T> {
-        match &*self.system.disk.borrow() {
-            Some((_, disk)) if !self.thread.process().node.has_exited() => self.check(read(disk)),
-            _ => Err(Errno(EIO)),
-        }
-    }
-
-    /// Modifies the disk. The change is ordered after the messages and events that the node has
-    /// already issued, and is ignored if the node has exited.
-    ///
-    /// The caller must first wait for the disk to become idle.
-    fn modify(self, modify: impl FnOnce(&DiskHandle) -> DiskResult<()>) -> Result {
-        let node = &self.thread.process().node;
-        if let Some((effects, disk)) = &*self.system.disk.borrow()
-            && !node.has_exited()
-        {
-            node.flush_effects(effects);
-            self.check(modify(disk))?;
-        }
-        Ok(0)
-    }
-
-    /// Like [`Files::modify`], for a change to a file's length and to the bytes in `range`. The
-    /// file's memory maps see the change.
-    fn modify_contents(
-        self,
-        path: &str,
-        range: Range<usize>,
-        modify: impl FnOnce(&DiskHandle) -> DiskResult<()>,
-    ) -> Result {
-        let result = self.modify(modify);
-        if let Some(cache) = self.system.caches.borrow_mut().get_mut(path)
-            && !self.thread.process().node.has_exited()
-        {
-            // Only the disk knows how much of a failed write took effect.
-            let mut data = vec![0; range.len()];
-            let count = self.read(|disk| disk.read_at(path, range.start as u64, &mut data))?;
-            let len = self.read(|disk| disk.len(path))?.unwrap_or(0);
-            cache.update(len as usize, range.start, &data[..count.unwrap_or(0)])?;
-        }
-        result
-    }
-
-    fn check<T>(self, result: DiskResult<T>) -> Result<T> {
-        result.map_err(|error| {
-            if error != DiskError::NotFound {
-                self.thread.process().node.record_disk_failure();
-            }
-            Errno(match error {
-                DiskError::Io => EIO,
-                DiskError::Full => libc::ENOSPC,
-                DiskError::NotFound => ENOENT,
-            })
-        })
-    }
-
-    /// Syncs a file, a directory or both, and blocks the thread until that has completed.
-    fn sync(self, file: Option<&str>, dir: Option<&str>) -> Result {
-        let process = self.thread.process();
-        // The final durability check only runs the first turn, so recovery has to complete in it.
-        // Stores to a memory map can't wait for a sync that is in flight, so none may be.
-        if process.is_booting.get()
-            || process.node.has_exited()
-            || self.system.has_writable_mapping()
-        {
-            file.map_or(Ok(0), |file| self.modify(|disk| disk.sync(file)))?;
-            return dir.map_or(Ok(0), |dir| self.modify(|disk| disk.sync_dir(dir)));
-        }
-        let file = file.map(|path| Effect::Sync { path: path.into() });
-        let dir = dir.map(|dir| Effect::SyncDir { dir: dir.into() });
-        self.check(self.thread.sync(file.into_iter().chain(dir).collect())).map(|()| 0)
     }
 }
 
-type DiskResult<T> = std::result::Result<T, DiskError>;
+/// Operations on the whole file system.
+impl Files<'_> {
+    pub(super) fn sync_all(self) -> Result {
+        self.thread.wait_for_disk();
+        self.change(fs::FileSystem::sync_all).map(|_| 0)
+    }
 
-/// Returns the path of the file that records the existence of the directory `dir`.
-fn index_entry(dir: &str) -> String {
-    format!("{DIRECTORY_INDEX}/{}", dir.replace('%', "%25").replace('/', "%2F"))
+    /// Implements `msync`. Returns `None` if `address` is not in a memory map of a simulated file.
+    pub(super) fn sync_mapping(self, address: usize, len: usize, waits: bool) -> Option<Result> {
+        self.system.mapped_file(address)?;
+        self.write_back();
+        if !waits {
+            return Some(Ok(0));
+        }
+        self.thread.wait_for_disk();
+        let (inode, offset) = self.system.mapped_file(address)?;
+        let range = offset..offset.saturating_add(len as u64);
+        Some(self.change(|files| files.sync_data(&[(inode, range)])).map(|_| 0))
+    }
+
+    /// Writes the pages that have been modified through memory maps. If the disk fails, the node
+    /// exits, as it would with `SIGBUS`.
+    pub(super) fn write_back(self) {
+        let has_maps = self.system.files.borrow().has_watched_files();
+        if has_maps && let Err(error) = self.change(fs::FileSystem::write_back) {
+            let detail = format!("cannot write a page of a memory map: {error}");
+            let halt = Halt { reason: HaltReason::DiskFailed, detail };
+            self.thread.process().node.exit(Exit::Halt(halt));
+        }
+    }
+
+    /// Plans a change, performs it and returns its result. If it may have effects, the caller must
+    /// first wait for the disk to become idle.
+    fn change(self, plan: impl FnOnce(&fs::FileSystem) -> Result<Change>) -> Result<u64> {
+        let mut change = plan(&self.system.files.borrow())?;
+        let outcome = self.perform(change.take_effects());
+        if outcome.is_err() {
+            self.thread.process().node.record_disk_failure();
+        }
+        let now = self.thread.process().clock.wall_time();
+        self.system.files.borrow_mut().finish(change, outcome, now)
+    }
+
+    /// Performs effects after the messages and events that the node has already issued. They are
+    /// ignored if the node has exited.
+    fn perform(self, effects: Vec<FileEffect>) -> std::result::Result<(), DiskError> {
+        let process = self.thread.process();
+        if effects.is_empty() || process.node.has_exited() {
+            return Ok(());
+        }
+        let queued_bytes = &self.system.queued_bytes;
+        for effect in &effects {
+            if let Effect::Append { data, .. } | Effect::Write { data, .. } = effect {
+                queued_bytes.set(queued_bytes.get() + data.len());
+            }
+        }
+        // The final durability check only runs the first turn, so recovery has to complete in it.
+        let syncs = effects.iter().any(Effect::is_sync) && !process.is_booting.get();
+        // Stores to a memory map can't wait for an operation in flight, so none may be.
+        let can_wait = !self.system.files.borrow().has_watched_files();
+        if can_wait && (syncs || queued_bytes.get() > MAX_QUEUED_BYTES) {
+            queued_bytes.set(0);
+            return self.thread.sync(effects);
+        }
+        let Some((queue, disk)) = &*self.system.disk.borrow() else { return Ok(()) };
+        process.node.flush_effects(queue);
+        effects.into_iter().try_for_each(|effect| disk.perform(effect))
+    }
 }
 
 /// A handle through which one thread accesses an open file or directory.
 pub(super) struct File<'a> {
     files: Files<'a>,
-    open: Rc<OpenFile>,
+    description: Rc<Description>,
 }
 
 impl File<'_> {
-    fn target(&self) -> Target {
-        self.open.target.borrow().clone()
+    fn open_file(&self) -> Result<&OpenFile> {
+        self.description.file.as_ref().ok_or(Errno(EINVAL))
     }
 
     pub(super) fn flags(&self) -> c_int {
-        self.open.flags
+        self.description.flags
+    }
+
+    /// Fails with `error` if the file is not open for writing.
+    fn check_writable(&self, error: c_int) -> Result<()> {
+        if self.flags() & libc::O_ACCMODE == libc::O_RDONLY { Err(Errno(error)) } else { Ok(()) }
+    }
+
+    /// Waits until the disk is idle, and then performs a change to the file.
+    fn change(&self, plan: impl FnOnce(&fs::FileSystem, InodeId) -> Result<Change>) -> Result<u64> {
+        let inode = self.open_file()?.inode();
+        self.files.thread.wait_for_disk();
+        self.files.change(|files| plan(files, inode))
     }
 
     pub(super) fn duplicate(&self) -> Result {
-        self.files.add_description(Rc::clone(&self.open))
+        self.files.add_description(Rc::clone(&self.description))
     }
 
-    pub(super) fn metadata(&self) -> Result<Metadata> {
-        let unnamed = |len| Ok(Metadata { len, inode: 0, is_dir: false });
-        match self.target() {
-            Target::File(path) | Target::Dir(path) => self.files.lookup(&path),
-            Target::Unlinked(contents) => unnamed(contents.borrow().len() as u64),
-            Target::Random => unnamed(0),
-        }
-    }
-
-    fn len(&self) -> Result<u64> {
-        match self.target() {
-            // Writes by destructors have to succeed, although reads don't.
-            _ if self.files.thread.process().node.has_exited() => Ok(0),
-            Target::File(path) => Ok(self.files.read(|disk| disk.len(&path))?.unwrap_or(0)),
-            _ => Ok(self.metadata()?.len),
+    pub(super) fn metadata(&self) -> Metadata {
+        match &self.description.file {
+            Some(file) => self.files.system.files.borrow().metadata(file.inode()),
+            None => Metadata { mode: libc::S_IFCHR | 0o666, links: 1, ..Metadata::default() },
         }
     }
 
     pub(super) fn seek(&self, by: i64, whence: c_int) -> Result {
-        let from = match whence {
-            libc::SEEK_SET => 0,
-            libc::SEEK_CUR => self.open.offset.get(),
-            libc::SEEK_END => self.len()?,
-            _ => return Err(Errno(EINVAL)),
-        };
-        let offset = from.checked_add_signed(by).filter(|offset| i64::try_from(*offset).is_ok());
-        self.open.offset.set(offset.ok_or(Errno(EINVAL))?);
-        self.open.entries.take();
-        Ok(self.open.offset.get() as usize)
+        let Some(file) = &self.description.file else { return Ok(0) };
+        Ok(self.files.system.files.borrow().seek(file, by, whence)? as usize)
     }
 
     /// Reads into `out` at offset `at`. If `at` is `None`, reads at the file's current offset and
     /// advances that offset.
     pub(super) fn read(&self, out: &mut [u8], at: Option<i64>) -> Result {
+        let node = &self.files.thread.process().node;
         if self.flags() & libc::O_ACCMODE == libc::O_WRONLY {
             return Err(Errno(EBADF));
         }
-        let offset = at.map_or(Ok(self.open.offset.get()), non_negative)?;
-        let len = match self.target() {
-            Target::File(path) => {
-                self.files.read(|disk| disk.read_at(&path, offset, out))?.unwrap_or(0)
-            }
-            Target::Unlinked(contents) => copy_range(&contents.borrow(), offset, out),
-            Target::Random => self.files.thread.fill_random(out, 0),
-            Target::Dir(_) => return Err(Errno(EISDIR)),
+        let Some(file) = &self.description.file else {
+            return Ok(self.files.thread.fill_random(out, 0));
         };
-        if at.is_none() {
-            self.open.offset.set(offset + len as u64);
+        // Writes by destructors have to succeed, although reads don't.
+        if node.has_exited() {
+            return Err(Errno(EIO));
         }
-        Ok(len)
+        let offset = at.map_or(Ok(file.offset()), non_negative)?;
+        let bytes = self.files.system.files.borrow().read(file, offset, out.len() as u64);
+        if bytes == Err(Errno(EIO)) {
+            node.record_disk_failure();
+        }
+        let bytes = bytes?;
+        out[..bytes.len()].copy_from_slice(&bytes);
+        if at.is_none() {
+            file.set_offset(offset + bytes.len() as u64);
+        }
+        Ok(bytes.len())
     }
 
     /// Writes `data` at offset `at`. If `at` is `None`, writes at the file's current offset and
     /// advances that offset.
     pub(super) fn write(&self, data: &[u8], at: Option<i64>) -> Result {
-        self.begin_write(EBADF)?;
-        let offset = match self.flags() & libc::O_APPEND {
-            0 => at.map_or(Ok(self.open.offset.get()), non_negative)?,
-            _ => self.len()?,
-        };
-        if !data.is_empty() {
-            self.write_at(offset, data)?;
-        }
-        if at.is_none() {
-            self.open.offset.set(offset + data.len() as u64);
-        }
-        if self.flags() & libc::O_DSYNC != 0 {
-            self.sync()?;
-        }
-        Ok(data.len())
-    }
-
-    /// Prepares for a write by waiting until the disk is idle. Fails with `error` if the file is
-    /// not open for writing.
-    fn begin_write(&self, error: c_int) -> Result<()> {
-        if self.flags() & libc::O_ACCMODE == libc::O_RDONLY {
-            return Err(Errno(error));
-        }
-        self.files.thread.wait_for_disk();
-        Ok(())
-    }
-
-    fn write_at(&self, offset: u64, data: &[u8]) -> Result {
-        let end = offset + data.len() as u64;
-        if end > MAX_FILE_BYTES {
-            let process = self.files.thread.process();
-            return Err(process.unsupported_engine("the node made a file larger than 1 GiB"));
-        }
-        let range = offset as usize..end as usize;
-        match self.target() {
-            Target::File(path) if offset == self.len()? => {
-                self.files.modify_contents(&path, range, |disk| disk.append(&path, data))
-            }
-            Target::File(path) => {
-                self.files.modify_contents(&path, range, |disk| disk.write_at(&path, offset, data))
-            }
-            Target::Unlinked(contents) => {
-                let mut contents = contents.borrow_mut();
-                let len = contents.len().max(end as usize);
-                contents.resize(len, 0);
-                contents[range].copy_from_slice(data);
-                Ok(0)
-            }
-            Target::Dir(_) | Target::Random => Ok(0),
-        }
+        self.check_writable(EBADF)?;
+        let Some(file) = &self.description.file else { return Ok(data.len()) };
+        let position = at.map(non_negative).transpose()?;
+        let written =
+            self.change(|files, _| files.write(file, position, self.flags(), data.to_vec()));
+        Ok(written? as usize)
     }
 
     pub(super) fn set_len(&self, len: i64) -> Result {
-        self.begin_write(EINVAL)?;
-        let (len, current) = (non_negative(len)?, self.len()?);
-        match self.target() {
-            _ if len > current => self.write_at(len - 1, &[0]),
-            Target::File(path) if len < current => {
-                self.files.modify_contents(&path, 0..0, |disk| disk.truncate(&path, len))
-            }
-            Target::Unlinked(contents) => {
-                contents.borrow_mut().truncate(len as usize);
-                Ok(0)
-            }
-            _ => Ok(0),
-        }
+        self.check_writable(EINVAL)?;
+        self.change(|files, inode| files.resize(inode, non_negative(len)?)).map(|_| 0)
     }
 
-    /// Implements `fallocate` for a range that ends at `end`.
-    pub(super) fn allocate(&self, mode: c_int, end: i64) -> Result {
-        self.begin_write(EBADF)?;
-        match (mode, non_negative(end)?) {
-            (0, end) if end > self.len()? => self.write_at(end - 1, &[0]),
-            (0 | libc::FALLOC_FL_KEEP_SIZE, _) => Ok(0),
-            _ => Err(Errno(libc::EOPNOTSUPP)),
-        }
+    pub(super) fn allocate(&self, mode: c_int, offset: i64, len: i64) -> Result {
+        self.check_writable(EBADF)?;
+        self.change(|files, inode| files.allocate(inode, mode, offset, len)).map(|_| 0)
+    }
+
+    pub(super) fn set_permissions(&self, mode: u32) -> Result {
+        self.change(|files, inode| files.set_permissions(inode, mode)).map(|_| 0)
     }
 
     pub(super) fn sync(&self) -> Result {
-        self.files.thread.wait_for_disk();
-        let system = self.files.system;
-        match self.target() {
-            Target::File(path) => {
-                let is_new =
-                    system.syncs_new_names && !system.durable_files.borrow().contains(&*path);
-                self.files.sync(Some(&path), is_new.then(|| parent_dir(&path)))?;
-                if is_new {
-                    system.durable_files.borrow_mut().insert(path.to_string());
-                }
-                Ok(0)
-            }
-            Target::Dir(path) => self.files.sync(None, Some(&path)),
-            Target::Unlinked(_) | Target::Random => Ok(0),
-        }
+        self.change(fs::FileSystem::sync).map(|_| 0)
+    }
+
+    pub(super) fn sync_data(&self) -> Result {
+        self.change(|files, inode| files.sync_data(&[(inode, 0..u64::MAX)])).map(|_| 0)
     }
 
     /// Implements `mmap`. `map` performs the real call on the descriptor that it is given.
@@ -684,71 +467,87 @@ impl File<'_> {
         len: usize,
         protection: c_int,
         flags: c_int,
+        offset: i64,
         map: impl FnOnce(RawFd) -> Result,
     ) -> Result {
-        let (thread, system) = (self.files.thread, self.files.system);
-        let (is_shared, access) = (flags & libc::MAP_SHARED != 0, self.flags() & libc::O_ACCMODE);
+        let system = self.files.system;
+        let is_shared = flags & libc::MAP_SHARED != 0;
+        let access = self.flags() & libc::O_ACCMODE;
         if access == libc::O_WRONLY
             || access == libc::O_RDONLY && is_shared && protection & libc::PROT_WRITE != 0
         {
             return Err(Errno(libc::EACCES));
         }
-        thread.wait_for_disk();
-        let Target::File(path) = self.target() else {
-            let what = "the node mapped a file without a name into memory (`mmap`)";
-            return Err(thread.process().unsupported_engine(what));
-        };
-        let mut caches = system.caches.borrow_mut();
-        let cache = match caches.entry(path.to_string()) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => {
-                let contents = self.files.read(|disk| disk.read(&path))?;
-                entry.insert(PageCache::new(&contents.unwrap_or_default())?)
+        let inode = self.open_file()?.inode();
+        self.files.thread.wait_for_disk();
+        let mut files = system.files.borrow_mut();
+        let memory = files.memory(inode).inspect_err(|error| {
+            if *error == Errno(EIO) {
+                self.files.thread.process().node.record_disk_failure();
             }
-        };
+        });
+        let address = map(memory?.as_raw_fd())?;
         // `mprotect` can make the mapping writable later.
-        cache.is_writable |= is_shared && access == libc::O_RDWR;
-        let address = map(cache.memory.as_raw_fd())?;
-        system.mappings.borrow_mut().push((address..address + len, Rc::clone(&self.open)));
+        if is_shared && access == libc::O_RDWR {
+            files.watch(inode);
+        }
+        system.mappings.borrow_mut().push(Mapping {
+            addresses: address..address + len,
+            offset: offset as u64,
+            description: Rc::clone(&self.description),
+        });
         Ok(address)
     }
 
     /// Implements `flock`. A node is one process, so only its own descriptions of a file conflict.
     pub(super) fn lock(&self, operation: c_int) -> Result {
-        let (thread, wanted) = (self.files.thread, operation & !libc::LOCK_NB);
+        let thread = self.files.thread;
+        let wanted = operation & !libc::LOCK_NB;
         if ![libc::LOCK_SH, libc::LOCK_EX, libc::LOCK_UN].contains(&wanted) {
             return Err(Errno(EINVAL));
         }
-        self.open.lock.set(libc::LOCK_UN);
-        let conflicts = |other: &Rc<OpenFile>| {
-            let locks = [wanted, other.lock.get()];
-            locks.contains(&libc::LOCK_EX) && !locks.contains(&libc::LOCK_UN)
-        };
-        while let Target::File(path) = self.target()
-            && self.files.descriptions_of(&path).iter().any(conflicts)
-        {
+        self.description.lock.set(libc::LOCK_UN);
+        while self.has_conflicting_lock(wanted)? {
             if operation & libc::LOCK_NB != 0 || thread.process().node.has_exited() {
                 return Err(Errno(libc::EWOULDBLOCK));
             }
             thread.sleep(thread.process().clock.after(MILLISECOND));
         }
-        self.open.lock.set(wanted);
+        self.description.lock.set(wanted);
         Ok(0)
+    }
+
+    fn has_conflicting_lock(&self, wanted: c_int) -> Result<bool> {
+        let inode = self.open_file()?.inode();
+        let descriptors = self.files.system.descriptors.borrow();
+        let mappings = self.files.system.mappings.borrow();
+        let mapped = mappings.iter().map(|mapping| &mapping.description);
+        Ok(descriptors.values().chain(mapped).any(|other| {
+            let locks = [wanted, other.lock.get()];
+            other.file.as_ref().is_some_and(|file| file.inode() == inode)
+                && locks.contains(&libc::LOCK_EX)
+                && !locks.contains(&libc::LOCK_UN)
+        }))
     }
 
     /// Fills in `entry` with the next name in the directory. Returns a pointer to it that is valid
     /// until the next call, or `None` at the end.
     pub(super) fn next_entry(&self, mut entry: dirent64) -> Result<Option<*mut dirent64>> {
-        let Target::Dir(dir) = self.target() else { return Err(Errno(ENOTDIR)) };
-        let mut entries = self.open.entries.borrow_mut();
-        if entries.is_none() {
-            *entries = Some(self.files.list(&dir)?);
-        }
-        let Some((name, is_dir)) = entries.as_mut().and_then(Vec::pop) else { return Ok(None) };
-        (entry.d_ino, entry.d_reclen) = (1, size_of::<dirent64>() as u16);
-        entry.d_type = if is_dir { libc::DT_DIR } else { libc::DT_REG };
-        entry.d_name.iter_mut().zip(name.bytes()).for_each(|(out, byte)| *out = byte as _);
-        Ok(Some(&raw mut **self.open.entry.borrow_mut().insert(Box::new(entry))))
+        let file = self.open_file()?;
+        let files = self.files.system.files.borrow();
+        let next = match files.list(file) {
+            // Like glibc, treat a directory that has been removed as empty.
+            Err(Errno(ENOENT)) => None,
+            listing => listing?.next(),
+        };
+        let Some(next) = next else { return Ok(None) };
+        file.set_offset(next.next_offset);
+        entry.d_ino = next.inode;
+        entry.d_off = next.next_offset as i64;
+        entry.d_reclen = size_of::<dirent64>() as u16;
+        entry.d_type = next.file_type;
+        entry.d_name.iter_mut().zip(next.name.bytes()).for_each(|(out, byte)| *out = byte as _);
+        Ok(Some(&raw mut **self.description.entry.borrow_mut().insert(Box::new(entry))))
     }
 }
 

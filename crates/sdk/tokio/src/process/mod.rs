@@ -20,7 +20,6 @@
 
 mod clock;
 mod fs;
-mod mapping;
 mod stall;
 mod sys;
 mod thread;
@@ -105,13 +104,15 @@ impl Process {
         effects: &Effects<Packet>,
     ) -> Result<Rc<Process>, String> {
         sys::raise_descriptor_limit();
-        let (storage, (shutdown, killed)) = (A::storage(config), oneshot::channel());
-        let data_dir = PathBuf::from(format!("/squall-n{}", boot.id));
+        let (shutdown, killed) = oneshot::channel();
+        let data_dir = format!("/squall-n{}", boot.id);
+        let clock = Clock::new(boot.now);
+        let seed = boot.random.next_u64();
         let process = Rc::new(Process {
-            file_system: FileSystem::new(effects, &data_dir, storage),
-            clock: Clock::new(boot.now),
-            seed: boot.random.next_u64(),
-            node: Node::new(&boot, data_dir),
+            file_system: FileSystem::new(effects, &data_dir, seed, clock.wall_time()),
+            clock,
+            seed,
+            node: Node::new(&boot, PathBuf::from(data_dir)),
             diagnostics: DiagnosticsContext::current(),
             assertions: squall_assert::AssertionContext::current(),
             threads: RefCell::default(),

@@ -372,7 +372,7 @@ impl Thread {
         }
     }
 
-    /// Submits fsync effects to the simulated disk, and suspends the thread until they complete. No
+    /// Submits effects, usually a sync, to the simulated disk, and suspends the thread until they complete. No
     /// other fsync may be in flight.
     pub(super) fn sync(&self, effects: Vec<FileEffect>) -> Result<(), DiskError> {
         let process = &self.process;

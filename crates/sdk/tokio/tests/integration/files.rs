@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt, symlink};
 use std::path::Path;
 use std::sync::{OnceLock, mpsc};
 use std::time::Instant;
@@ -22,13 +22,15 @@ const POWER_FAILURE: &str = "crash = { at = '500ms', for = '100ms', target = 'n1
 fn path_operation(dir: &Path, files: &mut Vec<File>, rng: &mut StdRng) -> io::Result<String> {
     let parent = dir.join(["", "", "d", "d/e%2F", "d/../d"].choose(rng).unwrap());
     let [path, other] = [(); 2].map(|()| parent.join(["a", "b", "c"].choose(rng).unwrap()));
-    let any = dir.join(["a", "d", "d/a", "d/e%2F", "a/b"].choose(rng).unwrap());
-    match rng.gen_range(0..12) {
+    let any = dir.join(["a", "d", "d/a", "d/e%2F", "a/b", "b/"].choose(rng).unwrap());
+    match rng.gen_range(0..18) {
         0..=2 => {
             let mut options = File::options();
             options.read(rng.gen_bool(0.8)).write(rng.gen_bool(0.8)).append(rng.gen_bool(0.2));
             options.create(rng.gen_bool(0.7)).truncate(rng.gen_bool(0.2));
-            files.push(options.create_new(rng.gen_bool(0.1)).open(path)?);
+            let file = options.create_new(rng.gen_bool(0.1)).open(path)?;
+            // The offsets of a directory depend on the kind of file system.
+            files.extend(file.metadata()?.is_file().then_some(file));
         }
         3 => fs::rename(path, other)?,
         4 => fs::remove_file(any)?,
@@ -37,7 +39,15 @@ fn path_operation(dir: &Path, files: &mut Vec<File>, rng: &mut StdRng) -> io::Re
         6 => fs::remove_dir(any)?,
         7 if path != other => return Ok(fs::copy(path, other)?.to_string()),
         8 => return Ok(format!("{:?}", fs::read(any)?)),
-        9 => return Ok(format!("{:?}", any.canonicalize()?.strip_prefix(dir))),
+        9 => return Ok(format!("{:?}", any.canonicalize()?.is_dir())),
+        10 => fs::rename(any, other)?,
+        11 => fs::hard_link(any, other)?,
+        12 => symlink(["a", "b", "d", "c/a"].choose(rng).unwrap(), path)?,
+        13 => return Ok(format!("{:?}", fs::read_link(path)?)),
+        14 => {
+            let metadata = fs::symlink_metadata(path)?;
+            return Ok(format!("{:?}", metadata.is_file().then_some(metadata.nlink())));
+        }
         _ => {
             let mut names = Vec::new();
             for entry in fs::read_dir(parent)? {
@@ -135,16 +145,17 @@ fn power_failure_keeps_only_synced_data() {
     let appends =
         after_power_failure(|dir| write_and_sync(&dir.join("a"), "old")?.write_all(b"new"));
     assert_eq!(appends.log(), ["(true, Some(old))"]);
-    assert_eq!(appends.storage(Storage::SimulatedPosix).log(), ["(true, None)"]);
+    assert_eq!(appends.storage(Storage::SimulatedPosix).log(), ["(false, None)"]);
 }
 
 #[test]
-fn rename_is_durable_only_after_the_directory_is_synced() {
+fn rename_is_not_durable_after_a_sync_of_an_overwrite() {
     fn replace(dir: &Path) -> io::Result<()> {
         write_and_sync(&dir.join("a"), "old")?;
         let file = write_and_sync(&dir.join("b"), "new")?;
         fs::rename(dir.join("b"), dir.join("a"))?;
-        file.sync_all()
+        file.write_all_at(b"new", 0)?;
+        file.sync_data()
     }
     assert_eq!(after_power_failure(replace).log(), ["(true, Some(old))"]);
     let synced = after_power_failure(|dir| replace(dir).and_then(|()| File::open(dir)?.sync_all()));
@@ -197,13 +208,11 @@ fn file_calls_that_are_not_simulated_are_reported_by_name() {
             Ok(())
         })
     };
-    // SAFETY: The paths are null-terminated, and the lists of buffers are empty.
+    // SAFETY: The lists of buffers are empty.
     unsafe {
-        run(|fd| libc::syncfs(fd).into()).assert_fails_with("`syncfs`");
         run(|fd| libc::pwritev2(fd, null(), 0, 0, 0) as i64).assert_fails_with("`pwritev2`");
         run(|fd| libc::preadv2(fd, null(), 0, 0, 0) as i64).assert_fails_with("`preadv2`");
-        run(|_| libc::truncate(c"".as_ptr(), 0).into()).assert_fails_with("`truncate`");
-        run(|_| libc::creat(c"".as_ptr(), 0).into()).assert_fails_with("`creat`");
+        assert_eq!(run(|fd| libc::syncfs(fd).into()).log(), ["0"]);
         assert_eq!(run(|fd| libc::syscall(libc::SYS_fdatasync, fd)).log(), ["0"]);
     }
 }

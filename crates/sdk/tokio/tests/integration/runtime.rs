@@ -322,14 +322,6 @@ fn unsupported_calls_are_reported_by_name() {
         thread::spawn(build);
     });
     fails("outside its data directory", |_| drop(std::fs::write("relative", "")));
-    fails("`symlink`", |dir| drop(std::os::unix::fs::symlink("a", dir.join("b"))));
-    fails("`rename`", |dir| {
-        std::fs::create_dir(dir.join("a")).unwrap();
-        drop(std::fs::rename(dir.join("a"), dir.join("b")));
-    });
-    fails("larger than 1 GiB", |dir| {
-        drop(std::fs::File::create(dir.join("a")).unwrap().set_len(1 << 40));
-    });
     fails("`read`", |_| {
         let (mut reader, _writer) = std::io::pipe().unwrap();
         drop(reader.read(&mut [0]));

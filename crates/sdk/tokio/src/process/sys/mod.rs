@@ -17,26 +17,17 @@ mod overrides;
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_long, c_void};
-use std::os::fd::{FromRawFd, IntoRawFd, RawFd};
+use std::os::fd::{IntoRawFd, RawFd};
 use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{io, ptr};
 
 pub(super) use coroutine::Coroutine;
+pub(super) use squall_posix::fs::Errno;
 use tokio::runtime::Builder;
 
 use super::thread::Thread;
-
-/// An error number, such as `ENOENT`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Errno(pub(super) c_int);
-
-impl From<io::Error> for Errno {
-    fn from(error: io::Error) -> Self {
-        Errno(error.raw_os_error().unwrap_or(libc::EIO))
-    }
-}
 
 thread_local! {
     /// The simulated thread that is running application code, or null. The overrides are inactive
@@ -240,15 +231,6 @@ pub(super) fn skip_exit_handlers() {
     }
     // SAFETY: The handler ignores its argument. Handlers run in reverse order, so it runs first.
     unsafe { on_exit(exit_now, ptr::null_mut()) };
-}
-
-/// Creates a file that exists only in memory.
-pub(super) fn create_memory_file() -> io::Result<std::fs::File> {
-    // SAFETY: The name is null-terminated, and nothing else owns the new descriptor.
-    match unsafe { libc::memfd_create(c"squall".as_ptr(), libc::MFD_CLOEXEC) } {
-        -1 => Err(io::Error::last_os_error()),
-        fd => Ok(unsafe { std::fs::File::from_raw_fd(fd) }),
-    }
 }
 
 /// Opens a real descriptor that stands for a simulated file or directory.

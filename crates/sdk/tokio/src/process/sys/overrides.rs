@@ -16,11 +16,12 @@ use std::time::{Duration, UNIX_EPOCH};
 use std::{mem, slice};
 
 use libc::{AT_FDCWD, DIR, dirent64, iovec, mode_t, off_t, pthread_t, timespec};
+use squall_posix::fs::Metadata;
 use squall_system::Nanos;
 use squall_system::options::SECOND;
 
 use super::{Errno, Futex, NewThread, StartRoutine, real_syscall, with_current};
-use crate::process::fs::{File, Metadata};
+use crate::process::fs::{File, PathAt};
 use crate::process::thread::Thread;
 use crate::process::waker::Waker;
 
@@ -156,7 +157,8 @@ overrides! {
     fn syscall(number: c_long, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize)
         -> c_long = |thread| match number {
             libc::SYS_futex => futex(thread, [a, b, c, d, e, f]),
-            libc::SYS_fsync | libc::SYS_fdatasync => Some(thread.file(a as _)?.sync()),
+            libc::SYS_fsync => Some(thread.file(a as _)?.sync()),
+            libc::SYS_fdatasync => Some(thread.file(a as _)?.sync_data()),
             libc::SYS_getrandom => Some(Ok(thread.fill_random(bytes_mut(a as _, b), c as _))),
             _ => None,
         },
@@ -182,54 +184,67 @@ const CHILD: &str =
 // Files, by path.
 overrides! {
     fn open | open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int =
-        |thread| thread.files().open(AT_FDCWD, text(path)?, flags);
+        |thread| thread.files().open(path_at(AT_FDCWD, path)?, flags, mode);
     fn openat | openat64(dir: c_int, path: *const c_char, flags: c_int, mode: mode_t) -> c_int =
-        |thread| thread.files().open(dir, text(path)?, flags);
+        |thread| thread.files().open(path_at(dir, path)?, flags, mode);
+    fn creat | creat64(path: *const c_char, mode: mode_t) -> c_int = |thread| {
+        let flags = libc::O_CREAT | libc::O_WRONLY | libc::O_TRUNC;
+        thread.files().open(path_at(AT_FDCWD, path)?, flags, mode)
+    };
     fn statx(dir: c_int, path: *const c_char, flags: c_int, mask: c_uint, out: *mut libc::statx)
-        -> c_int = |thread| put_with(out, thread.files().metadata(dir, text(path)?)?, to_statx);
+        -> c_int = |thread| put_with(out, thread.files().metadata(path_at(dir, path)?, flags)?, to_statx);
     fn fstatat | fstatat64(dir: c_int, path: *const c_char, out: *mut libc::stat, flags: c_int)
-        -> c_int = |thread| put_with(out, thread.files().metadata(dir, text(path)?)?, to_stat),
+        -> c_int = |thread| put_with(out, thread.files().metadata(path_at(dir, path)?, flags)?, to_stat),
         else real_stat(dir, path, out, flags);
     fn stat | stat64(path: *const c_char, out: *mut libc::stat) -> c_int =
         |_| None, else fstatat(AT_FDCWD, path, out, 0);
     fn lstat | lstat64(path: *const c_char, out: *mut libc::stat) -> c_int =
         |_| None, else fstatat(AT_FDCWD, path, out, libc::AT_SYMLINK_NOFOLLOW);
     fn access(path: *const c_char, mode: c_int) -> c_int =
-        |thread| Some(thread.files().metadata(AT_FDCWD, text(path)?)?.map(|_| 0));
+        |thread| thread.files().check_access(path_at(AT_FDCWD, path)?, mode);
     fn chmod(path: *const c_char, mode: mode_t) -> c_int =
-        |thread| Some(thread.files().metadata(AT_FDCWD, text(path)?)?.map(|_| 0));
+        |thread| thread.files().set_permissions(path_at(AT_FDCWD, path)?, mode);
+    fn truncate | truncate64(path: *const c_char, len: off_t) -> c_int =
+        |thread| thread.files().truncate(path_at(AT_FDCWD, path)?, len);
     fn realpath(path: *const c_char, out: *mut c_char) -> *mut c_char, fails 0 = |thread| {
-        Some(thread.files().canonicalize(text(path)?)?.map(|path| match out.is_null() {
+        Some(thread.files().canonicalize(path_at(AT_FDCWD, path)?)?.map(|path| match out.is_null() {
             true => libc::strdup(path.as_ptr()) as usize,
             false => libc::strncpy(out, path.as_ptr(), libc::PATH_MAX as usize) as usize,
         }))
     };
     fn mkdir(path: *const c_char, mode: mode_t) -> c_int =
-        |thread| thread.files().create_dir(AT_FDCWD, text(path)?);
+        |thread| thread.files().create_dir(path_at(AT_FDCWD, path)?, mode);
     fn mkdirat(dir: c_int, path: *const c_char, mode: mode_t) -> c_int =
-        |thread| thread.files().create_dir(dir, text(path)?);
+        |thread| thread.files().create_dir(path_at(dir, path)?, mode);
     fn rmdir(path: *const c_char) -> c_int =
-        |thread| thread.files().remove(AT_FDCWD, text(path)?, true);
+        |thread| thread.files().remove(path_at(AT_FDCWD, path)?, true);
     fn unlink(path: *const c_char) -> c_int =
-        |thread| thread.files().remove(AT_FDCWD, text(path)?, false);
+        |thread| thread.files().remove(path_at(AT_FDCWD, path)?, false);
     fn unlinkat(dir: c_int, path: *const c_char, flags: c_int) -> c_int =
-        |thread| thread.files().remove(dir, text(path)?, flags & libc::AT_REMOVEDIR != 0);
+        |thread| thread.files().remove(path_at(dir, path)?, flags & libc::AT_REMOVEDIR != 0);
     fn rename(from: *const c_char, to: *const c_char) -> c_int =
-        |thread| thread.files().rename((AT_FDCWD, text(from)?), (AT_FDCWD, text(to)?));
+        |thread| thread.files().rename(path_at(AT_FDCWD, from)?, path_at(AT_FDCWD, to)?, 0);
     fn renameat(from_dir: c_int, from: *const c_char, to_dir: c_int, to: *const c_char) -> c_int =
-        |thread| thread.files().rename((from_dir, text(from)?), (to_dir, text(to)?));
-    fn link | symlink(from: *const c_char, to: *const c_char) -> c_int =
-        |thread| refuse_link(thread);
+        |thread| thread.files().rename(path_at(from_dir, from)?, path_at(to_dir, to)?, 0);
+    fn renameat2(from_dir: c_int, from: *const c_char, to_dir: c_int, to: *const c_char,
+        flags: c_uint) -> c_int =
+        |thread| thread.files().rename(path_at(from_dir, from)?, path_at(to_dir, to)?, flags);
+    fn link(from: *const c_char, to: *const c_char) -> c_int =
+        |thread| thread.files().link(path_at(AT_FDCWD, from)?, path_at(AT_FDCWD, to)?, 0);
     fn linkat(from_dir: c_int, from: *const c_char, to_dir: c_int, to: *const c_char, flags: c_int)
-        -> c_int = |thread| refuse_link(thread);
+        -> c_int = |thread| thread.files().link(path_at(from_dir, from)?, path_at(to_dir, to)?, flags);
+    fn symlink(target: *const c_char, path: *const c_char) -> c_int =
+        |thread| thread.files().create_symlink(text(target)?, path_at(AT_FDCWD, path)?);
+    fn symlinkat(target: *const c_char, dir: c_int, path: *const c_char) -> c_int =
+        |thread| thread.files().create_symlink(text(target)?, path_at(dir, path)?);
+    fn readlink(path: *const c_char, out: *mut u8, len: usize) -> isize =
+        |thread| thread.files().read_link(path_at(AT_FDCWD, path)?, bytes_mut(out, len));
+    fn readlinkat(dir: c_int, path: *const c_char, out: *mut u8, len: usize) -> isize =
+        |thread| thread.files().read_link(path_at(dir, path)?, bytes_mut(out, len));
     fn opendir(path: *const c_char) -> *mut DIR, fails 0 = |thread| {
-        let opened = thread.files().open(AT_FDCWD, text(path)?, libc::O_DIRECTORY)?;
+        let opened = thread.files().open(path_at(AT_FDCWD, path)?, libc::O_DIRECTORY, 0)?;
         Some(opened.map(|fd| libc::fdopendir(fd as c_int) as usize))
     };
-}
-
-fn refuse_link(thread: &Thread) -> Outcome {
-    Some(Err(thread.process().unsupported_engine("the node created a link (`link` or `symlink`)")))
 }
 
 // Files, by descriptor.
@@ -276,17 +291,23 @@ overrides! {
     fn lseek | lseek64(fd: c_int, offset: off_t, whence: c_int) -> off_t =
         |thread| Some(thread.file(fd)?.seek(offset, whence));
     fn fstat | fstat64(fd: c_int, out: *mut libc::stat) -> c_int =
-        |thread| put_with(out, thread.file(fd)?.metadata(), to_stat),
+        |thread| put_with(out, Ok(thread.file(fd)?.metadata()), to_stat),
         else real_syscall(libc::SYS_fstat, [fd as _, out as _, 0, 0, 0, 0]) as c_int;
     // Real files never suffer a simulated power failure, so syncing them would only waste time.
-    fn fsync | fdatasync(fd: c_int) -> c_int =
-        |thread| Some(thread.file(fd).map_or(Ok(0), |file| file.sync()));
+    fn fsync(fd: c_int) -> c_int = |thread| Some(thread.file(fd).map_or(Ok(0), |file| file.sync()));
+    fn fdatasync(fd: c_int) -> c_int =
+        |thread| Some(thread.file(fd).map_or(Ok(0), |file| file.sync_data()));
+    fn syncfs(fd: c_int) -> c_int =
+        |thread| Some(thread.file(fd).map_or(Ok(0), |_| thread.files().sync_all()));
+    // `sync` returns nothing, so its result is ignored.
+    fn sync() -> c_int = |thread| Some(thread.files().sync_all());
+    fn fchmod(fd: c_int, mode: mode_t) -> c_int = |thread| Some(thread.file(fd)?.set_permissions(mode));
     fn ftruncate | ftruncate64(fd: c_int, len: off_t) -> c_int =
         |thread| Some(thread.file(fd)?.set_len(len));
     fn fallocate | fallocate64(fd: c_int, mode: c_int, at: off_t, len: off_t) -> c_int =
-        |thread| Some(thread.file(fd)?.allocate(mode, at.saturating_add(len)));
+        |thread| Some(thread.file(fd)?.allocate(mode, at, len));
     fn posix_fallocate | posix_fallocate64(fd: c_int, at: off_t, len: off_t) -> c_int = |thread| {
-        Some(Ok(error_number(thread.file(fd)?.allocate(0, at.saturating_add(len)).map(drop))))
+        Some(Ok(error_number(thread.file(fd)?.allocate(0, at, len).map(drop))))
     };
     fn sync_file_range(fd: c_int, at: off_t, len: off_t, flags: c_uint) -> c_int =
         |thread| thread.file(fd).map(|_| Ok(0));
@@ -310,7 +331,7 @@ overrides! {
             libc::MAP_FAILED => Err(std::io::Error::last_os_error().into()),
             address => Ok(address as usize),
         };
-        (flags & libc::MAP_ANONYMOUS == 0).then(|| thread.file(fd))?.map(|file| file.map(len, protection, flags, map))
+        (flags & libc::MAP_ANONYMOUS == 0).then(|| thread.file(fd))?.map(|file| file.map(len, protection, flags, offset, map))
     }, else real_syscall(libc::SYS_mmap, [at as _, len, protection as _, flags as _, fd as _, offset as _]) as _;
     fn munmap(at: *mut c_void, len: usize) -> c_int = |thread| {
         thread.unmap(at as usize);
@@ -320,27 +341,17 @@ overrides! {
         |thread| thread.is_mapped(at as usize).then(|| refuse_call(thread, "mremap", "mmap"))?,
         else real_syscall(libc::SYS_mremap, [at as _, len, new_len, flags as _, to as _, 0]) as _;
     fn msync(at: *mut c_void, len: usize, flags: c_int) -> c_int =
-        |thread| thread.files().sync_mapping(at as usize, flags & libc::MS_SYNC != 0);
+        |thread| thread.files().sync_mapping(at as usize, len, flags & libc::MS_SYNC != 0);
 }
 
-// Calls that the simulated disk doesn't implement. `sync` returns nothing, so its result is ignored.
+// Calls that are not simulated.
 overrides! {
-    fn sync() -> c_int = |thread| refuse_call(thread, "sync", "fsync");
-    fn syncfs(fd: c_int) -> c_int =
-        |thread| thread.file(fd).and_then(|_| refuse_call(thread, "syncfs", "fsync"));
     fn preadv2 | preadv64v2(fd: c_int, parts: *const iovec, count: c_int, at: off_t, flags: c_int)
         -> isize = |thread| thread.file(fd).and_then(|_| refuse_call(thread, "preadv2", "preadv"));
     fn pwritev2 | pwritev64v2(fd: c_int, parts: *const iovec, count: c_int, at: off_t, flags: c_int)
         -> isize = |thread| thread.file(fd).and_then(|_| refuse_call(thread, "pwritev2", "pwritev"));
-    fn truncate | truncate64(path: *const c_char, len: off_t) -> c_int =
-        |thread| refuse_call(thread, "truncate", "ftruncate");
-    fn creat | creat64(path: *const c_char, mode: mode_t) -> c_int =
-        |thread| refuse_call(thread, "creat", "open");
     fn mkstemp | mkstemp64(template: *mut c_char) -> c_int =
         |thread| refuse_call(thread, "mkstemp", "open");
-    fn renameat2(from_dir: c_int, from: *const c_char, to_dir: c_int, to: *const c_char,
-        flags: c_uint) -> c_int =
-        |thread| refuse_call(thread, "renameat2", "rename");
 }
 
 fn refuse_call(thread: &Thread, call: &str, alternative: &str) -> Outcome {
@@ -448,8 +459,14 @@ unsafe fn put_with<T>(
 fn to_stat(metadata: Metadata) -> libc::stat {
     // SAFETY: The structure consists of integers.
     let mut out: libc::stat = unsafe { mem::zeroed() };
-    (out.st_mode, out.st_ino, out.st_nlink) = (metadata.mode(), metadata.inode, 1);
-    (out.st_size, out.st_blocks) = (metadata.len as _, metadata.len.div_ceil(512) as _);
+    out.st_mode = metadata.mode;
+    out.st_ino = metadata.inode;
+    out.st_nlink = metadata.links as _;
+    out.st_size = metadata.len as _;
+    out.st_blocks = metadata.blocks as _;
+    (out.st_atime, out.st_atime_nsec) = split_time(metadata.accessed);
+    (out.st_mtime, out.st_mtime_nsec) = split_time(metadata.modified);
+    (out.st_ctime, out.st_ctime_nsec) = split_time(metadata.changed);
     out.st_blksize = 4096;
     out
 }
@@ -457,10 +474,28 @@ fn to_stat(metadata: Metadata) -> libc::stat {
 fn to_statx(metadata: Metadata) -> libc::statx {
     // SAFETY: The structure consists of integers.
     let mut out: libc::statx = unsafe { mem::zeroed() };
-    (out.stx_mode, out.stx_ino, out.stx_nlink) = (metadata.mode() as u16, metadata.inode, 1);
-    (out.stx_size, out.stx_blocks) = (metadata.len, metadata.len.div_ceil(512));
-    (out.stx_blksize, out.stx_mask) = (4096, libc::STATX_BASIC_STATS | libc::STATX_BTIME);
+    out.stx_mode = metadata.mode as u16;
+    out.stx_ino = metadata.inode;
+    out.stx_nlink = metadata.links as u32;
+    out.stx_size = metadata.len;
+    out.stx_blocks = metadata.blocks;
+    out.stx_blksize = 4096;
+    out.stx_mask = libc::STATX_BASIC_STATS | libc::STATX_BTIME;
+    for (field, time) in [
+        (&mut out.stx_atime, metadata.accessed),
+        (&mut out.stx_btime, metadata.accessed),
+        (&mut out.stx_mtime, metadata.modified),
+        (&mut out.stx_ctime, metadata.changed),
+    ] {
+        field.tv_sec = (time / SECOND) as i64;
+        field.tv_nsec = (time % SECOND) as u32;
+    }
     out
+}
+
+/// Returns the seconds and nanoseconds of a time.
+fn split_time(time: Nanos) -> (i64, i64) {
+    ((time / SECOND) as i64, (time % SECOND) as i64)
 }
 
 unsafe fn nanos(time: *const timespec) -> Option<Nanos> {
@@ -472,6 +507,11 @@ unsafe fn nanos(time: *const timespec) -> Option<Nanos> {
 unsafe fn text<'a>(path: *const c_char) -> Option<&'a CStr> {
     // SAFETY: `path` is null or null-terminated.
     (!path.is_null()).then(|| unsafe { CStr::from_ptr(path) })
+}
+
+unsafe fn path_at<'a>(dir: c_int, path: *const c_char) -> Option<PathAt<'a>> {
+    // SAFETY: `path` is null or null-terminated.
+    Some(PathAt { dir, path: unsafe { text(path) }? })
 }
 
 unsafe fn bytes<'a, T>(data: *const T, len: usize) -> &'a [T] {
