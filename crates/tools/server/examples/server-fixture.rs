@@ -18,7 +18,6 @@ mod linux {
     use std::io::{self, BufRead, BufReader, Read, Write};
     use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
     use std::os::fd::AsRawFd;
-    use std::os::unix::fs::FileExt;
     use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
     use std::sync::{Arc, Mutex};
     use std::time::{Duration, Instant, SystemTime};
@@ -32,7 +31,6 @@ mod linux {
         match mode {
             "observe" => observe(),
             "clocks" => drop(thread::spawn(watch_clocks)),
-            "files" => rearrange_files().unwrap(),
             "network" => exchange(other.to_owned()),
             // The nodes don't replicate, so a client must not see more than one of them.
             "first-only" | "first-only-late" if other != "1" => {
@@ -287,34 +285,6 @@ mod linux {
             monotonic.elapsed().as_millis(),
             wall.elapsed().unwrap().as_millis()
         );
-    }
-
-    /// Uses the operations that the simulated disk lacks, and reports their results after a
-    /// restart.
-    fn rearrange_files() -> io::Result<()> {
-        if let Ok(entries) = fs::read_dir("new/inner") {
-            let names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
-            let (len, mut start) = (fs::metadata("link")?.len(), [0; 6]);
-            File::open("link")?.read_exact_at(&mut start, 0)?;
-            println!("{names:?} {len} {} {}", start.escape_ascii(), fs::exists("/tmp/scratch")?);
-            return Ok(());
-        }
-        fs::create_dir_all("old/inner")?;
-        for name in ["old/inner/b", "old/inner/a", "old/inner/gone", "/tmp/scratch"] {
-            fs::write(name, "discarded")?;
-        }
-        let file = File::create("log")?;
-        file.lock()?;
-        assert!(File::open("log")?.try_lock().is_err());
-        file.write_all_at(b"abcdef", 0)?;
-        file.set_len(4)?;
-        file.set_len(1 << 32)?;
-        fs::rename("log", "old/inner/c")?;
-        fs::rename("old", "new")?;
-        fs::hard_link("new/inner/c", "link")?;
-        fs::remove_file("new/inner/gone")?;
-        assert_eq!(fs::remove_dir("new").unwrap_err().kind(), io::ErrorKind::DirectoryNotEmpty);
-        file.sync_all()
     }
 
     /// Sends a long stream and some datagrams to `peer`, and checks the ones that arrive.

@@ -13,8 +13,8 @@ use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Diagnostic, Diagnostics, Scenario};
 use squall_system::options::{MILLISECOND, OptionKind, SECOND};
 use squall_system::{
-    Capabilities, Contract, LinkContract, Nanos, NodeId, NodeSet, RestartContract, Role,
-    SettingsSupport, Support, SystemOptions as _, system_options,
+    Capabilities, Contract, CrashModel, LinkContract, Nanos, NodeId, NodeSet, RestartContract,
+    Role, SettingsSupport, Support, SystemOptions as _, system_options,
 };
 use toml::Spanned;
 
@@ -46,7 +46,7 @@ system_options! {
     /// The settings of the simulated kernel.
     pub struct KernelOptions {
         /// Whether a new, renamed or removed name is only certain to survive a power failure once
-        /// its directory has been synced, as POSIX allows. Otherwise, any sync suffices, as on ext4.
+        /// its directory has been synced, as POSIX allows. Otherwise, the rules of ext4 apply.
         pub strict_names: bool = false, OptionKind::Flag;
         /// The time after which a TCP connection with unacknowledged data is reset, as by a
         /// firewall that has lost its state. 0 means never.
@@ -260,6 +260,11 @@ impl ServerConfig {
     pub fn keep_data(self, directory: Option<PathBuf>) -> Self {
         ServerConfig { kept_data: directory, ..self }
     }
+
+    pub(crate) fn contract(&self) -> Contract {
+        let is_strict = self.options.strict_names;
+        self.server.contract(if is_strict { CrashModel::Posix } else { CrashModel::Ext4 })
+    }
 }
 
 impl Server {
@@ -331,12 +336,12 @@ impl Server {
         &self.0
     }
 
-    pub(crate) fn contract(&self) -> Contract {
+    fn contract(&self, crash_model: CrashModel) -> Contract {
         let election_timeout = Support::Fixed(self.0.election_timeout);
         Contract {
             link: LinkContract::DATAGRAMS,
             restart: RestartContract::Durable,
-            crash_model: squall_system::CrashModel::Posix,
+            crash_model,
             allows_rejoining: false,
             min_voters: self.0.min_nodes,
             stops_on_disk_error: true,

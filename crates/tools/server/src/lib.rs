@@ -43,9 +43,6 @@ pub const LOG_TARGET: &str = "server";
 /// The log target of the HTTP client or client program that performs operations.
 pub const CLIENT_LOG_TARGET: &str = "client";
 
-/// The log target of the changes to file names in the data directory.
-pub const FILE_LOG_TARGET: &str = "files";
-
 /// An error indicating that a server cannot be tested.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

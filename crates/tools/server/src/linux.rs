@@ -13,7 +13,6 @@ mod futex;
 mod http;
 mod inet;
 mod interfaces;
-mod journal;
 mod kernel;
 mod locks;
 mod log;

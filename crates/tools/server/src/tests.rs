@@ -1,6 +1,7 @@
 //! Runs the `server-fixture` example in the simulator.
 
 mod conformance;
+mod storage;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -160,12 +161,6 @@ fn only_unsynced_writes_are_lost_and_only_in_a_power_failure() {
 }
 
 #[test]
-fn any_sync_commits_earlier_renames_links_and_holes() {
-    let run = run(&fixture(&["files"]), 1, "", &[("disk.survive", "0")]);
-    run.assert_logged(r#"["a", "b", "c"] 4294967296 abcd\x00\x00 false"#);
-}
-
-#[test]
 fn strict_names_need_a_sync_of_their_directory() {
     let signature = |mode, is_strict: &str| {
         let settings = [("disk.survive", "0"), ("node.strict-names", is_strict)];
@@ -186,7 +181,7 @@ fn setup_runs_once_and_is_durable_even_if_the_first_start_is_interrupted() {
         format!("setup = ['/bin/sh', '-c', '{script}']\n{}", description(&["print", "marker"]))
     };
     let server = load(&with_setup("echo n{id} >> marker; echo set up")).unwrap();
-    for (crash, setups) in [("at = '100ms'", 1), ("at = '0s', effect = 2, of = 'sync'", 2)] {
+    for (crash, setups) in [("at = '100ms'", 1), ("at = '0s', effect = 1, of = 'sync'", 2)] {
         let fault = format!("[[fault]]\ncrash = {{ {crash}, for = '1ms', node = 'n1' }}");
         let run = run(&server, 1, &fault, &[("disk.survive", "0")]);
         let count = |line| run.log.iter().filter(|logged| *logged == line).count();

@@ -12,7 +12,7 @@ impl System for ServerNode {
     type Message = ();
 
     fn contract(config: &ServerConfig) -> Contract {
-        config.server.contract()
+        config.contract()
     }
 
     fn boot(_: &ServerConfig, _: BootContext, _: &Effects<()>) -> Result<Self, Halt> {

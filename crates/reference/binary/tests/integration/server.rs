@@ -38,7 +38,7 @@ fn raftkv_survives_power_failures_and_replays_with_its_log() {
     assert!(files("kept/n1/start-0") == 0 && files("kept/n1/start-1/raftkv") > 0);
     assert!(files("kept/n4/end/raftkv") > 0);
     assert!(tmp.run(&replay).stderr.contains("not empty"));
-    assert!(tmp.run(&["inspect", "t.jsonl", "k:log renames"]).stdout.contains("renames raftkv/"));
+    assert!(tmp.run(&["inspect", "t.jsonl", "k:disk.rename"]).stdout.contains("rename raftkv/"));
     let roles = tmp.run(&["inspect", "t.jsonl", "role:leader"]);
     assert!(roles.stdout.contains("is leader"), "{roles:?}");
     let log = tmp.run(&["inspect", "t.jsonl", "k:log leader"]);

@@ -33,6 +33,7 @@ macro_rules! cases {
 mod descriptors;
 mod files;
 mod machine;
+mod paths;
 mod portable;
 mod processes;
 mod signals;
@@ -44,10 +45,11 @@ mod unix_sockets;
 /// The name and the body of a case.
 type Case = (&'static str, unsafe fn());
 
-const MODULES: [&[Case]; 9] = [
+const MODULES: [&[Case]; 10] = [
     descriptors::CASES,
     files::CASES,
     machine::CASES,
+    paths::CASES,
     processes::CASES,
     signals::CASES,
     sockets::CASES,
@@ -116,7 +118,7 @@ fn error_name(errno: i32) -> String {
     }
     let names = names!(
         EACCES EADDRINUSE EAFNOSUPPORT EAGAIN EBADF EBUSY ECHILD ECONNREFUSED ECONNRESET EEXIST
-        EFAULT EINPROGRESS EINTR EINVAL EISDIR ELOOP EMFILE ENOENT ENOPROTOOPT ENOSYS ENOTCONN
+        EFAULT EILSEQ EINPROGRESS ENAMETOOLONG ENOMEM EINTR EINVAL EISDIR ELOOP EMFILE ENOENT ENOPROTOOPT ENOSYS ENOTCONN
         ENOTDIR ENOTEMPTY ENXIO EOPNOTSUPP EPERM EPIPE EROFS ESRCH ETIMEDOUT EXDEV
     );
     let name = names.into_iter().find(|(number, _)| *number == errno);

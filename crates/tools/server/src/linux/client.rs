@@ -10,11 +10,11 @@ use serde::Deserialize;
 use serde_json::json;
 use squall_posix::net::{Network, address_of};
 use squall_system::diagnostics::{self, Level, format_truncated};
-use squall_system::{Nanos, Op, Output, Refusal, Reply, RequestId};
+use squall_system::{Nanos, Op, Output, Random, Refusal, Reply, RequestId};
 
 use super::clock::EPOCH;
 use super::descriptor::Object;
-use super::fs::FileSystem;
+use super::fs;
 use super::kernel::{Kernel, SharedRandom};
 use super::log::Log;
 use super::pipe::PipeEnd;
@@ -67,11 +67,15 @@ pub(super) struct ClientProgram {
 }
 
 impl ClientProgram {
-    pub(super) fn start(launch: &Launch, now: Nanos, random: SharedRandom) -> Result<Self, Exit> {
-        let mut fs = FileSystem::temporary(EPOCH + now)?;
-        fs.add_config_files(&launch.files)?;
+    pub(super) fn start(
+        launch: &Launch,
+        now: Nanos,
+        mut random: SharedRandom,
+    ) -> Result<Self, Exit> {
+        let mut files = fs::create(random.next_u64(), EPOCH + now);
+        fs::add_config_files(&mut files, &launch.files, EPOCH + now);
         let log = Log::new(CLIENT_LOG_TARGET);
-        let mut kernel = Kernel::new(now, fs, Network::new(0, 0, 0), log, random)?;
+        let mut kernel = Kernel::new(now, files, Network::new(0, 0, 0), log, random)?;
         kernel.start(launch)?;
         let (standard_input, input) = PipeEnd::pair();
         let (output, standard_output) = PipeEnd::pair();

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 
 use libc::*;
+use squall_posix::fs::OpenFile;
 use squall_posix::net::Readiness;
 
 use super::abi::Fd;
-use super::journal::InodeId;
 use super::kernel::{Break, Call, CallResult, Kernel};
 use super::outside::OutsideFile;
 use super::pipe::PipeEnd;
@@ -77,15 +77,6 @@ impl Object {
             _ => 0,
         }
     }
-}
-
-/// An open file or directory of the node's own file system.
-pub(super) struct OpenFile {
-    pub(super) inode: InodeId,
-    pub(super) offset: u64,
-    /// For a directory, the last name that has been listed.
-    pub(super) listed: Option<String>,
-    pub(super) _handle: Rc<()>,
 }
 
 /// An eventfd.

@@ -1,35 +1,52 @@
 //! The file system change that is in flight to the simulated disk, and the call that waits for it.
+//!
+//! A change blocks only its own thread, and those that want to start another one.
 
-use std::cell::RefCell;
-use std::rc::Weak;
-
+use squall_posix::fs::{Change, Errno, FileKind};
 use squall_system::{DiskError, FileEffect};
 
-use super::descriptor::{Description, Object};
-use super::fs::{Change, PlannedChange};
-use super::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait, errno};
+use super::descriptor::Object;
+use super::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait};
 
 /// The way in which a call continues after its change to the file system has succeeded.
 pub(super) enum Continuation {
-    Return(u64),
-    /// Sets a description's offset, and returns the number of bytes written.
-    Advance {
-        description: Weak<RefCell<Description>>,
-        offset: u64,
-        written: u64,
-    },
+    /// Returns the change's result.
+    Result,
+    /// Returns 0.
+    Success,
+    /// Opens the file whose inode is the change's result.
+    Open { flags: i32 },
     /// Handles the call again, with [`Attempt::Changed`].
     Resume,
+}
+
+/// The state of the stores to memory maps, relative to the simulated disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum WriteBack {
+    /// The disk has all of them.
+    Complete,
+    /// A change that writes all of them has just been started.
+    Started,
+    /// Some must be written, but another change is in flight.
+    Blocked,
 }
 
 #[derive(Default)]
 pub(super) struct DiskQueue {
     /// The change in flight.
-    change: Option<PlannedChange>,
+    change: Option<Change>,
     /// The call that waits for the change.
     waiter: Option<(Call, Continuation)>,
     /// The effects of the change, until the node submits them.
     submission: Option<Vec<FileEffect>>,
+    /// Whether there has been a shared mapping that `mprotect` could make writable.
+    pub(super) has_protected_mappings: bool,
+}
+
+impl From<Errno> for Break {
+    fn from(Errno(errno): Errno) -> Self {
+        Break::Errno(errno)
+    }
 }
 
 impl Kernel {
@@ -44,40 +61,32 @@ impl Kernel {
         change: Change,
         next: Continuation,
     ) -> CallResult {
-        if !self.is_disk_idle() {
+        if change.effects().is_empty() {
+            let result = self.fs.finish(change, Ok(()), self.wall_time())?;
+            return self.continue_call(call, next, result);
+        } else if !self.is_disk_idle() {
             return Err(Break::Wait(Wait::Disk, None));
         }
-        let (planned, effects) = self.fs.plan(change)?;
-        if effects.is_empty() {
-            self.fs.finish(planned, true, self.wall_time())?;
-            return self.continue_call(call, next);
-        }
-        self.disk.change = Some(planned);
+        self.start_change(change);
         self.disk.waiter = Some((call, next));
-        self.disk.submission = Some(effects);
         Err(Break::Wait(Wait::Change, None))
     }
 
-    /// Makes the call that waits for the change in flight be handled again afterwards.
-    pub(super) fn resume_after_change(&mut self) {
-        if let Some((_, next)) = &mut self.disk.waiter {
-            *next = Continuation::Resume;
-        }
+    fn start_change(&mut self, mut change: Change) {
+        self.disk.submission = Some(change.take_effects());
+        self.disk.change = Some(change);
     }
 
-    /// Starts a change that no thread waits for. The disk must be idle. Returns `false` if there
-    /// is nothing to do.
-    pub(super) fn start_change(&mut self, change: Change) -> bool {
-        assert!(self.is_disk_idle(), "only one change may be in flight");
-        match self.fs.plan(change) {
-            Ok((_, effects)) if effects.is_empty() => {}
-            Ok((planned, effects)) => {
-                self.disk.change = Some(planned);
-                self.disk.submission = Some(effects);
-            }
-            Err(error) => drop(self.exit.get_or_insert(error.into())),
+    /// Starts to pass the stores to shared mappings on to the simulated disk, if there are any.
+    pub(super) fn write_back_mappings(&mut self) -> Result<WriteBack, Errno> {
+        let change = self.fs.write_back()?;
+        if change.effects().is_empty() {
+            return Ok(WriteBack::Complete);
+        } else if !self.is_disk_idle() {
+            return Ok(WriteBack::Blocked);
         }
-        !self.is_disk_idle()
+        self.start_change(change);
+        Ok(WriteBack::Started)
     }
 
     /// Returns the effects of a change that has just been started.
@@ -86,34 +95,25 @@ impl Kernel {
     }
 
     /// Ends the change in flight with the simulated disk's result.
-    pub(super) fn finish_change(&mut self, error: Option<DiskError>) {
-        let planned = self.disk.change.take().expect("a change is in flight");
-        if let Err(error) = self.fs.finish(planned, error.is_none(), self.wall_time()) {
-            self.exit.get_or_insert(error.into());
-        }
-        let waiter = self.disk.waiter.take();
-        if let Some((call, next)) = waiter.filter(|(call, _)| self.is_waiting(*call, Wait::Change))
+    pub(super) fn finish_change(&mut self, outcome: Result<(), DiskError>) {
+        let change = self.disk.change.take().expect("a change is in flight");
+        let result = self.fs.finish(change, outcome, self.wall_time()).map_err(Break::from);
+        if let Some((call, next)) = self.disk.waiter.take()
+            && self.is_waiting(call, Wait::Change)
         {
-            let result = match error {
-                None => self.continue_call(call, next),
-                Some(DiskError::Full) => errno(libc::ENOSPC),
-                Some(DiskError::Io | DiskError::NotFound) => errno(libc::EIO),
-            };
+            let result = result.and_then(|result| self.continue_call(call, next, result));
             self.conclude(call, result);
         }
     }
 
-    fn continue_call(&mut self, call: Call, next: Continuation) -> CallResult {
+    fn continue_call(&mut self, call: Call, next: Continuation, result: u64) -> CallResult {
         match next {
-            Continuation::Return(value) => Ok(value),
-            Continuation::Advance { description, offset, written } => {
-                if let Some(description) = description.upgrade()
-                    && let Object::File(file) = &mut description.borrow_mut().object
-                {
-                    file.offset = offset;
-                }
-                Ok(written)
-            }
+            Continuation::Result => Ok(result),
+            Continuation::Success => Ok(0),
+            Continuation::Open { flags } => match self.fs.kind(result) {
+                FileKind::Fifo if flags & libc::O_PATH == 0 => self.open_fifo(call, result, flags),
+                _ => self.install(call, Object::File(self.fs.open_file(result)), flags),
+            },
             Continuation::Resume => self.handle(Call { attempt: Attempt::Changed, ..call }),
         }
     }

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
 
+use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
 use squall_system::{Nanos, Random};
 
@@ -20,7 +21,6 @@ use super::calls::FollowUp;
 use super::clock::Clock;
 use super::descriptor::Shared;
 use super::disk::DiskQueue;
-use super::fs::FileSystem;
 use super::futex::FutexKey;
 use super::inet::Bindings;
 use super::locks::Locks;

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Weak;
 
+use squall_posix::fs::InodeId;
+
 use super::descriptor::{Description, Object};
-use super::journal::InodeId;
 use super::process::ProcessId;
 
 /// The end of a range that covers the rest of a file, however long it becomes.
@@ -28,7 +29,7 @@ pub(super) enum LockedFile {
 impl LockedFile {
     pub(super) fn of(description: &Description) -> Self {
         match &description.object {
-            Object::File(file) => LockedFile::Own(file.inode),
+            Object::File(file) => LockedFile::Own(file.inode()),
             Object::Outside(file) => LockedFile::Outside(file.path.clone()),
             _ => LockedFile::Anonymous(description.id),
         }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use squall_posix::fs::{FileSystem, is_formatted};
 use squall_posix::net::{Network, Packet};
 use squall_system::{
     AdminRequest, BootContext, ConfChange, Contract, DiskFailure, Effect, Effects, Halt,
@@ -14,9 +15,9 @@ use squall_system::{
 
 use super::client::ClientProgram;
 use super::clock::{Clock, EPOCH};
-use super::fs::{Change, FileSystem};
+use super::disk::WriteBack;
+use super::fs;
 use super::http::HttpClient;
-use super::journal::Record;
 use super::kernel::{Kernel, SharedRandom};
 use super::log::Log;
 use super::process::Exit;
@@ -58,7 +59,7 @@ enum Client {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// The process waits until the file system's journal is durable.
+    /// The process waits until a new disk has been formatted.
     Mounting,
     Running,
     /// The process has been sent `SIGTERM`.
@@ -70,12 +71,12 @@ impl System for ServerNode {
     type Message = Packet;
 
     fn contract(config: &ServerConfig) -> Contract {
-        config.server.contract()
+        config.contract()
     }
 
     fn boot(
         config: &ServerConfig,
-        boot: BootContext,
+        mut boot: BootContext,
         effects: &Effects<Packet>,
     ) -> Result<Self, Halt> {
         let description = config.server.description();
@@ -83,21 +84,21 @@ impl System for ServerNode {
             StartMode::Bootstrap { voters, .. } => (&description.command, voters),
             StartMode::Join => (&description.join, NodeSet::first_n(boot.id)),
         };
+        let is_new = !is_formatted(&effects.disk());
+        let mut files = mount(config, &mut boot, effects, is_new)?;
         let launch = |command| config.server.launch(command, boot.id, members);
-        let mut fs = mount(config, &boot, effects)?;
         let server = launch(command);
         let random = SharedRandom(Rc::new(RefCell::new(boot.random)));
-        fs.add_config_files(&server.files).map_err(runner_error)?;
+        fs::add_config_files(&mut files, &server.files, EPOCH + boot.now);
         let new_network = || Network::new(boot.id, config.nodes, boot.incarnation);
         let mut log = Log::new(LOG_TARGET);
         log.roles = description.roles.clone();
-        let setup = description.setup.as_ref().filter(|_| !fs.is_formatted()).map(launch);
+        let setup = description.setup.as_ref().filter(|_| is_new).map(launch);
         let mut kernel =
-            Kernel::new(0, fs, new_network(), log, random.clone()).map_err(runner_error)?;
-        let mut submission = Vec::new();
+            Kernel::new(0, files, new_network(), log, random.clone()).map_err(runner_error)?;
         if let Some(setup) = setup {
             kernel.start(&setup).map_err(runner_error)?;
-            submission = kernel.run_to_completion().map_err(|exit| {
+            kernel.run_to_completion().map_err(|exit| {
                 runner_error(Exit::Unsupported(format!("`setup` failed: {}", kernel.explain(exit))))
             })?;
             kernel.net = new_network();
@@ -117,12 +118,16 @@ impl System for ServerNode {
         };
         let can_ask = matches!(&client, Client::Http(client) if client.can_list_members());
         let ask_at = (can_ask && matches!(boot.start, StartMode::Join)).then_some(0);
-        if ask_at.is_some() && kernel.fs.is_empty() {
+        let data = fs::data_directory(&kernel.fs);
+        if ask_at.is_some() && kernel.fs.is_empty(data) {
             kernel.exit = Some(Exit::Status(0));
         }
-        kernel.start_change(Change::Metadata(Record::Mount));
-        submission.extend(kernel.take_submission().into_iter().flatten());
-        effects.submit(0, submission);
+        let formatting =
+            if is_new { kernel.fs.format(data, effects.disk()) } else { Ok(Vec::new()) };
+        let formatting = formatting.map_err(|error| {
+            runner_error(Exit::Unsupported(format!("cannot store the files of `setup`: {error}")))
+        })?;
+        effects.submit(0, formatting);
         Ok(ServerNode {
             config: config.clone(),
             id: boot.id,
@@ -212,38 +217,33 @@ impl Drop for ServerNode {
     fn drop(&mut self) {
         if let Some(directory) = &self.config.kept_data {
             // The copy at the node's start has shown that the directory is writable.
-            let _ = self.kernel.fs.export(&directory.join(format!("n{}/end", self.id)));
+            let _ = fs::export(&self.kernel.fs, &directory.join(format!("n{}/end", self.id)));
         }
     }
 }
 
-/// Rebuilds a node's file system from its simulated disk.
+/// Creates a node's file system, with the files on its simulated disk unless that `is_new`.
 fn mount(
     config: &ServerConfig,
-    boot: &BootContext,
+    boot: &mut BootContext,
     effects: &Effects<Packet>,
+    is_new: bool,
 ) -> Result<FileSystem, Halt> {
-    let (strict, mut read_error) = (config.options.strict_names, None);
-    let fs = FileSystem::mount(boot.incarnation, strict, EPOCH + boot.now, |path| {
-        effects.read(path).unwrap_or_else(|error| {
-            read_error = Some(format!("cannot read {path}: {}", error.name()));
-            None
-        })
-    });
-    let fs = fs.map_err(runner_error)?;
-    if let Some(detail) = read_error {
-        return Err(Halt { reason: HaltReason::DiskFailed, detail });
-    } else if boot.has_prior_state && !fs.is_formatted() {
+    let now = EPOCH + boot.now;
+    let mut files = fs::create(boot.random.next_u64(), now);
+    if !is_new {
+        files.load(fs::data_directory(&files), effects.disk(), now);
+    } else if boot.has_prior_state {
         // An operator would replace such a node instead of restarting it.
         return Err(Halt { reason: HaltReason::Corrupt, detail: "its disk was lost".to_owned() });
     }
     if let Some(directory) = &config.kept_data {
         let path = directory.join(format!("n{}/start-{}", boot.id, boot.incarnation));
-        fs.export(&path).map_err(|error| {
+        fs::export(&files, &path).map_err(|error| {
             runner_error(Exit::Unsupported(format!("cannot write {}: {error}", path.display())))
         })?;
     }
-    Ok(fs)
+    Ok(files)
 }
 
 impl ServerNode {
@@ -302,7 +302,8 @@ impl ServerNode {
             self.members.0.insert(self.id);
             self.members.1 = 0;
             let launch = server.launch(&server.description().join, self.id, self.members.0);
-            kernel.fs.add_config_files(&launch.files)?;
+            let wall_time = kernel.wall_time();
+            fs::add_config_files(&mut kernel.fs, &launch.files, wall_time);
             kernel.start(&launch)?;
         } else if self.ask_at.is_some_and(|at| at <= now) {
             let timeout = server.description().election_timeout;
@@ -364,19 +365,27 @@ impl ServerNode {
     /// anyone can observe their consequences.
     fn release_outputs(&mut self, effects: &Effects<Packet>) {
         let is_observable = !self.outputs.is_empty() || self.kernel.exit.is_some();
-        if is_observable && !self.kernel.fs.mapped().is_empty() {
-            if !self.kernel.is_disk_idle() {
-                return;
-            } else if self.kernel.start_change(Change::WriteBack) {
-                self.held = Some(std::mem::take(&mut self.outputs));
-                return;
+        if !is_observable || self.held.is_some() {
+            return;
+        }
+        match self.kernel.write_back_mappings() {
+            Ok(WriteBack::Complete) => {
+                self.outputs.drain(..).for_each(|output| effects.push(output))
+            }
+            Ok(WriteBack::Started) => self.held = Some(std::mem::take(&mut self.outputs)),
+            Ok(WriteBack::Blocked) => {}
+            Err(error) => {
+                let problem = format!("cannot read a memory map of the server: {error}");
+                self.kernel.exit = Some(Exit::Unsupported(problem));
             }
         }
-        self.outputs.drain(..).for_each(|output| effects.push(output));
     }
 
     fn finish_change(&mut self, failure: Option<DiskFailure>, effects: &Effects<Packet>) {
-        self.kernel.finish_change(failure.as_ref().map(|failure| failure.error));
+        if self.phase != Phase::Mounting {
+            self.kernel
+                .finish_change(failure.as_ref().map_or(Ok(()), |failure| Err(failure.error)));
+        }
         let held = self.held.take();
         match failure {
             // No call can report this failure, as if the process had received `SIGBUS`.

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 
 use libc::*;
+use squall_posix::fs::InodeId;
 use squall_posix::net::Readiness;
 
 use super::descriptor::Object;
-use super::journal::InodeId;
 use super::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
 
 const DEFAULT_CAPACITY: usize = 64 << 10;

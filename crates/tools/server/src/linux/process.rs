@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
 
 use libc::{CLD_EXITED, CLD_KILLED, SIGCHLD, SIGTERM};
+use squall_posix::fs::Directory;
 use squall_system::Nanos;
 
 use super::abi::{Address, Fd, Limit, Pointer};
 use super::calls::AioContext;
 use super::descriptor::{DescriptorTable, Object};
-use super::fs::MOUNT_POINT;
+use super::fs::data_directory;
 use super::futex::RobustList;
-use super::journal::InodeId;
 use super::kernel::{Blocked, CallState, Kernel, Wait};
 use super::signal::{Actions, SignalInfo, SignalQueue, Target};
 use super::timer::{SignalTimer, TimerId};
@@ -87,11 +86,9 @@ pub(super) struct Process {
     pub(super) address_space: ProcessId,
     /// Whether the process may have a mapping that it shares with another.
     pub(super) has_shared_memory: bool,
-    /// The writable shared mappings of files, oldest first.
-    pub(super) mappings: Vec<(Range<Address>, InodeId)>,
 
     pub(super) descriptors: DescriptorTable,
-    pub(super) working_directory: String,
+    pub(super) working_directory: Directory,
     pub(super) umask: u32,
     pub(super) limits: [Limit; RESOURCES],
     pub(super) niceness: i32,
@@ -112,7 +109,12 @@ pub(super) struct Process {
 
 impl Process {
     /// Creates a process that leads a session of its own, and has no descriptors.
-    fn new(id: ProcessId, host: HostProcess, program: String) -> Self {
+    fn new(
+        id: ProcessId,
+        host: HostProcess,
+        program: String,
+        working_directory: Directory,
+    ) -> Self {
         Process {
             host,
             exited_main: None,
@@ -123,9 +125,8 @@ impl Process {
             event: None,
             address_space: id,
             has_shared_memory: false,
-            mappings: Vec::new(),
             descriptors: DescriptorTable::default(),
-            working_directory: format!("{MOUNT_POINT}/data"),
+            working_directory,
             umask: 0o022,
             limits: std::array::from_fn(default_limit),
             niceness: 0,
@@ -144,15 +145,13 @@ impl Process {
         Process {
             family: Family { parent, ..self.family },
             has_shared_memory: self.has_shared_memory,
-            mappings: self.mappings.clone(),
             descriptors: self.descriptors.clone(),
-            working_directory: self.working_directory.clone(),
             umask: self.umask,
             limits: self.limits,
             niceness: self.niceness,
             actions: self.actions.clone(),
             may_lack_fault_handler: self.may_lack_fault_handler,
-            ..Process::new(child, host, self.program.clone())
+            ..Process::new(child, host, self.program.clone(), self.working_directory.clone())
         }
     }
 }
@@ -233,7 +232,8 @@ impl Kernel {
         let (host, tracee) = HostProcess::start(launch, &self.clock, &mut self.random)?;
         let id = self.next_id();
         let program = host.program()?;
-        let mut process = Process::new(id, host, program);
+        let directory = Directory::Own(self.fs.hold(data_directory(&self.fs)));
+        let mut process = Process::new(id, host, program, directory);
         let input = self.new_description(Object::Null, libc::O_RDONLY);
         let output = self.new_description(Object::Log, libc::O_WRONLY);
         process.descriptors.insert(libc::STDIN_FILENO, input, false);

@@ -8,11 +8,10 @@ use std::io;
 use std::time::Duration;
 
 use squall_system::options::{MICROSECOND, SECOND};
-use squall_system::{FileEffect, Nanos, Random};
+use squall_system::{Nanos, Random};
 
 use super::calls::call_name;
 use super::elf::Elf;
-use super::fs::Change;
 use super::kernel::{Attempt, Blocked, Break, Call, Kernel, Wait, errno};
 use super::process::{Exit, Thread, ThreadId};
 use super::tracee::Stop;
@@ -54,6 +53,9 @@ const CALLS_PER_AUDIT: u64 = 1 << 14;
 const MAX_KERNEL_BYTES: usize = 512 << 20;
 
 const MAX_SETUP_TIME: Nanos = 60 * SECOND;
+
+/// The part of [`MAX_SETUP_TIME`] that a `setup` command may spend without waiting.
+const MAX_SETUP_BUSY_TIME: Nanos = MAX_SETUP_TIME / 60;
 
 /// The choices for the mean number of system calls after which another thread runs.
 const SLICES: [u64; 4] = [1, 4, 32, 1024];
@@ -180,38 +182,28 @@ impl Kernel {
         }
     }
 
-    /// Runs the main process until it exits, outside the simulation: no time passes there, and the
-    /// disk neither waits nor fails. Returns the effects that repeat its changes on the simulated
-    /// disk and sync them.
-    pub(super) fn run_to_completion(&mut self) -> Result<Vec<FileEffect>, Exit> {
-        let mut effects = Vec::new();
+    /// Runs the main process until it exits, outside the simulation: no time passes there. No volume
+    /// may be durable yet.
+    pub(super) fn run_to_completion(&mut self) -> Result<(), Exit> {
         let mut now: Nanos = 0;
-        let mut changes = 0;
-        while self.exit.is_none() || !self.is_disk_idle() {
-            if let Some(submission) = self.take_submission() {
-                effects.extend(submission);
-                self.finish_change(None);
-                changes += 1;
-            }
+        let mut busy_time: Nanos = 0;
+        loop {
             self.run();
-            if self.is_disk_idle() && self.exit.is_none() {
-                let delay = self.deadline().map_or(MAX_SETUP_TIME, |at| self.clock.until(at));
-                now = now.saturating_add(delay);
-                self.clock.synchronize(now);
-                self.net.advance(self.now());
+            match self.exit.clone() {
+                Some(Exit::Status(0)) => return Ok(()),
+                Some(failure) => return Err(failure),
+                None => {}
             }
-            if now >= MAX_SETUP_TIME || changes >= MAX_FUTILE_CALLS {
-                let problem = "it did not exit within a minute of virtual time";
+            let delay = self.deadline().map_or(MAX_SETUP_TIME, |at| self.clock.until(at));
+            busy_time += if self.is_ahead() { delay } else { 0 };
+            now = now.saturating_add(delay);
+            if now >= MAX_SETUP_TIME || busy_time >= MAX_SETUP_BUSY_TIME {
+                let problem = "it did not exit within a minute of virtual time, or within a second \
+                               of virtual CPU time";
                 return Err(Exit::Unsupported(problem.to_owned()));
             }
-        }
-        if self.start_change(Change::Sync(self.fs.all())) {
-            effects.extend(self.take_submission().into_iter().flatten());
-            self.finish_change(None);
-        }
-        match self.exit.clone() {
-            None | Some(Exit::Status(0)) => Ok(effects),
-            Some(failure) => Err(failure),
+            self.clock.synchronize(now);
+            self.net.advance(self.now());
         }
     }
 

@@ -274,7 +274,7 @@ impl Kernel {
             ["cgroup"] => text("0::/\n"),
             ["cmdline"] => Node::File(SpecialFile::CommandLine(path.process)),
             ["comm"] => Node::Device(Object::ThreadName(path.thread)),
-            ["cwd"] => Node::Link(visible_path(&process.working_directory).to_owned()),
+            ["cwd"] => Node::Link(self.directory_path(&process.working_directory)?),
             ["exe"] => Node::Link(visible_path(&process.program).to_owned()),
             ["fd", fd] => self.descriptor_node(path.process, fd.parse().ok()?)?,
             ["io"] => text(IO_STATISTICS),
@@ -308,7 +308,7 @@ impl Kernel {
     /// Returns the path under which an open object can be found, if there is one.
     pub(super) fn path_of(&self, object: &Object) -> Option<String> {
         match object {
-            Object::File(file) => self.file_path(file),
+            Object::File(file) => Some(visible_path(&self.fs.path(file.inode())?).to_owned()),
             Object::Outside(file) => Some(file.path.clone()),
             Object::Null => Some("/dev/null".to_owned()),
             Object::Zero => Some("/dev/zero".to_owned()),

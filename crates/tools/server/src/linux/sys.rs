@@ -256,12 +256,6 @@ pub(super) fn memory_file() -> io::Result<File> {
     }
 }
 
-/// Returns the first offset from `offset` on that is not in a hole, if there is one.
-pub(super) fn next_data(file: &File, offset: u64) -> Option<u64> {
-    // SAFETY: All arguments are integers.
-    u64::try_from(unsafe { libc::lseek(file.as_raw_fd(), offset as i64, libc::SEEK_DATA) }).ok()
-}
-
 /// The first page of a file, mapped into this process.
 pub(super) struct SharedPage(NonNull<[AtomicU64; PAGE_BYTES / 8]>);
 

@@ -566,14 +566,15 @@ structs! {
     }
 }
 
-/// Returns the seccomp program, which stops at every call except for the untraced ones, and an
-/// `mmap` of private, anonymous memory.
+/// Returns the seccomp program, which stops at every call except for the untraced ones, an `mmap`
+/// of private, anonymous memory, and an `mprotect` that doesn't allow writing.
 fn filter() -> Vec<FilterInstruction> {
     use libc::{BPF_ABS, BPF_ALU, BPF_AND, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET, BPF_W};
     const X86_64: u32 = 0xc000_003e;
     // The offsets in `struct seccomp_data`.
     const NUMBER: u32 = 0;
     const ARCHITECTURE: u32 = 4;
+    const THIRD_ARGUMENT: u32 = 32;
     const FOURTH_ARGUMENT: u32 = 40;
 
     let statement = |code: u32, operand: u32| FilterInstruction {
@@ -597,6 +598,12 @@ fn filter() -> Vec<FilterInstruction> {
         program.extend([if_equal(call as u32, 1), finish(libc::SECCOMP_RET_ALLOW)]);
     }
     program.extend([
+        if_equal(libc::SYS_mprotect as u32, 5),
+        load(THIRD_ARGUMENT),
+        statement(BPF_ALU | BPF_AND, libc::PROT_WRITE as u32),
+        if_equal(0, 1),
+        finish(libc::SECCOMP_RET_ALLOW),
+        finish(libc::SECCOMP_RET_TRACE),
         if_equal(libc::SYS_mmap as u32, 4),
         load(FOURTH_ARGUMENT),
         statement(BPF_ALU | BPF_AND, (libc::MAP_SHARED | libc::MAP_ANONYMOUS) as u32),

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 
 use libc::*;
+use squall_posix::fs::InodeId;
 use squall_posix::net::Readiness;
 
 use super::descriptor::Shared;
-use super::journal::InodeId;
 use super::kernel::{Break, CallResult, errno};
 use super::process::ProcessId;
 use super::socket::{Message, SocketAddress};

@@ -123,6 +123,52 @@ cases! {
         show!(syscall(SYS_io_destroy, context));
     }
 
+    fn holes_read_as_zeros() {
+        let file = create(c"file");
+        show!(pwrite(file, "abc".as_ptr().cast(), 3, 3 << 29));
+        show!(status(file).st_blocks < 64);
+        show!(ftruncate(file, (3 << 29) + 1));
+        show!(ftruncate(file, (3 << 29) + 3));
+        show!(lseek(file, -4, SEEK_END));
+        show!(get(file, 9));
+        show!(lseek(file, 1 << 31, SEEK_DATA));
+        show!(ftruncate(file, -1));
+        show!(ftruncate(open(c"file".as_ptr(), O_RDONLY), 0));
+    }
+
+    fn preallocation_only_extends() {
+        let file = create(c"file");
+        show!(fallocate(file, 0, 100, 9000));
+        show!(fallocate(file, 0, 0, 1));
+        show!(fallocate(file, FALLOC_FL_KEEP_SIZE, 0, 20000));
+        show!(fallocate(file, 0, 0, 0));
+        show!(status(file).st_size);
+    }
+
+    fn optional_file_features() {
+        let file = create(c"file");
+        create(c"other");
+        show!(fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 0, 1));
+        show!(open(c".".as_ptr(), O_TMPFILE | O_RDWR, 0o600).min(0));
+        show!(renameat2(AT_FDCWD, c"file".as_ptr(), AT_FDCWD, c"other".as_ptr(), RENAME_EXCHANGE));
+        show!(mkdir(c"\xff".as_ptr(), 0o700));
+    }
+
+    fn syncs_check_their_arguments() {
+        let file = create(c"file");
+        ftruncate(file, 8192);
+        let mapping = mmap(null_mut(), 8192, PROT_READ, MAP_SHARED, file, 0);
+        show!(msync(mapping.add(1), 1, MS_SYNC));
+        show!(msync(mapping, 1, MS_SYNC | MS_ASYNC));
+        munmap(mapping.add(4096), 4096);
+        show!(msync(mapping, 8192, MS_SYNC));
+        show!(msync(mapping, 4096, MS_SYNC));
+        show!(sync_file_range(file, 0, 0, SYNC_FILE_RANGE_WRITE));
+        show!(sync_file_range(file, -1, 0, 0));
+        show!(fsync(new_pipe(0)[0]));
+        show!(fdatasync(open(c"file".as_ptr(), O_PATH)));
+    }
+
     fn umask_applies_to_new_files() {
         umask(0o027);
         show!(umask(0o077));

@@ -143,7 +143,9 @@ impl Kernel {
     /// Returns the next bytes of an input. Fails with `EAGAIN` if there are none yet.
     fn peek(&mut self, input: &Side, len: u64) -> CallResult<Vec<u8>> {
         match &mut input.open.description.borrow_mut().object {
-            Object::File(file) => self.read_file(file, input.position.unwrap_or(file.offset), len),
+            Object::File(file) => {
+                Ok(self.fs.read(file, input.position.unwrap_or(file.offset()), len)?)
+            }
             Object::Outside(file) => file.read(input.position.unwrap_or(file.offset), len),
             Object::Pipe(end) => end.peek(len),
             Object::Socket(socket) if socket.kind == SOCK_STREAM => {
@@ -164,7 +166,7 @@ impl Kernel {
         // Only a competing reader can make these reads fail, and then the bytes are gone anyway.
         match &mut input.open.description.borrow_mut().object {
             _ if input.position.is_some() || len == 0 => {}
-            Object::File(file) => file.offset += len,
+            Object::File(file) => file.set_offset(file.offset() + len),
             Object::Outside(file) => file.offset += len,
             Object::Pipe(end) => drop(end.read(len)),
             Object::Socket(socket) => drop(socket.receive(self, len, false)),

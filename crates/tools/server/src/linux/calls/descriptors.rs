@@ -121,7 +121,7 @@ impl Kernel {
                     Object::Socket(socket) => socket.unread_bytes(&self.net) as u64,
                     Object::Pipe(end) => end.unread_bytes() as u64,
                     Object::File(file) => {
-                        self.file_status(file.inode).len.wrapping_sub(file.offset)
+                        self.file_status(file.inode()).len.wrapping_sub(file.offset())
                     }
                     Object::Outside(file) => file.status.len.wrapping_sub(file.offset),
                     _ => return errno(ENOTTY),
@@ -188,7 +188,7 @@ impl Kernel {
         whence: i32,
     ) -> CallResult {
         match &mut self.description(call, fd)?.borrow_mut().object {
-            Object::File(file) => self.seek_file(file, distance, whence),
+            Object::File(file) => Ok(self.fs.seek(file, distance, whence)?),
             Object::Outside(file) => file.seek(distance, whence),
             Object::Pipe(_) | Object::Socket(_) | Object::Log => errno(ESPIPE),
             _ => Ok(0),
@@ -204,7 +204,7 @@ impl Kernel {
     pub(in crate::linux) fn status_of(&self, description: &Description) -> Stat {
         let anonymous = |mode| Stat::new(ANONYMOUS_DEVICE, description.id, mode);
         match &description.object {
-            Object::File(file) => self.file_status(file.inode),
+            Object::File(file) => self.file_status(file.inode()),
             Object::Outside(file) => file.status,
             Object::Null | Object::Zero | Object::Random | Object::ThreadName(_) => {
                 device_status(&description.object)

@@ -102,7 +102,7 @@ impl Kernel {
     }
 
     /// Follows the `#!` lines from the file at `path` to an ELF file.
-    fn find_program(&self, call: Call, path: &[u8]) -> CallResult<Program> {
+    fn find_program(&mut self, call: Call, path: &[u8]) -> CallResult<Program> {
         let mut path = path.to_vec();
         let mut leading_arguments = Vec::new();
         for _ in 0..=MAX_SCRIPT_DEPTH {
@@ -182,7 +182,6 @@ impl Kernel {
         process.program = program;
         process.address_space = call.process;
         process.has_shared_memory = false;
-        process.mappings.clear();
         process.actions.reset_handlers();
         process.aio_contexts.clear();
         process.timers.retain(|id, _| matches!(id, TimerId::Interval(_)));

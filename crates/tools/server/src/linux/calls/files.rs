@@ -1,25 +1,26 @@
 //! The calls for open files and directories of the node's own file system.
 
-use std::ops::Bound;
-use std::rc::Rc;
+use std::ops::Range;
 
 use libc::*;
+use squall_posix::fs::{InodeId, OpenFile};
 
+use super::check_flags;
 use super::mappings::Mapping;
 use crate::linux::abi::{
     Address, DirectoryEntry, Fd, FileSystemStat, Pointer, Stat, Time, Timespec,
 };
-use crate::linux::descriptor::{Object, OpenFile, Shared};
+use crate::linux::descriptor::{Object, Shared};
 use crate::linux::disk::Continuation;
-use crate::linux::fs::{Change, MOUNT_POINT, ROOT};
-use crate::linux::journal::{InodeId, Record};
 use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
+use crate::linux::memory::Region;
+use crate::linux::sys::PAGE_BYTES;
 
-/// The maximum length of a file, including holes. The simulated disk may hold less.
-const MAX_FILE_BYTES: u64 = 1 << 40;
+/// The alignment that `O_DIRECT` requires of offsets and lengths, in bytes.
+const DIRECT_ALIGNMENT: u64 = 512;
 
-/// The device number of the node's own file system.
-const DEVICE: u64 = 1;
+/// The major device number of the node's volumes, which Linux reserves for local use.
+const VOLUME_MAJOR: u32 = 240;
 
 /// Describes an ext4 file system of 64 GiB that is half full.
 pub(super) fn file_system_status() -> FileSystemStat {
@@ -38,27 +39,23 @@ pub(super) fn file_system_status() -> FileSystemStat {
 }
 
 impl Kernel {
-    /// Returns the inode of a descriptor, which must belong to the node's own file system.
-    fn own_file(&self, call: Call, fd: Fd) -> CallResult<InodeId> {
-        match &self.description(call, fd)?.borrow().object {
-            Object::File(file) => Ok(file.inode),
+    /// Returns the inode of a descriptor, or `None` if it is a file of the host. Fails for any other
+    /// kind of descriptor.
+    pub(super) fn inode_of(&self, call: Call, fd: Fd) -> CallResult<Option<InodeId>> {
+        let description = self.description(call, fd)?;
+        let description = description.borrow();
+        match &description.object {
+            _ if description.flags & O_PATH != 0 => errno(EBADF),
+            Object::File(file) => Ok(Some(file.inode())),
+            Object::Outside(_) => Ok(None),
             _ => errno(EINVAL),
         }
     }
 
-    fn writable_file(&self, call: Call, fd: Fd) -> CallResult<InodeId> {
+    /// Returns the inode of a descriptor, or fails with `error` unless it is open for writing.
+    fn writable_file(&self, call: Call, fd: Fd, error: i32) -> CallResult<InodeId> {
         let is_writable = self.description(call, fd)?.borrow().is_writable();
-        if is_writable { self.own_file(call, fd) } else { errno(EBADF) }
-    }
-
-    /// Returns the absolute path of an open file, unless it has been removed.
-    pub(in crate::linux) fn file_path(&self, file: &OpenFile) -> Option<String> {
-        Some(format!("{MOUNT_POINT}{}", self.fs.path_from(ROOT, file.inode)?))
-    }
-
-    pub(super) fn read_file(&self, file: &OpenFile, offset: u64, len: u64) -> CallResult<Vec<u8>> {
-        let inode = self.fs.inode(file.inode);
-        if inode.is_directory() { errno(EISDIR) } else { Ok(inode.read(offset, len)?) }
+        self.inode_of(call, fd)?.filter(|_| is_writable).ok_or(Break::Errno(error))
     }
 
     /// Writes to a file, at `position` or else at the description's offset. `extra_flags` count as
@@ -73,47 +70,50 @@ impl Kernel {
     ) -> CallResult {
         let description = shared.borrow();
         let Object::File(file) = &description.object else { return errno(EINVAL) };
-        let inode = file.inode;
         let flags = description.flags | extra_flags;
-        let end = (flags & O_APPEND != 0).then(|| self.fs.inode(inode).len);
-        let offset = end.or(position).unwrap_or(file.offset);
+        let offset = position.unwrap_or(file.offset());
+        if flags & O_DIRECT != 0 && !(offset | data.len() as u64).is_multiple_of(DIRECT_ALIGNMENT) {
+            return errno(EINVAL);
+        }
+        let change = self.fs.write(file, position, flags, data)?;
         drop(description);
-        let written = data.len() as u64;
-        if written == 0 {
-            return Ok(0);
-        } else if offset > MAX_FILE_BYTES {
-            return errno(EFBIG);
-        }
-        let next = match position {
-            Some(_) => Continuation::Return(written),
-            None => {
-                let description = Rc::downgrade(shared);
-                Continuation::Advance { description, offset: offset + written, written }
-            }
-        };
-        let syncs = flags & O_DSYNC != 0 && self.fs.inode(inode).is_durable();
-        self.request_change(call, Change::Write { inode, offset, data, syncs }, next)
+        self.request_change(call, change, Continuation::Result)
     }
 
-    /// Handles `fsync` and `fdatasync`.
     pub(super) fn sys_fsync(&mut self, call: Call, fd: Fd) -> CallResult {
-        if matches!(self.description(call, fd)?.borrow().object, Object::Outside(_)) {
-            return Ok(0);
-        }
-        self.sync(call, vec![self.own_file(call, fd)?])
+        let Some(inode) = self.inode_of(call, fd)? else { return Ok(0) };
+        self.request_change(call, self.fs.sync(inode)?, Continuation::Success)
     }
 
-    /// Handles `sync` and `syncfs`.
+    pub(super) fn sys_fdatasync(&mut self, call: Call, fd: Fd) -> CallResult {
+        let Some(inode) = self.inode_of(call, fd)? else { return Ok(0) };
+        let change = self.fs.sync_data(&[(inode, 0..u64::MAX)])?;
+        self.request_change(call, change, Continuation::Success)
+    }
+
     pub(super) fn sys_sync(&mut self, call: Call) -> CallResult {
-        self.sync(call, self.fs.all())
+        self.request_change(call, self.fs.sync_all()?, Continuation::Success)
     }
 
-    fn sync(&mut self, call: Call, mut inodes: Vec<InodeId>) -> CallResult {
-        inodes.retain(|inode| self.fs.inode(*inode).is_durable());
-        if inodes.is_empty() {
-            return Ok(0);
-        }
-        self.request_change(call, Change::Sync(inodes), Continuation::Return(0))
+    pub(super) fn sys_syncfs(&mut self, call: Call, fd: Fd) -> CallResult {
+        self.description(call, fd)?;
+        self.sys_sync(call)
+    }
+
+    /// Only checks the arguments. The call flushes neither metadata nor the drive's cache, so it
+    /// guarantees nothing in a power failure.
+    pub(super) fn sys_sync_file_range(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        offset: i64,
+        len: i64,
+        flags: u32,
+    ) -> CallResult {
+        let known =
+            SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
+        self.inode_of(call, fd)?;
+        if offset < 0 || len < 0 || flags & !known != 0 { errno(EINVAL) } else { Ok(0) }
     }
 
     pub(super) fn map_own_file(
@@ -122,92 +122,101 @@ impl Kernel {
         file: &OpenFile,
         mapping: Mapping,
     ) -> CallResult {
-        let cache = self.fs.inode(file.inode).cache.try_clone()?;
-        let address = self.map_file(call, &cache, mapping)?;
+        let memory = self.fs.memory(file.inode())?.try_clone()?;
+        let address = self.map_file(call, &memory, mapping)?;
         if mapping.is_shared() && mapping.access & PROT_WRITE != 0 {
-            self.fs.watch(file.inode)?;
-            let mappings = &mut self.process_mut(call).mappings;
-            mappings.retain(|(range, _)| range.start != address);
-            mappings.push((address..address + mapping.len, file.inode));
+            self.fs.watch(file.inode());
+        } else if mapping.is_shared() && mapping.may_write {
+            self.disk.has_protected_mappings = true;
         }
         Ok(address)
+    }
+
+    /// Returns the files and offsets that `regions` map to `addresses`, if they are shared.
+    fn mapped_ranges(
+        &self,
+        regions: &[Region],
+        addresses: Range<Address>,
+    ) -> Vec<(InodeId, Range<u64>)> {
+        let mapped_range = |region: &Region| {
+            let start = region.start.max(addresses.start);
+            let end = region.end.min(addresses.end);
+            let is_candidate =
+                start < end && region.is_shared() && region.path.starts_with("/memfd:");
+            let inode = is_candidate.then(|| self.fs.find_by_memory(region.inode))??;
+            Some((inode, region.file_offset(start)..region.file_offset(end)))
+        };
+        regions.iter().filter_map(mapped_range).collect()
+    }
+
+    /// Notices a mapping of a file that becomes writable. The host then runs the call.
+    pub(super) fn sys_mprotect(
+        &mut self,
+        call: Call,
+        address: Address,
+        len: u64,
+        access: i32,
+    ) -> CallResult {
+        if self.disk.has_protected_mappings && access & PROT_WRITE != 0 {
+            let addresses = address..address.saturating_add(len);
+            for (inode, _) in self.mapped_ranges(&call.memory.regions(), addresses) {
+                self.fs.watch(inode);
+            }
+        }
+        Err(Break::Native)
     }
 
     pub(super) fn sys_msync(
         &mut self,
         call: Call,
         address: Address,
-        _len: u64,
+        len: u64,
         flags: i32,
     ) -> CallResult {
-        let mut inodes = self.fs.mapped();
-        // An unknown address belongs to a mapping that `mremap` has moved.
-        let mut mappings = self.process(call).mappings.iter();
-        if let Some((_, mapped)) = mappings.rfind(|(range, _)| range.contains(&address)) {
-            inodes.retain(|inode| inode == mapped);
+        check_flags(flags, MS_ASYNC | MS_SYNC | MS_INVALIDATE)?;
+        if !address.is_multiple_of(PAGE_BYTES as u64)
+            || flags & MS_ASYNC != 0 && flags & MS_SYNC != 0
+        {
+            return errno(EINVAL);
         }
-        if flags & MS_SYNC == 0 { Ok(0) } else { self.sync(call, inodes) }
-    }
-
-    pub(super) fn seek_file(&self, file: &mut OpenFile, distance: i64, whence: i32) -> CallResult {
-        let origin = match whence {
-            SEEK_SET => 0,
-            SEEK_CUR => file.offset,
-            SEEK_END => self.fs.inode(file.inode).len,
-            _ => return errno(EINVAL),
-        };
-        file.offset = origin.checked_add_signed(distance).ok_or(Break::Errno(EINVAL))?;
-        file.listed.take_if(|_| whence == SEEK_SET);
-        Ok(file.offset)
-    }
-
-    pub(super) fn sys_ftruncate(&mut self, call: Call, fd: Fd, len: u64) -> CallResult {
-        self.resize(call, self.writable_file(call, fd)?, len, Continuation::Return(0))
-    }
-
-    pub(super) fn resize(
-        &mut self,
-        call: Call,
-        inode: InodeId,
-        len: u64,
-        next: Continuation,
-    ) -> CallResult {
-        if self.fs.inode(inode).is_directory() {
-            return errno(EISDIR);
-        } else if len > MAX_FILE_BYTES {
-            return errno(EFBIG);
+        let end = address.saturating_add(len);
+        let regions = call.memory.regions();
+        let overlap =
+            |region: &Region| region.end.min(end).saturating_sub(region.start.max(address));
+        if regions.iter().map(overlap).sum::<u64>() < len {
+            return errno(ENOMEM);
+        } else if flags & MS_SYNC == 0 {
+            return Ok(0);
         }
-        self.request_change(call, Change::Metadata(Record::Resize { inode, len }), next)
+        let change = self.fs.sync_data(&self.mapped_ranges(&regions, address..end))?;
+        self.request_change(call, change, Continuation::Success)
     }
 
-    /// Preallocates a range with a hole, which takes no space on the simulated disk.
+    pub(super) fn sys_ftruncate(&mut self, call: Call, fd: Fd, len: i64) -> CallResult {
+        let len = u64::try_from(len).or(errno(EINVAL))?;
+        let change = self.fs.resize(self.writable_file(call, fd, EINVAL)?, len)?;
+        self.request_change(call, change, Continuation::Success)
+    }
+
     pub(super) fn sys_fallocate(
         &mut self,
         call: Call,
         fd: Fd,
         mode: i32,
-        offset: u64,
-        len: u64,
+        offset: i64,
+        len: i64,
     ) -> CallResult {
-        let inode = self.writable_file(call, fd)?;
-        let end = offset.saturating_add(len);
-        match mode {
-            0 if end > self.fs.inode(inode).len => {
-                self.resize(call, inode, end, Continuation::Return(0))
-            }
-            0 | FALLOC_FL_KEEP_SIZE => Ok(0),
-            _ => errno(EOPNOTSUPP),
-        }
+        let change = self.fs.allocate(self.writable_file(call, fd, EBADF)?, mode, offset, len)?;
+        self.request_change(call, change, Continuation::Success)
     }
 
-    pub(super) fn sys_fchmod(&mut self, call: Call, fd: Fd, permissions: u32) -> CallResult {
-        self.set_mode(call, self.own_file(call, fd)?, permissions)
-    }
-
-    pub(super) fn set_mode(&mut self, call: Call, inode: InodeId, permissions: u32) -> CallResult {
-        let mode = self.fs.inode(inode).mode & S_IFMT | permissions & 0o7777;
-        let change = Change::Metadata(Record::SetMode { inode, mode });
-        self.request_change(call, change, Continuation::Return(0))
+    pub(super) fn sys_fchmod(&mut self, call: Call, fd: Fd, mode: u32) -> CallResult {
+        let inode = match self.inode_of(call, fd) {
+            // Nothing checks the permissions of a socket or a pipe.
+            Err(Break::Errno(EINVAL)) => return Ok(0),
+            result => result?.ok_or(Break::Errno(EROFS))?,
+        };
+        self.request_change(call, self.fs.set_permissions(inode, mode)?, Continuation::Success)
     }
 
     pub(super) fn sys_fstatfs(
@@ -222,42 +231,34 @@ impl Kernel {
     }
 
     pub(super) fn file_status(&self, id: InodeId) -> Stat {
-        let inode = self.fs.inode(id);
-        let len = if inode.is_directory() { 4096 } else { inode.len };
-        let modified = Timespec::from_nanos(inode.modified);
+        let metadata = self.fs.metadata(id);
         Stat {
-            links: inode.links,
-            len,
-            sectors: len.div_ceil(512),
-            accessed: modified,
-            modified,
-            changed: modified,
-            ..Stat::new(DEVICE, id, inode.mode)
+            links: metadata.links,
+            len: metadata.len,
+            sectors: metadata.blocks,
+            accessed: Timespec::from_nanos(metadata.accessed),
+            modified: Timespec::from_nanos(metadata.modified),
+            changed: Timespec::from_nanos(metadata.changed),
+            ..Stat::new(makedev(VOLUME_MAJOR, metadata.device as u32), id, metadata.mode)
         }
     }
 
-    /// Returns the next `linux_dirent64` records of a directory, in alphabetical order.
-    pub(super) fn list_directory(
-        &self,
-        file: &mut OpenFile,
-        capacity: usize,
-    ) -> CallResult<Vec<u8>> {
-        let directory = self.fs.inode(file.inode);
-        if !directory.is_directory() {
-            return errno(ENOTDIR);
-        }
-        let start = file.listed.clone().map_or(Bound::Unbounded, Bound::Excluded);
+    /// Returns the next `linux_dirent64` records of a directory.
+    pub(super) fn list_directory(&self, file: &OpenFile, capacity: usize) -> CallResult<Vec<u8>> {
         let mut records = Vec::new();
-        for (name, id) in directory.entries.range((start, Bound::Unbounded)) {
-            // The `DT_*` types are the upper bits of the mode.
-            let kind = (self.fs.inode(*id).mode >> 12) as u8;
-            let header = DirectoryEntry { inode: *id, next_offset: *id, record_bytes: 0, kind };
-            let record = header.with_name(name.as_bytes());
+        for entry in self.fs.list(file)? {
+            let header = DirectoryEntry {
+                inode: entry.inode,
+                next_offset: entry.next_offset,
+                record_bytes: 0,
+                kind: entry.file_type,
+            };
+            let record = header.with_name(entry.name.as_bytes());
             if records.len() + record.len() > capacity {
-                break;
+                return if records.is_empty() { errno(EINVAL) } else { Ok(records) };
             }
             records.extend(record);
-            file.listed = Some(name.clone());
+            file.set_offset(entry.next_offset);
         }
         Ok(records)
     }

@@ -202,18 +202,14 @@ impl Kernel {
             return errno(EBADF);
         }
         let len = buffers.len();
-        let (result, offset) = match &mut description.object {
-            Object::File(file) => {
-                (self.read_file(file, position.unwrap_or(file.offset), len), Some(&mut file.offset))
-            }
-            Object::Outside(file) => {
-                (file.read(position.unwrap_or(file.offset), len), Some(&mut file.offset))
-            }
+        let result = match &mut description.object {
+            Object::File(file) => Ok(self.fs.read(file, position.unwrap_or(file.offset()), len)?),
+            Object::Outside(file) => file.read(position.unwrap_or(file.offset), len),
             Object::Socket(_) => {
                 drop(description);
                 return self.receive(call, &open, buffers, 0).map(|received| received.len);
             }
-            other => (self.read_stream(call, other, len), None),
+            other => self.read_stream(call, other, len),
         };
         if matches!(result, Err(Break::Errno(EAGAIN))) {
             drop(description);
@@ -221,10 +217,13 @@ impl Kernel {
         }
         let len = buffers.scatter(0, &result?)?;
         self.scheduler.record_copy(len);
-        if let Some(offset) = offset.filter(|_| len > 0) {
-            *offset += if position.is_none() { len } else { 0 };
-            self.scheduler.record_work(self.now());
+        let distance = if position.is_none() { len } else { 0 };
+        match &mut description.object {
+            Object::File(file) if len > 0 => file.set_offset(file.offset() + distance),
+            Object::Outside(file) if len > 0 => file.offset += distance,
+            _ => return Ok(len),
         }
+        self.scheduler.record_work(self.now());
         Ok(len)
     }
 

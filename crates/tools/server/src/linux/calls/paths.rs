@@ -1,171 +1,164 @@
 //! The calls that take a path.
 //!
-//! A path below [`MOUNT_POINT`] belongs to the node's own file system. The module
-//! [`outside`](crate::linux::outside) handles all others.
-
-use std::rc::Rc;
+//! A path below [`MOUNT_POINT`](crate::linux::fs::MOUNT_POINT) belongs to the node's own
+//! [file system](squall_posix::fs). The module [`outside`](crate::linux::outside) handles all others.
 
 use libc::*;
+use squall_posix::fs::{Directory, Entry, FileKind, Follow, InodeId, Place};
+use squall_system::Nanos;
+use squall_system::options::SECOND;
 
+use super::check_flags;
 use super::exec::Executable;
 use super::files::file_system_status;
-use crate::linux::abi::{Address, Fd, FileSystemStat, Pointer, Stat};
-use crate::linux::descriptor::{Object, OpenFile};
+use crate::linux::abi::{
+    Address, Fd, FileSystemStat, Pointer, Stat, Time, Timespec, Timeval, USER,
+};
+use crate::linux::descriptor::Object;
 use crate::linux::disk::Continuation;
-use crate::linux::fs::{Change, MOUNT_POINT, ROOT};
-use crate::linux::journal::{Entry, InodeId, Record};
-use crate::linux::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait, errno};
+use crate::linux::kernel::{Attempt, Break, Call, CallResult, Kernel, errno};
 use crate::linux::outside::open_on_host;
 use crate::linux::special::visible_path;
 
-/// The maximum length of a path in the node's own file system. The simulated disk limits its paths.
-const MAX_PATH_BYTES: usize = 900;
+/// The number of times that one path can leave the node's own file system.
+const MAX_CROSSINGS: u32 = 40;
 
-/// The location that a path refers to.
-enum Place {
-    /// A resolved path outside the node's own file system.
-    Host(String),
-    /// A name in the node's own file system, with its inode if it exists.
-    Own(Entry, Option<InodeId>),
+/// The ID with which `chown` leaves the owner or the group as it is.
+const UNCHANGED_ID: u32 = u32::MAX;
+
+/// The times of a file to set. `None` leaves a time as it is.
+#[derive(Clone, Copy)]
+struct Times {
+    accessed: Option<Nanos>,
+    modified: Option<Nanos>,
 }
 
+/// Resolving paths.
 impl Kernel {
-    fn directory_path(&self, call: Call, fd: Fd) -> CallResult<String> {
+    fn directory(&self, call: Call, fd: Fd) -> CallResult<Directory> {
         if fd == AT_FDCWD {
             return Ok(self.process(call).working_directory.clone());
         }
         match &self.description(call, fd)?.borrow().object {
-            Object::Outside(file) => Ok(file.path.clone()),
-            Object::File(file) => self.file_path(file).ok_or(Break::Errno(ENOENT)),
+            Object::Outside(file) => Ok(Directory::Host(file.path.clone())),
+            Object::File(file) => Ok(Directory::Own(self.fs.hold(file.inode()))),
             _ => errno(ENOTDIR),
         }
     }
 
-    /// Makes a path that may be relative to a directory descriptor absolute.
-    fn absolute(&self, call: Call, directory: Fd, path: &[u8]) -> CallResult<String> {
-        match std::str::from_utf8(path) {
-            _ if path.len() >= PATH_MAX as usize => errno(ENAMETOOLONG),
-            Ok("") => errno(ENOENT),
-            Ok(path) if path.starts_with('/') => Ok(path.to_owned()),
-            Ok(path) => Ok(format!("{}/{path}", self.directory_path(call, directory)?)),
-            Err(_) => errno(EILSEQ),
+    /// Returns the absolute path of a directory, unless it has been removed.
+    pub(in crate::linux) fn directory_path(&self, directory: &Directory) -> Option<String> {
+        match directory {
+            Directory::Own(handle) => Some(visible_path(&self.fs.path(handle.inode())?).to_owned()),
+            Directory::Host(path) => Some(path.clone()),
         }
     }
 
     /// Reads a path from the caller's memory, and locates it.
-    fn place(&self, call: Call, directory: Fd, path: Address, follows: bool) -> CallResult<Place> {
-        let path = self.absolute(call, directory, &call.memory.read_string(path)?)?;
-        self.locate(call, &path, follows)
+    fn place(&self, call: Call, directory: Fd, path: Address, follow: Follow) -> CallResult<Place> {
+        self.locate(call, directory, &call.memory.read_string(path)?, follow)
     }
 
-    fn locate(&self, call: Call, path: &str, follows: bool) -> CallResult<Place> {
-        let resolved = normalize(&self.resolve_path(call, path, follows)?);
-        let own = resolved.strip_prefix(MOUNT_POINT);
-        let Some(own) = own.filter(|rest| rest.is_empty() || rest.starts_with('/')) else {
-            return Ok(Place::Host(resolved));
-        };
-        if own.len() > MAX_PATH_BYTES {
-            return errno(ENAMETOOLONG);
-        }
-        let mut entry = (ROOT, String::new());
-        let mut inode = Some(ROOT);
-        for name in own.split('/').skip(1) {
-            entry = (inode.ok_or(Break::Errno(ENOENT))?, name.to_owned());
-            if !self.fs.inode(entry.0).is_directory() {
-                return errno(ENOTDIR);
-            }
-            inode = self.fs.find(&entry);
-        }
-        Ok(Place::Own(entry, inode))
-    }
-
-    /// Resolves a path that a call is about to create, change or remove.
-    fn changeable(
+    /// Like [`place`](Self::place), for a call that takes `AT_EMPTY_PATH` and `AT_SYMLINK_NOFOLLOW`.
+    fn place_with_flags(
         &self,
         call: Call,
         directory: Fd,
         path: Address,
-    ) -> CallResult<(Entry, Option<InodeId>)> {
-        match self.place(call, directory, path, false)? {
-            Place::Own(entry, inode) if entry.0 != ROOT || inode.is_some() => Ok((entry, inode)),
-            _ => errno(EROFS),
+        flags: i32,
+    ) -> CallResult<Place> {
+        let path = call.memory.read_string(path)?;
+        if !path.is_empty() || flags & AT_EMPTY_PATH == 0 {
+            return self.locate(call, directory, &path, Follow::for_flags(flags));
+        }
+        self.place_of(call, directory)
+    }
+
+    /// Returns the file that a descriptor refers to.
+    fn place_of(&self, call: Call, fd: Fd) -> CallResult<Place> {
+        Ok(match self.directory(call, fd)? {
+            Directory::Own(handle) => Place::Own(Entry::of(handle.inode())),
+            Directory::Host(path) => Place::Host(path),
+        })
+    }
+
+    /// Resolves a path, whose symbolic links may lead into and out of the node's own file system.
+    fn locate(&self, call: Call, directory: Fd, path: &[u8], follow: Follow) -> CallResult<Place> {
+        let path = std::str::from_utf8(path).or(errno(EILSEQ))?;
+        let start = match path.starts_with('/') {
+            true => Directory::root(),
+            false => self.directory(call, directory)?,
+        };
+        let mut place = self.fs.resolve(&start, path, follow)?;
+        for _ in 0..MAX_CROSSINGS {
+            let Place::Host(path) = &place else { return Ok(place) };
+            let resolved = self.resolve_path(call, path, follow == Follow::Yes)?;
+            place = self.fs.resolve(&Directory::root(), &resolved, follow)?;
+            if matches!(&place, Place::Host(path) if *path == resolved) {
+                return Ok(place);
+            }
+        }
+        errno(ELOOP)
+    }
+
+    /// Returns the entry at a place that a call is about to change or remove.
+    fn changeable(&self, call: Call, place: Place) -> CallResult<Entry> {
+        match place {
+            Place::Own(entry) => Ok(entry),
+            Place::Host(path) => self.outside_status(call, &path).and(errno(EROFS)),
         }
     }
 
-    fn existing(&self, call: Call, directory: Fd, path: Address) -> CallResult<(Entry, InodeId)> {
-        let (entry, inode) = self.changeable(call, directory, path)?;
-        Ok((entry, inode.ok_or(Break::Errno(ENOENT))?))
-    }
-
-    fn record(&mut self, call: Call, record: Record) -> CallResult {
-        self.request_change(call, Change::Metadata(record), Continuation::Return(0))
+    /// Returns the entry at a place where a call is about to create a name.
+    fn creatable(&self, call: Call, place: Place) -> CallResult<Entry> {
+        match place {
+            Place::Own(entry) => Ok(entry),
+            Place::Host(path) if self.outside_status(call, &path).is_ok() => errno(EEXIST),
+            Place::Host(path) => {
+                let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
+                self.outside_status(call, if parent.is_empty() { "/" } else { parent })?;
+                errno(EROFS)
+            }
+        }
     }
 
     fn status_at(&self, call: Call, place: &Place) -> CallResult<Stat> {
         match place {
             Place::Host(path) => self.outside_status(call, path),
-            Place::Own(_, inode) => Ok(self.file_status(inode.ok_or(Break::Errno(ENOENT))?)),
+            Place::Own(entry) => Ok(self.file_status(entry.inode()?)),
         }
     }
 
     /// Returns the inode at a path, or `None` if the file is outside the node's own file system.
     pub(super) fn find_inode(&self, call: Call, path: &[u8]) -> CallResult<Option<InodeId>> {
-        match self.locate(call, &self.absolute(call, AT_FDCWD, path)?, true)? {
+        match self.locate(call, AT_FDCWD, path, Follow::Yes)? {
             Place::Host(path) => self.outside_status(call, &path).and(Ok(None)),
-            Place::Own(_, inode) => inode.map(Some).ok_or(Break::Errno(ENOENT)),
-        }
-    }
-
-    /// Creates a file of any type. The call is handled again once the file exists, and then gets
-    /// its inode.
-    pub(super) fn create_node(
-        &mut self,
-        call: Call,
-        path: &[u8],
-        mode: u32,
-    ) -> CallResult<InodeId> {
-        let path = self.absolute(call, AT_FDCWD, path)?;
-        self.create_at(call, &path, mode)
-    }
-
-    fn create_at(&mut self, call: Call, path: &str, mode: u32) -> CallResult<InodeId> {
-        let entry = match self.locate(call, path, false)? {
-            Place::Own(_, Some(inode)) if call.attempt == Attempt::Changed => return Ok(inode),
-            Place::Host(path) if self.outside_status(call, &path).is_ok() => return errno(EEXIST),
-            Place::Own(_, Some(_)) => return errno(EEXIST),
-            Place::Host(_) | Place::Own((ROOT, _), None) => return errno(EROFS),
-            Place::Own(entry, None) => entry,
-        };
-        let record = self.fs.creation(entry.clone(), mode & !self.process(call).umask);
-        match self.request_change(call, Change::Metadata(record), Continuation::Return(0)) {
-            Err(wait @ Break::Wait(Wait::Change, _)) => {
-                self.resume_after_change();
-                Err(wait)
-            }
-            result => result.and_then(|_| self.fs.find(&entry).ok_or(Break::Errno(ENOENT))),
+            Place::Own(entry) => Ok(Some(entry.inode()?)),
         }
     }
 
     /// Opens a file for `execve`.
-    pub(super) fn open_executable(&self, call: Call, path: &[u8]) -> CallResult<Executable> {
-        let path = self.absolute(call, AT_FDCWD, path)?;
-        let place = self.locate(call, &path, true)?;
+    pub(super) fn open_executable(&mut self, call: Call, path: &[u8]) -> CallResult<Executable> {
+        let place = self.locate(call, AT_FDCWD, path, Follow::Yes)?;
         let status = self.status_at(call, &place)?;
         if !status.has_type(S_IFREG) || status.mode & 0o111 == 0 {
             return errno(EACCES);
         }
         Ok(match place {
             Place::Host(path) => Executable { file: open_on_host(&path)?, path, is_on_host: true },
-            Place::Own(..) => Executable {
-                path: normalize(&self.resolve_path(call, &path, true)?),
-                file: self.fs.inode(status.inode).cache.try_clone()?,
+            Place::Own(_) => Executable {
+                path: self.fs.path(status.inode).unwrap_or_default(),
+                file: self.fs.memory(status.inode)?.try_clone()?,
                 is_on_host: false,
             },
         })
     }
+}
 
+/// Inspecting and opening files.
+impl Kernel {
     pub(super) fn sys_access(&mut self, call: Call, path: Address, mode: i32) -> CallResult {
-        self.sys_faccessat(call, AT_FDCWD, path, mode)
+        self.sys_faccessat2(call, AT_FDCWD, path, mode, 0)
     }
 
     pub(super) fn sys_faccessat(
@@ -175,12 +168,22 @@ impl Kernel {
         path: Address,
         mode: i32,
     ) -> CallResult {
-        match self.place(call, directory, path, true)? {
+        self.sys_faccessat2(call, directory, path, mode, 0)
+    }
+
+    pub(super) fn sys_faccessat2(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        mode: i32,
+        flags: i32,
+    ) -> CallResult {
+        check_flags(mode, R_OK | W_OK | X_OK)?;
+        check_flags(flags, AT_EACCESS | AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW)?;
+        match self.place_with_flags(call, directory, path, flags)? {
             Place::Host(path) => self.outside_access(call, &path, mode),
-            own if self.status_at(call, &own)?.mode & 0o111 == 0 && mode & X_OK != 0 => {
-                errno(EACCES)
-            }
-            Place::Own(..) => Ok(0),
+            Place::Own(entry) => Ok(self.fs.check_access(entry.inode()?, mode).map(|()| 0)?),
         }
     }
 
@@ -202,11 +205,13 @@ impl Kernel {
         buffer: Address,
         capacity: i32,
     ) -> CallResult {
-        let mut target = match self.place(call, directory, path, false)? {
+        let mut target = match self.place(call, directory, path, Follow::No)? {
             _ if capacity <= 0 => return errno(EINVAL),
             Place::Host(path) => self.outside_link(call, &path)?,
-            Place::Own(_, Some(_)) => return errno(EINVAL),
-            Place::Own(_, None) => return errno(ENOENT),
+            Place::Own(entry) => match self.fs.kind(entry.inode()?) {
+                FileKind::Symlink(target) => target.as_bytes().to_vec(),
+                _ => return errno(EINVAL),
+            },
         };
         target.truncate(capacity as usize);
         call.memory.write_bytes(buffer, &target)?;
@@ -239,10 +244,13 @@ impl Kernel {
         result: Pointer<Stat>,
         flags: i32,
     ) -> CallResult {
-        if flags & AT_EMPTY_PATH != 0 && (path == 0 || call.memory.read_bytes(path, 1)? == [0]) {
+        if flags & AT_EMPTY_PATH != 0
+            && directory != AT_FDCWD
+            && (path == 0 || call.memory.read_bytes(path, 1)? == [0])
+        {
             return self.sys_fstat(call, directory, result);
         }
-        let place = self.place(call, directory, path, flags & AT_SYMLINK_NOFOLLOW == 0)?;
+        let place = self.place_with_flags(call, directory, path, flags)?;
         call.memory.write(result, &self.status_at(call, &place)?)?;
         Ok(0)
     }
@@ -253,7 +261,7 @@ impl Kernel {
         path: Address,
         result: Pointer<FileSystemStat>,
     ) -> CallResult {
-        self.status_at(call, &self.place(call, AT_FDCWD, path, true)?)?;
+        self.status_at(call, &self.place(call, AT_FDCWD, path, Follow::Yes)?)?;
         call.memory.write(result, &file_system_status())?;
         Ok(0)
     }
@@ -280,36 +288,74 @@ impl Kernel {
         flags: i32,
         mode: u32,
     ) -> CallResult {
-        let has = |flag: i32| flags & flag == flag;
-        let is_new = call.attempt == Attempt::Changed;
-        let id = match self.place(call, directory, path, !has(O_NOFOLLOW))? {
-            _ if has(O_TMPFILE) => return errno(EOPNOTSUPP),
-            Place::Host(path) => return self.open_outside(call, &path, flags),
-            Place::Own(_, None) if !has(O_CREAT) => return errno(ENOENT),
-            Place::Own((ROOT, _), None) => return errno(EROFS),
-            Place::Own(entry, None) => {
-                let mode = S_IFREG | mode & 0o7777 & !self.process(call).umask;
-                let change = Change::Metadata(self.fs.creation(entry, mode));
-                return self.request_change(call, change, Continuation::Resume);
+        match self.place(call, directory, path, Follow::for_open(flags))? {
+            _ if flags & O_TMPFILE == O_TMPFILE => errno(EOPNOTSUPP),
+            Place::Host(path) => self.open_outside(call, &path, flags),
+            Place::Own(entry) => {
+                let change = self.fs.open(&entry, flags, mode & !self.process(call).umask)?;
+                self.request_change(call, change, Continuation::Open { flags })
             }
-            Place::Own(_, Some(_)) if has(O_CREAT | O_EXCL) && !is_new => return errno(EEXIST),
-            Place::Own(_, Some(id)) => id,
-        };
-        let inode = self.fs.inode(id);
-        match inode.mode & S_IFMT {
-            S_IFDIR if flags & O_ACCMODE != O_RDONLY => return errno(EISDIR),
-            S_IFDIR => {}
-            _ if has(O_DIRECTORY) => return errno(ENOTDIR),
-            S_IFIFO => return self.open_fifo(call, id, flags),
-            S_IFSOCK => return errno(ENXIO),
-            _ if has(O_TRUNC) && inode.len > 0 => {
-                return self.resize(call, id, 0, Continuation::Resume);
-            }
-            _ => {}
         }
-        let file =
-            OpenFile { inode: id, offset: 0, listed: None, _handle: Rc::clone(&inode.handle) };
-        self.install(call, Object::File(file), flags)
+    }
+
+    pub(super) fn sys_getcwd(&mut self, call: Call, buffer: Address, capacity: u64) -> CallResult {
+        let path = self.directory_path(&self.process(call).working_directory);
+        let path = path.ok_or(Break::Errno(ENOENT))? + "\0";
+        if path.len() as u64 > capacity {
+            return errno(ERANGE);
+        }
+        call.memory.write_bytes(buffer, path.as_bytes())?;
+        Ok(path.len() as u64)
+    }
+
+    pub(super) fn sys_chdir(&mut self, call: Call, path: Address) -> CallResult {
+        self.change_directory(call, self.place(call, AT_FDCWD, path, Follow::Yes)?)
+    }
+
+    pub(super) fn sys_fchdir(&mut self, call: Call, fd: Fd) -> CallResult {
+        self.change_directory(call, self.place_of(call, fd)?)
+    }
+
+    fn change_directory(&mut self, call: Call, place: Place) -> CallResult {
+        let status = self.status_at(call, &place)?;
+        let directory = match place {
+            _ if !status.has_type(S_IFDIR) => return errno(ENOTDIR),
+            Place::Host(path) => Directory::Host(path),
+            Place::Own(_) => {
+                self.fs.check_access(status.inode, X_OK)?;
+                Directory::Own(self.fs.hold(status.inode))
+            }
+        };
+        self.process_mut(call).working_directory = directory;
+        Ok(0)
+    }
+}
+
+/// Changing names.
+impl Kernel {
+    /// Creates the name of a Unix socket. If that needs the disk, the call is handled again once
+    /// the name exists, and then gets its inode.
+    pub(super) fn create_socket_node(&mut self, call: Call, path: &[u8]) -> CallResult<InodeId> {
+        let entry = self.creatable(call, self.locate(call, AT_FDCWD, path, Follow::Never)?)?;
+        if call.attempt == Attempt::Changed {
+            return Ok(entry.inode()?);
+        }
+        let change = self.fs.create(&entry, FileKind::Socket, 0o777 & !self.process(call).umask)?;
+        let next =
+            if change.effects().is_empty() { Continuation::Result } else { Continuation::Resume };
+        self.request_change(call, change, next)
+    }
+
+    fn create(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        kind: FileKind,
+        mode: u32,
+    ) -> CallResult {
+        let entry = self.creatable(call, self.place(call, directory, path, Follow::Never)?)?;
+        self.request_change(call, self.fs.create(&entry, kind, mode)?, Continuation::Success)
     }
 
     pub(super) fn sys_mkdir(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
@@ -323,8 +369,8 @@ impl Kernel {
         path: Address,
         mode: u32,
     ) -> CallResult {
-        let path = self.absolute(call, directory, &call.memory.read_string(path)?)?;
-        self.create_at(call, &path, S_IFDIR | mode & 0o1777).and(Ok(0))
+        let mode = mode & 0o1777 & !self.process(call).umask;
+        self.create(call, directory, path, FileKind::Directory, mode)
     }
 
     pub(super) fn sys_mknod(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
@@ -338,24 +384,28 @@ impl Kernel {
         path: Address,
         mode: u32,
     ) -> CallResult {
-        let path = self.absolute(call, directory, &call.memory.read_string(path)?)?;
-        match mode & S_IFMT {
-            0 => self.create_at(call, &path, S_IFREG | mode).and(Ok(0)),
-            S_IFREG | S_IFIFO | S_IFSOCK => self.create_at(call, &path, mode).and(Ok(0)),
-            _ => errno(EPERM),
-        }
+        let kind = match mode & S_IFMT {
+            0 | S_IFREG => FileKind::Regular,
+            S_IFIFO => FileKind::Fifo,
+            S_IFSOCK => FileKind::Socket,
+            _ => return errno(EPERM),
+        };
+        self.create(call, directory, path, kind, mode & !self.process(call).umask)
     }
 
-    /// Checks that `entry` may be removed or replaced by a call that expects a directory or a file.
-    fn check_removal(&self, entry: &Entry, inode: InodeId, is_directory: bool) -> CallResult<()> {
-        let inode = self.fs.inode(inode);
-        match (inode.is_directory(), is_directory) {
-            (true, false) => errno(EISDIR),
-            (false, true) => errno(ENOTDIR),
-            _ if !inode.entries.is_empty() => errno(ENOTEMPTY),
-            _ if entry.0 == ROOT => errno(EBUSY),
-            _ => Ok(()),
-        }
+    pub(super) fn sys_symlink(&mut self, call: Call, target: Address, path: Address) -> CallResult {
+        self.sys_symlinkat(call, target, AT_FDCWD, path)
+    }
+
+    pub(super) fn sys_symlinkat(
+        &mut self,
+        call: Call,
+        target: Address,
+        directory: Fd,
+        path: Address,
+    ) -> CallResult {
+        let target = String::from_utf8(call.memory.read_string(target)?).or(errno(EILSEQ))?;
+        self.create(call, directory, path, FileKind::Symlink(target.into()), 0o777)
     }
 
     pub(super) fn sys_unlink(&mut self, call: Call, path: Address) -> CallResult {
@@ -373,20 +423,10 @@ impl Kernel {
         path: Address,
         flags: i32,
     ) -> CallResult {
-        let (entry, inode) = self.existing(call, directory, path)?;
-        self.check_removal(&entry, inode, flags & AT_REMOVEDIR != 0)?;
-        self.record(call, Record::Unlink { entry })
-    }
-
-    /// Checks that an inode may get a name in `directory`.
-    fn check_destination(&self, inode: InodeId, directory: InodeId) -> CallResult<()> {
-        if self.fs.inode(inode).is_durable() != self.fs.inode(directory).is_durable() {
-            errno(EXDEV)
-        } else if self.fs.path_from(inode, directory).is_some() {
-            errno(EINVAL)
-        } else {
-            Ok(())
-        }
+        check_flags(flags, AT_REMOVEDIR)?;
+        let entry = self.changeable(call, self.place(call, directory, path, Follow::Never)?)?;
+        let change = self.fs.remove(&entry, flags == AT_REMOVEDIR)?;
+        self.request_change(call, change, Continuation::Success)
     }
 
     pub(super) fn sys_rename(&mut self, call: Call, from: Address, to: Address) -> CallResult {
@@ -413,24 +453,17 @@ impl Kernel {
         to: Address,
         flags: u32,
     ) -> CallResult {
-        let (from, inode) = self.existing(call, from_directory, from)?;
-        let (to, replaced) = self.changeable(call, to_directory, to)?;
-        match replaced {
-            _ if flags & !RENAME_NOREPLACE != 0 => return errno(EINVAL),
-            _ if from.0 == ROOT => return errno(EBUSY),
-            Some(_) if flags == RENAME_NOREPLACE => return errno(EEXIST),
-            Some(replaced) if replaced == inode => return Ok(0),
-            Some(replaced) => {
-                self.check_removal(&to, replaced, self.fs.inode(inode).is_directory())?
-            }
-            None => {}
-        }
-        self.check_destination(inode, to.0)?;
-        self.record(call, Record::Rename { from, to, inode })
+        let from = self.place(call, from_directory, from, Follow::Never)?;
+        let change = match (from, self.place(call, to_directory, to, Follow::Never)?) {
+            (Place::Own(from), Place::Own(to)) => self.fs.rename(&from, &to, flags)?,
+            (Place::Host(_), Place::Host(_)) => return errno(EROFS),
+            _ => return errno(EXDEV),
+        };
+        self.request_change(call, change, Continuation::Success)
     }
 
     pub(super) fn sys_link(&mut self, call: Call, from: Address, to: Address) -> CallResult {
-        self.sys_linkat(call, AT_FDCWD, from, AT_FDCWD, to)
+        self.sys_linkat(call, AT_FDCWD, from, AT_FDCWD, to, 0)
     }
 
     pub(super) fn sys_linkat(
@@ -440,21 +473,27 @@ impl Kernel {
         from: Address,
         to_directory: Fd,
         to: Address,
+        flags: i32,
     ) -> CallResult {
-        let (_, inode) = self.existing(call, from_directory, from)?;
-        let (entry, replaced) = self.changeable(call, to_directory, to)?;
-        if replaced.is_some() {
-            return errno(EEXIST);
-        } else if self.fs.inode(inode).is_directory() {
-            return errno(EPERM);
-        }
-        self.check_destination(inode, entry.0)?;
-        self.record(call, Record::Link { entry, inode })
+        check_flags(flags, AT_SYMLINK_FOLLOW)?;
+        let follow = if flags == 0 { Follow::No } else { Follow::Yes };
+        let from = self.place(call, from_directory, from, follow)?;
+        self.status_at(call, &from)?;
+        let to = self.creatable(call, self.place(call, to_directory, to, Follow::Never)?)?;
+        let Place::Own(from) = from else { return errno(EXDEV) };
+        self.request_change(call, self.fs.link(from.inode()?, &to)?, Continuation::Success)
     }
+}
 
-    pub(super) fn sys_truncate(&mut self, call: Call, path: Address, len: u64) -> CallResult {
-        let (_, inode) = self.existing(call, AT_FDCWD, path)?;
-        self.resize(call, inode, len, Continuation::Return(0))
+/// Changing lengths, permissions, owners and times.
+impl Kernel {
+    pub(super) fn sys_truncate(&mut self, call: Call, path: Address, len: i64) -> CallResult {
+        let len = u64::try_from(len).or(errno(EINVAL))?;
+        let inode =
+            self.changeable(call, self.place(call, AT_FDCWD, path, Follow::Yes)?)?.inode()?;
+        let change = self.fs.resize(inode, len)?;
+        self.fs.check_access(inode, W_OK)?;
+        self.request_change(call, change, Continuation::Success)
     }
 
     pub(super) fn sys_chmod(&mut self, call: Call, path: Address, mode: u32) -> CallResult {
@@ -468,46 +507,127 @@ impl Kernel {
         path: Address,
         mode: u32,
     ) -> CallResult {
-        let (_, inode) = self.existing(call, directory, path)?;
-        self.set_mode(call, inode, mode)
+        let entry = self.changeable(call, self.place(call, directory, path, Follow::Yes)?)?;
+        let change = self.fs.set_permissions(entry.inode()?, mode)?;
+        self.request_change(call, change, Continuation::Success)
     }
 
-    pub(super) fn sys_getcwd(&mut self, call: Call, buffer: Address, capacity: u64) -> CallResult {
-        let path = format!("{}\0", visible_path(&self.process(call).working_directory));
-        if path.len() as u64 > capacity {
-            return errno(ERANGE);
-        }
-        call.memory.write_bytes(buffer, path.as_bytes())?;
-        Ok(path.len() as u64)
+    pub(super) fn sys_chown(
+        &mut self,
+        call: Call,
+        path: Address,
+        user: u32,
+        group: u32,
+    ) -> CallResult {
+        self.sys_fchownat(call, AT_FDCWD, path, user, group, 0)
     }
 
-    pub(super) fn sys_chdir(&mut self, call: Call, path: Address) -> CallResult {
-        let path = self.absolute(call, AT_FDCWD, &call.memory.read_string(path)?)?;
-        self.change_directory(call, &path)
+    pub(super) fn sys_lchown(
+        &mut self,
+        call: Call,
+        path: Address,
+        user: u32,
+        group: u32,
+    ) -> CallResult {
+        self.sys_fchownat(call, AT_FDCWD, path, user, group, AT_SYMLINK_NOFOLLOW)
     }
 
-    pub(super) fn sys_fchdir(&mut self, call: Call, fd: Fd) -> CallResult {
-        self.change_directory(call, &self.directory_path(call, fd)?)
+    pub(super) fn sys_fchown(&mut self, call: Call, fd: Fd, user: u32, group: u32) -> CallResult {
+        self.description(call, fd)?;
+        keep_owner(user, group)
     }
 
-    fn change_directory(&mut self, call: Call, path: &str) -> CallResult {
-        if !self.status_at(call, &self.locate(call, path, true)?)?.has_type(S_IFDIR) {
-            return errno(ENOTDIR);
-        }
-        self.process_mut(call).working_directory = normalize(&self.resolve_path(call, path, true)?);
+    pub(super) fn sys_fchownat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        user: u32,
+        group: u32,
+        flags: i32,
+    ) -> CallResult {
+        self.changeable(call, self.place_with_flags(call, directory, path, flags)?)?.inode()?;
+        keep_owner(user, group)
+    }
+
+    pub(super) fn sys_utime(
+        &mut self,
+        call: Call,
+        path: Address,
+        seconds: Pointer<[u64; 2]>,
+    ) -> CallResult {
+        let times = call.memory.read_optional(seconds)?.map(|[accessed, modified]| Times {
+            accessed: Some(accessed.saturating_mul(SECOND)),
+            modified: Some(modified.saturating_mul(SECOND)),
+        });
+        self.set_times(call, self.place(call, AT_FDCWD, path, Follow::Yes)?, times)
+    }
+
+    pub(super) fn sys_utimes(
+        &mut self,
+        call: Call,
+        path: Address,
+        times: Pointer<[Timeval; 2]>,
+    ) -> CallResult {
+        self.sys_futimesat(call, AT_FDCWD, path, times)
+    }
+
+    pub(super) fn sys_futimesat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        times: Pointer<[Timeval; 2]>,
+    ) -> CallResult {
+        let convert = |time: Timeval| time.to_nanos().map(Some).ok_or(Break::Errno(EINVAL));
+        let times = match call.memory.read_optional(times)? {
+            Some([accessed, modified]) => {
+                Some(Times { accessed: convert(accessed)?, modified: convert(modified)? })
+            }
+            None => None,
+        };
+        self.set_times(call, self.place(call, directory, path, Follow::Yes)?, times)
+    }
+
+    pub(super) fn sys_utimensat(
+        &mut self,
+        call: Call,
+        directory: Fd,
+        path: Address,
+        times: Pointer<[Timespec; 2]>,
+        flags: i32,
+    ) -> CallResult {
+        check_flags(flags, AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW)?;
+        let convert = |time: Timespec| match time.nanoseconds {
+            UTIME_OMIT => Ok(None),
+            UTIME_NOW => Ok(Some(self.wall_time())),
+            _ => time.to_nanos().map(Some).ok_or(Break::Errno(EINVAL)),
+        };
+        let times = match call.memory.read_optional(times)? {
+            Some([accessed, modified]) => {
+                Some(Times { accessed: convert(accessed)?, modified: convert(modified)? })
+            }
+            None => None,
+        };
+        let place = match path {
+            0 => self.place_of(call, directory)?,
+            _ => self.place_with_flags(call, directory, path, flags)?,
+        };
+        self.set_times(call, place, times)
+    }
+
+    /// Sets a file's times, or sets both to the current time if `times` is `None`.
+    fn set_times(&mut self, call: Call, place: Place, times: Option<Times>) -> CallResult {
+        let now = self.wall_time();
+        let times = times.unwrap_or(Times { accessed: Some(now), modified: Some(now) });
+        let inode = self.changeable(call, place)?.inode()?;
+        self.fs.set_times(inode, times.accessed, times.modified, now)?;
         Ok(0)
     }
 }
 
-/// Removes `.`, `..` and repeated slashes from an absolute path.
-fn normalize(path: &str) -> String {
-    let mut names = Vec::new();
-    for name in path.split('/') {
-        match name {
-            "" | "." => {}
-            ".." => drop(names.pop()),
-            name => names.push(name),
-        }
-    }
-    format!("/{}", names.join("/"))
+/// Returns the result of a `chown`. Without privileges, a program can't give its files away.
+fn keep_owner(user: u32, group: u32) -> CallResult {
+    let is_kept = |id| id == USER || id == UNCHANGED_ID;
+    if is_kept(user) && is_kept(group) { Ok(0) } else { errno(EPERM) }
 }

@@ -134,7 +134,7 @@ impl Kernel {
         }
         let key = match name[0] {
             0 => UnixName::Abstract(name.clone()),
-            _ => match self.create_node(call, &name, S_IFSOCK | 0o777) {
+            _ => match self.create_socket_node(call, &name) {
                 Err(Break::Errno(EEXIST)) => return errno(EADDRINUSE),
                 result => UnixName::File(result?),
             },

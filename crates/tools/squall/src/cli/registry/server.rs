@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use squall_scenario::Scenario;
-use squall_server::{CLIENT_LOG_TARGET, Error, FILE_LOG_TARGET, LOG_TARGET, Server, ServerNode};
+use squall_server::{CLIENT_LOG_TARGET, Error, LOG_TARGET, Server, ServerNode};
 use squall_system::Nanos;
 use squall_system::diagnostics::LogFilter;
 
@@ -114,9 +114,7 @@ pub(crate) fn explain_nondeterminism() {
 /// server. A server reports no Raft events, so its log is the only record of its decisions.
 pub(crate) fn default_log_filter() -> Option<&'static LogFilter> {
     static FILTER: LazyLock<LogFilter> = LazyLock::new(|| {
-        format!("{LOG_TARGET}=info,{CLIENT_LOG_TARGET}=info,{FILE_LOG_TARGET}=info")
-            .parse()
-            .expect("the filter is valid")
+        format!("{LOG_TARGET}=info,{CLIENT_LOG_TARGET}=info").parse().expect("the filter is valid")
     });
     is_in_use().then(|| &*FILTER)
 }

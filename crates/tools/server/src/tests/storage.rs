@@ -1,0 +1,109 @@
+//! Tests of what survives a crash, with the `storage-fixture` example.
+
+use std::collections::BTreeSet;
+
+use squall_system::EffectKind;
+use squall_trace::EventKind;
+
+use super::{INTERFACE, Run, load, run};
+
+/// The commands that create a durable file of two pages.
+const OLD_FILE: &str = "write a 0 o*8192, fsync a";
+
+/// Performs `commands`, and ends the run with a power failure.
+fn perform(commands: &str, seed: u64, faults: &str, settings: &[(&str, &str)]) -> Run {
+    let program = std::env::current_exe().unwrap().with_file_name("../examples/storage-fixture");
+    let program = program.canonicalize().expect("`cargo test` builds the example");
+    let server = load(&format!("command = [{program:?}, '{commands}']{INTERFACE}")).unwrap();
+    let crash = "[[fault]]\ncrash = { at = '200ms', for = '1ms', node = 'n1', how = 'power' }";
+    let faults = if faults.contains("crash") { faults } else { &format!("{faults}\n{crash}") };
+    run(&server, seed, faults, &[&[("cluster.clients", "0")], settings].concat())
+}
+
+/// Returns the files that the program found at its first restart.
+fn found(run: &Run) -> &str {
+    let files = run.log.iter().find_map(|line| line.strip_prefix("found"));
+    files.unwrap_or_else(|| panic!("{:?}", run.log)).trim()
+}
+
+const LOSES_EVERYTHING: [(&str, &str); 2] = [("disk.survive", "0"), ("disk.tear", "0")];
+
+/// Returns the files after a power failure that loses everything that it may lose.
+fn durable(commands: &str) -> String {
+    found(&perform(commands, 1, "", &LOSES_EVERYTHING)).to_owned()
+}
+
+#[test]
+fn directories_links_and_holes_survive() {
+    let commands = "mkdir d, mkdir d/e, write a 0 o*6, resize a 4, resize a 5000, link a d/b, \
+                    symlink e/c d/link, rename a d/e/c, rename d new, write new/link 0 n*1, \
+                    fsync new/b, fsync .";
+    assert_eq!(durable(commands), "new=(b=n*1,o*3,0*4996 e=(c=n*1,o*3,0*4996) link=@e/c)");
+}
+
+#[test]
+fn rename_is_not_committed_by_the_sync_of_an_overwrite() {
+    let rename = format!("{OLD_FILE}, write new 0 n*1, fsync new, rename new b");
+    assert_eq!(durable(&format!("{rename}, write a 0 o*1, fdatasync a")), "a=o*8192 new=n*1");
+    assert_eq!(durable(&format!("{rename}, write a 8192 o*1, fdatasync a")), "a=o*8193 b=n*1");
+}
+
+#[test]
+fn o_dsync_syncs_only_its_own_pages() {
+    let commands = format!("{OLD_FILE}, write a 0 n*8192, write-dsync a 5000 n*1");
+    assert_eq!(durable(&commands), "a=o*4096,n*4096");
+}
+
+#[test]
+fn msync_syncs_only_its_own_pages_of_a_mapping_that_mprotect_made_writable() {
+    assert_eq!(durable(&format!("{OLD_FILE}, store a n*8192 msync 4096 1")), "a=o*4096,n*4096");
+    assert_eq!(durable(&format!("{OLD_FILE}, store a n*8192 msync 0 0, fsync a")), "a=n*8192");
+}
+
+#[test]
+fn length_and_contents_change_in_order() {
+    let commands = format!("{OLD_FILE}, replace a n*100");
+    let outcome =
+        |seed| found(&perform(&commands, seed, "", &[("disk.survive", "0.6")])).to_owned();
+    let outcomes: BTreeSet<String> = (0..12).map(outcome).collect();
+    assert_eq!(Vec::from_iter(outcomes), ["a=", "a=n*100", "a=o*8192"]);
+    let committed = format!("{OLD_FILE}, resize a 4096, write b 0 n*1, fsync b");
+    assert_eq!(durable(&committed), "a=o*4096 b=n*1");
+}
+
+#[test]
+fn full_disk_cuts_a_write_short_and_allows_undoing_it() {
+    let full =
+        "[[fault]]\ndisk = { at = '50ms', for = '1s', node = 'n1', what = 'full', room = 5000 }";
+    let commands = "write a 0 o*100, write b 0 o*1, fsync b, sleep 50, write a 100 n*9000, \
+                    write a 8192 n*1, resize a 100, fsync a, remove b, fsync .";
+    let run = perform(commands, 1, full, &[("disk.survive", "1")]);
+    run.assert_logged("write a 100 n*9000: wrote 4508 bytes");
+    run.assert_logged("write a 8192 n*1: No space left on device (os error 28)");
+    assert_eq!(found(&run), "a=o*100");
+}
+
+#[test]
+fn names_and_then_data_are_written_back_in_the_background() {
+    let settings = [LOSES_EVERYTHING[0], LOSES_EVERYTHING[1], ("limits.duration", "32s")];
+    for (at, expected) in [("4s", ""), ("6s", "a="), ("31s", "a=n*1")] {
+        let crash = format!("[[fault]]\ncrash = {{ at = '{at}', for = '1ms', node = 'n1' }}");
+        assert_eq!(found(&perform("write a 0 n*1", 1, &crash, &settings)), expected);
+    }
+}
+
+#[test]
+fn trace_shows_current_names_and_the_start_of_a_sync() {
+    let run = perform("mkdir d, write d/a 0 n*1, rename d e, fsync e/a", 1, "", &[]);
+    let describe = |event: &EventKind| match event {
+        EventKind::Disk { act: EffectKind::SetMode | EffectKind::SyncDir, .. } => None,
+        EventKind::Disk { act, path, .. } => Some(format!("{} {path}", act.name())),
+        EventKind::SyncStart { path, .. } if !path.is_empty() => Some(format!("start {path}")),
+        _ => None,
+    };
+    let events: Vec<String> = run.events.iter().filter_map(describe).collect();
+    assert_eq!(
+        events.join(", "),
+        "create started, create d, create d/a, append d/a, rename e, start e/a, sync e/a"
+    );
+}
