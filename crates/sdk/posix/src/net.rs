@@ -14,7 +14,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
 use squall_system::options::MILLISECOND;
-use squall_system::{MessageKind, MessageSummary, Nanos, NodeId};
+use squall_system::{Digest, MessageKind, MessageSummary, Nanos, NodeId};
 
 const MAX_SEGMENT_BYTES: usize = 32 << 10;
 /// The amount of unacknowledged data at which a connection stops being writable.
@@ -25,6 +25,9 @@ const MAX_QUEUED_DATAGRAMS: usize = 1024;
 /// The number of connections that can wait to be accepted.
 const MAX_BACKLOG: usize = 4096;
 const HEADER_BYTES: usize = 40;
+
+/// One in this many seeds cuts reads and writes short, and then one in this many of them.
+const SHORT_TRANSFER_ODDS: u64 = 4;
 
 /// How long an acknowledgment waits for data that could carry it.
 const ACK_DELAY: Nanos = 40 * MILLISECOND;
@@ -430,6 +433,8 @@ pub struct Network {
     /// The datagrams that wait to be received, each with its sender.
     pub datagrams: Ports<(SocketAddrV4, Arc<[u8]>)>,
     connections_opened: u64,
+    /// The state of the random choice of short transfers, if there are any.
+    short_transfers: Option<u64>,
     ports_assigned: u16,
     /// The number of packets that have arrived, from any node. Any of them may make a socket ready.
     pub packets_received: u64,
@@ -452,12 +457,37 @@ impl Network {
             listeners: Ports(BTreeMap::new()),
             datagrams: Ports(BTreeMap::new()),
             connections_opened: 0,
+            short_transfers: None,
             ports_assigned: 0,
             packets_received: 0,
             outgoing: peers
                 .map(|peer| (peer, Packet { incarnation, body: Body::Restarted }))
                 .collect(),
         }
+    }
+
+    /// Lets `seed` choose whether, and where, reads and writes are [cut short](Self::shorten).
+    pub fn choose_short_transfers(&mut self, seed: u64) {
+        self.short_transfers = seed.is_multiple_of(SHORT_TRANSFER_ODDS).then_some(seed);
+    }
+
+    /// Returns how much of a read or a nonblocking write of `len` bytes takes place now.
+    ///
+    /// A real network can split a stream anywhere, and a send buffer can be nearly full at any time.
+    /// The rest is possible at once, which an edge-triggered `epoll` reports. Transfers within a node
+    /// are never cut short.
+    pub fn shorten(&mut self, end: End, len: usize) -> usize {
+        let is_remote = end.peer != self.node;
+        let Some(state) = self.short_transfers.as_mut().filter(|_| is_remote && len > 1) else {
+            return len;
+        };
+        *state = state.wrapping_add(1);
+        let bits = Digest::of(state);
+        if !bits.is_multiple_of(SHORT_TRANSFER_ODDS) {
+            return len;
+        }
+        self.connection_mut(end).edges += 1;
+        1 + ((bits >> 32) % (len as u64 - 1)) as usize
     }
 
     /// Returns the address of this node.

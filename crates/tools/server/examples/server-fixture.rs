@@ -31,6 +31,7 @@ mod linux {
         match mode {
             "observe" => observe(),
             "clocks" => drop(thread::spawn(watch_clocks)),
+            "pieces" => drop(thread::spawn(exchange_pieces)),
             "network" => exchange(other.to_owned()),
             // The nodes don't replicate, so a client must not see more than one of them.
             "first-only" | "first-only-late" if other != "1" => {
@@ -310,6 +311,23 @@ mod linux {
             let (len, from) = socket.recv_from(&mut [0; 16]).unwrap();
             println!("datagram of {len} bytes from {from}");
         });
+    }
+
+    /// Sends small messages to n1, which reports the lengths that it reads.
+    fn exchange_pieces() -> io::Result<()> {
+        let listener = TcpListener::bind("0.0.0.0:81")?;
+        if fs::read_to_string("/squall/config/name")?.starts_with("n1") {
+            let (mut stream, _) = listener.accept()?;
+            thread::sleep(Duration::from_millis(50));
+            let lengths: Vec<_> = (0..20).map(|_| stream.read(&mut [0; 10])).collect();
+            println!("split reads: {}", lengths.iter().flatten().any(|len| *len < 10));
+            return Ok(());
+        }
+        let mut stream = TcpStream::connect("127.0.0.11:81")?;
+        stream.set_nonblocking(true)?;
+        let lengths: Vec<_> = (0..40).map(|_| stream.write(&[0; 10])).collect();
+        println!("short writes: {}", lengths.iter().flatten().any(|len| *len < 10));
+        Ok(())
     }
 
     /// Tries to reach the host. `target` is a listening address and a path, separated by a space.

@@ -302,6 +302,21 @@ fn streams_survive_an_unreliable_network() {
 }
 
 #[test]
+fn some_seeds_split_reads_and_cut_writes_short() {
+    let server = fixture(&["pieces"]);
+    let settings = [("cluster.clients", "0"), ("cluster.nodes", "2"), ("limits.duration", "80ms")];
+    let mut lines = BTreeSet::new();
+    for seed in 0..10 {
+        let run = run(&server, seed, "", &settings);
+        lines.extend(run.log.into_iter().chain(run.other_logs.into_iter().map(|(_, line)| line)));
+    }
+    for outcome in [false, true] {
+        assert!(lines.contains(&format!("split reads: {outcome}")), "{lines:?}");
+        assert!(lines.contains(&format!("short writes: {outcome}")), "{lines:?}");
+    }
+}
+
+#[test]
 fn client_program_performs_the_operations() {
     let description = |server: &str, client: &str| {
         let path = fixture_path();

@@ -130,7 +130,9 @@ impl Sockets {
                 None => self.wait(Interest::Read(end), context),
             };
         }
-        out.put_slice(&self.network.read(end, out.remaining()));
+        let available = connection.readable.len().min(out.remaining());
+        let len = self.network.shorten(end, available);
+        out.put_slice(&self.network.read(end, len));
         Poll::Ready(Ok(()))
     }
 
@@ -150,6 +152,7 @@ impl Sockets {
         for part in parts {
             bytes.extend_from_slice(&part[..part.len().min(room - bytes.len())]);
         }
+        bytes.truncate(self.network.shorten(end, bytes.len()));
         self.network.write(end, &bytes).map_or_else(failure, |()| Poll::Ready(Ok(bytes.len())))
     }
 }

@@ -126,6 +126,7 @@ impl Process {
             sync_result: Cell::new(None),
             shutdown: Cell::new(Some(shutdown)),
         });
+        process.node.with_sockets(|sockets| sockets.network.choose_short_transfers(seed));
         let builder = process.runtime_builder(boot.random.next_u64());
         let (config, node) = (config.clone(), process.node.clone());
         let main = move || {

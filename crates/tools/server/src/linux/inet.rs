@@ -360,6 +360,11 @@ impl InetSocket {
         Ok(len.min(net.connection(end).send_room().map_err(network_error)? as u64))
     }
 
+    /// Returns how much of a read or a nonblocking write of `len` bytes takes place now.
+    pub(super) fn shorten(&self, net: &mut Network, len: u64) -> u64 {
+        self.end().map_or(len, |end| net.shorten(end, len as usize) as u64)
+    }
+
     pub(super) fn write(&self, net: &mut Network, bytes: &[u8]) -> CallResult<()> {
         net.write(self.end().ok_or(Break::Errno(EPIPE))?, bytes).map_err(network_error)
     }

@@ -106,6 +106,7 @@ impl System for ServerNode {
         }
         kernel.clock.synchronize(boot.now);
         kernel.start(&server).map_err(runner_error)?;
+        kernel.net.choose_short_transfers(kernel.random.next_u64());
         kernel.net.reset_after = config.options.reset_after;
         let client = match &description.interface {
             Interface::Http(operations) => {

@@ -252,6 +252,12 @@ impl Kernel {
         if flags & (MSG_OOB | MSG_FASTOPEN) != 0 {
             return errno(EOPNOTSUPP);
         }
+        let blocks = timeout != Some(0) && open.description.borrow().flags & O_NONBLOCK == 0;
+        let len = open.with_socket(|socket| match &socket.family {
+            Family::Inet(own) if !blocks => Ok(own.shorten(&mut self.net, source.len())),
+            _ => Ok(source.len()),
+        })?;
+        let source = if len < source.len() { &Source::Bytes(source.part(0, len)?) } else { source };
         let result = self.write_stream(call, open, source.len(), timeout, |kernel, offset| {
             if offset > 0 {
                 // The descriptors have left with the first part.
@@ -401,7 +407,17 @@ impl Kernel {
         let mut filled = self.thread(call).call_state.transferred.min(buffers.len());
         loop {
             let room = buffers.len() - filled;
-            let result = match open.with_socket(|socket| socket.receive(self, room, peeks)) {
+            let result = open.with_socket(|socket| {
+                let len = match &socket.family {
+                    Family::Inet(own) if is_stream && !peeks && own.unread_bytes(&self.net) > 0 => {
+                        let available = room.min(own.unread_bytes(&self.net) as u64);
+                        own.shorten(&mut self.net, available)
+                    }
+                    _ => room,
+                };
+                socket.receive(self, len, peeks)
+            });
+            let result = match result {
                 Err(Break::Errno(EAGAIN)) => {
                     self.thread_mut(call).call_state.transferred = filled;
                     self.block(call, open, timeout).map(|_| Message::new(Vec::new()))
