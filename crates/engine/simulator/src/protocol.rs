@@ -26,7 +26,7 @@ pub(crate) const MAX_SUBMISSIONS: usize = 1 << 16;
 const MIN_PERIOD: Nanos = 1_000;
 
 /// The maximum length of a path or timer name, in bytes.
-const MAX_NAME_BYTES: usize = 1024;
+const MAX_NAME_BYTES: usize = squall_system::files::MAX_PATH_BYTES;
 
 /// How far a log index may exceed the number of events recorded so far.
 ///

@@ -60,7 +60,7 @@ pub use path::{Directory, Entry, Follow, Place};
 pub use squall_system::FileKind;
 
 /// The maximum length of a path on the simulated disk or of a symbolic link's target, in bytes.
-const MAX_STORED_PATH_BYTES: usize = 1024;
+const MAX_STORED_PATH_BYTES: usize = squall_system::files::MAX_PATH_BYTES;
 
 /// The maximum memory use of the files of one volume, in bytes.
 const MAX_VOLUME_BYTES: u64 = 1 << 30;
@@ -361,13 +361,16 @@ impl FileSystem {
     }
 
     /// Returns the relative paths and inodes of everything below `directory`, in ascending order.
+    /// Doesn't enter a directory whose path is too long for the disk.
     fn walk(&self, directory: InodeId) -> Vec<(String, InodeId)> {
         let mut found = Vec::new();
         let mut unvisited = vec![(String::new(), directory)];
         while let Some((prefix, id)) = unvisited.pop() {
             for ((_, name), &child) in &self.inode(id).entries {
                 found.push((format!("{prefix}{name}"), child));
-                unvisited.push((format!("{prefix}{name}/"), child));
+                if prefix.len() + name.len() <= MAX_STORED_PATH_BYTES {
+                    unvisited.push((format!("{prefix}{name}/"), child));
+                }
             }
         }
         found.sort();

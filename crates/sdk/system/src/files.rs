@@ -12,6 +12,9 @@ use crate::halt::{Halt, HaltReason};
 /// separator. Cheap to clone.
 pub type FilePath = Arc<str>;
 
+/// The maximum length of a [`FilePath`], in bytes.
+pub const MAX_PATH_BYTES: usize = 1024;
+
 /// The maximum length of a file that can be read as a whole, in bytes.
 pub const MAX_READ_BYTES: u64 = 1 << 30;
 

@@ -492,5 +492,7 @@ fn invalid_changes_to_names_fail_without_effect() {
     for command in renames.into_iter().chain(others) {
         assert_eq!(perform(&mut disk, command), Err(DiskError::NotFound), "{command}");
     }
+    let long = format!("rename d {}", "x".repeat(1023));
+    assert_eq!(perform(&mut disk, &long), Err(DiskError::Full));
     assert_eq!(disk.capture_image(), before);
 }

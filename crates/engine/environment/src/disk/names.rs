@@ -1,5 +1,6 @@
 //! The operations that create, link, rename and remove files and directories.
 
+use squall_system::files::MAX_PATH_BYTES;
 use squall_system::{DiskError, Effect, FileContents, FileKind, FilePath};
 
 use super::inode::{Inode, RECORD_BYTES};
@@ -89,6 +90,16 @@ impl Disk {
             (Target::Directory(_), Some(Target::Directory(id))) => self.names.is_empty(id),
             (Target::File(_) | Target::Directory(_), Some(_)) => false,
         };
+        // Without this limit, repeated renames could nest directories arbitrarily deep.
+        if let Target::Directory(id) = target
+            && self
+                .names
+                .walk_from(id)
+                .iter()
+                .any(|(path, _)| to.len() + path.len() >= MAX_PATH_BYTES)
+        {
+            return Err(DiskError::Full);
+        }
         let destination = is_allowed.then(|| self.names.slot_with_parents(to, stamp)).flatten();
         self.change_name(
             target,

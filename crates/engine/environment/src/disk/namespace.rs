@@ -239,8 +239,13 @@ impl Namespace {
 
     /// Returns all paths and their targets, in ascending order of path.
     pub(super) fn walk(&self) -> Vec<(FilePath, Target)> {
+        self.walk_from(ROOT)
+    }
+
+    /// Like [`Self::walk`], with paths that are relative to `directory`.
+    pub(super) fn walk_from(&self, directory: DirectoryId) -> Vec<(FilePath, Target)> {
         let mut found = Vec::new();
-        let mut unvisited = vec![(FilePath::from(""), ROOT)];
+        let mut unvisited = vec![(FilePath::from(""), directory)];
         while let Some((dir, id)) = unvisited.pop() {
             for (name, &target) in &self.directories[&id].entries {
                 let path = join(&dir, name);

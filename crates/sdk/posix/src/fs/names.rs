@@ -114,6 +114,10 @@ impl FileSystem {
         }
         let old_path = self.stored_path_in(source.0, &source.1)?;
         let new_path = self.stored_path_in(destination.0, &destination.1)?;
+        if let Some(path) = new_path.as_ref().filter(|_| is_directory) {
+            let fits = |(below, _): &(String, _)| path.len() + below.len() < MAX_STORED_PATH_BYTES;
+            require(self.walk(id).iter().all(fits), ENAMETOOLONG)?;
+        }
         let effect = old_path.zip(new_path).map(|(from, to)| Effect::Rename { from, to });
         Ok(Change::new(Action::Move { id, from: Some(source), to: Some(destination) }, effect))
     }
