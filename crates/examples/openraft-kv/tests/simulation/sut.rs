@@ -6,6 +6,7 @@ use openraft::LogId;
 use openraft_kv::{Command, LogStore, Raft, StateMachine, TypeConfig};
 use squall::openraft::{Application, BoxError};
 use squall::system::{Capabilities, Contract, Digest, Key, Op, Output, Value};
+use squall::tokio::Storage;
 
 pub fn sut() -> squall::Sut {
     squall::openraft::sut::<Kv>("openraft-kv", env!("CARGO_PKG_VERSION"))
@@ -50,6 +51,10 @@ impl Application for Kv {
 
     fn contract(Contract { capabilities, .. }: &mut Contract) {
         *capabilities = Capabilities { append: true, delete: true, cas: true, ..*capabilities };
+    }
+
+    fn storage() -> Storage {
+        Storage::SimulatedPosix
     }
 }
 
