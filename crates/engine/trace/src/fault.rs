@@ -10,7 +10,7 @@ use squall_system::{AdminRequest, ConfigOverrides, NodeId, NodeSet};
 use crate::codec::{
     Groups, Links, NonDefault, NonEmptyNodes, NonEmptyText, action_name, codecs, fields,
 };
-use crate::json::{Line, NodeList};
+use crate::json::Line;
 
 /// The name of the fault kind that crashes nodes.
 pub const CRASH_KIND: &str = "crash";
@@ -65,7 +65,7 @@ pub enum FaultParameter {
     /// A set of nodes.
     Nodes(
         #[serde(with = "crate::json::node_list")]
-        #[cfg_attr(feature = "schema", schemars(with = "NodeList"))]
+        #[cfg_attr(feature = "schema", schemars(with = "crate::json::NodeList"))]
         NodeSet,
     ),
 }

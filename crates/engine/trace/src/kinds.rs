@@ -1,7 +1,9 @@
 //! Macros that generate the encoding, parser, hash and schema of each kind of trace line from its
 //! declaration.
 
-use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, ReadPath, RequestId, Role};
+use squall_system::RaftEvent;
+#[cfg(feature = "schema")]
+use squall_system::{EntryKind, NodeId, NodeSet, ReadPath, RequestId, Role};
 
 use crate::codec::{
     Codec, Flag, Hex, Index, MaybePeer, Name, Nodes, Number, Peer, ReportedHex, ReportedTerm,
