@@ -176,13 +176,13 @@ fn refusal_of_a_declared_operation_fails() {
         Op::Cas { .. } => Refuse(Refusal::Unsupported),
         _ => Serve,
     });
-    let words = "was refused as `unsupported`, although the contract declares `cas`";
+    let words = "n3: unsupported, although the contract declares `cas`";
     assert_fails(&report, "liveness/no-write", words);
 }
 
 #[test]
 fn refusal_of_a_size_that_succeeded_elsewhere_fails() {
-    let words = "was refused as `too-large`, although an operation of at least that size";
+    let words = "n3: too-large, although an operation of at least that size";
     let report = run("", |call| match call.op.key() == "k1" && !call.op.is_read() {
         true => Refuse(Refusal::TooLarge),
         false => Serve,
@@ -191,6 +191,18 @@ fn refusal_of_a_size_that_succeeded_elsewhere_fails() {
     let report =
         run("", |call| if call.op.key() == "k1" { Refuse(Refusal::TooLarge) } else { Serve });
     assert_fails(&report, "liveness/no-read", words);
+}
+
+#[test]
+fn stall_names_the_operation_and_each_reply() {
+    let report = run("", |call| match call.node {
+        _ if call.op.key() != "k1" || !matches!(call.op, Op::Cas { .. }) => Serve,
+        1 => Refuse(Refusal::Overloaded),
+        2 => FOLLOWER,
+        _ => Ignore,
+    });
+    let words = "(cas k1; n1: overloaded, n2: not-leader, n3: no reply)";
+    assert_fails(&report, "liveness/no-write", words);
 }
 
 #[test]

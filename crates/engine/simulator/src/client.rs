@@ -12,7 +12,8 @@
 //! current phase requires. Once the conditions are ideal, they also ignore the workload's timeouts
 //! and the nodes' leader hints: they try every node in turn, with growing patience.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
 
 use squall_checker::liveness::{Liveness, is_permanent_refusal};
 use squall_environment::KeyedRng;
@@ -21,6 +22,7 @@ use squall_scenario::{Pacing, PacingOverride, Scenario, ScriptedOp, Workload};
 use squall_system::{
     ClientId, Nanos, NodeId, Op, ReadMode, Refusal, Reply, Request, RequestId, Response, SessionSeq,
 };
+use squall_trace::text::format_bytes;
 use squall_trace::{Event, EventKind, FaultId, Violation};
 
 use crate::contract::OPERATION;
@@ -77,9 +79,24 @@ pub(crate) struct Client {
 /// A required operation that failed.
 struct Failure {
     id: OpId,
-    is_read: bool,
-    /// A description of the refusal, if it was a permanent one without justification.
-    false_refusal: Option<String>,
+    op: Op,
+    /// Each node's latest reply to this operation, or to the failed ones like it just before.
+    replies: Replies,
+    /// The reason why the refusal was false, if it was a permanent one.
+    contradiction: Option<String>,
+}
+
+/// The reason for each node's refusal, or a word for another unsuccessful attempt.
+type Replies = BTreeMap<NodeId, &'static str>;
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.op.name(), format_bytes(self.op.key()))?;
+        for (position, (node, reply)) in self.replies.iter().enumerate() {
+            write!(f, "{} n{node}: {reply}", if position == 0 { ";" } else { "," })?;
+        }
+        self.contradiction.iter().try_for_each(|reason| write!(f, ", although {reason}"))
+    }
 }
 
 /// A read that only `node` may serve. It is attempted once.
@@ -109,6 +126,8 @@ struct Operation {
     is_required: bool,
     /// The node that must serve the operation, if it is a [`ReplicaRead`].
     replica: Option<NodeId>,
+    /// The replies so far, if the operation is required.
+    replies: Replies,
     /// Whether an earlier attempt may have taken effect.
     ambiguous: bool,
     waiting_for: WaitingFor,
@@ -314,7 +333,7 @@ impl Client {
             // Reads and writes take turns, so that a stall of one doesn't hide the other.
             _ if self.needs_write
                 && (self.pending_reads.is_empty()
-                    || self.last_failure.as_ref().is_none_or(|failure| failure.is_read)) =>
+                    || self.last_failure.as_ref().is_none_or(|failure| failure.op.is_read())) =>
             {
                 let write = self.generator.final_write(workload, self.id, self.number + 1);
                 write.map(|op| (op, None, None))
@@ -345,6 +364,7 @@ impl Client {
             attempt: 0,
             is_required: !world.phases.is_fault_phase(),
             replica: self.replica_reads.front().map(|read| read.node),
+            replies: Replies::new(),
             ambiguous: false,
             waiting_for: WaitingFor::Reply,
             session: None,
@@ -361,6 +381,9 @@ impl Client {
         let operation = self.operation.as_mut().expect("an operation is in flight");
         let to = operation.replica.or(operation.to.take()).unwrap_or(self.preferred_node);
         operation.attempt += 1;
+        if operation.is_required {
+            operation.replies.insert(to, "no reply");
+        }
         let is_logged = !operation.op.is_read() || read == ReadMode::Log;
         let needs_session = workload.sessions && is_logged;
         let request = if needs_session && self.session.is_none() {
@@ -414,6 +437,13 @@ impl Client {
             return;
         }
         let is_latest = operation.attempt == attempt && operation.waiting_for != WaitingFor::Retry;
+        if let Some(latest) = operation.replies.get_mut(&from) {
+            match &reply {
+                Reply::Failed(refusal) => *latest = refusal.name(),
+                Reply::Unknown(_) => *latest = "unknown",
+                Reply::Ok { .. } => {}
+            }
+        }
         match reply {
             Reply::Ok { response: Response::Session(session), .. } => {
                 if operation.waiting_for == WaitingFor::Session {
@@ -525,7 +555,7 @@ impl Client {
     }
 
     fn end_operation(&mut self, world: &mut World<'_>, from: NodeId, outcome: Outcome, cause: u64) {
-        let Operation { id, op, is_required, replica, .. } =
+        let Operation { id, op, is_required, replica, replies, .. } =
             self.operation.take().expect("an operation is in flight");
         let is_scripted = self.script_index.take().is_some();
         if matches!(outcome, Outcome::Unknown(_)) {
@@ -537,7 +567,11 @@ impl Client {
             world.outcomes.observe_required(&op, &outcome);
             match replica {
                 Some(node) => self.end_replica_read(world, id, ReplicaRead { node, op }, &outcome),
-                None => self.end_required(world, id, &op, &outcome),
+                None if is_done(world, &op, &outcome) => self.complete_required(world, &op),
+                None => {
+                    let contradiction = describe_contradiction(&op, &outcome);
+                    self.fail_required(Failure { id, op, replies, contradiction });
+                }
             }
         } else if !(is_scripted && is_unsupported) {
             // An unsupported step of a script is reported as missed instead.
@@ -547,13 +581,17 @@ impl Client {
         self.schedule_next_op(world);
     }
 
-    /// Updates the required operations after one of them has ended.
-    fn end_required(&mut self, world: &mut World<'_>, id: OpId, op: &Op, outcome: &Outcome) {
-        if !is_done(world, op, outcome) {
-            let false_refusal = describe_false_refusal(id, op, outcome);
-            self.last_failure = Some(Failure { id, is_read: op.is_read(), false_refusal });
-            return;
+    fn fail_required(&mut self, mut failure: Failure) {
+        let is_alike = |earlier: &Failure| {
+            earlier.op.kind() == failure.op.kind() && earlier.op.key() == failure.op.key()
+        };
+        if let Some(earlier) = self.last_failure.take().filter(is_alike) {
+            failure.replies = earlier.replies.into_iter().chain(failure.replies).collect();
         }
+        self.last_failure = Some(failure);
+    }
+
+    fn complete_required(&mut self, world: &mut World<'_>, op: &Op) {
         self.last_failure = None;
         world.phases.progress_at = world.phases.progress_at.max(world.now());
         match op.is_read() {
@@ -593,8 +631,8 @@ impl Client {
         let current = self.operation.as_ref().map(|operation| operation.id);
         let ops = failure.map(|failure| failure.id).or(current).into_iter().collect();
         let mut message = format!("client c{} could not complete {problem}", self.id);
-        if let Some(refusal) = failure.and_then(|failure| failure.false_refusal.as_ref()) {
-            message += &format!(" ({refusal})");
+        if let Some(failure) = failure {
+            message += &format!(" ({failure})");
         }
         Some(Violation { ops, ..Violation::new(kind, message) })
     }
@@ -699,15 +737,14 @@ fn is_done(world: &World<'_>, op: &Op, outcome: &Outcome) -> bool {
     }
 }
 
-/// Describes an unjustified permanent refusal. Returns `None` for any other kind of failure.
-fn describe_false_refusal(id: OpId, op: &Op, outcome: &Outcome) -> Option<String> {
+/// Describes the evidence against an unjustified permanent refusal. Returns `None` for any other kind
+/// of failure.
+fn describe_contradiction(op: &Op, outcome: &Outcome) -> Option<String> {
     let Outcome::Failed(reason) = outcome else { return None };
-    let contradiction = match *reason == Refusal::TooLarge.name() {
+    is_permanent_refusal(reason).then(|| match *reason == Refusal::TooLarge.name() {
         true => "an operation of at least that size has succeeded".to_owned(),
         false => format!("the contract declares `{}`", op.name()),
-    };
-    is_permanent_refusal(reason)
-        .then(|| format!("op {id} was refused as `{reason}`, although {contradiction}"))
+    })
 }
 
 /// The timeouts of a client, in nanoseconds.

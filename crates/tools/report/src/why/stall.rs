@@ -161,11 +161,11 @@ impl<'a> Stall<'a> {
     }
 
     /// Returns a fact if a node panicked or halted and never restarted. A halt is expected if the
-    /// node was removed from the cluster or a disk fault destroyed its data.
+    /// node was told to stop, was removed from the cluster, or lost its data to a disk fault.
     fn stayed_down(&self, node: NodeId) -> Option<Fact> {
         let stop = self.trace.at(node, 0..self.end).rfind(|event| is_process_event(event))?;
         let is_unexpected = match stop.kind {
-            EventKind::Halt { reason: HaltReason::Removed, .. } => false,
+            EventKind::Halt { reason: HaltReason::Removed | HaltReason::Stopped, .. } => false,
             EventKind::Halt { .. } => last_data_loss_fault(self.trace, node, stop.seq).is_none(),
             _ => matches!(stop.kind, EventKind::Panic { .. }),
         };

@@ -184,6 +184,7 @@ fn stall_is_not_blamed_on_a_node_that_had_to_stop() {
         (HaltReason::Corrupt, false, true),
         (HaltReason::Corrupt, true, false),
         (HaltReason::Removed, false, false),
+        (HaltReason::Stopped, false, false),
     ] {
         let mut trace = TraceBuilder::cluster(3);
         if is_wiped {
