@@ -88,7 +88,7 @@ pub struct Outage {
 pub enum LivenessNote {
     /// An outage was long enough for a probe, in which the cluster recovered.
     SlowRecovery {
-        /// The outage, up to the start of the probe.
+        /// The outage, for as long as it was timed.
         outage: Outage,
         /// The scenario keys whose values the probe replaced with ideal ones.
         relaxed: Vec<String>,
@@ -418,6 +418,13 @@ impl AvailabilityMeter {
     fn end(&mut self, class: usize, is_served: bool) {
         let Wait { pending, current: Some(outage), .. } = self.waits[class] else { return };
         self.waits[class] = Wait { pending, ..Wait::default() };
+        for note in &mut self.measured.notes {
+            if let LivenessNote::SlowRecovery { outage: noted, .. } = note
+                && noted.first_event == outage.first_event
+            {
+                *noted = longer(outage, Some(*noted));
+            }
+        }
         match class {
             RECOVERY => self.record_recovery(outage, is_served),
             _ => self.longest[class] = Some(longer(outage, self.longest[class])),
@@ -588,6 +595,17 @@ mod tests {
         run.operation((100, 900), 2, None);
         run.operation((900, 1_000), 1, OK);
         assert_eq!(run.finish(), (Some(1_000), Some(1_000), true));
+    }
+
+    #[test]
+    fn slow_recovery_has_the_length_of_the_whole_outage() {
+        let mut run = Run::new();
+        run.invoke(0, 2);
+        let outage = run.0.current_outage(3_000 * MILLISECOND).expect("a client is waiting");
+        run.0.note(LivenessNote::SlowRecovery { outage, relaxed: Vec::new() });
+        run.complete(29_000, 2, OK);
+        let note = run.0.finish(run.0.now).notes[0].to_string();
+        assert!(note.contains("lasted at least 29"), "{note}");
     }
 
     #[test]
