@@ -261,7 +261,16 @@ impl<'a> Builder<'a> {
         });
         let mut facts = Vec::new();
         if let Some((node, recovery)) = recovery {
-            facts = storage::explain_data_loss(trace, node, recovery);
+            // Data that an earlier crash lost is still missing after a harmless one.
+            let is_start = |event: &&Event| matches!(event.kind, EventKind::Start { .. });
+            let since = if is_about_loss { cited[0].seq.min(recovery.seq) } else { recovery.seq };
+            let earlier = trace.at(node, since..recovery.seq).rev().filter(is_start);
+            let explained = [recovery].into_iter().chain(earlier).find_map(|recovery| {
+                let found = storage::explain_data_loss(trace, node, recovery);
+                (!found.is_empty()).then_some((recovery, found))
+            });
+            let (recovery, found) = explained.unwrap_or((recovery, Vec::new()));
+            facts = found;
             let title = "Storage events (at most two appends or syncs are shown)";
             self.list(title, storage::storage_events(trace, node, recovery.seq));
         }

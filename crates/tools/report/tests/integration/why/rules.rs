@@ -179,6 +179,26 @@ fn unsynced_data_is_followed_through_renames() {
 }
 
 #[test]
+fn lost_write_is_traced_past_a_harmless_restart() {
+    let [write, read] = [1, 2].map(|number| OpId { client: 1, number });
+    let mut trace = TraceBuilder::default();
+    trace.start(1, 0);
+    trace.invoke(write, Op::Put { key: "x".into(), value: "1".into() }, 1);
+    trace.disk(1, EffectKind::Append, "wal");
+    let written = trace.respond(write, 1, ReadPath::Log, 0);
+    let harmful = trace.crash(1, CrashKind::Power);
+    trace.start(1, 1);
+    trace.crash(1, CrashKind::Power);
+    trace.start(1, 2);
+    trace.invoke(read, Op::Get { key: "x".into() }, 1);
+    let missed = trace.respond(read, 1, ReadPath::Log, 0);
+    trace.violation("linearizable", "stale-read", &[written, missed], &[write, read]);
+    let explanation = trace.verified();
+    let unsynced = explanation.findings.iter().find(|fact| fact.claim.name() == "UnsyncedWrite");
+    assert!(unsynced.is_some_and(|fact| fact.evidence.contains(&harmful)), "{explanation:?}");
+}
+
+#[test]
 fn stall_is_not_blamed_on_a_node_that_had_to_stop() {
     for (reason, is_wiped, is_blamed) in [
         (HaltReason::Corrupt, false, true),
