@@ -92,11 +92,11 @@ fn header(summary: &SweepSummary, word: &str) -> String {
     let new = summary.failures().count() as u64;
     let known = summary.signatures.len() as u64 - new;
     let mut headline = match new {
-        0 => "No new failures".to_owned(),
-        _ => format_count(new, "new failure", "new failures"),
+        0 => "No new kind of failure".to_owned(),
+        _ => format_count(new, "new kind of failure", "new kinds of failure"),
     };
     if known > 0 {
-        headline += &format!(" and {}", format_count(known, "known failure", "known failures"));
+        headline += &format!(" and {}", format_count(known, "known kind", "known kinds"));
     }
     let totals = [
         ("pass", "passed", summary.pass),
@@ -190,7 +190,11 @@ fn correlations(summary: &SweepSummary, group: &FailureGroup) -> String {
         let bars = [("fail", one.with), ("none", one.without)].map(|(class, (part, whole))| {
             format!("<i class=\"{class}\" style=\"width:{}\"></i>", percent(part, whole))
         });
-        let rates = format!("{} vs. {}", format_percent(one.with), format_percent(one.without));
+        let [with, without] = [one.with, one.without].map(|(failed, total)| {
+            let share = format_percent((failed, total));
+            format!("{share} ({} of {})", format_thousands(failed), format_thousands(total))
+        });
+        let rates = format!("{with} vs. {without}");
         let title = format!(
             "{}: {} of {} runs failed with {}, compared to {} of {} without it",
             one.scenario, one.with.0, one.with.1, one.knob, one.without.0, one.without.1

@@ -1,7 +1,7 @@
 //! Derives the cross-scenario tables that the report formats share: coverage totals and failure
 //! correlations.
 //!
-//! Fractions are `(part, whole)` pairs or parts per million, so no floating point is needed.
+//! Fractions are `(part, whole)` pairs or parts per million.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,8 @@ use crate::format::{format_count, format_thousands};
 use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
 use crate::summary::{CanaryResult, RunId, SweepSummary};
 
-/// The minimum number of failures needed to correlate them with random choices. It applies
-/// separately to each signature and scenario.
-pub const MIN_FAILURES_FOR_CORRELATION: u64 = 20;
+/// The greatest acceptable chance that a signature in a scenario gets any spurious correlation.
+const SIGNIFICANCE: f64 = 0.01;
 
 /// The minimum number of runs for reporting coverage growth. With fewer, coverage is always still
 /// growing.
@@ -150,36 +149,55 @@ pub struct KnobCorrelation {
     pub without: (u64, u64),
 }
 
+impl KnobCorrelation {
+    /// Returns `true` if chance can't explain the difference, even as the most extreme of `tested`
+    /// choices (the Bonferroni correction).
+    ///
+    /// If the choice is irrelevant, the seeds that made it are a random sample of all seeds. The
+    /// chance that the failure rate of `n` such seeds is as far from the overall rate `p` as `q` is,
+    /// is at most `exp(-n * D(q, p))`, where `D` is the relative entropy (Hoeffding 1963, theorems 1
+    /// and 4). Likewise, the failed seeds are a random sample, which may give a better bound.
+    #[allow(clippy::float_arithmetic, reason = "this only selects what a report shows")]
+    fn is_significant(&self, tested: usize) -> bool {
+        let (both, chosen) = self.with;
+        let failed = both.saturating_add(self.without.0);
+        let total = chosen.saturating_add(self.without.1) as f64;
+        let term = |q: f64, p: f64| if q > 0.0 { q * (q / p).ln() } else { 0.0 };
+        let exponent = |sample: u64, marked: u64| {
+            let q = both as f64 / sample.max(1) as f64;
+            let p = marked as f64 / total;
+            sample as f64 * (term(q, p) + term(1.0 - q, 1.0 - p))
+        };
+        let chance = (-exponent(chosen, failed).max(exponent(failed, chosen))).exp();
+        2.0 * tested as f64 * chance <= SIGNIFICANCE
+    }
+}
+
 /// Returns the random choices (knobs) that correlate with failures, positively or negatively, with
-/// the largest difference in failure rate first. Signatures with fewer than 20 failures in a
-/// scenario are skipped.
+/// the largest difference in failure rate first. Only statistically significant ones are returned.
 #[must_use]
 pub fn knob_correlations(summary: &SweepSummary) -> Vec<KnobCorrelation> {
     let mut found = Vec::new();
     for signature in &summary.signatures {
         for scenario in &summary.scenarios {
             let fails = signature.scenarios.get(&scenario.name).copied().unwrap_or(0);
-            if fails < MIN_FAILURES_FOR_CORRELATION {
-                continue;
-            }
             for (name, knob) in &scenario.knobs {
                 let failing = knob.failing.get(&signature.sig).copied().unwrap_or(0);
                 let others = scenario.run.saturating_sub(knob.seeds);
-                if knob.seeds == 0 || others == 0 {
-                    continue;
-                }
-                found.push(KnobCorrelation {
+                let correlation = KnobCorrelation {
                     scenario: scenario.name.clone(),
                     sig: signature.sig.clone(),
                     knob: name.clone(),
                     with: (failing, knob.seeds),
                     without: (fails.saturating_sub(failing), others),
-                });
+                };
+                if correlation.is_significant(scenario.knobs.len()) {
+                    found.push(correlation);
+                }
             }
         }
     }
     let gain = |a: &KnobCorrelation| ratio_as_ppm(a.with).abs_diff(ratio_as_ppm(a.without));
-    found.retain(|one| gain(one) > 0);
     found.sort_by_key(|one| std::cmp::Reverse(gain(one)));
     found
 }

@@ -101,7 +101,7 @@ fn html_report_leads_with_new_failures_and_then_known_ones() {
     summary.signatures.insert(0, known);
     let page = render_html(&summary, &BTreeMap::new());
     let order = [
-        "1 new failure and 1 known failure in",
+        "1 new kind of failure and 1 known kind in",
         "<h3>New failures",
         "linearizable/stale-read",
         "class=\"histogram\"",
@@ -224,8 +224,25 @@ fn failures_are_correlated_with_knobs() {
     let strongest = &found[0];
     assert_eq!(strongest.knob, "partition shape=isolate-leader");
     assert_eq!((strongest.with, strongest.without), ((30, 400), (1, 9_600)));
-    // The other signature has too few failures for correlations.
-    assert!(found.iter().all(|one| one.sig == "linearizable/stale-read"), "{found:?}");
+    // Half of the seeds and half of the failures have a crash, and all have a partition.
+    assert!(found.iter().all(|one| one.knob == strongest.knob), "{found:?}");
+}
+
+#[test]
+fn correlation_that_chance_explains_is_left_out() {
+    let is_shown = |failed: u64, seeds: u64| {
+        let mut summary = failing();
+        let scenario = summary.scenarios.iter_mut().find(|one| !one.knobs.is_empty()).unwrap();
+        scenario.run = 100;
+        let knob = scenario.knobs.get_mut("crash").unwrap();
+        knob.seeds = seeds;
+        knob.failing.insert("linearizable/stale-read".to_owned(), failed);
+        scenario.knobs.retain(|name, _| name == "crash");
+        tables::knob_correlations(&summary).iter().any(|one| one.sig == "linearizable/stale-read")
+    };
+    // 31 of the 100 seeds failed.
+    assert!(!is_shown(1, 1) && !is_shown(20, 50) && !is_shown(0, 0));
+    assert!(is_shown(10, 10) && is_shown(0, 40));
 }
 
 #[test]
