@@ -217,8 +217,20 @@ fn unmet_expectation_does_not_pass() {
     let case = "squall-case = '1.1'\ntitle = 'x'\nseed = 1\n\
                 expect = { verdict = 'fail', sig = 'sut/*' }";
     tmp.write("fixed.case.toml", format!("{case}\n{PASSING}"));
-    assert_eq!(run(&tmp, "run fixed.case.toml").code, 6);
+    tmp.write("changed.case.toml", format!("{case}\n{FAILING}"));
+    for command in ["run", "replay", "shrink", "corpus verify"] {
+        for file in ["fixed.case.toml", "changed.case.toml"] {
+            let result = run(&tmp, &format!("{command} {file}"));
+            assert_eq!(result.code, 7, "{command} {file}: {result:?}");
+        }
+    }
     assert_eq!(run(&tmp, "run fixed.case.toml --seed 2").code, 0);
+
+    let unmet = "require.coverage = ['two-leaders-at-once']";
+    tmp.write("unmet.toml", format!("{unmet}\n{expect}\n{PASSING}"));
+    let result = run(&tmp, "run unmet.toml --seed 0");
+    let note = "evaluated only by a sweep: expect.signatures, require.coverage";
+    assert!(result.code == 0 && result.stdout.contains(note), "{result:?}");
 }
 
 #[test]

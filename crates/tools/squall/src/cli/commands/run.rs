@@ -11,11 +11,12 @@ use std::path::Path;
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
-use squall_scenario::{Case, ExpectedCaseVerdict, Plan};
+use squall_scenario::{Case, Plan};
 use squall_simulator::RunReport;
 use squall_trace::Verdict;
 
 use crate::cli::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
+use crate::cli::case::CaseOutcome;
 use crate::cli::failures::{self, SavedFailure};
 use crate::cli::find::LoadedScenario;
 use crate::cli::format::TEXT_COLUMN;
@@ -24,6 +25,7 @@ use crate::cli::output::{self, Color, CommandError, Format, Style};
 use crate::cli::seed::Seed;
 use crate::cli::{
     case, destination, dry_run, exit, find, format, record, registry, rerun, saved_runs, shrinking,
+    traces,
 };
 
 use crate::lookup;
@@ -137,6 +139,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         overrides: &overrides,
         reproduce,
         report: &report,
+        unreproduced: saved.as_ref().and_then(|case| unreproduced_signature(case, &report)),
         unmet: unmet_expectation(&plan, saved.as_ref(), &report),
         explanation: failure.explanation,
         verified,
@@ -159,15 +162,21 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
     Ok(result.exit_code())
 }
 
+/// Returns the signature that a case expects, if its run no longer has that failure.
+fn unreproduced_signature(case: &Case, report: &RunReport) -> Option<String> {
+    let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
+    let is_gone = case::compare_verdict(&case.expect, &report.verdict)
+        == CaseOutcome::NotReproduced
+        && !traces::has_panic_moved(case.expect.signature(), events, report);
+    case.expect.signature().filter(|_| is_gone).map(str::to_owned)
+}
+
 /// Returns a message if a passing run missed, or couldn't evaluate, an expectation that applies to a
 /// single run. `case` is the case that the run repeats without changes, if any.
 fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Option<String> {
     let unreached = case.map(|case| case::unreached_guards(case, report)).unwrap_or_default();
     if report.verdict != Verdict::Pass {
         None
-    } else if let Some(ExpectedCaseVerdict::Fail { signature, .. }) = case.map(|case| &case.expect)
-    {
-        Some(format!("the case is expected to fail with {signature}"))
     } else if !unreached.is_empty() {
         Some(format!("the case no longer reaches {}", unreached.join(", ")))
     } else {

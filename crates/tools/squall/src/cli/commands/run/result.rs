@@ -20,7 +20,8 @@ use crate::cli::format::{TEXT_COLUMN, format_count, format_thousands, wrap_text}
 use crate::cli::output::detail;
 use crate::cli::record::TraceDifference;
 use crate::cli::rerun::failure_time;
-use crate::cli::{exit, format, output, registry};
+use crate::cli::{case, exit, format, output, registry};
+use crate::expectation::Requirement;
 
 /// Maximum number of characters shown of a violation message.
 const MAX_MESSAGE_CHARS: usize = 400;
@@ -53,6 +54,8 @@ pub(crate) struct RunResult<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) overrides: &'a [(String, String)],
     pub(crate) report: &'a RunReport,
+    /// The signature that the case expects, if its run no longer has that failure.
+    pub(crate) unreproduced: Option<String>,
     /// The expectation that a passing run missed, if any.
     pub(crate) unmet: Option<String>,
     /// The cause of the first violation, split into lines. Empty unless the run failed.
@@ -72,6 +75,7 @@ impl RunResult<'_> {
     pub(crate) fn exit_code(&self) -> u8 {
         match &self.verified {
             Verification::Diverged(_) => exit::NONDETERMINISM,
+            _ if self.unreproduced.is_some() => exit::NOT_REPRODUCED,
             _ if self.unmet.is_some() => exit::VACUOUS,
             _ => exit::for_verdict(&self.report.verdict),
         }
@@ -87,6 +91,22 @@ impl RunResult<'_> {
 
     /// Formats the result as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
+        let Some(reason) = self.describe_unreproduced() else { return self.format_verdict(color) };
+        let label = output::label("NO-REPRO", output::Style::Warning, color);
+        let rest = match self.report.verdict {
+            Verdict::Pass => self.format_next_steps(),
+            _ => self.format_verdict(color),
+        };
+        format!("{label}  {}\n{rest}", wrap_text(&reason, TEXT_COLUMN, TEXT_COLUMN))
+    }
+
+    fn describe_unreproduced(&self) -> Option<String> {
+        let expected = self.unreproduced.as_ref()?;
+        let now = case::verdict_label(self.report);
+        Some(format!("the case is expected to fail with {expected}, but the verdict is now {now}"))
+    }
+
+    fn format_verdict(&self, color: bool) -> String {
         if let Some(unmet) = &self.unmet {
             let label = output::label("VACUOUS", output::Style::Warning, color);
             let text = wrap_text(&format!("the run passed, but {unmet}"), TEXT_COLUMN, TEXT_COLUMN);
@@ -179,8 +199,22 @@ impl RunResult<'_> {
             caveats.extend(self.unexercised_checks());
             let notes = self.report.availability.notes.iter();
             caveats.extend(notes.map(|note| Caveat::sentence(note.to_string())));
+            caveats.extend(Caveat::list("evaluated only by a sweep", self.unevaluated_keys()));
         }
         render_caveats(&caveats, self.is_verbose)
+    }
+
+    /// Returns the scenario's keys that apply to a whole sweep, except those that this run satisfies.
+    fn unevaluated_keys(&self) -> BTreeSet<&'static str> {
+        let scenario = &self.plan.scenario;
+        let requirements = Requirement::all(scenario, None).into_iter();
+        let unmet = requirements.filter(|requirement| !requirement.is_met_by(self.report));
+        let keys = unmet.map(|requirement| match requirement {
+            Requirement::Failure(_) => "expect.signatures",
+            Requirement::Coverage(_) | Requirement::Check(_) => "require.coverage",
+        });
+        let has_percentiles = scenario.recovery != scenario.recovery.for_single_run();
+        keys.chain(has_percentiles.then_some("expect.recovery")).collect()
     }
 
     /// Returns a note about the violations that could not be detected because the system doesn't
@@ -320,9 +354,9 @@ impl RunResult<'_> {
         let (report, scenario) = (self.report, &self.plan.scenario);
         let violations = report.verdict.violations();
         let reason = if let Verdict::Unknown(why) = &report.verdict {
-            Some(why)
+            Some(why.clone())
         } else {
-            self.unmet.as_ref()
+            self.describe_unreproduced().or(self.unmet.clone())
         };
         let (verified, diverged) = match &self.verified {
             Verification::Skipped => (None, None),
