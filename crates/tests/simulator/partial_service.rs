@@ -129,6 +129,17 @@ fn replica_that_does_not_serve_the_final_reads_fails() {
 }
 
 #[test]
+fn follower_that_neither_serves_nor_redirects_fails() {
+    let report = run("", |call| match call.node {
+        1 => Serve,
+        2 => FOLLOWER,
+        _ => Ignore,
+    });
+    let message = "n3 is running but does not answer the final reads, unlike {n1 n2}";
+    assert_fails(&report, "liveness/not-converged", message);
+}
+
+#[test]
 fn diverged_replica_fails() {
     let report = run("", |call| if call.node == 3 && call.op.is_read() { Forget } else { Serve });
     let found = report.verdict.violations();

@@ -111,6 +111,8 @@ pub(crate) struct ReplicaResult {
     pub(crate) read: ReplicaRead,
     pub(crate) id: OpId,
     pub(crate) is_served: bool,
+    /// Whether the node refused the read because it is not the leader.
+    pub(crate) is_redirected: bool,
 }
 
 /// An operation in flight.
@@ -614,7 +616,9 @@ impl Client {
         if !is_served {
             self.replica_reads.retain(|other| other.node != read.node);
         }
-        self.replica_results.push(ReplicaResult { read, id, is_served });
+        let redirect = Refusal::NotLeader { hint: 0 }.name();
+        let is_redirected = matches!(outcome, Outcome::Failed(reason) if *reason == redirect);
+        self.replica_results.push(ReplicaResult { read, id, is_served, is_redirected });
     }
 
     /// Returns a violation if the client has an operation in flight, or has yet to complete a

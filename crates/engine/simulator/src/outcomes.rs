@@ -15,7 +15,7 @@ use squall_history::Outcome;
 use squall_system::{Key, Op, OpKind, Refusal};
 
 /// The number of reads or writes below which their success rate means little.
-const MIN_SAMPLE: u64 = 20;
+const MIN_SAMPLE: u64 = 10;
 
 /// The operations of one kind on one key. A model's reads and its other calls are separate classes.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,7 @@
 //! The final reads at every replica, for a system that doesn't report what its nodes have applied.
 //!
 //! An ordinary read asks whichever node answers, so it never notices a member that is stuck or has
-//! never joined. Each running member must therefore serve the final reads itself, and the
+//! never joined. Each running voter must therefore serve the final reads itself, and the
 //! linearizability check compares the results.
 //!
 //! Many systems serve reads only at the leader, and from the outside, a follower of such a system
@@ -11,8 +11,10 @@
 //!
 //! * If several members serve reads in a round, the system doesn't need the leader for that, and the
 //!   others must follow. The run fails if they still haven't under ideal conditions.
-//! * If at most one does so in [`MAX_LONE_ROUNDS`] consecutive rounds, the replicas can't be
-//!   compared, and the result says so.
+//! * If one member serves reads and another redirects them to the leader, the others must do one or
+//!   the other, in the same way.
+//! * After [`MAX_LONE_ROUNDS`] consecutive rounds that show neither, the replicas can't be compared,
+//!   and the result says so.
 //!
 //! A change of leader can make one round look like the first case, but not every round.
 
@@ -38,13 +40,46 @@ pub(super) struct ReplicaReads {
     served: BTreeMap<NodeId, BTreeSet<Key>>,
     /// The latest read that each member failed to serve.
     failed: BTreeMap<NodeId, OpId>,
-    /// The number of consecutive rounds in which at most one member served a read.
+    /// The number of consecutive rounds in which no member stood out.
     lone_rounds: u32,
-    /// The members that have served a read in the current round.
-    responsive: NodeSet,
-    /// The members that served a read in the latest round in which several did.
-    serving: NodeSet,
+    round: Round,
+    /// The latest round in which a member stood out.
+    outliers: Option<Outliers>,
     step: Step,
+}
+
+/// The members that have responded in a round.
+#[derive(Clone, Copy, Default)]
+struct Round {
+    serving: NodeSet,
+    redirecting: NodeSet,
+}
+
+/// The members that didn't do what their peers did.
+#[derive(Clone, Copy)]
+struct Outliers {
+    nodes: NodeSet,
+    peers: NodeSet,
+    /// The verb for what the peers did with their reads.
+    verb: &'static str,
+}
+
+impl Round {
+    /// Returns those of the `lagging` members that the system's design can't account for.
+    fn outliers(self, lagging: NodeSet) -> Option<Outliers> {
+        let answering = self.serving.union(self.redirecting);
+        let outliers = match self.serving.len() {
+            0 => return None,
+            1 if answering == self.serving => return None,
+            1 => {
+                Outliers { nodes: lagging.difference(answering), peers: answering, verb: "answer" }
+            }
+            _ => {
+                Outliers { nodes: lagging, peers: self.serving.difference(lagging), verb: "serve" }
+            }
+        };
+        (!outliers.nodes.is_empty()).then_some(outliers)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,15 +103,16 @@ impl ReplicaReads {
 
     /// Returns the violation to report if the lagging replicas never serve their reads.
     fn violation(&self, replicas: NodeSet) -> Violation {
-        let lagging = self.lagging(replicas);
-        let node = lagging.iter().next().unwrap_or_default();
-        let mut message = format!("n{node} is running but does not serve the final reads");
-        let others = self.serving.difference(lagging);
-        if !others.is_empty() {
-            message += &format!(", unlike {others}");
+        let lagging =
+            Outliers { nodes: self.lagging(replicas), peers: NodeSet::EMPTY, verb: "serve" };
+        let Outliers { nodes, peers, verb } = self.outliers.unwrap_or(lagging);
+        let node = nodes.iter().next().unwrap_or_default();
+        let mut message = format!("n{node} is running but does not {verb} the final reads");
+        if !peers.is_empty() {
+            message += &format!(", unlike {peers}");
         }
         Violation {
-            nodes: lagging.iter().collect(),
+            nodes: nodes.iter().collect(),
             ops: self.failed.get(&node).copied().into_iter().collect(),
             ..Violation::new(Liveness::NotConverged, message)
         }
@@ -84,10 +120,11 @@ impl ReplicaReads {
 }
 
 impl Simulator<'_> {
-    /// Returns the nodes that are certain to be members, are running, and have all their data.
+    /// Returns the nodes that are certain to be voters, are running, and have all their data. Even
+    /// if followers serve reads, learners may not.
     fn replicas(&self) -> NodeSet {
         let membership = self.world.checker().membership();
-        let members = membership.voters.union(membership.learners).difference(membership.uncertain);
+        let members = membership.voters.difference(membership.uncertain);
         let running = self.cluster.ids(|node| node.is_up() && node.is_intact());
         members.intersection(running).intersection(self.world.phases.healed)
     }
@@ -115,8 +152,8 @@ impl Simulator<'_> {
             served: BTreeMap::new(),
             failed: BTreeMap::new(),
             lone_rounds: 0,
-            responsive: NodeSet::EMPTY,
-            serving: NodeSet::EMPTY,
+            round: Round::default(),
+            outliers: None,
             step: Step::Waiting(now),
         });
         self.start_round();
@@ -140,7 +177,7 @@ impl Simulator<'_> {
         let replicas = self.replicas();
         let Some(state) = &mut self.replica_reads else { return };
         state.step = Step::Reading;
-        state.responsive = NodeSet::EMPTY;
+        state.round = Round::default();
         let mut shares = vec![Vec::new(); self.clients.len()];
         for (turn, node) in replicas.iter().enumerate() {
             let mut reads: Vec<&Op> = state.unserved(node).collect();
@@ -163,11 +200,14 @@ impl Simulator<'_> {
         let Some(state) = &mut self.replica_reads else { return };
         for result in self.clients.iter_mut().flat_map(Client::take_replica_results) {
             let ReplicaRead { node, op } = result.read;
+            if result.is_redirected {
+                state.round.redirecting.insert(node);
+            }
             if !result.is_served {
                 state.failed.insert(node, result.id);
                 continue;
             }
-            state.responsive.insert(node);
+            state.round.serving.insert(node);
             if state.served.entry(node).or_default().insert(op.key().clone()) {
                 self.world.phases.progress_at = self.world.phases.progress_at.max(now);
             }
@@ -175,13 +215,14 @@ impl Simulator<'_> {
         if self.clients.iter().any(Client::is_reading_replicas) {
             return;
         }
-        if state.responsive.len() > 1 {
-            state.lone_rounds = 0;
-            state.serving = state.responsive;
-        } else {
-            state.lone_rounds += 1;
-        }
         let lagging = state.lagging(replicas);
+        match state.round.outliers(lagging) {
+            Some(outliers) => {
+                state.outliers = Some(outliers);
+                state.lone_rounds = 0;
+            }
+            None => state.lone_rounds += 1,
+        }
         let meter = self.world.availability_mut();
         if lagging.is_empty() {
             state.step = Step::Compared;
