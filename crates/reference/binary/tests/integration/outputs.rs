@@ -218,7 +218,8 @@ fn unmet_expectation_does_not_pass() {
                 expect = { verdict = 'fail', sig = 'sut/*' }";
     tmp.write("fixed.case.toml", format!("{case}\n{PASSING}"));
     tmp.write("changed.case.toml", format!("{case}\n{FAILING}"));
-    for command in ["run", "replay", "shrink", "corpus verify"] {
+    assert_eq!(run(&tmp, "corpus verify --dir .").code, 7);
+    for command in ["run", "replay", "shrink"] {
         for file in ["fixed.case.toml", "changed.case.toml"] {
             let result = run(&tmp, &format!("{command} {file}"));
             assert_eq!(result.code, 7, "{command} {file}: {result:?}");
