@@ -217,6 +217,15 @@ fn stall_names_the_operation_and_each_reply() {
 }
 
 #[test]
+fn operation_that_only_one_node_refuses_is_tried_elsewhere() {
+    let report = run("", |call| match call.op {
+        Op::Cas { .. } if call.node == 1 => Refuse(Refusal::Unsupported),
+        _ => Serve,
+    });
+    assert_eq!(report.verdict, Verdict::Pass);
+}
+
+#[test]
 fn consistent_size_limit_passes() {
     // A compare-and-swap with an expected value is twice as large as any other write.
     let report = run("", |call| match call.op.expected_value() {

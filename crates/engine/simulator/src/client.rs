@@ -572,6 +572,10 @@ impl Client {
                 None if is_done(world, &op, &outcome) => self.complete_required(world, &op),
                 None => {
                     let contradiction = describe_contradiction(&op, &outcome);
+                    if contradiction.is_some() {
+                        // Another node may accept the operation.
+                        self.choose_next_node(world, 0);
+                    }
                     self.fail_required(Failure { id, op, replies, contradiction });
                 }
             }

@@ -191,7 +191,7 @@ pub fn knob_correlations(summary: &SweepSummary) -> Vec<KnobCorrelation> {
                     with: (failing, knob.seeds),
                     without: (fails.saturating_sub(failing), others),
                 };
-                if correlation.is_significant(scenario.knobs.len()) {
+                if others > 0 && correlation.is_significant(scenario.knobs.len()) {
                     found.push(correlation);
                 }
             }

@@ -68,8 +68,15 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
         Check::stalled_exchange,
         Check::stalled_node,
     ];
+    let actor = match step.kind {
+        // A system that reports no Raft events shows its reliance on a write by responding.
+        EventKind::Return { node, .. } if matches!(fact.claim, Claim::UnsyncedWrite { .. }) => {
+            Some(node)
+        }
+        _ => step.kind.subject().node,
+    };
     fact.evidence.contains(&fact.step)
-        && (is_about_others || step.kind.subject().node == fact.node)
+        && (is_about_others || actor == fact.node)
         && fact.evidence.last().is_some_and(|last| *last < events.len() as u64)
         && families.iter().any(|family| family(&check) == Some(true))
 }
