@@ -50,6 +50,9 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
         cmd!(sh, "{squall} init {dir} {template} --squall {root}").run()?;
         let _dir = sh.push_dir(&dir);
         cmd!(sh, "cargo test").env_remove("CARGO_TARGET_DIR").run()?;
+        cmd!(sh, "cargo check --features cli --all-targets")
+            .env_remove("CARGO_TARGET_DIR")
+            .run()?;
         sh.remove_path(dir.join("target"))?;
     }
     repo::require(sh, "go")?;
