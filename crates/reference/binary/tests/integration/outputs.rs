@@ -218,7 +218,9 @@ fn unmet_expectation_does_not_pass() {
                 expect = { verdict = 'fail', sig = 'sut/*' }";
     tmp.write("fixed.case.toml", format!("{case}\n{PASSING}"));
     tmp.write("changed.case.toml", format!("{case}\n{FAILING}"));
-    assert_eq!(run(&tmp, "corpus verify --dir .").code, 7);
+    fs::create_dir(tmp.path("traces")).unwrap();
+    fs::copy(tmp.path("fixed.case.toml"), tmp.path("traces/fixed.case.toml")).unwrap();
+    assert_eq!(run(&tmp, "corpus verify").code, 7);
     for command in ["run", "replay", "shrink"] {
         for file in ["fixed.case.toml", "changed.case.toml"] {
             let result = run(&tmp, &format!("{command} {file}"));

@@ -70,7 +70,9 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
     ];
     let actor = match step.kind {
         // A system that reports no Raft events shows its reliance on a write by responding.
-        EventKind::Return { node, .. } if matches!(fact.claim, Claim::UnsyncedWrite { .. }) => {
+        EventKind::Return { node, .. }
+            if matches!(fact.claim, Claim::UnsyncedWrite { .. } | Claim::UnsyncedName { .. }) =>
+        {
             Some(node)
         }
         _ => step.kind.subject().node,
