@@ -51,6 +51,8 @@ mod linux {
             "fault" => fault_forever(),
             "compute" => return compute(),
             "yield" => loop {
+                // Other calls are cheaper than yields, each of which ends the node's turn.
+                (0..20).for_each(|_| _ = std::os::unix::process::parent_id());
                 thread::yield_now();
             },
             "watch" => {
@@ -98,7 +100,7 @@ mod linux {
 
     /// Works without system calls for long enough that the watchdog examines it.
     fn compute() {
-        let mut remaining = 1_u64 << 30;
+        let mut remaining = 1_u64 << 29;
         // SAFETY: The loop only changes the counter. It is in memory, so the registers repeat.
         unsafe { std::arch::asm!("2: dec qword ptr [{}]", "jnz 2b", in(reg) &mut remaining) };
         println!("{remaining} steps remain");

@@ -360,20 +360,34 @@ fn trial_names_what_the_runner_cannot_do() {
     for (mode, expected) in [
         ("watch", "exited with status 1 (Squall does not simulate `inotify_init1`)"),
         ("abort", "killed by signal 6 after it logged: fatal: out of luck"),
-        ("yield", "calls `sched_yield` again and again"),
-        ("fault", "its handler for signal 4 returns to the instruction"),
-        ("hoard", "more than 512 MiB in pipes"),
     ] {
         let error = trial_error(&description(&[mode]));
-        assert!(error.contains(expected), "{error}");
-    }
-    let error = trial_error(&description(&["spin"]));
-    for expected in ["thread 101 (`spinner`)", "5linux4spin", "is in a spin loop"] {
         assert!(error.contains(expected), "{error}");
     }
     let script = Directory::new();
     let script = format!("command = [{:?}]{INTERFACE}", script.write("script", "#!/bin/sh\n"));
     assert!(trial_error(&script).contains("cannot execute"));
+}
+
+#[test]
+fn runaway_program_ends_the_run_with_an_explanation() {
+    // Once enough time has passed, fewer calls suffice to convict a thread.
+    let pause = "[[fault]]\npause = { at = '10ms', for = '5s', target = 'n1' }";
+    for (mode, expected) in [
+        ("spin", &["thread 101 (`spinner`)", "5linux4spin", "is in a spin loop"][..]),
+        ("yield", &["calls `", "again and again"]),
+        ("fault", &["its handler for signal 4 returns to the instruction"]),
+        ("hoard", &["more than 512 MiB in pipes"]),
+    ] {
+        let settings = [("cluster.clients", "0"), ("limits.duration", "10s")];
+        let events = run(&fixture(&[mode]), 1, pause, &settings).events;
+        let detail = events.iter().find_map(|event| match event {
+            EventKind::Halt { reason: HaltReason::Unsupported, detail, .. } => Some(detail),
+            _ => None,
+        });
+        let detail = detail.unwrap_or_else(|| panic!("`{mode}` was not stopped"));
+        assert!(expected.iter().all(|part| detail.contains(part)), "{detail}");
+    }
 }
 
 #[test]

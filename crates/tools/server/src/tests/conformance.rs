@@ -63,15 +63,18 @@ fn values(observations: &[String]) -> String {
 }
 
 #[test]
-fn simulator_differs_from_linux_only_as_listed() {
+fn simulator_is_deterministic_and_differs_from_linux_only_as_listed() {
     let native = observe_natively();
     let accepted = accepted_differences();
     for case in accepted.keys() {
         assert!(native.contains_key(*case), "differences.md lists the unknown case `{case}`");
     }
     let mut problems = String::new();
-    for seed in 1..=2 {
-        let simulated = parse(simulate(seed).log.iter().map(String::as_str));
+    let first = simulate(1);
+    let repeated = simulate(1);
+    assert_eq!((&first.log, first.report.hash), (&repeated.log, repeated.report.hash));
+    for (seed, run) in [(1, first), (2, simulate(2))] {
+        let simulated = parse(run.log.iter().map(String::as_str));
         for (case, expected) in &native {
             let actual = &simulated[case];
             assert!(!expected.is_empty(), "`{case}` observes nothing");
@@ -92,12 +95,4 @@ fn simulator_differs_from_linux_only_as_listed() {
         }
     }
     assert!(problems.is_empty(), "fix these cases, or update differences.md:\n{problems}");
-}
-
-#[test]
-fn seed_determines_the_course_of_many_processes() {
-    let first = simulate(3);
-    let second = simulate(3);
-    assert_eq!(first.log, second.log);
-    assert_eq!(first.report.hash, second.report.hash);
 }
