@@ -50,7 +50,7 @@ pub(super) enum Stop {
     Unblocked,
     /// An instruction has failed. The thread receives this signal when it resumes.
     Fault(i32),
-    /// A fault has killed the process with this signal.
+    /// The host has ended the process with this signal, for which it had no handler.
     Killed(i32),
     /// The thread does not seem to reach another system call.
     Runaway(Runaway),
@@ -179,6 +179,8 @@ impl HostProcess {
             thread.registers = sys::registers(thread.id)?;
             thread.is_entering = is_event(status, libc::PTRACE_EVENT_SECCOMP);
             if thread.is_entering {
+                // The host discards a pending signal if another thread has begun to ignore it.
+                thread.signal = None;
                 let Registers { orig_rax, rdi, rsi, rdx, r10, r8, r9, .. } = thread.registers;
                 let args = [rdi, rsi, rdx, r10, r8, r9];
                 return Ok(Stop::Call { number: orig_rax as i64, args });
@@ -520,10 +522,12 @@ fn wait(thread: Pid) -> Result<i32, Exit> {
         }
         status = sys::event_detail(thread)? as i32;
     }
-    // Squall handles `exit` and fatal signals itself, so only a fault should end a process.
+    // Squall handles `exit` and `SIGKILL` itself.
     match libc::WTERMSIG(status) {
-        signal if FAULTS.contains(&signal) => Err(Exit::Signal(signal)),
-        _ => Err(io::Error::other("the host has killed it, perhaps for lack of memory").into()),
+        0 | libc::SIGKILL => {
+            Err(io::Error::other("the host has killed it, perhaps for lack of memory").into())
+        }
+        signal => Err(Exit::Signal(signal)),
     }
 }
 

@@ -59,6 +59,24 @@ cases! {
         show!(is_pending(SIGUSR1));
     }
 
+    fn thread_handles_signals_after_one_was_ignored_in_flight() {
+        handle(SIGUSR1, SA_RESTART);
+        handle(SIGUSR2, SA_RESTART);
+        let [reader, writer] = new_pipe(0);
+        when_blocked(move || {
+            for _ in 0..20 {
+                syscall(SYS_tgkill, getpid(), getpid(), SIGUSR1);
+                signal(SIGUSR1, SIG_IGN);
+                handle(SIGUSR1, SA_RESTART);
+            }
+            put(writer, "x");
+        });
+        show!(get(reader, 1));
+        let before = handled();
+        raise(SIGUSR2);
+        show!(handled() - before);
+    }
+
     fn one_shot_handler_runs_once() {
         show!(outcome(spawn(|| {
             handle(SIGUSR1, SA_RESETHAND);
