@@ -304,19 +304,26 @@ pub(super) fn device_status(object: &Object) -> Stat {
     Stat { represented_device: makedev(MEMORY_DEVICES, minor), ..status }
 }
 
-/// Converts the status of a file of the host. Reading a file must not change the result.
+/// Converts the status of a file of the host. Reading a file must not change the result, and
+/// neither must adding one to a directory, as Squall does when it saves a trace.
 fn host_status(metadata: &Metadata) -> Stat {
+    let identity = Stat {
+        user: metadata.uid(),
+        group: metadata.gid(),
+        ..Stat::new(metadata.dev(), metadata.ino(), metadata.mode())
+    };
+    if metadata.is_dir() {
+        return Stat { len: identity.block_bytes, ..identity };
+    }
     let modified = Timespec { seconds: metadata.mtime(), nanoseconds: metadata.mtime_nsec() };
     Stat {
         links: metadata.nlink(),
-        user: metadata.uid(),
-        group: metadata.gid(),
         len: metadata.len(),
         sectors: metadata.len().div_ceil(512),
         accessed: modified,
         modified,
         changed: modified,
-        ..Stat::new(metadata.dev(), metadata.ino(), metadata.mode())
+        ..identity
     }
 }
 
