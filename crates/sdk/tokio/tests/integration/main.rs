@@ -3,6 +3,7 @@
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
+mod conformance;
 mod files;
 mod network;
 mod runtime;

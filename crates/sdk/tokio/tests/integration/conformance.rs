@@ -1,0 +1,71 @@
+//! Runs the portable cases of the server runner's conformance program on the host and in the
+//! simulator, and compares their observations.
+
+use std::cell::RefCell;
+use std::fs;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use crate::script::script;
+
+/// The accepted differences. The cases that concern this crate have the suffix `(tokio)`.
+const DIFFERENCES: &str =
+    include_str!("../../../../tools/server/examples/conformance/differences.md");
+
+/// Declares a module in which the cases use the sockets of `$net`.
+macro_rules! cases_on {
+    ($module:ident, $($net:ident)::+) => {
+        mod $module {
+            use $($net)::+::{TcpListener, TcpStream};
+
+            use super::*;
+
+            pub(super) mod cases {
+                include!("../../../../tools/server/examples/conformance/linux/portable.rs");
+            }
+
+            /// Runs the case at `index` in a new directory, and returns the values that it observes.
+            pub(super) async fn observe(index: usize, directory: PathBuf) -> String {
+                fs::create_dir_all(&directory).unwrap();
+                let values = Rc::new(RefCell::new(Vec::new()));
+                let sink = Rc::clone(&values);
+                let report: Box<cases::Report> =
+                    Box::new(move |_, value| sink.borrow_mut().push(format!("{value:?}")));
+                let (_, body) = cases::CASES[index];
+                body(cases::Host { directory, report }).await.unwrap();
+                values.take().join(" ").replace('"', "")
+            }
+        }
+    };
+}
+
+cases_on!(native, tokio::net);
+cases_on!(simulated, squall_tokio::net);
+
+/// Returns the values that a case is listed to have in the simulator, if it may differ from Linux.
+fn accepted_difference(case: &str) -> Option<String> {
+    let row = DIFFERENCES.lines().find(|row| row.starts_with(&format!("| `{case}` (tokio) |")))?;
+    Some(row.rsplit('`').nth(1)?.replace('"', ""))
+}
+
+#[test]
+fn simulator_differs_from_linux_only_as_listed() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let directory = std::env::temp_dir().join(format!("squall-conformance-{}", std::process::id()));
+    let mut problems = Vec::new();
+    for (index, (name, _)) in simulated::cases::CASES.iter().enumerate() {
+        let on_linux = runtime.block_on(native::observe(index, directory.clone()));
+        fs::remove_dir_all(&directory).unwrap();
+        let case = script(move |node, log| async move {
+            log.push(simulated::observe(index, node.data_dir().join("case")).await);
+            Ok(())
+        });
+        let run = case.run();
+        let expected = accepted_difference(name).unwrap_or(on_linux);
+        if run.log.first() != Some(&expected) {
+            problems
+                .push(format!("{name}: expected {expected}, found {:?} {:?}", run.log, run.exits));
+        }
+    }
+    assert!(problems.is_empty(), "fix these cases, or update differences.md: {problems:#?}");
+}
