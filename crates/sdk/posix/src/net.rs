@@ -323,7 +323,8 @@ impl Connection {
     fn fail(&mut self) {
         let error = if self.is_established() { Error::Reset } else { Error::Refused };
         self.error.get_or_insert(error);
-        (self.retransmit_at, self.ack_at) = (None, None);
+        self.retransmit_at = None;
+        self.ack_at = None;
         self.edges += 1;
     }
 
@@ -332,7 +333,9 @@ impl Connection {
             let was_writable = self.is_writable();
             let len = self.unacknowledged.len().min((count - self.acknowledged) as usize);
             self.unacknowledged.drain(..len);
-            (self.acknowledged, self.backoff, self.waited) = (count, MIN_RETRANSMIT, 0);
+            self.acknowledged = count;
+            self.backoff = MIN_RETRANSMIT;
+            self.waited = 0;
             self.retransmit_at = self.has_unacknowledged().then_some(now + MIN_RETRANSMIT);
             self.edges += u64::from(!was_writable);
         }
@@ -359,7 +362,8 @@ impl Connection {
     /// Returns the segments for the unacknowledged bytes from position `start` on.
     fn segments(&mut self, start: usize) -> Vec<Segment> {
         self.ack_at = None;
-        let (offset, ack) = (self.acknowledged + start as u64, self.received);
+        let offset = self.acknowledged + start as u64;
+        let ack = self.received;
         let chunks = self.unacknowledged.make_contiguous()[start..].chunks(MAX_SEGMENT_BYTES);
         let data = (offset..).step_by(MAX_SEGMENT_BYTES).zip(chunks);
         let data = data.map(|(offset, bytes)| (offset, bytes, false));
@@ -637,7 +641,8 @@ impl Network {
     }
 
     fn transmit(&mut self, end: End, start: usize) {
-        let (now, connection) = (self.now, self.connection_mut(end));
+        let now = self.now;
+        let connection = self.connection_mut(end);
         let segments = connection.segments(start);
         if !segments.is_empty() {
             connection.retransmit_at.get_or_insert(now + connection.backoff);
@@ -719,7 +724,8 @@ impl Network {
     }
 
     fn on_segment(&mut self, end: End, incarnation: u64, segment: Segment) {
-        let (now, is_local) = (self.now, end.peer == self.node);
+        let now = self.now;
+        let is_local = end.peer == self.node;
         let connection =
             self.connections.get_mut(&end).filter(|connection| connection.error.is_none());
         let Some(connection) = connection else {
@@ -733,7 +739,8 @@ impl Network {
         } else if let Segment::Reset = segment {
             return connection.fail();
         } else if connection.peer_incarnation.replace(incarnation).is_none() {
-            (connection.retransmit_at, connection.backoff) = (None, MIN_RETRANSMIT);
+            connection.retransmit_at = None;
+            connection.backoff = MIN_RETRANSMIT;
             connection.edges += 1;
         }
         match segment {
@@ -768,7 +775,8 @@ impl Network {
         let due =
             self.connections.iter().filter(|(_, c)| is_due(c.retransmit_at) || is_due(c.ack_at));
         for end in due.map(|(end, _)| *end).collect::<Vec<_>>() {
-            let (limit, connection) = (self.reset_after, self.connection_mut(end));
+            let limit = self.reset_after;
+            let connection = self.connection_mut(end);
             if is_due(connection.retransmit_at) {
                 connection.waited +=
                     if connection.is_established() { connection.backoff } else { 0 };

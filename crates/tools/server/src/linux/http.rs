@@ -122,8 +122,8 @@ impl HttpClient {
     /// Asks `peer` for the members of the cluster, and waits until `deadline`.
     pub(super) fn ask_for_members(&mut self, net: &mut Network, peer: NodeId, deadline: Nanos) {
         let address = SocketAddrV4::new(address_of(peer), self.own.port());
-        let (unsent, end) =
-            (self.list_request(address), net.connect(address).expect("the peer exists"));
+        let unsent = self.list_request(address);
+        let end = net.connect(address).expect("the peer exists");
         self.exchanges.push(Exchange {
             purpose: Purpose::Admission,
             end,

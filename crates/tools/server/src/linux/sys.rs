@@ -72,7 +72,8 @@ pub(super) fn spawn(command: &mut Command) -> io::Result<Pid> {
 ///
 /// If the request treats `data` as a pointer, it must be valid for that request.
 unsafe fn ptrace(request: u32, thread: Pid, address: u64, data: *mut c_void) -> io::Result<()> {
-    let (request, thread) = (c_long::from(request), c_long::from(thread));
+    let request = c_long::from(request);
+    let thread = c_long::from(thread);
     // SAFETY: The caller vouches for `data`. `address` is never dereferenced in this process.
     check(unsafe { libc::syscall(libc::SYS_ptrace, request, thread, address, data) }).map(drop)
 }
@@ -205,7 +206,8 @@ pub(super) fn write_memory(process: Pid, address: u64, bytes: &[u8]) -> io::Resu
 
 /// Returns the CPU time that a process has used.
 pub(super) fn cpu_time(process: Pid) -> Option<Duration> {
-    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    let mut clock = 0;
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: Both pointers are valid for writes.
     let is_known = unsafe {
         libc::clock_getcpuclockid(process, &mut clock) == 0
@@ -262,7 +264,8 @@ pub(super) struct SharedPage(NonNull<[AtomicU64; PAGE_BYTES / 8]>);
 impl SharedPage {
     /// Maps the first page of `file`, which must be at least one page long.
     pub(super) fn map(file: &File) -> io::Result<Self> {
-        let (access, fd) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        let fd = file.as_raw_fd();
         // SAFETY: The kernel chooses an unused address.
         let page =
             unsafe { libc::mmap(ptr::null_mut(), PAGE_BYTES, access, libc::MAP_SHARED, fd, 0) };
