@@ -814,3 +814,72 @@ impl Network {
         self.connections.values().flat_map(|end| [end.retransmit_at, end.ack_at]).flatten().min()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two nodes with a connection from the first to the second.
+    struct Pair {
+        client: Network,
+        server: Network,
+        sending: End,
+        receiving: End,
+    }
+
+    impl Pair {
+        fn new() -> Self {
+            let mut client = Network::new(1, 2, 0);
+            let mut server = Network::new(2, 2, 0);
+            let address = SocketAddrV4::new(address_of(2), 80);
+            assert!(server.listeners.bind(address));
+            let sending = client.connect(address).unwrap();
+            deliver(&mut client, &mut server);
+            deliver(&mut server, &mut client);
+            let receiving = server.listeners.route(address).unwrap().items.pop_front().unwrap();
+            Pair { client, server, sending, receiving }
+        }
+
+        /// Delivers packets in both directions until there are none.
+        fn settle(&mut self) {
+            while !self.client.outgoing.is_empty() || !self.server.outgoing.is_empty() {
+                deliver(&mut self.client, &mut self.server);
+                deliver(&mut self.server, &mut self.client);
+            }
+        }
+    }
+
+    fn deliver(from: &mut Network, to: &mut Network) {
+        from.outgoing.drain(..).for_each(|(_, packet)| to.receive(from.node, packet));
+    }
+
+    #[test]
+    fn sender_waits_for_a_slow_reader_and_resumes_without_a_timeout() {
+        let mut pair = Pair::new();
+        let mut sent = 0;
+        while let Ok(room) = pair.client.connection(pair.sending).send_room() {
+            pair.client.write(pair.sending, &vec![7; room]).unwrap();
+            pair.settle();
+            sent += room;
+        }
+        assert_eq!(sent, RECEIVE_BUFFER_BYTES + SEND_BUFFER_BYTES);
+        assert_eq!(pair.server.read(pair.receiving, sent).len(), RECEIVE_BUFFER_BYTES);
+        pair.settle();
+        assert_eq!(pair.server.read(pair.receiving, sent).len(), SEND_BUFFER_BYTES);
+        assert_eq!(pair.client.connection(pair.sending).send_room(), Ok(SEND_BUFFER_BYTES));
+    }
+
+    #[test]
+    fn lost_segment_holds_back_later_ones_until_it_is_retransmitted() {
+        let mut pair = Pair::new();
+        pair.client.write(pair.sending, b"lost ").unwrap();
+        pair.client.outgoing.clear();
+        pair.client.write(pair.sending, b"late").unwrap();
+        pair.settle();
+        assert_eq!(pair.server.read(pair.receiving, 99), b"");
+        assert_eq!(pair.client.deadline(), Some(MIN_RETRANSMIT));
+        pair.client.advance(MIN_RETRANSMIT);
+        pair.settle();
+        assert_eq!(pair.server.read(pair.receiving, 99), b"lost late");
+    }
+}
