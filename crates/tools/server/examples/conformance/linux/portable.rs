@@ -114,7 +114,7 @@ portable_cases! {
         observe!(host, rest_of(&mut server).await == Ok(text));
     }
 
-    async fn holes_read_as_zeros(host) {
+    async fn regrown_file_reads_as_zeros(host) {
         let path = host.directory.join("file");
         let file = File::create(&path)?;
         file.write_all_at(b"abc", 2)?;
