@@ -112,7 +112,7 @@ impl FileSystem {
             _ => Place::Host(String::new()),
         };
         let mut names: Vec<&str> = components(host_path.as_deref().unwrap_or(path)).collect();
-        let has_trailing_slash = path.ends_with('/');
+        let mut has_trailing_slash = path.ends_with('/');
         let follows = follow == Follow::Yes || follow == Follow::No && has_trailing_slash;
         let mut has_entered_volume = false;
         let mut symlinks = 0;
@@ -125,6 +125,7 @@ impl FileSystem {
             {
                 symlinks += 1;
                 require(symlinks <= MAX_SYMLINKS, ELOOP)?;
+                has_trailing_slash |= names.is_empty() && target.ends_with('/');
                 names.extend(components(target));
                 if target.starts_with('/') {
                     place = Place::Host(String::new());

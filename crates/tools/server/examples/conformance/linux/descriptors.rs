@@ -205,6 +205,8 @@ cases! {
         show!(copy_file_range(input, &mut from, output, null_mut(), 2, 0));
         show!(copy_file_range(input, &mut from, output, &mut to, 9, 0));
         show!((from, to, lseek(output, 0, SEEK_CUR), fs::read_to_string("output").unwrap()));
+        show!(copy_file_range(input, &mut 0, input, &mut 1, 2, 0));
+        show!(copy_file_range(input, &mut 0, input, &mut 6, 99, 0));
         show!(copy_file_range(input, &mut from, new_pipe(0)[1], null_mut(), 1, 0));
     }
 

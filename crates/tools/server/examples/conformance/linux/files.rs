@@ -169,6 +169,14 @@ cases! {
         show!(fdatasync(open(c"file".as_ptr(), O_PATH)));
     }
 
+    fn link_target_with_a_slash_must_be_a_directory() {
+        create(c"file");
+        symlink(c"file/".as_ptr(), c"to-file".as_ptr());
+        symlink(c"missing/".as_ptr(), c"to-nothing".as_ptr());
+        show!(open(c"to-file".as_ptr(), O_RDONLY));
+        show!(create(c"to-nothing"));
+    }
+
     fn umask_applies_to_new_files() {
         umask(0o027);
         show!(umask(0o077));

@@ -97,8 +97,23 @@ impl Kernel {
             return errno(EINVAL);
         } else if output.appends() {
             return errno(EBADF);
+        } else if self.overlap(&input, &output, len) {
+            return errno(EINVAL);
         }
         self.copy(call, Transfer { input, output }, len, true)
+    }
+
+    /// Returns whether a copy of at most `len` bytes would overwrite its own input.
+    fn overlap(&self, input: &Side, output: &Side, len: u64) -> bool {
+        let locate = |side: &Side| match &side.open.description.borrow().object {
+            Object::File(file) => Some((file.inode(), side.position.unwrap_or(file.offset()))),
+            _ => None,
+        };
+        let (Some((source, from)), Some((target, to))) = (locate(input), locate(output)) else {
+            return false;
+        };
+        let available = self.status_of(&input.open.description.borrow()).len.saturating_sub(from);
+        source == target && from.abs_diff(to) < len.min(available)
     }
 
     fn side(&self, call: Call, fd: Fd, offset: Pointer<i64>) -> CallResult<Side> {
