@@ -168,6 +168,10 @@ pub(crate) fn reproduce_command(
 
 /// Runs a plan on the system that it selects, and passes each event to `observer`.
 pub(crate) fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
+    if server::is_in_use() {
+        // The server runner has its own limits, which tell a long computation from a hang.
+        supervisor::waive_hang_limit();
+    }
     let _running = supervisor::begin_run(plan);
     let mut report = sut_for(&plan.scenario).run(plan, &mut |event| {
         progress::observe(event);

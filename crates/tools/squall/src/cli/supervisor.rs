@@ -14,7 +14,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt, parent_id};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
@@ -26,7 +26,7 @@ use squall_scenario::Plan;
 
 use crate::cli::exit::SIGNAL_EXIT_BASE;
 use crate::cli::output::{self, Color, Format, Style};
-use crate::cli::{exit, format, registry};
+use crate::cli::{exit, format};
 
 /// The environment variable that tells the child process the path of its status file.
 const STATUS_VARIABLE: &str = "_SQUALL_STATUS_FILE";
@@ -177,6 +177,13 @@ fn describe_failure(
     format!("{label}  {signature}  {scenario}  seed {seed}\n\n  {cause}\n\n  {advice}\n")
 }
 
+static IS_HANG_LIMIT_WAIVED: AtomicBool = AtomicBool::new(false);
+
+/// Turns off the hang limit, for a system that detects its own hangs.
+pub(crate) fn waive_hang_limit() {
+    IS_HANG_LIMIT_WAIVED.store(true, Ordering::Relaxed);
+}
+
 /// Starts a watchdog thread that exits the child if a node hangs or the supervisor dies.
 fn start_watchdog(status: &'static File, hang_limit: Duration) {
     static CALLS: AtomicU64 = AtomicU64::new(0);
@@ -190,8 +197,8 @@ fn start_watchdog(status: &'static File, hang_limit: Duration) {
             let calls = CALLS.load(Ordering::Relaxed);
             let is_stuck = calls == std::mem::replace(&mut previous, calls) && calls % 2 == 1;
             stuck_for = if is_stuck { stuck_for + POLL_INTERVAL } else { Duration::ZERO };
-            // The server runner has its own limits, which tell a long computation from a hang.
-            if stuck_for > hang_limit && !is_being_debugged() && !registry::server::is_in_use() {
+            let is_waived = || IS_HANG_LIMIT_WAIVED.load(Ordering::Relaxed) || is_being_debugged();
+            if stuck_for > hang_limit && !is_waived() {
                 let _ = status.write_at(&[HUNG], 0);
                 break;
             }
