@@ -6,6 +6,8 @@ use squall_system::{
 };
 use squall_trace::{CrashKind, DropReason, Event, EventKind};
 
+use crate::nemesis::missed::MissedFault;
+
 macro_rules! counters {
     (
         $($(#[$doc:meta])* $field:ident = $name:literal,)*
@@ -157,6 +159,17 @@ counters! {
 }
 
 impl Counters {
+    /// Counts the planned faults that had no effect at all.
+    pub(crate) fn count_missed(&mut self, faults: &[MissedFault]) {
+        for fault in faults.iter().filter(|fault| !fault.partial) {
+            match (fault.unsupported, fault.optional) {
+                (true, _) => self.outside += 1,
+                (false, true) => self.missed_optional += 1,
+                (false, false) => self.missed += 1,
+            }
+        }
+    }
+
     #[inline(always)]
     pub(crate) fn observe(&mut self, event: &Event) {
         match &event.kind {

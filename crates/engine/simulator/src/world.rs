@@ -798,9 +798,13 @@ impl<'a> World<'a> {
         checks
     }
 
-    /// Returns the reason for an inconclusive verdict if most writes had an unknown outcome, and
-    /// neither a fault nor the scenario's conditions can account for that.
-    fn unexplained_outcomes(&self) -> Option<String> {
+    /// Adds a note if most operations didn't succeed. Returns the reason for an inconclusive verdict
+    /// if most writes had an unknown outcome, and neither a fault nor the conditions account for it.
+    fn assess_outcomes(&mut self) -> Option<String> {
+        for note in self.outcomes.notes() {
+            self.recorder.availability.note(note);
+            self.recorder.counters.mostly_unsuccessful = 1;
+        }
         let writes = self.outcomes.describe_unknown_writes()?;
         let shortfalls = ideal::shortfalls(self.scenario(), self.effective_plan.election_timeout());
         (self.recorder.counters.faults == 0 && shortfalls.is_empty())
@@ -811,11 +815,7 @@ impl<'a> World<'a> {
     /// also returns the length and hash of the events that the observer has already
     /// received.
     pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
-        for note in self.outcomes.notes() {
-            self.recorder.availability.note(note);
-            self.recorder.counters.mostly_unsuccessful = 1;
-        }
-        let unexplained = self.unexplained_outcomes();
+        let unexplained = self.assess_outcomes();
         let availability = self.recorder.availability.finish(self.queue.now());
         self.check_recovery_time();
         let may_test_nothing = self.scenario().exempt.contains_key("linearizable");
@@ -824,13 +824,7 @@ impl<'a> World<'a> {
         let misses =
             std::mem::take(&mut self.recorder.misses).finish(self.effective_plan, is_complete);
         let mut counters = self.recorder.counters.clone();
-        for fault in misses.faults.iter().filter(|fault| !fault.partial) {
-            match (fault.unsupported, fault.optional) {
-                (true, _) => counters.outside += 1,
-                (false, true) => counters.missed_optional += 1,
-                (false, false) => counters.missed += 1,
-            }
-        }
+        counters.count_missed(&misses.faults);
         let mut exercised = self.recorder.exercised;
         exercised.finish(&history);
         let mut checks = self.exercised_checks(exercised, &availability);
