@@ -43,8 +43,9 @@ pub(crate) fn build_document(input: &ReportInput) -> String {
     };
     let mut count = 0;
     for (event, keep) in input.events.iter().zip(&elided.keep) {
+        states.observe(event);
         if *keep {
-            states.record_changes(usize::max(count, 1) - 1);
+            states.record_changes(count);
             let comma = if count == 0 { "" } else { ",\n" };
             lines.push_str(comma);
             write_line(event, &mut lines);
@@ -52,9 +53,7 @@ pub(crate) fn build_document(input: &ReportInput) -> String {
             texts.push_str(&Value::from(event_text(event)).to_string());
             count += 1;
         }
-        states.observe(event);
     }
-    states.record_changes(usize::max(count, 1) - 1);
     about["logs"] = log_records(input, &elided.keep);
     about["complete"] = elided.keep.iter().take_while(|keep| **keep).count().into();
     about["elided"] = elided.banner.into();
@@ -256,7 +255,7 @@ impl StateChanges {
     }
 
     /// Records the changes since the last call. `index` is the position of the latest event in the
-    /// report, which also stands for the omitted events that follow it.
+    /// report, so the effects of omitted events appear with the next event that is included.
     fn record_changes(&mut self, index: usize) {
         let mut changed = std::mem::take(&mut self.touched);
         if changed.is_empty() {

@@ -49,24 +49,40 @@ fn failing() -> ReportInput {
 fn script_agrees_with_rust_implementation() {
     let mut browser = Browser::start("agreement");
     for name in ["raftexample-stale-read.jsonl.zst", "chaos.jsonl.zst"] {
-        let recording = golden(name);
-        let events = recording.events.clone();
-        let page =
-            write(&ReportInput::from_trace(recording, SuggestedCommands::default()), "agreement");
-        browser.open(&page, "");
-        states_agree(&mut browser, &events);
-        searches_agree(&mut browser, &events);
+        let input = complete(ReportInput::from_trace(golden(name), SuggestedCommands::default()));
+        let events = &input.events;
+        browser.open(&write(&input, "agreement"), "");
+        let times = (1..=50).map(|moment| events[events.len() * moment / 50 - 1].at);
+        states_agree(&mut browser, events, times);
+        searches_agree(&mut browser, events);
     }
     assert_eq!(browser.errors, [""; 0]);
     assert_eq!(browser.requests.len(), 1, "{:?}", browser.requests);
 }
 
-/// Checks that the report's node states match [`StateTable`] at 50 points in the run.
-fn states_agree(browser: &mut Browser, events: &[Event]) {
+#[test]
+#[ignore = "needs Chromium"]
+fn states_are_exact_at_the_events_that_remain_after_the_violation() {
+    let mut browser = Browser::start("omitted");
+    let input = failing();
+    browser.open(&write(&input, "omitted"), "");
+    let shown = browser.evaluate("squall.events.length").as_u64().expect("a number");
+    assert!(shown < input.events.len() as u64, "the report omits nothing");
+    let invocations = input.events.iter().filter(|event| event.kind.name() == "op.invoke");
+    let times = invocations.map(|event| event.at).step_by(10);
+    states_agree(&mut browser, &input.events, times);
+}
+
+/// Removes the violations, after which a report would omit routine events.
+fn complete(input: ReportInput) -> ReportInput {
+    ReportInput { violations: Vec::new(), ..input }
+}
+
+/// Checks that the report's node states match [`StateTable`] at the given times, in ascending order.
+fn states_agree(browser: &mut Browser, events: &[Event], times: impl Iterator<Item = u64>) {
     let mut table = StateTable::default();
     let mut rest = events.iter().peekable();
-    for moment in 1..=50 {
-        let at = events[events.len() * moment / 50 - 1].at;
+    for at in times {
         while let Some(event) = rest.next_if(|event| event.at <= at) {
             table.observe(event);
         }
@@ -374,7 +390,7 @@ fn imported_history_shows_nemesis_labels_and_linearization_points() {
 fn long_runs_load() {
     let mut browser = Browser::start("long");
     for count in [10_000, 200_000] {
-        let mut input = failing();
+        let mut input = complete(failing());
         input.events = long_run(&input.events, count);
         let page = write(&input, "long");
         let ready = browser.open(&page, "");
@@ -419,10 +435,7 @@ fn disk_lane_shows_operations_even_without_raft_events() {
 #[test]
 #[ignore = "needs Chromium"]
 fn power_failure_lists_the_unsynced_writes() {
-    let mut input = ReportInput::from_trace(
-        golden("raftexample-stale-read.jsonl.zst"),
-        SuggestedCommands::default(),
-    );
+    let mut input = complete(failing());
     let script = "squall.select(squall.events.find(({ k, how }) => k === 'node.crash' && how === 'power').seq);
         /unsynced.*wal: .*bytes at/.test(document.querySelector('#selected').textContent)";
     for event in &mut input.events {
