@@ -93,9 +93,10 @@ fn async_system_is_run_and_checked() {
     let result = run(&tmp, "", &[&sweep[..], &["--set=limits.duration=1s"]].concat());
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("2 passed, 0 failed"), "{result:?}");
-    let failing = ["run", "chaos", "--seed", "18", "--sut", "quorum", "--no-verify"];
+    let failing = ["run", "chaos", "--seed", "313", "--sut", "quorum", "--no-verify"];
+    let settings = ["--set=workload.keys=1", "--set=limits.duration=3s"];
     // With an explicit trace, the failure is simulated only once.
-    let result = run(&tmp, "once", &[&failing[..], &["--trace=t.jsonl"]].concat());
+    let result = run(&tmp, "once", &[&failing[..], &settings, &["--trace=t.jsonl"]].concat());
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("linearizable/"), "{result:?}");
 }
