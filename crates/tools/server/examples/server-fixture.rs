@@ -255,6 +255,7 @@ mod linux {
 
     /// Prints everything that would differ between two runs on a real machine.
     fn observe() {
+        let started = SystemTime::now();
         let order = Mutex::new(String::new());
         thread::scope(|scope| {
             for name in 'a'..='f' {
@@ -277,6 +278,7 @@ mod linux {
             Box::new(0),
             process::id()
         );
+        println!("started {started:?}");
         println!("config {}", fs::read_to_string("/squall/config/name").unwrap_or_default());
     }
 

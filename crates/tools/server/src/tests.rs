@@ -138,6 +138,16 @@ fn seed_determines_threads_randomness_time_and_addresses() {
 }
 
 #[test]
+fn nodes_that_boot_together_read_different_times() {
+    let settings = [("cluster.nodes", "3"), ("limits.duration", "10ms")];
+    let run = run(&fixture(&["observe"]), 1, "", &settings);
+    let lines = run.log.iter().chain(run.other_logs.iter().map(|(_, line)| line));
+    let times: BTreeSet<_> = lines.filter(|line| line.starts_with("started")).collect();
+    // Each node boots again after the final power failure.
+    assert_eq!(times.len(), 2 * 3, "{times:?}");
+}
+
+#[test]
 fn only_unsynced_writes_are_lost_and_only_in_a_power_failure() {
     let crashes = |how: &str| {
         format!(

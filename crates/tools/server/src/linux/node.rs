@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use squall_posix::fs::{FileSystem, is_formatted};
 use squall_posix::net::{Network, Packet};
+use squall_system::options::MILLISECOND;
 use squall_system::{
     AdminRequest, BootContext, ConfChange, Contract, DiskFailure, Effect, Effects, Halt,
     HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Random, Refusal, Reply,
@@ -27,6 +28,10 @@ use crate::{LOG_TARGET, ServerConfig};
 
 /// The only timer, which is set for the earliest deadline of any thread or connection.
 const WAKE: Timer = Timer("wake");
+
+/// The longest time that a machine takes to boot. Many servers seed their election timeouts from the
+/// clock, so nodes that started in the same nanosecond would split the vote forever.
+const MAX_BOOT_TIME: Nanos = MILLISECOND;
 
 /// The number of unanswered questions after which a joining node starts anyway. The cluster may need
 /// that node before it can answer.
@@ -105,6 +110,7 @@ impl System for ServerNode {
             kernel.clock = Clock::new(0).map_err(runner_error)?;
         }
         kernel.clock.synchronize(boot.now);
+        kernel.clock.advance(kernel.random.below(MAX_BOOT_TIME));
         kernel.start(&server).map_err(runner_error)?;
         kernel.net.choose_short_transfers(kernel.random.next_u64());
         kernel.net.reset_after = config.options.reset_after;
