@@ -13,36 +13,18 @@
 //! formats are stable; text meant for people may change in any release.
 
 mod args;
-mod breakpoint;
-mod case;
 mod commands;
-mod destination;
-mod dry_run;
+mod execution;
 mod exit;
-mod failures;
-mod find;
-mod format;
-mod history;
-mod html;
-mod interrupt;
-mod keys;
-mod logs;
-mod output;
-mod progress;
-mod record;
-mod registry;
-mod rerun;
-mod saved_runs;
+mod input;
+mod printing;
 mod settings;
-mod shrinking;
-mod signals;
-mod signatures;
-mod supervisor;
-mod traces;
+mod storage;
 
 use std::process::ExitCode;
 
-use crate::{Sut, built_in, seed};
+use crate::Sut;
+use input::registry;
 
 /// The output of `--version`: the Squall version, compiler, target and `Cargo.lock` hash. A seed is
 /// only guaranteed to produce the same run if all of these match.

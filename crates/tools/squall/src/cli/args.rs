@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::cli::find;
-use crate::cli::output::Format;
-use crate::cli::seed::{self, Seed};
+use crate::cli::input::find;
+use crate::cli::printing::output::Format;
+use crate::seed::{self, Seed};
 
 /// The `--format` flag.
 #[derive(Clone, Copy, Debug, Args)]

@@ -27,8 +27,11 @@ use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::cli::args::parse_duration;
-use crate::cli::output::{self, Color, CommandError, Format};
-use crate::cli::{exit, interrupt, progress, registry, settings, supervisor};
+use crate::cli::execution::{interrupt, supervisor};
+use crate::cli::input::registry;
+use crate::cli::printing::output::{self, Color, CommandError, Format};
+use crate::cli::printing::progress;
+use crate::cli::{exit, settings};
 use check::CheckArgs;
 use conformance::ConformanceArgs;
 use corpus::CorpusArgs;

@@ -13,8 +13,9 @@ use std::process::ExitCode;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Parser};
 
-use crate::cli::output::{Color, CommandError};
-use crate::cli::{exit, output, progress};
+use crate::cli::exit;
+use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::printing::progress;
 
 const ENV_PREFIX: &str = "SQUALL_";
 

@@ -12,9 +12,10 @@ use squall_scenario::Plan;
 use squall_trace::{TraceFooter, Violation};
 
 use crate::cli::args::OutputArgs;
-use crate::cli::history::{CheckResult, HistoryArgs};
-use crate::cli::output::{Color, CommandError, Format, Style};
-use crate::cli::{format, history, output, traces};
+use crate::cli::input::history::{self, CheckResult, HistoryArgs};
+use crate::cli::input::traces;
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
 
 /// Arguments of `squall check`.
 #[derive(Debug, Args)]

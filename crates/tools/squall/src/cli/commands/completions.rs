@@ -3,8 +3,9 @@
 use clap::Command;
 use clap_complete::Shell;
 
-use crate::cli::output::{self, CommandError};
-use crate::cli::{exit, format};
+use crate::cli::exit;
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, CommandError};
 
 /// Returns a copy of the command without its hidden subcommands.
 fn without_hidden_commands(squall: &Command) -> Command {

@@ -15,9 +15,13 @@ use squall_system::diagnostics::DiagnosticsContext;
 use squall_system::{NodeId, RaftEventKinds, RestartContract};
 use squall_trace::{Verdict, Violation};
 
-use crate::cli::output::{self, Color, CommandError, Style};
-use crate::cli::registry::subprocess::{self, PREFIX};
-use crate::cli::{exit, find, format, record, registry};
+use crate::cli::execution::record;
+use crate::cli::exit;
+use crate::cli::input::find;
+use crate::cli::input::registry;
+use crate::cli::input::registry::subprocess::{self, PREFIX};
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color, CommandError, Style};
 
 /// The number of characters of a protocol line to show.
 const MAX_LINE_CHARS: usize = 600;

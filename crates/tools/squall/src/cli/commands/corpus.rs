@@ -29,9 +29,12 @@ use squall_trace::Verdict;
 use toml::Spanned;
 
 use crate::cli::args::OutputArgs;
-use crate::cli::case::CaseOutcome;
-use crate::cli::output::{Color, CommandError, Format, Style};
-use crate::cli::{case, exit, find, format, output, progress, registry, saved_runs, traces};
+use crate::cli::execution::case::{self, CaseOutcome};
+use crate::cli::exit;
+use crate::cli::input::{find, registry, traces};
+use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
+use crate::cli::printing::{format, progress};
+use crate::cli::storage::saved_runs;
 
 /// The name of the JSON Schema file for cases. If the corpus directory contains this file, new
 /// cases link to it for editor validation.

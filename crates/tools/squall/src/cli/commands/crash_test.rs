@@ -15,13 +15,16 @@ use squall_simulator::crash_test::{CrashTestOptions, CrashTestPlanError, CrashTe
 use squall_sweep::Shard;
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, parse_duration};
-use crate::cli::find::LoadedScenario;
-use crate::cli::output::{self, Color, CommandError, Format, Style, label};
-use crate::cli::progress;
-use crate::cli::seed::Seed;
-use crate::cli::signals::Signals;
-use crate::cli::{destination, exit, failures, find, format, record, registry, saved_runs};
+use crate::cli::execution::record;
+use crate::cli::execution::signals::Signals;
+use crate::cli::exit;
+use crate::cli::input::find::{self, LoadedScenario};
+use crate::cli::input::registry;
+use crate::cli::printing::output::{self, Color, CommandError, Format, Style, label};
+use crate::cli::printing::{format, progress};
+use crate::cli::storage::{destination, failures, saved_runs};
 use crate::lookup;
+use crate::seed::Seed;
 
 /// Arguments of `squall crash-test`.
 #[derive(Debug, ClapArgs)]

@@ -7,9 +7,11 @@ use squall_scenario::RecoveryBounds;
 use squall_system::RaftVariation;
 use squall_trace::{CoveragePoint, EventKind};
 
-use crate::InjectedBug;
-use crate::cli::output::{Color, CommandError};
-use crate::cli::{built_in, exit, find, format, keys, output, registry, signatures};
+use crate::cli::exit;
+use crate::cli::input::{find, registry, signatures};
+use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::printing::{format, keys};
+use crate::{InjectedBug, built_in};
 
 /// Runs `squall explain`.
 pub(crate) fn explain(word: &str) -> Result<u8, CommandError> {

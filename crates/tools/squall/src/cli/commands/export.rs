@@ -8,8 +8,11 @@ use clap::{Args, ValueEnum};
 use squall_history::formats::{FormatHints, HistoryFormat as FileFormat};
 use squall_history::{History, formats};
 
-use crate::cli::output::{Color, CommandError, Style};
-use crate::cli::{destination, exit, format, history, output, saved_runs, traces};
+use crate::cli::exit;
+use crate::cli::input::{history, traces};
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color, CommandError, Style};
+use crate::cli::storage::{destination, saved_runs};
 
 /// Arguments of `squall export`.
 #[derive(Debug, Args)]

@@ -2,8 +2,9 @@
 
 use clap::Args as ClapArgs;
 
-use crate::cli::output::{Color, CommandError};
-use crate::cli::{exit, find, output, registry};
+use crate::cli::exit;
+use crate::cli::input::{find, registry};
+use crate::cli::printing::output::{self, Color, CommandError};
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct HashArgs {

@@ -17,8 +17,11 @@ use std::{fs, io};
 
 use clap::{ArgGroup, Args};
 
-use crate::cli::output::{Color, CommandError, Style};
-use crate::cli::{exit, format, output, registry, saved_runs};
+use crate::cli::exit;
+use crate::cli::input::registry;
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color, CommandError, Style};
+use crate::cli::storage::saved_runs;
 
 /// The opening question of interactive `squall init`, which offers six numbered choices.
 const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's reference Raft node\n  2  your own Raft \

@@ -10,8 +10,11 @@ use squall_trace::logs::{EventOrLog, interleave};
 use squall_trace::text::{escape_controls, format_event_line, format_log_line};
 use squall_trace::{Checkpoint, Event, EventKind, Query};
 
-use crate::cli::output::{self, Color, CommandError, Format};
-use crate::cli::{exit, logs, registry, saved_runs, traces};
+use crate::cli::execution::logs;
+use crate::cli::exit;
+use crate::cli::input::{registry, traces};
+use crate::cli::printing::output::{self, Color, CommandError, Format};
+use crate::cli::storage::saved_runs;
 
 /// Arguments of `squall inspect`.
 #[derive(Debug, ClapArgs)]

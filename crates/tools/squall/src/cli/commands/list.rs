@@ -6,9 +6,11 @@ use std::fmt::Display;
 use clap::ValueEnum;
 use squall_trace::{CoveragePoint, EventKind};
 
-use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{built_in, exit, find, format, keys, registry};
-use crate::lookup;
+use crate::cli::exit;
+use crate::cli::input::{find, registry};
+use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::printing::{format, keys};
+use crate::{built_in, lookup};
 
 /// The topics of `squall list`.
 #[derive(Clone, Copy, Debug, ValueEnum)]

@@ -20,12 +20,16 @@ use squall_simulator::RunReport;
 use squall_trace::{TraceHeader, Verdict};
 
 use crate::cli::args::OutputArgs;
-use crate::cli::breakpoint::Breakpoint;
-use crate::cli::case::CaseOutcome;
-use crate::cli::logs::{self, LogArgs};
-use crate::cli::output::{Color, CommandError, Format, Style, detail};
-use crate::cli::traces::{RecordedRun, ReplayResult};
-use crate::cli::{case, exit, find, format, output, record, registry, rerun, saved_runs, traces};
+use crate::cli::execution::breakpoint::Breakpoint;
+use crate::cli::execution::case::{self, CaseOutcome};
+use crate::cli::execution::logs::{self, LogArgs};
+use crate::cli::execution::{record, rerun};
+use crate::cli::exit;
+use crate::cli::input::traces::{self, RecordedRun, ReplayResult};
+use crate::cli::input::{find, registry};
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color, CommandError, Format, Style, detail};
+use crate::cli::storage::saved_runs;
 
 /// Arguments of `squall replay`.
 #[derive(Debug, ClapArgs)]

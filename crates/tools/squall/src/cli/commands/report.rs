@@ -9,9 +9,11 @@ use squall_history::linearizability::{DetailedVerdict, linearizations};
 use squall_report::ReportInput;
 use squall_system::diagnostics::LogFilter;
 
-use crate::cli::history::{self, HistoryArgs};
-use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{destination, exit, html, logs, record, saved_runs};
+use crate::cli::execution::{logs, record};
+use crate::cli::exit;
+use crate::cli::input::history::{self, HistoryArgs};
+use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::storage::{destination, html, saved_runs};
 
 /// Arguments of `squall report`.
 #[derive(Debug, ClapArgs)]

@@ -16,20 +16,21 @@ use squall_simulator::RunReport;
 use squall_trace::Verdict;
 
 use crate::cli::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
-use crate::cli::case::CaseOutcome;
-use crate::cli::failures::{self, SavedFailure};
-use crate::cli::find::LoadedScenario;
-use crate::cli::format::TEXT_COLUMN;
-use crate::cli::logs::{self, LogArgs};
-use crate::cli::output::{self, Color, CommandError, Format, Style};
-use crate::cli::seed::Seed;
-use crate::cli::{
-    case, destination, dry_run, exit, find, format, record, registry, rerun, saved_runs, shrinking,
-    traces,
-};
-
+use crate::cli::execution::case::{self, CaseOutcome};
+use crate::cli::execution::logs::{self, LogArgs};
+use crate::cli::execution::{record, rerun, shrinking};
+use crate::cli::exit;
+use crate::cli::input::find::{self, LoadedScenario};
+use crate::cli::input::{registry, traces};
+use crate::cli::printing::dry_run;
+use crate::cli::printing::format::{self, TEXT_COLUMN};
+use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
+use crate::cli::storage::failures::{self, SavedFailure};
+use crate::cli::storage::{destination, saved_runs};
 use crate::lookup;
 use crate::recording::run_and_explain;
+use crate::seed::Seed;
+
 use result::{RunResult, Verification};
 
 /// Arguments of `squall run`.

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use clap::Args as ClapArgs;
 
 use crate::cli::args::OutputArgs;
-use crate::cli::output::{Color, CommandError, Format};
-use crate::cli::signals::Signals;
-
-use crate::cli::shrinking::{Budget, SHRUNK_CASE_FILE};
-use crate::cli::{destination, exit, output, saved_runs, shrinking};
+use crate::cli::execution::shrinking::{self, Budget, SHRUNK_CASE_FILE};
+use crate::cli::execution::signals::Signals;
+use crate::cli::exit;
+use crate::cli::printing::output::{self, Color, CommandError, Format};
+use crate::cli::storage::{destination, saved_runs};
 
 /// Arguments of `squall shrink`.
 #[derive(Debug, ClapArgs)]

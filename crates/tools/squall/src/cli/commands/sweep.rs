@@ -26,9 +26,13 @@ pub(crate) use merge::{merge, status};
 pub(crate) use plan::write as plan;
 pub(crate) use worker::worker;
 
-use crate::cli::output::{self, Color, CommandError, Format, Style};
-use crate::cli::signals::Signals;
-use crate::cli::{exit, format, registry, saved_runs, supervisor};
+use crate::cli::execution::signals::Signals;
+use crate::cli::execution::supervisor;
+use crate::cli::exit;
+use crate::cli::input::registry;
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
+use crate::cli::storage::saved_runs;
 use args::ShardArg;
 use progress::SweepProgress;
 use squall_sweep::workers::{CrashRecord, PoolEvent, WorkerPool};

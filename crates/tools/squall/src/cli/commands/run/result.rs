@@ -16,11 +16,13 @@ use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats};
 use squall_system::RaftEventKind;
 use squall_trace::{Verdict, Violation};
 
-use crate::cli::format::{TEXT_COLUMN, format_count, format_thousands, wrap_text};
-use crate::cli::output::detail;
-use crate::cli::record::TraceDifference;
-use crate::cli::rerun::failure_time;
-use crate::cli::{case, exit, format, output, registry};
+use crate::cli::execution::case;
+use crate::cli::execution::record::TraceDifference;
+use crate::cli::execution::rerun::failure_time;
+use crate::cli::exit;
+use crate::cli::input::registry;
+use crate::cli::printing::format::{self, TEXT_COLUMN, format_count, format_thousands, wrap_text};
+use crate::cli::printing::output::{self, detail};
 use crate::expectation::Requirement;
 
 /// Maximum number of characters shown of a violation message.

@@ -8,8 +8,8 @@ use squall_sweep::{Shard, VerifyPolicy};
 
 use super::reports::SweepReportArgs;
 use crate::cli::args::{DetailArgs, FormatArgs, OverrideArgs, parse_duration};
-use crate::cli::seed::{self, Seed};
 use crate::lookup;
+use crate::seed::{self, Seed};
 
 /// The arguments that define a sweep plan.
 #[derive(Debug, ClapArgs)]

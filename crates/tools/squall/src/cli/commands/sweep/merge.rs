@@ -9,8 +9,9 @@ use squall_sweep::{RecordSet, Shard, SweepPlan};
 
 use super::args::{MergeArgs, SweepStatusArgs};
 use super::{result, store};
-use crate::cli::output::{self, Color, CommandError};
-use crate::cli::{exit, format};
+use crate::cli::exit;
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color, CommandError};
 
 /// Runs `squall sweep merge` and returns its exit code.
 pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> {

@@ -10,9 +10,12 @@ use squall_system::Digest;
 
 use super::args::{PlanArgs, PlanContentArgs};
 use super::worker::WorkerFault;
-use crate::cli::output::{self, Color, CommandError};
-use crate::cli::seed::Seed;
-use crate::cli::{destination, exit, find, record, registry, saved_runs, supervisor};
+use crate::cli::execution::{record, supervisor};
+use crate::cli::exit;
+use crate::cli::input::{find, registry};
+use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::storage::{destination, saved_runs};
+use crate::seed::Seed;
 
 /// The default number of seeds.
 const DEFAULT_SEED_COUNT: u64 = 1000;

@@ -13,8 +13,8 @@ use squall_sweep::workers::WorkerActivity;
 use squall_sweep::{ChunkRecord, Expectations, FindingVerdict, SeedFinding};
 
 use super::args::ProgressArg;
-use crate::cli::format;
-use crate::cli::output::{self, Color, Style};
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color, Style};
 
 /// Minimum time between plain progress lines.
 const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(30);

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use clap::{Args as ClapArgs, ValueEnum};
 use squall_sweep::{RecordSet, SweepSummary};
 
-use crate::cli::output::{self, CommandError};
-use crate::cli::{destination, saved_runs};
+use crate::cli::printing::output::{self, CommandError};
+use crate::cli::storage::{destination, saved_runs};
 use crate::lookup;
 
 /// Flags for reports, baselines and required coverage.

@@ -14,9 +14,11 @@ use squall_sweep::{
 use super::args::SweepArgs;
 use super::{RecordSink, reports, store, traces};
 use crate::cli::args::DetailArgs;
-use crate::cli::output::{self, Color, CommandError, Format, Style};
-use crate::cli::signals::Signals;
-use crate::cli::{exit, format, html};
+use crate::cli::execution::signals::Signals;
+use crate::cli::exit;
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
+use crate::cli::storage::html;
 
 /// Returns the first line of JSON output, which describes the sweep.
 pub(crate) fn start_json_line(plan: &SweepPlan, shard: Shard, jobs: usize) -> String {

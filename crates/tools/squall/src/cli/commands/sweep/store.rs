@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use squall_sweep::{ChunkRecord, RecordSet, SweepPlan};
 
-use crate::cli::output::CommandError;
-use crate::cli::{exit, saved_runs};
+use crate::cli::exit;
+use crate::cli::printing::output::CommandError;
+use crate::cli::storage::saved_runs;
 
 /// The default parent of results directories, relative to the working directory.
 pub(crate) const DIRECTORY: &str = ".squall/sweeps";

@@ -13,9 +13,11 @@ use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
 
 use super::args::SweepArgs;
 use super::store::ResultsDir;
-use crate::cli::output::{self, Color};
-use crate::cli::signals::Signals;
-use crate::cli::{failures, format, record, saved_runs, shrinking};
+use crate::cli::execution::signals::Signals;
+use crate::cli::execution::{record, shrinking};
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color};
+use crate::cli::storage::{failures, saved_runs};
 
 /// The subdirectory of the results directory that holds the traces.
 const TRACES: &str = "traces";

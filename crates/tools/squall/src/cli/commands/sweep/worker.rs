@@ -20,9 +20,12 @@ use squall_sweep::{
     ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
 };
 
-use crate::cli::output::CommandError;
-use crate::cli::record::TraceDifference;
-use crate::cli::{exit, format, record, registry, rerun, signals, supervisor};
+use crate::cli::execution::record::{self, TraceDifference};
+use crate::cli::execution::{rerun, signals, supervisor};
+use crate::cli::exit;
+use crate::cli::input::registry;
+use crate::cli::printing::format;
+use crate::cli::printing::output::CommandError;
 
 /// Serves requests until stdin is closed.
 pub(crate) fn worker() -> Result<u8, CommandError> {

@@ -14,7 +14,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
 use crate::cli::exit::SIGNAL_EXIT_BASE;
-use crate::cli::{output, progress};
+use crate::cli::printing::{output, progress};
 
 /// The files that are currently being written.
 static PARTIAL: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());

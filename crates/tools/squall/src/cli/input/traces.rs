@@ -7,10 +7,11 @@ use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_trace::{LoadedTrace, TraceFooter, TraceHeader};
 
-use crate::cli::logs::{self};
-use crate::cli::output::{Color, CommandError};
-use crate::cli::record::TraceDifference;
-use crate::cli::{case, exit, find, output, record, registry, rerun};
+use crate::cli::execution::record::{self, TraceDifference};
+use crate::cli::execution::{case, logs, rerun};
+use crate::cli::exit;
+use crate::cli::input::{find, registry};
+use crate::cli::printing::output::{self, Color, CommandError};
 
 use squall_system::diagnostics::{LogFilter, LogRecord};
 use squall_trace::Event;

@@ -21,8 +21,11 @@ use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG, formats};
 use squall_trace::{Violation, text};
 
 use crate::cli::args::parse_duration;
-use crate::cli::output::{CommandError, Style, detail};
-use crate::cli::{exit, format, output, progress, registry, saved_runs};
+use crate::cli::exit;
+use crate::cli::input::registry;
+use crate::cli::printing::output::{self, CommandError, Style, detail};
+use crate::cli::printing::{format, progress};
+use crate::cli::storage::saved_runs;
 
 /// The baseline memory usage of the process, in bytes, independent of the size of the history.
 const PROCESS_BYTES: u64 = 24 << 20;

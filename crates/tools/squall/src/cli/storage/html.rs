@@ -8,8 +8,11 @@ use squall_scenario::Plan;
 use squall_system::diagnostics::LogFilter;
 use squall_trace::TraceHeader;
 
-use crate::cli::output::{Color, CommandError};
-use crate::cli::{destination, find, format, logs, registry, saved_runs, traces};
+use crate::cli::execution::logs;
+use crate::cli::input::{find, registry, traces};
+use crate::cli::printing::format;
+use crate::cli::printing::output::{Color, CommandError};
+use crate::cli::storage::{destination, saved_runs};
 
 pub(crate) use crate::recording::REPORT_FILE as PAGE;
 

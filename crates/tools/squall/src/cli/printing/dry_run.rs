@@ -7,8 +7,10 @@ use squall_simulator::{EffectivePlan, PlannedOp};
 use squall_sweep::caveats::Caveat;
 use squall_trace::TraceHeader;
 
-use crate::cli::output::{self, CommandError, Format};
-use crate::cli::{exit, format, registry};
+use crate::cli::exit;
+use crate::cli::input::registry;
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, CommandError, Format};
 
 /// Number of operations shown per client. The full sequence is unbounded, because clients keep
 /// sending requests until the fault phase ends.

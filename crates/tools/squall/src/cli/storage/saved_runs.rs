@@ -9,9 +9,10 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::cli::interrupt::PartialFile;
-use crate::cli::output::{self, CommandError};
-use crate::cli::{destination, format};
+use crate::cli::execution::interrupt::PartialFile;
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, CommandError};
+use crate::cli::storage::destination;
 pub(crate) use crate::recording::{RUNS_DIRECTORY as DIRECTORY, TRACE_FILE as TRACE};
 
 /// Returns the directory for a run, which is named after the first six hex digits of its trace

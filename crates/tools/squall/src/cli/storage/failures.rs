@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use squall_scenario::Plan;
 use squall_trace::TraceHeader;
 
-use crate::cli::{html, record, registry, saved_runs};
+use crate::cli::execution::record;
+use crate::cli::input::registry;
+use crate::cli::storage::{html, saved_runs};
 use crate::recording::Recording;
 
 /// The result of [`save`].

@@ -9,8 +9,9 @@ use squall_simulator::RunReport;
 use squall_system::{Contract, Model, OptionSpec};
 use squall_trace::{Event, Verdict};
 
-use crate::cli::output::CommandError;
-use crate::cli::{format, progress, supervisor};
+use crate::cli::execution::supervisor;
+use crate::cli::printing::output::CommandError;
+use crate::cli::printing::{format, progress};
 use crate::{InjectedBug, Sut, demo};
 
 pub(crate) mod server;

@@ -9,8 +9,9 @@ use squall_system::diagnostics::LogFilter;
 use squall_trace::LoadedTrace;
 use squall_trace::text::format_log_line;
 
-use crate::cli::output::{self, CommandError};
-use crate::cli::{record, registry};
+use crate::cli::execution::record;
+use crate::cli::input::registry;
+use crate::cli::printing::output::{self, CommandError};
 use crate::logging;
 
 /// Parses the value of `--log`. A single word that isn't a level selects a target, so this rejects

@@ -24,9 +24,9 @@ use serde::{Deserialize, Serialize};
 use signal_hook::iterator::Signals;
 use squall_scenario::Plan;
 
-use crate::cli::exit::SIGNAL_EXIT_BASE;
-use crate::cli::output::{self, Color, Format, Style};
-use crate::cli::{exit, format};
+use crate::cli::exit::{self, SIGNAL_EXIT_BASE};
+use crate::cli::printing::format;
+use crate::cli::printing::output::{self, Color, Format, Style};
 
 /// The environment variable that tells the child process the path of its status file.
 const STATUS_VARIABLE: &str = "_SQUALL_STATUS_FILE";

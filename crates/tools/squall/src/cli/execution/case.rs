@@ -6,8 +6,11 @@ use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Scenario, signature
 use squall_simulator::RunReport;
 use squall_trace::{Verdict, Violation};
 
-use crate::cli::output::CommandError;
-use crate::cli::{exit, format, record, registry, rerun};
+use crate::cli::execution::{record, rerun};
+use crate::cli::exit;
+use crate::cli::input::registry;
+use crate::cli::printing::format;
+use crate::cli::printing::output::CommandError;
 use crate::expectation::Requirement;
 
 /// The result of comparing a saved test case's actual verdict with its expected verdict.

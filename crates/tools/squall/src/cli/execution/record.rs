@@ -11,8 +11,9 @@ use squall_system::Nanos;
 use squall_system::diagnostics::LogFilter;
 use squall_trace::{BuildInfo, Event, TraceHeader};
 
-use crate::cli::output::{self, CommandError, Style};
-use crate::cli::{registry, saved_runs};
+use crate::cli::input::registry;
+use crate::cli::printing::output::{self, CommandError, Style};
+use crate::cli::storage::saved_runs;
 use crate::recording::{self, Recording};
 
 /// The log filter that was passed to `--log`.

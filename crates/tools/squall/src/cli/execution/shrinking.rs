@@ -15,12 +15,13 @@ use squall_simulator::shrink::{
 };
 
 use crate::cli::args::parse_duration;
-use crate::cli::case::CaseOutcome;
-use crate::cli::output::{Color, CommandError, Style};
-use crate::cli::signals::Signals;
-use crate::cli::{
-    case, destination, exit, find, format, html, output, progress, registry, saved_runs, traces,
-};
+use crate::cli::execution::case::{self, CaseOutcome};
+use crate::cli::execution::signals::Signals;
+use crate::cli::exit;
+use crate::cli::input::{find, registry, traces};
+use crate::cli::printing::output::{self, Color, CommandError, Style};
+use crate::cli::printing::{format, progress};
+use crate::cli::storage::{destination, html, saved_runs};
 use crate::lookup;
 
 /// The maximum number of faults to list in the output. The same limit applies separately to

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use squall_scenario::{Case, Scenario, SweepExpectation};
 
-use crate::cli::output::{Color, CommandError};
-use crate::cli::{built_in, registry, signatures};
+use crate::built_in;
+use crate::cli::input::{registry, signatures};
+use crate::cli::printing::output::{Color, CommandError};
 use crate::lookup::{self, ScenarioFile};
 
 /// Parses a `--set` argument of the form `key=value`.

@@ -17,10 +17,12 @@ use squall_simulator::RunReport;
 use squall_system::Nanos;
 use squall_trace::{TraceHeader, TraceReader};
 
-use crate::cli::breakpoint::Breakpoint;
-use crate::cli::output::{self, CommandError};
-use crate::cli::record::TraceDifference;
-use crate::cli::{exit, record, registry, supervisor};
+use crate::cli::execution::breakpoint::Breakpoint;
+use crate::cli::execution::record::{self, TraceDifference};
+use crate::cli::execution::supervisor;
+use crate::cli::exit;
+use crate::cli::input::registry;
+use crate::cli::printing::output::{self, CommandError};
 use crate::recording::run_and_explain;
 
 /// A request to rerun one plan, which determines the reply.

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::cli::{format, registry};
+use crate::cli::input::registry;
+use crate::cli::printing::format;
 
 /// The maximum number of enum values to list in a key's documentation. For a larger enum, only the
 /// number of values is shown.

@@ -7,7 +7,7 @@
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use crate::cli::output::{self, CommandError};
+use crate::cli::printing::output::{self, CommandError};
 
 /// Returns `true` if `path` is `-`, which stands for stdout or stdin.
 pub(crate) fn is_stdio(path: &Path) -> bool {

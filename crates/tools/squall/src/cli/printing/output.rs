@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use clap::ValueEnum;
 use squall_trace::Verdict;
 
-use crate::cli::{exit, format, progress};
+use crate::cli::exit;
+use crate::cli::printing::{format, progress};
 
 /// Whether an output file is being written to stdout, in which case results must go to stderr.
 static IS_STDOUT_RESERVED: AtomicBool = AtomicBool::new(false);

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::flag;
 
+use crate::cli::execution::supervisor;
 use crate::cli::exit::SIGNAL_EXIT_BASE;
-use crate::cli::supervisor;
 
 /// Records whether SIGINT or SIGTERM has been received.
 #[derive(Clone, Debug, Default)]

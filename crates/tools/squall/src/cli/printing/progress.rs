@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use squall_trace::Event;
 
-use crate::cli::format;
+use crate::cli::printing::format;
 
 const SHOWN_AFTER: Duration = Duration::from_secs(2);
 

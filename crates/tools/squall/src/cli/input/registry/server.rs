@@ -10,7 +10,7 @@ use squall_system::Nanos;
 use squall_system::diagnostics::LogFilter;
 
 use crate::Sut;
-use crate::cli::output::{self, Color, CommandError};
+use crate::cli::printing::output::{self, Color, CommandError};
 
 /// The prefix that marks a system name as the path of a server description.
 const PREFIX: &str = "server:";

@@ -13,8 +13,9 @@ use squall_system::diagnostics::DiagnosticsContext;
 use squall_trace::EventKind;
 use squall_trace::text::format_event_line;
 
-use crate::cli::output::{self, CommandError};
-use crate::cli::{registry, supervisor};
+use crate::cli::execution::supervisor;
+use crate::cli::input::registry;
+use crate::cli::printing::output::{self, CommandError};
 
 /// The point at which to stop in the debugger: the call into a node that handles or produces a
 /// given event.

@@ -1,0 +1,7 @@
+//! Loading of a command's inputs: scenarios, cases, traces, histories and the system under test.
+
+pub(crate) mod find;
+pub(crate) mod history;
+pub(crate) mod registry;
+pub(crate) mod signatures;
+pub(crate) mod traces;

@@ -1,0 +1,7 @@
+//! Terminal output: results, diagnostics and progress.
+
+pub(crate) mod dry_run;
+pub(crate) mod format;
+pub(crate) mod keys;
+pub(crate) mod output;
+pub(crate) mod progress;
