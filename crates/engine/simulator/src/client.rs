@@ -25,9 +25,9 @@ use squall_system::{
 use squall_trace::text::format_bytes;
 use squall_trace::{Event, EventKind, FaultId, Violation};
 
+use crate::conditions::Action;
 use crate::contract::OPERATION;
-use crate::nemesis::conditions::Action;
-use crate::nemesis::missed::MissReason;
+use crate::missed::MissReason;
 use crate::phase::Phase;
 use crate::workload::{WorkloadGenerator, read_of};
 use crate::world::{ScheduledEvent, World, request_id, split_request_id};

@@ -6,7 +6,7 @@ use squall_system::{
 };
 use squall_trace::{CrashKind, DropReason, Event, EventKind};
 
-use crate::nemesis::missed::MissedFault;
+use crate::missed::MissedFault;
 
 macro_rules! counters {
     (

@@ -14,9 +14,9 @@ use squall_system::{
 use squall_trace::{Event, EventKind, MessageId, RunHash, Violation};
 
 use crate::assertions::AssertionMonitor;
+use crate::conditions::Conditions;
 use crate::counters::Counters;
-use crate::nemesis::conditions::Conditions;
-use crate::nemesis::missed::MissTracker;
+use crate::missed::MissTracker;
 
 /// Controls how often linearizability is checked during a run with `stop-on-violation`. It is
 /// checked after each of the first 64 responses, and then about 44 times per doubling of the

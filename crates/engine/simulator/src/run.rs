@@ -141,7 +141,7 @@ struct Hindsight {
 
 /// Runs a simulation until it ends.
 fn simulate(run: &mut Simulator<'_>) {
-    squall_assert::AssertionContext::new(run.world.probes.clone()).scope(|| {
+    squall_assert::AssertionContext::new(run.world.instrumentation.clone()).scope(|| {
         run.begin();
         while run.world.phases.phase() != Phase::Finished
             && let Some(event) = run.world.step()

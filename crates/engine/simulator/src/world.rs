@@ -30,16 +30,16 @@ use squall_trace::{
 };
 
 use crate::assertions::{AssertionMonitor, AssertionResults};
+use crate::conditions::{Action, TriggeringEvent};
 use crate::contract::{EffectivePlan, UnsupportedFeature};
 use crate::counters::Counters;
 use crate::erased::Message;
 use crate::ideal;
+use crate::instrumentation::Instrumentation;
 use crate::links::client_endpoint;
-use crate::nemesis::conditions::{Action, TriggeringEvent};
-use crate::nemesis::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
+use crate::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
 use crate::outcomes::Outcomes;
 use crate::phase::{Phase, PhaseState};
-use crate::probes::Probes;
 use crate::protocol::Bounds;
 use crate::recorder::{Prefix, Recorder};
 use transport::Transport;
@@ -100,7 +100,7 @@ pub(crate) struct World<'a> {
     held_client_messages: Vec<ScheduledEvent>,
     /// Whether any planned fault affects the links of particular clients.
     has_client_link_faults: bool,
-    pub(crate) probes: Arc<Probes>,
+    pub(crate) instrumentation: Arc<Instrumentation>,
     steps: Steps,
     chosen_loss: ChosenLoss,
     /// The first liveness violation.
@@ -165,7 +165,7 @@ impl<'a> World<'a> {
                 .iter()
                 .filter_map(|planned| planned.fault.link_selector())
                 .any(|shape| !shape.clients().is_empty()),
-            probes: Arc::new(Probes::new(rng.clone(), cluster.buggify)),
+            instrumentation: Arc::new(Instrumentation::new(rng.clone(), cluster.buggify)),
             steps: Steps::default(),
             chosen_loss: ChosenLoss::default(),
             liveness: None,
@@ -223,14 +223,14 @@ impl<'a> World<'a> {
     /// Marks the start of a call into the code of `node`.
     #[inline]
     pub(crate) fn begin_turn(&self, node: NodeId) {
-        self.probes.begin_turn(node, self.phases.is_fault_phase());
+        self.instrumentation.begin_turn(node, self.phases.is_fault_phase());
     }
 
     /// Marks the end of a call into a node's code, and records the results of the assertions,
     /// coverage points and fault points that it evaluated.
     #[inline]
     pub(crate) fn end_turn(&mut self, cause: u64) {
-        if let Some(events) = self.probes.end_turn() {
+        if let Some(events) = self.instrumentation.end_turn() {
             events.into_iter().for_each(|event| _ = self.record(cause, event));
         }
     }

@@ -180,12 +180,12 @@
 
 mod bug;
 mod built_in;
-mod check;
 #[cfg(feature = "cli")]
 pub mod cli;
 pub mod demo;
 mod error;
 mod expectation;
+mod harness;
 mod logging;
 mod lookup;
 #[cfg(any(feature = "openraft-storage-v1", feature = "openraft-0-10"))]
@@ -200,10 +200,10 @@ mod simulation;
 mod sut;
 
 pub use bug::InjectedBug;
-pub use check::test;
 #[cfg(feature = "cli")]
 pub use cli::main;
 pub use error::Error;
+pub use harness::test;
 #[cfg(any(feature = "openraft-storage-v1", feature = "openraft-0-10"))]
 pub use openraft_modules::*;
 pub use report::SimulationReport;

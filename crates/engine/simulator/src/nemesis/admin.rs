@@ -15,8 +15,8 @@ use squall_trace::{Event, EventKind, FaultDetail, FaultId, Violation};
 use super::{Inject, Injection, Injector, StartResult, members};
 use crate::cluster::{NodeLifecycle, SimNode};
 
+use crate::missed::MissReason;
 use crate::nemesis::members::ClusterMembers;
-use crate::nemesis::missed::MissReason;
 use crate::phase::Phase;
 use crate::plan;
 use crate::world::{ScheduledEvent, request_id};

@@ -4,8 +4,8 @@ use squall_scenario::{ClockSkewDirection, Drift, Jump, TickStall};
 use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, TICK_STALL_KIND};
 use squall_trace::{FaultDetail, FaultId};
 
-use super::missed::MissReason;
 use super::{Inject, Injection, Injector, StartResult};
+use crate::missed::MissReason;
 
 /// Makes each targeted node's clock drift at its own random rate.
 impl Inject for Drift {

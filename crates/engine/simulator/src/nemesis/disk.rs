@@ -25,7 +25,7 @@ use squall_trace::{FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
 use crate::cluster::NodeLifecycle;
-use crate::nemesis::missed::MissReason;
+use crate::missed::MissReason;
 use crate::nemesis::pick_one;
 use crate::plan;
 

@@ -10,10 +10,8 @@
 
 mod admin;
 mod clock;
-pub(crate) mod conditions;
 mod disk;
 pub(crate) mod members;
-pub(crate) mod missed;
 pub(crate) mod network;
 mod process;
 
@@ -25,13 +23,13 @@ use squall_trace::{Event, FaultDetail, FaultId};
 
 use crate::client::Client;
 use crate::cluster::{Cluster, NodeLifecycle, SimNode};
+use crate::conditions::Action;
+use crate::missed::MissReason;
 use crate::phase::Phase;
 use crate::plan;
 use crate::world::{ScheduledEvent, World};
 use admin::AdminRequests;
-use conditions::Action;
 use disk::Backups;
-use missed::MissReason;
 use network::Cuts;
 
 pub use admin::describe_admin_request;

@@ -10,10 +10,10 @@ use squall_system::options::Delay;
 use squall_system::{Nanos, NodeSet};
 use squall_trace::{FaultDetail, FaultId, FaultParameter};
 
-use super::conditions::Action;
 use super::{Inject, Injection, Injector, StartResult};
+use crate::conditions::Action;
 use crate::links::resolve_links;
-use crate::nemesis::missed::MissReason;
+use crate::missed::MissReason;
 use crate::world::{MessageHold, ScheduledEvent};
 
 /// The network links that are currently blocked by faults. Nodes isolated by these links count

@@ -35,8 +35,8 @@ const NON_FLAG_VARIABLES: [&str; 14] = [
     "SQUALL_RUSTC",
     "SQUALL_TARGET",
     "SQUALL_VERSION",
-    crate::check::SEEDS_VARIABLE,
-    crate::check::SCENARIO_VARIABLE,
+    crate::harness::SEEDS_VARIABLE,
+    crate::harness::SCENARIO_VARIABLE,
 ];
 
 /// A flag value that comes from the environment.

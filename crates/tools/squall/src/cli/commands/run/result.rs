@@ -325,7 +325,7 @@ impl RunResult<'_> {
             text += &evidence(violation);
             let outages = longest_outages(&self.report.availability);
             text.extend(outages.map(|text| detail("outage", &text)));
-            text += &detail("notation", crate::check::NOTATION);
+            text += &detail("notation", crate::harness::NOTATION);
         }
         text
     }

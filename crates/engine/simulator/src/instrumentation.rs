@@ -20,7 +20,7 @@ use squall_trace::EventKind;
 const FIRE_PROBABILITY: u32 = 250_000;
 
 /// Collects the results of the `always!`, `sometimes!` and `buggify!` macros during one run.
-pub(crate) struct Probes {
+pub(crate) struct Instrumentation {
     rng: KeyedRng,
     /// The probability that a fault point is enabled in this run, in parts per million.
     enable_probability: u32,
@@ -43,9 +43,9 @@ struct State {
     fault_points: BTreeMap<(&'static str, NodeId), Option<RngStream>>,
 }
 
-impl Probes {
+impl Instrumentation {
     pub(crate) fn new(rng: KeyedRng, enable_probability: u32) -> Self {
-        Probes {
+        Instrumentation {
             rng,
             enable_probability,
             node: AtomicU64::new(0),
@@ -86,7 +86,7 @@ impl Probes {
     }
 }
 
-impl squall_assert::AssertionHandler for Probes {
+impl squall_assert::AssertionHandler for Instrumentation {
     fn violated(&self, name: &'static str, message: fmt::Arguments<'_>) {
         if let Some(node) = self.current_node() {
             let message = message.to_string().into();
