@@ -1,7 +1,7 @@
 //! Tests a system that uses no Raft library: it runs and is checked like any other, and a double
 //! run detects its nondeterminism.
 
-use super::keeper::{Keeper, Options};
+use squall_keeper::{Keeper, Options};
 use squall_scenario::{Pacing, Scenario};
 use squall_trace::EventKind;
 

@@ -1,6 +1,6 @@
 //! Tests that a node that keeps working without advancing time is reported as a livelock.
 
-use super::keeper::{Keeper, Options};
+use squall_keeper::{Keeper, Options};
 use squall_system::{
     BootContext, Contract, Effects, Halt, Input, MessageSummary, Nanos, NodeStatus, System, Timer,
 };

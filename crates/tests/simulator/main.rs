@@ -17,8 +17,6 @@ mod faults;
 mod final_keys;
 mod forward;
 mod hostile;
-#[path = "../../reference/binary/examples/keeper/keeper.rs"]
-mod keeper;
 mod links;
 mod livelock;
 mod liveness;

@@ -1,11 +1,10 @@
 //! A variant of the `keeper` example system that produces every kind of debugging output.
 
+use squall_keeper::{Keeper, Options};
 use squall_system::{
     BootContext, Contract, Effects, Halt, Input, MessageKind, MessageSummary, Nanos, NodeStatus,
     System,
 };
-
-use crate::keeper::{Keeper, Options};
 
 /// A `Keeper` node that logs each request and prints each message it receives.
 pub(crate) struct Chatty {

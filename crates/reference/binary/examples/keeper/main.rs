@@ -24,15 +24,11 @@
 mod bank;
 mod chatty;
 mod counters;
-mod keeper;
-#[path = "../../../../tools/squall/src/cli/commands/init/system/lib.rs"]
-#[allow(unreachable_pub, reason = "these items are public in the generated crate")]
-mod my_raft;
 mod quorum;
 mod unruly;
 
-use keeper::{Keeper, Options};
 use squall::Sut;
+use squall_keeper::{Keeper, Options};
 use squall_node::{Config, StateMachineNode};
 use squall_tokio::TokioNode;
 

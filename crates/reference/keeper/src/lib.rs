@@ -1,6 +1,9 @@
 //! A minimal system under test without replication: node 1 holds the store in memory, and the other
 //! nodes redirect clients to it.
 
+// The optional bugs are deliberately nondeterministic.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher};
 
@@ -12,17 +15,17 @@ use squall_system::{
 
 /// Bugs that can be enabled for demonstration.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Options {
+pub struct Options {
     /// Include unseeded randomness in messages, which makes runs nondeterministic.
-    pub(crate) leak: bool,
+    pub leak: bool,
     /// Send different messages in the `sweep` command's own process than in its workers.
-    pub(crate) args: bool,
+    pub args: bool,
     /// Acknowledge writes without storing them.
-    pub(crate) forget: bool,
+    pub forget: bool,
 }
 
 /// One node of the system.
-pub(crate) struct Keeper {
+pub struct Keeper {
     id: NodeId,
     options: Options,
     store: BTreeMap<Key, Value>,
