@@ -26,7 +26,6 @@ mod node_model;
 mod partial_reports;
 mod partial_service;
 mod random_scenarios;
-mod releases;
 mod reported;
 mod resources;
 mod runs;

@@ -20,7 +20,6 @@
 //!   by [`command`]s. [`snapshot_stream`] serializes it incrementally, and [`state_machine`] lets you plug
 //!   in your own state machine.
 //! * [`wal`]: a single-file write-ahead log, built on the checksummed records of [`frame`].
-//! * [`releases`]: runs two releases of a system in one cluster, to test rolling upgrades.
 
 pub mod codec;
 pub mod command;
@@ -29,7 +28,6 @@ pub mod frame;
 pub mod kv;
 #[cfg(feature = "slog")]
 mod logging;
-pub mod releases;
 pub mod replica;
 pub mod replicated_state;
 pub mod session;
