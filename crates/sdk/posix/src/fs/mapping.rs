@@ -52,6 +52,14 @@ impl FileSystem {
         inodes.find(|(_, inode)| inode.memory.as_ref().is_some_and(is_match)).map(|(id, _)| *id)
     }
 
+    /// Returns the real memory that the files which have been mapped take, in bytes. It depends on
+    /// the host, so it must not influence a run.
+    #[must_use]
+    pub fn mapped_bytes(&self) -> u64 {
+        let memories = self.inodes.values().filter_map(|inode| inode.memory.as_ref());
+        memories.filter_map(|memory| memory.metadata().ok()).map(|real| real.blocks() * 512).sum()
+    }
+
     /// Includes a file in every later [write-back](Self::write_back), because a map can modify it.
     pub fn watch(&mut self, id: InodeId) {
         if self.mount(id).disk.is_some() {

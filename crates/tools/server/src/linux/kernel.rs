@@ -33,7 +33,7 @@ use super::signal::SignalSet;
 use super::timer::TimerDescriptors;
 use super::unix::UnixNames;
 
-/// The amount of memory that the machine claims to have, and that one process may use.
+/// The amount of memory that the machine claims to have, and that its processes may use.
 pub(super) const MEMORY_BYTES: u64 = 4 << 30;
 
 /// A system call that a thread has entered.

@@ -12,10 +12,11 @@ use squall_system::{Nanos, Random};
 
 use super::calls::call_name;
 use super::elf::Elf;
-use super::kernel::{Attempt, Blocked, Break, Call, Kernel, Wait, errno};
+use super::kernel::{Attempt, Blocked, Break, Call, Kernel, MEMORY_BYTES, Wait, errno};
 use super::process::{Exit, Thread, ThreadId};
+use super::sys::Pid;
 use super::tracee::Stop;
-use super::watchdog::{CPU_LIMIT, Watchdog};
+use super::watchdog::{CPU_LIMIT, Watchdog, use_more_than};
 
 /// The virtual CPU time of a system call.
 const CALL_COST: Nanos = MICROSECOND / 2;
@@ -298,7 +299,8 @@ impl Kernel {
 
     /// Counts one stop of a thread, and fails if the machine has been busy for too long.
     fn check_progress(&mut self, id: ThreadId, action: fmt::Arguments<'_>) -> Result<(), Exit> {
-        self.check_memory()?;
+        self.check_program_memory()?;
+        self.check_kernel_memory()?;
         let now = self.now();
         if !self.scheduler.count_call(now) {
             return Ok(());
@@ -319,8 +321,26 @@ impl Kernel {
         )))
     }
 
+    /// Fails if the processes and their mapped files together exceed the machine's memory. The
+    /// watchdog only looks at the running process.
+    fn check_program_memory(&self) -> Result<(), Exit> {
+        if !self.scheduler.watchdog.take_measurement_request() {
+            return Ok(());
+        }
+        let owners = self.processes.iter().filter(|(id, process)| process.address_space == **id);
+        let owners: Vec<Pid> = owners.map(|(_, process)| process.host.memory().0).collect();
+        if !use_more_than(&owners, MEMORY_BYTES.saturating_sub(self.fs.mapped_bytes())) {
+            return Ok(());
+        }
+        Err(Exit::Unsupported(format!(
+            "the program's processes and mapped files use more than the machine's {} GiB of \
+             memory. Configure the server to use less",
+            MEMORY_BYTES >> 30
+        )))
+    }
+
     /// Fails if the machine's descriptors and connections take too much of Squall's memory.
-    fn check_memory(&mut self) -> Result<(), Exit> {
+    fn check_kernel_memory(&mut self) -> Result<(), Exit> {
         self.scheduler.calls_since_audit += 1;
         if self.scheduler.calls_since_audit < CALLS_PER_AUDIT {
             return Ok(());

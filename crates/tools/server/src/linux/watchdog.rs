@@ -15,8 +15,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -105,6 +105,8 @@ struct Observed {
     running: AtomicU64,
     /// The CPU time that the machine's processes have been seen to use, in milliseconds.
     cpu_milliseconds: AtomicU64,
+    /// Whether the watchdog has woken up since the machine's memory was last measured.
+    is_measurement_due: AtomicBool,
 }
 
 pub(super) struct Watchdog {
@@ -144,6 +146,12 @@ impl Watchdog {
         Duration::from_millis(self.observed.cpu_milliseconds.load(Relaxed))
     }
 
+    /// Returns `true` once in each period of real time after which memory should be measured.
+    pub(super) fn take_measurement_request(&self) -> bool {
+        let is_due = &self.observed.is_measurement_due;
+        is_due.load(Relaxed) && is_due.swap(false, Relaxed)
+    }
+
     /// Watches a thread until the returned value is dropped.
     pub(super) fn watch(&mut self, process: Pid, thread: Pid) -> Watch<'_> {
         self.sequence += 1;
@@ -166,6 +174,7 @@ fn interrupt_runaways(observed: &Observed, stop: &Receiver<()>) {
     let mut interval = INTERVAL;
     let mut used = BTreeMap::new();
     while stop.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+        observed.is_measurement_due.store(true, Relaxed);
         let current = Running(observed.running.load(Relaxed));
         if current != Running::NONE
             && let Some(total) = sys::cpu_time(current.process())
@@ -185,9 +194,29 @@ fn interrupt_runaways(observed: &Observed, stop: &Receiver<()>) {
 }
 
 fn is_too_large(process: Pid) -> bool {
+    resident_bytes(process) > MEMORY_BYTES
+}
+
+/// Returns whether `processes` together use more than `limit` bytes. A page that several of them
+/// share counts once.
+pub(super) fn use_more_than(processes: &[Pid], limit: u64) -> bool {
+    let total = |measure: fn(Pid) -> u64| processes.iter().copied().map(measure).sum::<u64>();
+    // The first measure is an upper bound on the second, and is much cheaper.
+    total(resident_bytes) > limit && total(proportional_bytes) > limit
+}
+
+fn resident_bytes(process: Pid) -> u64 {
     let sizes = std::fs::read_to_string(format!("/proc/{process}/statm")).unwrap_or_default();
-    let resident_pages = sizes.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok());
-    resident_pages.is_some_and(|pages| pages > MEMORY_BYTES / PAGE_BYTES as u64)
+    let pages = sizes.split(' ').nth(1).and_then(|pages| pages.parse::<u64>().ok());
+    pages.unwrap_or(0) * PAGE_BYTES as u64
+}
+
+/// Returns the resident memory, with each page divided among the processes that map it.
+fn proportional_bytes(process: Pid) -> u64 {
+    let sizes =
+        std::fs::read_to_string(format!("/proc/{process}/smaps_rollup")).unwrap_or_default();
+    let size = sizes.lines().find_map(|line| line.strip_prefix("Pss:")?.strip_suffix("kB"));
+    size.and_then(|kibibytes| kibibytes.trim().parse::<u64>().ok()).unwrap_or(0) << 10
 }
 
 /// One stretch of a thread's execution between two system calls.
@@ -301,4 +330,20 @@ fn hash_memory(memory: Memory) -> io::Result<u64> {
         }
     }
     Ok(hasher.finish())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_of_several_processes_adds_up() {
+        const LIMIT: u64 = 64 << 30;
+        let touched = std::hint::black_box(vec![1_u8; 1 << 20]);
+        let own = std::process::id() as Pid;
+        assert!(!use_more_than(&[own], LIMIT));
+        assert!(use_more_than(&[own], touched.len() as u64));
+        // Other tests change the size of this process, but not by this factor.
+        assert!(use_more_than(&[own; 64], 2 * resident_bytes(own)));
+    }
 }
