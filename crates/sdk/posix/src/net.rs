@@ -629,10 +629,18 @@ impl Network {
         ends.into_iter().for_each(|end| self.abort(end));
     }
 
-    /// Sends a datagram. Returns `false` if the address is unreachable.
-    pub fn send_datagram(&mut self, port: u16, to: SocketAddrV4, bytes: &[u8]) -> bool {
+    /// Sends a datagram from a socket that is bound to `from`. Returns `false` if `to` is
+    /// unreachable.
+    pub fn send_datagram(
+        &mut self,
+        mut from: SocketAddrV4,
+        to: SocketAddrV4,
+        bytes: &[u8],
+    ) -> bool {
         let Some(node) = self.owner(*to.ip()) else { return false };
-        let from = SocketAddrV4::new(self.source_for(*to.ip()), port);
+        if from.ip().is_unspecified() || node != self.node {
+            from.set_ip(self.source_for(*to.ip()));
+        }
         // A device whose queue is full drops datagrams silently.
         if node == self.node || self.outgoing.len() < MAX_QUEUED_DATAGRAMS {
             self.emit(node, Body::Datagram { from, to, bytes: bytes.into() });

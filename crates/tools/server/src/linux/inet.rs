@@ -124,6 +124,10 @@ pub(super) struct InetSocket {
     has_reported_error: bool,
     /// Whether nothing was bound to the destination of an earlier datagram.
     was_refused: bool,
+    /// Whether a UDP socket has been shut down for reading.
+    is_read_closed: bool,
+    /// Whether a UDP socket has been shut down for writing.
+    is_write_closed: bool,
     dropped: Rc<RefCell<Vec<Dropped>>>,
 }
 
@@ -135,6 +139,8 @@ impl InetSocket {
             binding: None,
             has_reported_error: false,
             was_refused: false,
+            is_read_closed: false,
+            is_write_closed: false,
             dropped: Rc::clone(&bindings.dropped),
         }
     }
@@ -274,6 +280,11 @@ impl InetSocket {
     }
 
     pub(super) fn shut_down(&mut self, net: &mut Network, how: i32) -> CallResult<()> {
+        // As on Linux, this takes effect even if the call fails because there is no peer.
+        if self.protocol == Protocol::Udp {
+            self.is_read_closed |= how != SHUT_WR;
+            self.is_write_closed |= how != SHUT_RD;
+        }
         match self.state {
             State::Listening(_) if how != SHUT_WR => self.disconnect(false),
             State::Listening(_) | State::Associated(_) => {}
@@ -344,9 +355,14 @@ impl InetSocket {
             }
             (_, Protocol::Udp) => {
                 let queue = self.bound_address().map(|local| net.datagrams.get(local));
-                let is_readable = queue.is_some_and(|queue| !queue.items.is_empty());
-                let edges = queue.map_or(0, |queue| queue.edges) + u64::from(self.was_refused);
-                Readiness::new(is_readable, true, edges).with(Readiness::ERROR, self.was_refused)
+                let is_readable = self.next_datagram(net).is_some() || self.is_read_closed;
+                let edges = queue.map_or(0, |queue| queue.edges)
+                    + u64::from(self.was_refused)
+                    + u64::from(self.is_read_closed);
+                Readiness::new(is_readable, true, edges)
+                    .with(Readiness::ERROR, self.was_refused)
+                    .with(Readiness::READ_CLOSED, self.is_read_closed)
+                    .with(Readiness::HUNG_UP, self.is_read_closed && self.is_write_closed)
             }
         }
     }
@@ -377,12 +393,14 @@ impl InetSocket {
     ) -> CallResult<()> {
         if let Some(error) = self.take_error(&kernel.net) {
             return errno(error);
+        } else if self.is_write_closed {
+            return errno(EPIPE);
         }
         let peer = self.remote_address(&kernel.net);
         let to = with_route(to.or(peer).ok_or(Break::Errno(EDESTADDRREQ))?);
-        let port = self.ensure_bound(kernel)?.address.port();
+        let from = self.ensure_bound(kernel)?.address;
         let net = &mut kernel.net;
-        if !net.send_datagram(port, to, bytes) {
+        if !net.send_datagram(from, to, bytes) {
             return errno(ENETUNREACH);
         }
         let is_local = net.owner(*to.ip()) == net.owner(Ipv4Addr::LOCALHOST);
@@ -416,22 +434,42 @@ impl InetSocket {
             return errno(error);
         }
         let queue = self.bound_address().and_then(|local| net.datagrams.route(local));
-        let datagrams = &mut queue.ok_or(Break::Errno(EAGAIN))?.items;
-        if let State::Associated(peer) = self.state {
-            datagrams.retain(|(sender, _)| sender.port() == peer.port());
+        let datagram = queue.and_then(|queue| {
+            queue.items.retain(|(sender, _)| self.accepts(*sender));
+            if peeks { queue.items.front().cloned() } else { queue.items.pop_front() }
+        });
+        match datagram {
+            Some((sender, bytes)) => {
+                Ok(Message { sender: SocketAddress::Inet(sender), ..Message::new(bytes.to_vec()) })
+            }
+            None if self.is_read_closed => Ok(Message::new(Vec::new())),
+            None => errno(EAGAIN),
         }
-        let datagram = if peeks { datagrams.front().cloned() } else { datagrams.pop_front() };
-        let (sender, bytes) = datagram.ok_or(Break::Errno(EAGAIN))?;
-        Ok(Message { sender: SocketAddress::Inet(sender), ..Message::new(bytes.to_vec()) })
+    }
+
+    /// Returns whether a UDP socket receives the datagrams of `sender`.
+    fn accepts(&self, sender: SocketAddrV4) -> bool {
+        !matches!(self.state, State::Associated(peer) if peer != sender)
+    }
+
+    /// Returns the datagram that the next read of a UDP socket would return.
+    fn next_datagram<'a>(&self, net: &'a Network) -> Option<&'a [u8]> {
+        let mut datagrams = net.datagrams.get(self.bound_address()?).items.iter();
+        datagrams.find(|(sender, _)| self.accepts(*sender)).map(|(_, bytes)| &**bytes)
+    }
+
+    /// Returns whether a connection has fewer than `len` unread bytes, but may receive more.
+    pub(super) fn awaits_bytes(&self, net: &Network, len: u64) -> bool {
+        self.end().map(|end| net.connection(end)).is_some_and(|connection| {
+            let is_open = !connection.is_at_end && connection.error.is_none();
+            is_open && (connection.readable.len() as u64) < len
+        })
     }
 
     pub(super) fn unread_bytes(&self, net: &Network) -> usize {
-        match (self.end(), self.bound_address()) {
-            (Some(end), _) => net.connection(end).readable.len(),
-            (None, Some(local)) if self.protocol == Protocol::Udp => {
-                net.datagrams.get(local).items.front().map_or(0, |(_, bytes)| bytes.len())
-            }
-            (None, _) => 0,
+        match self.protocol {
+            Protocol::Tcp => self.end().map_or(0, |end| net.connection(end).readable.len()),
+            Protocol::Udp => self.next_datagram(net).map_or(0, <[u8]>::len),
         }
     }
 }

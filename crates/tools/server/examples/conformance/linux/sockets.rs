@@ -9,6 +9,18 @@ fn loopback(port: u16) -> sockaddr_in {
     sockaddr_in { sin_family: AF_INET as u16, sin_port: port.to_be(), sin_addr, sin_zero: [0; 8] }
 }
 
+/// Returns a local address other than 127.0.0.1. In the simulator, it is the first node's.
+fn node_address(port: u16) -> sockaddr_in {
+    let sin_addr = in_addr { s_addr: u32::from_ne_bytes([127, 0, 0, 11]) };
+    sockaddr_in { sin_addr, ..loopback(port) }
+}
+
+unsafe fn datagram_socket_at(address: sockaddr_in) -> i32 {
+    let fd = socket(AF_INET, SOCK_DGRAM, 0);
+    assert_eq!(bind(fd, (&raw const address).cast(), ADDRESS_BYTES), 0);
+    fd
+}
+
 unsafe fn bind_to(fd: i32, port: u16) -> i32 {
     bind(fd, std::ptr::from_ref(&loopback(port)).cast(), ADDRESS_BYTES)
 }
@@ -165,6 +177,24 @@ cases! {
         show!(receive(server, 1, 0));
     }
 
+    fn peek_can_wait_for_all_bytes() {
+        let (client, server) = connection();
+        put(client, "a");
+        wait_for(server, POLLIN);
+        when_blocked(move || _ = put(client, "b"));
+        show!(receive(server, 2, MSG_PEEK | MSG_WAITALL));
+        show!(receive(server, 3, MSG_PEEK | MSG_WAITALL | MSG_DONTWAIT));
+        close(client);
+        show!(receive(server, 3, MSG_PEEK | MSG_WAITALL));
+    }
+
+    fn truncating_receive_discards_stream_data() {
+        let (client, server) = connection();
+        put(client, "abc");
+        show!(recv(server, null_mut(), 2, MSG_TRUNC | MSG_WAITALL));
+        show!(get(server, 9));
+    }
+
     fn options_are_remembered_and_inherited() {
         let (listener, port) = listening();
         show!(set(listener, IPPROTO_TCP, TCP_NODELAY, 5));
@@ -264,6 +294,57 @@ cases! {
         put(fd, "x");
         let (kind, info) = receive_control::<in_pktinfo>(fd);
         show!((kind, info.ipi_ifindex, info.ipi_spec_dst.s_addr, info.ipi_addr.s_addr));
+    }
+
+    fn datagram_comes_from_the_bound_address() {
+        let (receiver, port) = bound(SOCK_DGRAM);
+        let sender = datagram_socket_at(node_address(0));
+        connect_to(sender, port);
+        put(sender, "x");
+        let mut from = loopback(0);
+        recvfrom(receiver, null_mut(), 0, 0, (&raw mut from).cast(), &mut { ADDRESS_BYTES });
+        show!(from.sin_addr.s_addr.to_ne_bytes());
+    }
+
+    fn connected_socket_ignores_datagrams_from_other_addresses() {
+        let (peer, peer_port) = bound(SOCK_DGRAM);
+        let stranger = datagram_socket_at(node_address(peer_port));
+        let (receiver, port) = bound(SOCK_DGRAM);
+        connect_to(receiver, peer_port);
+        connect_to(stranger, port);
+        put(stranger, "stranger");
+        show!((events(receiver), unread_bytes(receiver)));
+        connect_to(peer, port);
+        put(peer, "peer");
+        show!(get(receiver, 9));
+    }
+
+    fn datagram_socket_can_be_shut_down() {
+        let (fd, port) = bound(SOCK_DGRAM);
+        when_blocked(move || _ = shutdown(fd, SHUT_RD));
+        show!(get(fd, 1));
+        connect_to(fd, port);
+        show!(shutdown(fd, SHUT_WR));
+        show!(events(fd));
+        show!(put(fd, "x"));
+    }
+
+    fn listen_backlog() {
+        let (listener, port) = bound(SOCK_STREAM);
+        listen(listener, 0);
+        connect_to(tcp(), port);
+        wait_for(listener, POLLIN);
+        let second = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+        connect_to(second, port);
+        show!(events(second));
+    }
+
+    fn port_of_a_connection() {
+        let (listener, port) = listening();
+        connect_to(tcp(), port);
+        accept(listener, null_mut(), null_mut());
+        close(listener);
+        show!(bind_to(tcp(), port));
     }
 
     fn datagram_to_a_closed_port_is_refused() {

@@ -138,6 +138,32 @@ cases! {
         show!((kind, credentials.pid == child, credentials.uid == getuid()));
     }
 
+    fn credentials_cannot_be_forged() {
+        #[repr(C)]
+        struct Claim(cmsghdr, ucred);
+        let [sender, _] = pair(SOCK_STREAM);
+        // Not even a privileged process can claim the ID of a process that doesn't exist.
+        for pid in [getpid(), i32::MAX] {
+            let mut claim = Claim(zeroed(), ucred { pid, uid: getuid(), gid: getgid() });
+            claim.0.cmsg_len = CMSG_LEN(size_of::<ucred>() as u32) as _;
+            claim.0.cmsg_level = SOL_SOCKET;
+            claim.0.cmsg_type = SCM_CREDENTIALS;
+            let mut part = iovec { iov_base: "x".as_ptr() as _, iov_len: 1 };
+            let mut header: msghdr = zeroed();
+            header.msg_iov = &mut part;
+            header.msg_iovlen = 1;
+            header.msg_control = (&raw mut claim).cast();
+            header.msg_controllen = size_of::<Claim>() as _;
+            show!(sendmsg(sender, &header, 0) == 1);
+        }
+    }
+
+    fn socket_permissions() {
+        let fd = socket(AF_UNIX, SOCK_STREAM, 0);
+        fchmod(fd, 0o600);
+        show!(format!("{:o}", status(fd).st_mode));
+    }
+
     fn descriptors_pass_between_processes() {
         let [parent, child] = pair(SOCK_STREAM);
         outcome(spawn(|| {

@@ -4,6 +4,7 @@ use std::mem::offset_of;
 
 use libc::*;
 use squall_posix::net::Network;
+use squall_system::Nanos;
 
 use super::Open;
 use super::io::{Source, read_vectors};
@@ -228,6 +229,9 @@ impl Kernel {
                             .push(self.unix_names.put_in_flight(self.description(call, fd)?)?);
                     }
                 }
+                (SOL_SOCKET, SCM_CREDENTIALS) if data != Credentials::of(call.process).encode() => {
+                    return errno(EPERM);
+                }
                 // A process has only one identity, and a node only one address to send from.
                 (SOL_SOCKET, SCM_CREDENTIALS) | (IPPROTO_IP, IP_PKTINFO) => {}
                 _ => return errno(EINVAL),
@@ -265,7 +269,9 @@ impl Kernel {
             }
             open.with_socket(|socket| kernel.send_part(call, socket, source, offset, &envelope))
         });
-        if flags & MSG_NOSIGNAL == 0 { self.raise_broken_pipe(call, result) } else { result }
+        let is_stream = open.with_socket(|socket| Ok(socket.kind == SOCK_STREAM))?;
+        let raises = is_stream && flags & MSG_NOSIGNAL == 0;
+        if raises { self.raise_broken_pipe(call, result) } else { result }
     }
 
     /// Sends a whole message, or as much of a stream from `offset` on as there is room for.
@@ -404,6 +410,11 @@ impl Kernel {
         }
         let peeks = flags & MSG_PEEK != 0;
         let fills = flags & MSG_WAITALL != 0 && is_stream && !peeks;
+        let is_inet = open.with_socket(|socket| Ok(matches!(socket.family, Family::Inet(_))))?;
+        let discards = flags & MSG_TRUNC != 0 && is_stream && is_inet;
+        if peeks && flags & MSG_WAITALL != 0 {
+            self.wait_for_bytes(call, open, buffers.len(), timeout)?;
+        }
         let mut filled = self.thread(call).call_state.transferred.min(buffers.len());
         loop {
             let room = buffers.len() - filled;
@@ -429,7 +440,8 @@ impl Kernel {
                 result => result?,
             };
             let Message { bytes, descriptors, .. } = &message;
-            let copied = buffers.scatter(filled, bytes)?;
+            let copied =
+                if discards { bytes.len() as u64 } else { buffers.scatter(filled, bytes)? };
             let full_len = filled + bytes.len() as u64;
             filled += copied;
             if !peeks {
@@ -439,6 +451,24 @@ impl Kernel {
                 let len = if flags & MSG_TRUNC == 0 { filled } else { full_len };
                 return Ok(Received { len, is_truncated: filled < full_len, message });
             }
+        }
+    }
+
+    /// Makes a call wait until a TCP socket has `len` unread bytes, its stream has ended, or the
+    /// call may wait no longer.
+    fn wait_for_bytes(
+        &mut self,
+        call: Call,
+        open: &Open,
+        len: u64,
+        timeout: Option<Nanos>,
+    ) -> CallResult<()> {
+        let is_incomplete = open.with_socket(|socket| {
+            Ok(matches!(&socket.family, Family::Inet(own) if own.awaits_bytes(&self.net, len)))
+        })?;
+        match is_incomplete.then(|| self.block(call, open, timeout)) {
+            Some(Err(wait @ Break::Wait(..))) => Err(wait),
+            _ => Ok(()),
         }
     }
 }

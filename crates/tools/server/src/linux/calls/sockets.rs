@@ -237,18 +237,19 @@ impl Kernel {
     }
 
     pub(super) fn sys_shutdown(&mut self, call: Call, fd: Fd, how: i32) -> CallResult {
-        self.open_descriptor(call, fd)?.with_socket(|socket| match &mut socket.family {
-            _ if !matches!(how, SHUT_RD | SHUT_WR | SHUT_RDWR) => errno(EINVAL),
-            Family::Inet(own) => own.shut_down(&mut self.net, how),
-            Family::Unix(own) => {
-                own.shut_down(how);
-                Ok(())
-            }
-            Family::Netlink(_) => errno(EOPNOTSUPP),
-        })?;
+        let result =
+            self.open_descriptor(call, fd)?.with_socket(|socket| match &mut socket.family {
+                _ if !matches!(how, SHUT_RD | SHUT_WR | SHUT_RDWR) => errno(EINVAL),
+                Family::Inet(own) => own.shut_down(&mut self.net, how),
+                Family::Unix(own) => {
+                    own.shut_down(how);
+                    Ok(())
+                }
+                Family::Netlink(_) => errno(EOPNOTSUPP),
+            });
         self.close_dropped_sockets();
         self.scheduler.notify();
-        Ok(0)
+        result.and(Ok(0))
     }
 
     pub(super) fn sys_getsockname(
