@@ -101,6 +101,7 @@ impl FileSystem {
     fn apply(&mut self, change: Change, now: Nanos) -> Result<u64> {
         for (file, page) in change.pages {
             self.modify_contents(file.inode(), |contents| contents.write(page.offset, &page.bytes));
+            self.inode_mut(file.inode()).touch(now);
         }
         match change.action {
             Action::Return(result) => return Ok(result),

@@ -38,6 +38,14 @@ pub(super) struct Description {
 }
 
 impl Description {
+    /// Returns the inode number of an object that has no name.
+    pub(super) fn inode(&self) -> u64 {
+        match &self.object {
+            Object::Pipe(end) => end.identify(self.id),
+            _ => self.id,
+        }
+    }
+
     pub(super) fn is_readable(&self) -> bool {
         self.flags & O_PATH == 0 && self.flags & O_ACCMODE != O_WRONLY
     }

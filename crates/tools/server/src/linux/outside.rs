@@ -11,7 +11,8 @@ use std::os::unix::fs::{DirEntryExt, FileExt, MetadataExt, OpenOptionsExt};
 use libc::*;
 
 use super::abi::{DirectoryEntry, Stat, Timespec};
-use super::descriptor::Object;
+use super::descriptor::{Object, Shared};
+use super::disk::Continuation;
 use super::fs::MOUNT_POINT;
 use super::kernel::{Break, Call, CallResult, Kernel, errno};
 use super::special::{self, Node};
@@ -207,8 +208,7 @@ impl Kernel {
             (_, kind) if flags & O_DIRECTORY != 0 && kind != S_IFDIR => return errno(ENOTDIR),
             (Some(Node::Device(object)), _) => return self.install(call, object, flags),
             (Some(Node::Anonymous { description, .. }), _) => {
-                let object = reopen(&description.borrow().object, flags)?;
-                return self.install(call, object, flags);
+                return self.reopen(call, &description, flags);
             }
             (_, S_IFDIR) if changes => return errno(EISDIR),
             (_, S_IFDIR) => Contents::Directory(Vec::new()),
@@ -222,6 +222,20 @@ impl Kernel {
         };
         let file = OutsideFile { path: path.to_owned(), status, offset: 0, contents };
         self.install(call, Object::Outside(file), flags)
+    }
+
+    /// Opens an object that has no name again, through `/proc/self/fd`.
+    fn reopen(&mut self, call: Call, description: &Shared, flags: i32) -> CallResult {
+        let object = match &description.borrow().object {
+            Object::Log => Object::Log,
+            Object::Pipe(end) => Object::Pipe(end.reopen(flags)),
+            Object::File(file) => {
+                let change = self.fs.open(&squall_posix::fs::Entry::of(file.inode()), flags, 0)?;
+                return self.request_change(call, change, Continuation::Open { flags });
+            }
+            _ => return errno(ENXIO),
+        };
+        self.install(call, object, flags)
     }
 
     /// Returns the next `linux_dirent64` records of a directory, in alphabetical order.
@@ -266,7 +280,11 @@ impl Kernel {
             };
             entries.push(Entry { name: entry.file_name().into_vec(), inode: entry.ino(), kind });
         }
+        if path == "/" {
+            entries.push(Entry { kind: DT_DIR, ..unknown(MOUNT_POINT.trim_start_matches('/')) });
+        }
         entries.sort_by(|first, second| first.name.cmp(&second.name));
+        entries.dedup_by(|first, second| first.name == second.name);
         Ok(entries)
     }
 }
@@ -280,15 +298,6 @@ fn is_visible_on_host(path: &str) -> bool {
 /// Opens a regular file of the host for reading.
 pub(super) fn open_on_host(path: &str) -> CallResult<File> {
     File::options().read(true).custom_flags(O_NONBLOCK | O_NOFOLLOW).open(path).map_err(host_error)
-}
-
-/// Opens an object that has no name again, through `/proc/self/fd`.
-fn reopen(object: &Object, flags: i32) -> CallResult<Object> {
-    match object {
-        Object::Log => Ok(Object::Log),
-        Object::Pipe(end) => Ok(Object::Pipe(end.reopen(flags))),
-        _ => errno(ENXIO),
-    }
 }
 
 /// Returns the status of one of the objects that have a name in `/dev` or `/proc`.

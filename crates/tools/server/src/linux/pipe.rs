@@ -1,6 +1,6 @@
 //! Pipes and FIFOs.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 
@@ -28,6 +28,8 @@ impl Side {
 }
 
 struct Pipe {
+    /// The inode number, which is the ID of one of the pipe's descriptions.
+    id: OnceCell<u64>,
     bytes: VecDeque<u8>,
     capacity: usize,
     readers: Side,
@@ -40,6 +42,7 @@ struct Pipe {
 impl Pipe {
     fn new() -> Rc<RefCell<Pipe>> {
         Rc::new(RefCell::new(Pipe {
+            id: OnceCell::new(),
             bytes: VecDeque::new(),
             capacity: DEFAULT_CAPACITY,
             readers: Side::default(),
@@ -90,6 +93,11 @@ impl PipeEnd {
         let pipe = self.pipe.borrow();
         let peers = if self.reads { pipe.writers } else { pipe.readers };
         peers.opened > self.past_peers
+    }
+
+    /// Returns the number that all ends of the pipe share. The first call sets it to `candidate`.
+    pub(super) fn identify(&self, candidate: u64) -> u64 {
+        *self.pipe.borrow().id.get_or_init(|| candidate)
     }
 
     pub(super) fn unread_bytes(&self) -> usize {

@@ -92,6 +92,12 @@ pub(super) struct Process {
     pub(super) umask: u32,
     pub(super) limits: [Limit; RESOURCES],
     pub(super) niceness: i32,
+    /// The `SCHED_*` policy. Like the niceness, it doesn't influence the scheduler.
+    pub(super) policy: i32,
+    /// The value of `PR_SET_DUMPABLE`. No process ever dumps core.
+    pub(super) is_dumpable: bool,
+    /// Whether the process has called `execve` since it was forked.
+    pub(super) has_new_program: bool,
 
     pub(super) actions: Actions,
     /// Whether the host may have removed the handler for `SIGSEGV`. It does that if a thread reads
@@ -130,6 +136,9 @@ impl Process {
             umask: 0o022,
             limits: std::array::from_fn(default_limit),
             niceness: 0,
+            policy: libc::SCHED_OTHER,
+            is_dumpable: true,
+            has_new_program: false,
             actions: Actions::default(),
             may_lack_fault_handler: false,
             signals: SignalQueue::default(),
@@ -149,6 +158,8 @@ impl Process {
             umask: self.umask,
             limits: self.limits,
             niceness: self.niceness,
+            policy: self.policy,
+            is_dumpable: self.is_dumpable,
             actions: self.actions.clone(),
             may_lack_fault_handler: self.may_lack_fault_handler,
             ..Process::new(child, host, self.program.clone(), self.working_directory.clone())

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use squall_system::options::{MILLISECOND, SECOND};
 
-use super::abi::{Fd, USER};
+use super::abi::{Fd, Limit, USER};
 use super::descriptor::{Object, Shared};
 use super::fs::MOUNT_POINT;
 use super::kernel::{Call, Kernel, MEMORY_BYTES, random_bytes};
@@ -94,13 +94,13 @@ Inter-|   Receive                                                |  Transmit
 const ROUTES: &str =
     "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n";
 
-const LIMITS: &str = "\
-Limit                     Soft Limit           Hard Limit           Units
-Max stack size            8388608              8388608              bytes
-Max processes             unlimited            unlimited            processes
-Max open files            65536                65536                files
-Max address space         unlimited            unlimited            bytes
-";
+/// The resources in `/proc/PID/limits`, each with its name and unit.
+const LIMITS: [(usize, &str, &str); 4] = [
+    (libc::RLIMIT_STACK as usize, "Max stack size", "bytes"),
+    (libc::RLIMIT_NPROC as usize, "Max processes", "processes"),
+    (libc::RLIMIT_NOFILE as usize, "Max open files", "files"),
+    (libc::RLIMIT_AS as usize, "Max address space", "bytes"),
+];
 
 const IO_STATISTICS: &str = "rchar: 0\nwchar: 0\nsyscr: 0\nsyscw: 0\nread_bytes: 0\n\
                              write_bytes: 0\ncancelled_write_bytes: 0\n";
@@ -278,7 +278,7 @@ impl Kernel {
             ["exe"] => Node::Link(visible_path(&process.program).to_owned()),
             ["fd", fd] => self.descriptor_node(path.process, fd.parse().ok()?)?,
             ["io"] => text(IO_STATISTICS),
-            ["limits"] => text(LIMITS),
+            ["limits"] => text(&describe_limits(&process.limits)),
             ["maps"] => Node::File(SpecialFile::Maps(path.process)),
             ["mountinfo"] => text(MOUNT_INFO),
             ["mounts"] => text(MOUNTS),
@@ -298,7 +298,7 @@ impl Kernel {
             return Some(Node::Link(visible_path(&path).to_owned()));
         }
         let name = match own.object {
-            Object::Pipe(_) | Object::Log => format!("pipe:[{}]", own.id),
+            Object::Pipe(_) | Object::Log => format!("pipe:[{}]", own.inode()),
             Object::Socket(_) => format!("socket:[{}]", own.id),
             _ => format!("anon_inode:[{}]", own.id),
         };
@@ -412,6 +412,23 @@ impl Kernel {
         }
         names
     }
+}
+
+/// Returns the contents of `/proc/PID/limits`.
+fn describe_limits(limits: &[Limit]) -> String {
+    let row = |name: &str, soft: &str, hard: &str, unit: &str| {
+        format!("{name:25} {soft:20} {hard:20} {unit:10}\n")
+    };
+    let amount = |limit: u64| match limit {
+        libc::RLIM_INFINITY => "unlimited".to_owned(),
+        _ => limit.to_string(),
+    };
+    let mut table = row("Limit", "Soft Limit", "Hard Limit", "Units");
+    for (resource, name, unit) in LIMITS {
+        let Limit { soft, hard } = limits[resource];
+        table += &row(name, &amount(soft), &amount(hard), unit);
+    }
+    table
 }
 
 /// Returns the name that a program uses for a path, which differs for those in `/tmp`.

@@ -188,6 +188,35 @@ cases! {
         show!(get(reader, 9));
     }
 
+    fn advice_needs_a_file() {
+        show!(posix_fadvise(create(c"file"), 0, 0, POSIX_FADV_DONTNEED));
+        show!(posix_fadvise(create(c"file"), 0, 0, 99));
+        show!(posix_fadvise(new_pipe(0)[0], 0, 0, POSIX_FADV_NORMAL));
+        show!(posix_fadvise(999, 0, 0, POSIX_FADV_NORMAL));
+    }
+
+    fn allocated_blocks() {
+        let file = create(c"file");
+        posix_fallocate(file, 0, 1 << 16);
+        show!((status(file).st_size, status(file).st_blocks));
+    }
+
+    fn free_space() {
+        let mut space: statvfs = zeroed();
+        statvfs(c"/proc".as_ptr(), &mut space);
+        show!((space.f_bavail * space.f_frsize) >> 30);
+    }
+
+    fn store_to_a_map_updates_the_modification_time() {
+        let file = create(c"file");
+        put(file, "a");
+        futimens(file, [milliseconds(0); 2].as_ptr());
+        let map = mmap(null_mut(), 1, PROT_WRITE, MAP_SHARED, file, 0);
+        *map.cast() = b'b';
+        msync(map, 1, MS_SYNC);
+        show!(status(file).st_mtime > 0);
+    }
+
     fn invalid_addresses_are_refused() {
         let [reader, writer] = new_pipe(0);
         show!(write(writer, null(), 1));

@@ -59,6 +59,43 @@ cases! {
         outcome(spawn(|| show!(getpriority(PRIO_PROCESS, 0))));
     }
 
+    fn process_attributes_are_remembered() {
+        show!(sched_setscheduler(0, SCHED_BATCH, &zeroed()));
+        show!((prctl(PR_GET_DUMPABLE), prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) >= 0));
+        show!(prctl(PR_SET_DUMPABLE, 0));
+        outcome(spawn(|| show!((sched_getscheduler(0), prctl(PR_GET_DUMPABLE)))));
+        setpriority(PRIO_PROCESS, 0, 19);
+        // Only a privileged process may raise its priority again.
+        show!(getuid() == 0 || setpriority(PRIO_PROCESS, 0, 18) < 0);
+    }
+
+    fn proc_shows_the_current_limits() {
+        setrlimit(RLIMIT_NOFILE, &rlimit { rlim_cur: 100, rlim_max: 200 });
+        let limits = fs::read_to_string("/proc/self/limits").unwrap();
+        show!(limits.lines().find(|line| line.starts_with("Max open files")));
+    }
+
+    fn removed_file_can_be_reopened_through_proc() {
+        dup2(create(c"file"), 50);
+        put(50, "abc");
+        unlink(c"file".as_ptr());
+        show!(get(open(c"/dev/fd/50".as_ptr(), O_RDONLY), 9));
+        show!(fs::write("/dev/fd/50", "de").is_ok());
+        show!(status(50).st_size);
+    }
+
+    fn ends_of_a_pipe_are_the_same_file() {
+        let [reader, writer] = new_pipe(0);
+        show!(status(reader).st_ino == status(writer).st_ino);
+        show!(status(reader).st_ino == status(new_pipe(0)[0]).st_ino);
+    }
+
+    fn zombie_in_proc() {
+        let child = spawn(|| {});
+        waitid(P_PID, child as u32, &mut zeroed(), WEXITED | WNOWAIT);
+        show!(fs::exists(format!("/proc/{child}")).unwrap());
+    }
+
     fn unknown_call_fails() {
         show!(syscall(9999));
     }

@@ -73,6 +73,21 @@ cases! {
         show!(result(std::env::current_dir()));
     }
 
+    fn every_ancestor_is_listed_by_its_parent() {
+        let directory = std::env::current_dir().unwrap();
+        let is_listed = |path: &std::path::Path| {
+            let Some(parent) = path.parent() else { return true };
+            fs::read_dir(parent).unwrap().flatten().any(|entry| entry.path() == path)
+        };
+        show!(directory.ancestors().all(is_listed));
+    }
+
+    fn parent_of_tmp() {
+        chdir(c"/tmp".as_ptr());
+        chdir(c"..".as_ptr());
+        show!(std::env::current_dir().unwrap());
+    }
+
     fn listing_has_each_name_once_while_names_are_removed() {
         let mut expected = vec![".".to_owned(), "..".to_owned()];
         expected.extend((0..20).map(|number| format!("{number:02}")));

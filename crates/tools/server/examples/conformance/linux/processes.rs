@@ -119,6 +119,15 @@ cases! {
         show!(setpgid(0, 0));
     }
 
+    fn child_keeps_its_group_after_exec() {
+        let mut command = shell("echo; read line");
+        command.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped());
+        let mut child = command.spawn().unwrap();
+        io::Read::read_exact(child.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+        show!(setpgid(child.id() as pid_t, 0));
+        child.wait().unwrap();
+    }
+
     fn orphan_is_adopted_and_notified() {
         prctl(PR_SET_CHILD_SUBREAPER, 1);
         let child = spawn(|| {

@@ -202,7 +202,7 @@ impl Kernel {
     }
 
     pub(in crate::linux) fn status_of(&self, description: &Description) -> Stat {
-        let anonymous = |mode| Stat::new(ANONYMOUS_DEVICE, description.id, mode);
+        let anonymous = |mode| Stat::new(ANONYMOUS_DEVICE, description.inode(), mode);
         match &description.object {
             Object::File(file) => self.file_status(file.inode()),
             Object::Outside(file) => file.status,

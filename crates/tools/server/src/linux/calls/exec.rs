@@ -180,6 +180,8 @@ impl Kernel {
         thread.exit_futex = Pointer::default();
         thread.robust_list = Pointer::default();
         process.program = program;
+        process.has_new_program = true;
+        process.is_dumpable = true;
         process.address_space = call.process;
         process.has_shared_memory = false;
         process.actions.reset_handlers();

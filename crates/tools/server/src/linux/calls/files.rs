@@ -116,6 +116,22 @@ impl Kernel {
         if offset < 0 || len < 0 || flags & !known != 0 { errno(EINVAL) } else { Ok(0) }
     }
 
+    /// Only checks the arguments, because all files are always cached.
+    pub(super) fn sys_fadvise64(
+        &mut self,
+        call: Call,
+        fd: Fd,
+        _offset: i64,
+        len: i64,
+        advice: i32,
+    ) -> CallResult {
+        if matches!(self.description(call, fd)?.borrow().object, Object::Pipe(_) | Object::Log) {
+            return errno(ESPIPE);
+        }
+        let is_known = (POSIX_FADV_NORMAL..=POSIX_FADV_NOREUSE).contains(&advice);
+        if is_known && len >= 0 { Ok(0) } else { errno(EINVAL) }
+    }
+
     pub(super) fn map_own_file(
         &mut self,
         call: Call,

@@ -117,7 +117,7 @@ impl Kernel {
     }
 
     pub(super) fn sys_sched_getscheduler(&mut self, call: Call, id: ProcessId) -> CallResult {
-        self.process_of(call, id).and(Ok(SCHED_OTHER as u64))
+        Ok(self.process_of(call, id)?.policy as u64)
     }
 
     pub(super) fn sys_sched_setscheduler(
@@ -128,7 +128,11 @@ impl Kernel {
         priority: Pointer<i32>,
     ) -> CallResult {
         match policy & !SCHED_RESET_ON_FORK {
-            SCHED_OTHER | SCHED_BATCH | SCHED_IDLE => self.sys_sched_setparam(call, id, priority),
+            SCHED_OTHER | SCHED_BATCH | SCHED_IDLE => {
+                self.sys_sched_setparam(call, id, priority)?;
+                self.process_of(call, id)?.policy = policy;
+                Ok(0)
+            }
             SCHED_FIFO | SCHED_RR => errno(EPERM),
             _ => errno(EINVAL),
         }
@@ -193,10 +197,11 @@ impl Kernel {
         niceness: i32,
     ) -> CallResult {
         let id = if which == PRIO_PROCESS as i32 { id } else { 0 };
-        if niceness < 0 {
+        let process = self.process_of(call, id)?;
+        if niceness < process.niceness {
             return errno(EACCES);
         }
-        self.process_of(call, id)?.niceness = niceness.min(19);
+        process.niceness = niceness.min(19);
         Ok(0)
     }
 
@@ -268,8 +273,10 @@ impl Kernel {
             PR_GET_CHILD_SUBREAPER => {
                 call.memory.write(Pointer::new(value), &i32::from(process.is_reaper))?;
             }
-            // A process never dumps core, and never gains privileges.
-            PR_SET_DUMPABLE | PR_GET_DUMPABLE | PR_SET_NO_NEW_PRIVS => {}
+            PR_SET_DUMPABLE if value <= 1 => process.is_dumpable = value == 1,
+            PR_GET_DUMPABLE => return Ok(process.is_dumpable.into()),
+            // A process never gains privileges.
+            PR_SET_NO_NEW_PRIVS => {}
             PR_GET_NO_NEW_PRIVS => return Ok(1),
             _ => return errno(EINVAL),
         }

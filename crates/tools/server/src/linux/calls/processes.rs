@@ -6,7 +6,7 @@ use squall_system::Nanos;
 use super::check_flags;
 use crate::linux::abi::{Address, Pointer, Time, Timeval, Usage};
 use crate::linux::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
-use crate::linux::process::{ChildEvent, Exit, Family, ProcessId, Thread};
+use crate::linux::process::{ChildEvent, Exit, Family, Process, ProcessId, Thread};
 use crate::linux::signal::SignalInfo;
 
 /// The numbers of threads and of processes, including zombies, that a machine can have.
@@ -253,11 +253,14 @@ impl Kernel {
         let session = self.process(call).family.session;
         let is_in_session = |family: Family| family.group == group && family.session == session;
         let may_join = group == id || self.families().any(|(_, family)| is_in_session(family));
-        let family = &mut self.processes.get_mut(&id).ok_or(Break::Errno(ESRCH))?.family;
+        let Process { family, has_new_program, .. } =
+            self.processes.get_mut(&id).ok_or(Break::Errno(ESRCH))?;
         if group < 0 {
             return errno(EINVAL);
         } else if id != call.process && family.parent != call.process {
             return errno(ESRCH);
+        } else if id != call.process && *has_new_program {
+            return errno(EACCES);
         } else if family.session != session || id == session || !may_join {
             return errno(EPERM);
         }

@@ -253,7 +253,7 @@ system_calls! {
     218 set_tid_address => Kernel::sys_set_tid_address,
     219 restart_syscall => Missing,
     220 semtimedop => Missing,
-    221 fadvise64 => Returns(0),
+    221 fadvise64 => Kernel::sys_fadvise64,
     222 timer_create => Kernel::sys_timer_create,
     223 timer_settime => Kernel::sys_timer_settime,
     224 timer_gettime => Kernel::sys_timer_gettime,
