@@ -15,7 +15,7 @@ use rustix::fs::{MemfdFlags, SeekFrom};
 use squall_system::contents::PAGE_BYTES;
 use squall_system::{Effect, FileContents, FileKind};
 
-use super::{Change, FileSystem, InodeId, Result, require};
+use super::{Change, FileSystem, InodeId, MAX_VOLUME_BYTES, Result, require};
 
 /// The number of bytes of a map that are compared at a time.
 const CHUNK_BYTES: u64 = 64 * PAGE_BYTES;
@@ -77,7 +77,7 @@ impl FileSystem {
     ///
     /// # Errors
     ///
-    /// Fails if the real memory can't be read.
+    /// Fails if the real memory can't be read, or if the stores exceed the size of a volume.
     pub fn write_back(&self) -> Result<Change> {
         let mut change = Change::immediate(0);
         for &id in &self.watched {
@@ -96,7 +96,10 @@ impl FileSystem {
         if self.watched.contains(&id)
             && let Some(path) = self.stored_path(id)?
         {
-            for page in self.modified_pages(id, range)? {
+            let pages = self.modified_pages(id, range)?;
+            let bytes = (change.pages.len() + pages.len()) as u64 * PAGE_BYTES;
+            require(bytes <= MAX_VOLUME_BYTES, libc::ENOSPC)?;
+            for page in pages {
                 let data = page.bytes.clone();
                 change.effects.push(Effect::Write {
                     path: path.clone(),

@@ -323,7 +323,7 @@ impl Kernel {
 
     /// Fails if the processes and their mapped files together exceed the machine's memory. The
     /// watchdog only looks at the running process.
-    fn check_program_memory(&self) -> Result<(), Exit> {
+    fn check_program_memory(&mut self) -> Result<(), Exit> {
         if !self.scheduler.watchdog.take_measurement_request() {
             return Ok(());
         }
@@ -332,6 +332,8 @@ impl Kernel {
         if !use_more_than(&owners, MEMORY_BYTES.saturating_sub(self.fs.mapped_bytes())) {
             return Ok(());
         }
+        // Otherwise, the stores to the maps would be copied to the disk when the machine stops.
+        self.fs.disconnect();
         Err(Exit::Unsupported(format!(
             "the program's processes and mapped files use more than the machine's {} GiB of \
              memory. Configure the server to use less",
