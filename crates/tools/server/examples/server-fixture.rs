@@ -47,6 +47,7 @@ mod linux {
             }
             "escape" => escape(other),
             "spin" => drop(thread::Builder::new().name("spinner".to_owned()).spawn(spin)),
+            "direct" => transfer_directly(),
             "hoard" => hoard(),
             "fault" => fault_forever(),
             "compute" => return compute(),
@@ -84,6 +85,19 @@ mod linux {
             libc::signal(libc::SIGILL, ignore as *const () as usize);
             std::arch::asm!("ud2");
         }
+    }
+
+    /// Prints whether `O_DIRECT` allows some aligned and unaligned transfers.
+    fn transfer_directly() {
+        use std::os::unix::fs::{FileExt, OpenOptionsExt};
+        fs::write("direct", [1; 600]).unwrap();
+        let mut options = File::options();
+        let file = options.read(true).write(true).custom_flags(libc::O_DIRECT).open("direct");
+        let file = file.unwrap();
+        let read = |offset, len| file.read_at(&mut vec![0; len], offset).ok();
+        println!("reads: {:?}", [read(512, 512), read(1, 512), read(0, 1), read(600, 512)]);
+        let write = |offset, len| file.write_at(&vec![0; len], offset).ok();
+        println!("writes: {:?}", [write(0, 512), write(1, 512), write(0, 1)]);
     }
 
     /// Fills pipes that nobody reads.

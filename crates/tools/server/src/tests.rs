@@ -400,6 +400,14 @@ fn runaway_program_ends_the_run_with_an_explanation() {
     }
 }
 
+// This is not a conformance case, because the rules depend on the host's file system.
+#[test]
+fn direct_transfers_must_be_aligned() {
+    let run = run(&fixture(&["direct"]), 1, "", &[]);
+    run.assert_logged("reads: [Some(88), None, None, Some(0)]");
+    run.assert_logged("writes: [Some(512), None, None]");
+}
+
 #[test]
 fn long_computation_is_not_an_endless_loop() {
     // As the setup, the computation is not repeated after a restart.

@@ -329,6 +329,14 @@ cases! {
         show!(put(fd, "x"));
     }
 
+    fn receiving_a_batch() {
+        let (fd, port) = bound(SOCK_DGRAM);
+        connect_to(fd, port);
+        put(fd, "a");
+        when_blocked(move || _ = put(fd, "b"));
+        show!(recvmmsg(fd, [zeroed(); 2].as_mut_ptr(), 2, 0, null_mut()));
+    }
+
     fn listen_backlog() {
         let (listener, port) = bound(SOCK_STREAM);
         listen(listener, 0);

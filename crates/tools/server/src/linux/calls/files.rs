@@ -38,6 +38,12 @@ pub(super) fn file_system_status() -> FileSystemStat {
     }
 }
 
+/// Checks the offset and length of a transfer, if the description's `flags` have `O_DIRECT`.
+fn check_alignment(flags: i32, offset: u64, len: u64) -> CallResult<()> {
+    let is_aligned = (offset | len).is_multiple_of(DIRECT_ALIGNMENT);
+    if is_aligned || flags & O_DIRECT == 0 { Ok(()) } else { errno(EINVAL) }
+}
+
 impl Kernel {
     /// Returns the inode of a descriptor, or `None` if it is a file of the host. Fails for any other
     /// kind of descriptor.
@@ -58,6 +64,22 @@ impl Kernel {
         self.inode_of(call, fd)?.filter(|_| is_writable).ok_or(Break::Errno(error))
     }
 
+    /// Reads from a file. `flags` are those of its description.
+    pub(super) fn read_file(
+        &self,
+        file: &OpenFile,
+        flags: i32,
+        offset: u64,
+        len: u64,
+    ) -> CallResult<Vec<u8>> {
+        let bytes = self.fs.read(file, offset, len)?;
+        // As on ext4, the end of the file may be unaligned.
+        if !bytes.is_empty() {
+            check_alignment(flags, offset, len)?;
+        }
+        Ok(bytes)
+    }
+
     /// Writes to a file, at `position` or else at the description's offset. `extra_flags` count as
     /// flags of the description.
     pub(super) fn write_file(
@@ -72,9 +94,7 @@ impl Kernel {
         let Object::File(file) = &description.object else { return errno(EINVAL) };
         let flags = description.flags | extra_flags;
         let offset = position.unwrap_or(file.offset());
-        if flags & O_DIRECT != 0 && !(offset | data.len() as u64).is_multiple_of(DIRECT_ALIGNMENT) {
-            return errno(EINVAL);
-        }
+        check_alignment(flags, offset, data.len() as u64)?;
         let change = self.fs.write(file, position, flags, data)?;
         drop(description);
         self.request_change(call, change, Continuation::Result)

@@ -202,8 +202,11 @@ impl Kernel {
             return errno(EBADF);
         }
         let len = buffers.len();
+        let flags = description.flags;
         let result = match &mut description.object {
-            Object::File(file) => Ok(self.fs.read(file, position.unwrap_or(file.offset()), len)?),
+            Object::File(file) => {
+                self.read_file(file, flags, position.unwrap_or(file.offset()), len)
+            }
             Object::Outside(file) => file.read(position.unwrap_or(file.offset), len),
             Object::Socket(_) => {
                 drop(description);
