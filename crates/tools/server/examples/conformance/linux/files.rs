@@ -149,6 +149,7 @@ cases! {
         let file = create(c"file");
         create(c"other");
         show!(fallocate(file, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 0, 1));
+        show!(fallocate(file, FALLOC_FL_ZERO_RANGE, 0, 1));
         show!(open(c".".as_ptr(), O_TMPFILE | O_RDWR, 0o600).min(0));
         show!(renameat2(AT_FDCWD, c"file".as_ptr(), AT_FDCWD, c"other".as_ptr(), RENAME_EXCHANGE));
         show!(mkdir(c"\xff".as_ptr(), 0o700));
