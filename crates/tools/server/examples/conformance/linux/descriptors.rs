@@ -195,6 +195,13 @@ cases! {
         show!(posix_fadvise(999, 0, 0, POSIX_FADV_NORMAL));
     }
 
+    fn signal_driven_io() {
+        let [reader, _] = new_pipe(0);
+        show!(fcntl(reader, F_SETFL, O_ASYNC));
+        show!(fcntl(reader, F_GETFL) & O_ASYNC != 0);
+        show!(fcntl(reader, F_SETOWN, getpid()));
+    }
+
     fn allocated_blocks() {
         let file = create(c"file");
         posix_fallocate(file, 0, 1 << 16);
