@@ -16,7 +16,6 @@ mod hard;
 mod injected;
 mod minimal;
 mod objects;
-mod prune;
 mod reference;
 mod specialized;
 mod synthetic;

@@ -20,7 +20,6 @@ mod hostile;
 mod links;
 mod livelock;
 mod liveness;
-mod long;
 mod missed;
 mod node_model;
 mod partial_reports;

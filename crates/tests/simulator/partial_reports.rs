@@ -60,7 +60,7 @@ impl Recording {
         let cluster = &plan.scenario.cluster;
         let voters = NodeSet::first_n(cluster.nodes);
         let learners = NodeSet::first_n(cluster.nodes + cluster.learners).difference(voters);
-        let history = report.history.expect("a short run is not pruned");
+        let history = report.history;
         Recording { members: InitialMembers { voters, learners }, events, history }
     }
 

@@ -24,7 +24,7 @@ fn signatures(bug: InjectionPoint, settings: &str) -> Vec<String> {
     let next = events[idle..].iter().find(|event| matches!(event.kind, EventKind::Invoke { .. }));
     assert!(next.unwrap().at >= events[idle].at + 3 * SECOND);
     squall_verifier::verify_violations(&events).unwrap();
-    let (history, limits) = (report.history.unwrap(), SearchLimits::new(1_000_000));
+    let (history, limits) = (report.history, SearchLimits::new(1_000_000));
     let found = squall_simulator::check_events(&plan, &mut events.into_iter(), &history, limits);
     assert_eq!(found, report.verdict.violations());
     found.iter().map(squall_trace::Violation::signature).collect()

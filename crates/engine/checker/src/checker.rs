@@ -10,23 +10,9 @@
 //! old cluster's terms and its most recent commits are void. The checker then treats the forced
 //! voters as a new cluster that inherits the log prefix that all of them held. Writes that were
 //! acknowledged beyond that prefix may be lost.
-//!
-//! # Pruning
-//!
-//! To check a long run in bounded memory, [`Checker::prune_history`] discards client operations
-//! that are already known to be linearizable, and records of log indexes that no node holds any
-//! more.
-//!
-//! A pruned checker no longer has the evidence to explain a failure, so it can only confirm a pass.
-//! If it finds a violation or needs a discarded record, its verdict is unknown, and the caller
-//! reruns the same seed without pruning.
 
-use std::ops::RangeInclusive;
-
-use squall_history::linearizability::{
-    BriefVerdict, DetailedVerdict, SearchLimits, check_linearizable, explain,
-};
-use squall_history::{History, HistoryBuilder, OpId, Outcome};
+use squall_history::linearizability::{DetailedVerdict, SearchLimits, explain};
+use squall_history::{History, OpId, Outcome};
 use squall_system::{
     DiskFault, EntryFingerprint, HaltReason, MessageKind, NodeId, NodeSet, RaftEvent,
     RaftEventKinds, RaftStatus, RaftVariation,
@@ -37,7 +23,6 @@ use squall_trace::{Event, EventKind, Phase, SystemContract, Verdict, Violation};
 use crate::committed::Committed;
 use crate::configuration::{Configuration, InitialMembers};
 use crate::exercised::ExercisedChecks;
-use crate::index_table::{Prunable, RetainedIndexes};
 use crate::invariants::admin_responses::AdminAnswers;
 use crate::invariants::commit_monotonic::CommitMonotonic;
 use crate::invariants::commit_quorum::CommitQuorum;
@@ -66,14 +51,6 @@ use crate::requests::Requests;
 use crate::resources::IdleUsage;
 use crate::state_digests::{Source, StateDigests};
 use crate::violation_log::{NodeEvent, ViolationLog};
-
-/// The number of most recent client operations that are never pruned. They are needed to confirm
-/// that the older operations can safely be split off from the history.
-const RECENT_OPERATIONS: usize = 1024;
-
-/// The minimum number of log indexes on either side of each node's log for which the checker keeps
-/// its records when pruning.
-const INDEX_MARGIN: u64 = 256;
 
 /// Checks one run against all invariants.
 ///
@@ -117,9 +94,6 @@ pub struct Checker {
     removed: NodeSet,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
     stopped: bool,
-    /// The state that the most recent call to `prune` left behind, or `None` if the checker has
-    /// never been pruned.
-    pruned: Option<PruneState>,
 }
 
 impl Checker {
@@ -371,9 +345,6 @@ impl Checker {
     /// * `Unknown` if the search exceeded `limits`, or if no client operation succeeded, because
     ///   such a run proves nothing.
     /// * `Pass` otherwise.
-    ///
-    /// After [`prune_history`](Self::prune_history), a run that would have failed is `Unknown`
-    /// instead.
     #[must_use]
     pub fn finish(mut self, history: &History, limits: SearchLimits) -> Verdict {
         let surviving = self.has_forced_membership().then(|| self.surviving_history(history));
@@ -391,9 +362,6 @@ impl Checker {
                 lost_writes::find(history, end, &mut self.violation_log);
             }
             exactly_once::find(history, &mut self.violation_log);
-        }
-        if self.is_history_pruned() {
-            return self.pruned_verdict(history, limits);
         }
         let clients_saw = explain(history, limits, &mut |_, _| true);
         if let DetailedVerdict::No(evidence) = &clients_saw {
@@ -594,126 +562,8 @@ impl Checker {
             state_machine_safety::report(&mismatch, &mut self.violation_log);
         }
     }
-
-    /// Discards state that is no longer needed, both in the checker and in `history`. Call this
-    /// only during the fault phase.
-    ///
-    /// Afterwards, [`finish`](Self::finish) returns `Pass` or `Unknown`, but never `Fail`.
-    ///
-    /// `compacted_max` is the number of already compacted entries that a node may still find on its
-    /// disk when it restarts. If it finds more, the verdict may be `Unknown`.
-    pub fn prune_history(
-        &mut self,
-        history: &mut HistoryBuilder,
-        limits: SearchLimits,
-        compacted_max: u64,
-    ) {
-        let mut pruned = self.pruned.take().unwrap_or_default();
-        // Wait until the history has doubled, so that the cost stays amortized even if nothing can
-        // be pruned.
-        if history.retained_operation_count() >= 2 * pruned.operations + RECENT_OPERATIONS {
-            history.prune(RECENT_OPERATIONS, limits, &mut |decided| {
-                exactly_once::find(decided, &mut self.violation_log);
-                self.durability.prune_writes(decided);
-            });
-            pruned.operations = history.retained_operation_count();
-        }
-        let logs = self.live_index_ranges(compacted_max);
-        let needed =
-            indexes_to_retain([&logs[..], &pruned.logs].concat(), self.committed.last_index());
-        self.committed.entries.prune(&needed);
-        self.states.reports.prune(&needed);
-        self.log_matching.entries.prune(&needed);
-        self.durability.prune_log(needed.base);
-        self.pruned = Some(PruneState { logs, ..pruned });
-    }
-
-    /// Returns `true` if [`prune_history`](Self::prune_history) has been called.
-    #[must_use]
-    pub fn is_history_pruned(&self) -> bool {
-        self.pruned.is_some()
-    }
-
-    /// Returns `true` if the run can still pass: no violation has been found, and no check has
-    /// needed a pruned record.
-    #[must_use]
-    pub fn can_still_pass(&self) -> bool {
-        self.violations().is_empty() && !self.tables().iter().any(|table| table.had_miss())
-    }
-
-    /// Returns the number of log indexes for which the checker holds records.
-    #[must_use]
-    pub fn retained_index_count(&self) -> usize {
-        self.tables().iter().map(|table| table.retained_count()).max().unwrap_or(0)
-    }
-
-    /// Returns the verdict of a pruned checker, which is `Pass` or `Unknown`.
-    fn pruned_verdict(&self, history: &History, limits: SearchLimits) -> Verdict {
-        let Checker { durability, membership, committed, states, .. } = self;
-        let is_durable =
-            self.stopped || durability.pruned_writes_are_durable(membership, committed, states);
-        let unknown_reason = match self.violations().first() {
-            Some(violation) => violation.signature(),
-            None if !self.can_still_pass() => {
-                "a node referred to an old log index that the checker had already discarded \
-                     from its records"
-                    .to_owned()
-            }
-            None if !is_durable => {
-                "some writes may be missing from the disks; the checker cannot tell, \
-                     because it had already discarded its records of them"
-                    .to_owned()
-            }
-            None if has_success(history)
-                && check_linearizable(history, limits) == BriefVerdict::Yes =>
-            {
-                return Verdict::Pass;
-            }
-            None => "the checker could not establish that the rest of the history is linearizable"
-                .to_owned(),
-        };
-        Verdict::Unknown(format!(
-            "the run could not be verified, because the checker discarded old history to save memory ({unknown_reason})"
-        ))
-    }
-
-    fn tables(&self) -> [&dyn Prunable; 3] {
-        [&self.committed.entries, &self.states.reports, &self.log_matching.entries]
-    }
-
-    /// Returns, for each node, the range of log indexes that its future Raft events may still refer
-    /// to. Nodes that are down are included.
-    fn live_index_ranges(&self, compacted_max: u64) -> Vec<RangeInclusive<u64>> {
-        let logs = self.replicas.iter().flat_map(|(_, node)| [&node.log, &node.previous_log]);
-        let ranges = logs.map(|log| {
-            log.base_index().saturating_sub(compacted_max.max(INDEX_MARGIN))
-                ..=log.last_index() + INDEX_MARGIN
-        });
-        let mut ranges: Vec<_> = ranges.collect();
-        ranges.dedup();
-        ranges
-    }
 }
 
 fn has_success(history: &History) -> bool {
     history.operations.iter().any(|operation| matches!(operation.outcome, Outcome::Ok { .. }))
-}
-
-/// Information that one call to [`Checker::prune_history`] saves for the next.
-#[derive(Debug, Default)]
-struct PruneState {
-    /// The number of client operations that remained in the history after it was last pruned.
-    operations: usize,
-    /// The index range of each node's log at the time of pruning. These indexes also survive the
-    /// next pruning, because a node that installs a snapshot and then crashes may come back with
-    /// its old log.
-    logs: Vec<RangeInclusive<u64>>,
-}
-
-/// Computes the log indexes that must survive pruning, given the cluster's commit index and the
-/// index `ranges` that the nodes' future events may still refer to.
-fn indexes_to_retain(ranges: Vec<RangeInclusive<u64>>, commit: u64) -> RetainedIndexes {
-    let current = ranges.iter().filter(|range| *range.end() >= commit);
-    let first = current.map(|range| *range.start()).fold(commit, u64::min);
-    RetainedIndexes { base: first.saturating_sub(1), ranges }
 }

@@ -27,7 +27,7 @@ pub(crate) struct CommittedEntry {
 #[derive(Debug, Default)]
 pub(crate) struct Committed {
     /// The entry at each index, or `None` if the reporting node didn't have it in its log.
-    pub(crate) entries: IndexTable<Option<CommittedEntry>>,
+    entries: IndexTable<Option<CommittedEntry>>,
     /// Maps a term to the highest entry that was known to be committed in that term. Indexes
     /// increase strictly with the term; terms that add no information are omitted.
     highest: BTreeMap<u64, CommittedEntry>,

@@ -58,7 +58,7 @@ impl Mismatch {
 pub(crate) struct StateDigests {
     /// The lowest index at which nodes reported different states for the same entry.
     diverged_at: Option<u64>,
-    pub(crate) reports: IndexTable<Option<ReportedState>>,
+    reports: IndexTable<Option<ReportedState>>,
     /// Whether two reports of an applied entry have been compared.
     pub(crate) has_compared_entries: bool,
     /// Whether the digest of a snapshot has been compared with another digest.

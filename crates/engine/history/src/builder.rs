@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 
 use squall_system::{Nanos, Op};
 
-use crate::linearizability::SearchLimits;
-use crate::prune::prune;
 use crate::{History, OpId, Operation, Outcome};
 
 /// Builds a [`History`] from a stream of invocations and returns.
@@ -67,32 +65,6 @@ impl HistoryBuilder {
     #[must_use]
     pub fn find_operation(&self, id: OpId) -> Option<&Operation> {
         self.operations.iter().rev().find(|operation| operation.id == id)
-    }
-
-    /// Returns the number of operations currently held in memory.
-    #[must_use]
-    pub fn retained_operation_count(&self) -> usize {
-        self.operations.len()
-    }
-
-    /// Drops old operations that have been verified as linearizable, as described in
-    /// [`crate::prune`]. In-flight operations and the newest `recent` operations are always kept.
-    ///
-    /// `on_pruned` receives the dropped operations, one key at a time. `limits` applies to each
-    /// linearizability check separately.
-    pub fn prune(
-        &mut self,
-        recent: usize,
-        limits: SearchLimits,
-        on_pruned: &mut dyn FnMut(&History),
-    ) {
-        let first_recent = self.operations.len().saturating_sub(recent);
-        let first_retained = self.open.values().copied().fold(first_recent, usize::min);
-        let horizon = self.operations.get(first_retained).map_or(u64::MAX, |kept| kept.invoked_seq);
-        prune(&mut self.operations, horizon, limits, on_pruned);
-        for (pos, operation) in self.operations.iter().enumerate() {
-            self.open.entry(operation.id).and_modify(|open| *open = pos);
-        }
     }
 
     /// Returns the history. Operations that are still in flight get an unknown outcome.

@@ -33,8 +33,7 @@
 //!
 //! A history comes from one of two sources:
 //!
-//! * [`HistoryBuilder`] assembles it from live events, and can [`prune`] it to bound memory in long
-//!   runs.
+//! * [`HistoryBuilder`] assembles it from live events.
 //! * [`formats`] reads and writes Jepsen, Porcupine and Squall history files.
 //!
 //! [`linearizability`] checks the history, and explains a failure with a counterexample.
@@ -46,7 +45,6 @@ pub mod json;
 pub mod line;
 pub mod linearizability;
 pub mod operation;
-pub mod prune;
 
 pub use builder::HistoryBuilder;
 pub use linearizability::{DetailedVerdict, linearizable};

@@ -265,22 +265,6 @@ impl<'a> EffectivePlan<'a> {
         }
     }
 
-    /// Returns `true` if the plan restarts a node with an operator-supplied membership that
-    /// overrides the one in its log.
-    pub(crate) fn forces_membership(&self) -> bool {
-        self.plan.faults.iter().any(|planned| {
-            matches!(&planned.fault, Fault::Restart(restart) if restart.setup.get(ConfigOverrides::MEMBERS_KEY).is_some())
-        })
-    }
-
-    /// Returns an estimate of how many compacted entries may still be on a node's disk.
-    pub(crate) fn compacted_entries_max(&self) -> u64 {
-        let requested = self.plan.scenario.node.snapshot_every;
-        let every =
-            self.contract.settings.snapshot_every.effective_value(requested).unwrap_or(requested);
-        self.contract.segment_entries_max.saturating_add(every)
-    }
-
     /// Returns why a fault is skipped, or `None` if it can be injected.
     #[must_use]
     pub fn skip_reason(&self, fault: FaultId) -> Option<&'static str> {

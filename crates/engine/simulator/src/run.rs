@@ -33,12 +33,9 @@
 //!
 //! # Repeating a simulation
 //!
-//! A run may need several simulations. The caller doesn't notice: the observer sees each event once,
-//! and the report comes from the last simulation. There are two reasons to start over:
-//!
-//! * A suspicious outage was tested with a [`probe`], and the result is now known.
-//! * A long run has pruned its history to bound memory use (see [`World::prune`]), and didn't pass.
-//!   A pruned history can confirm a pass but cannot prove a violation.
+//! A [`probe`] of a suspicious outage changes the run, so the simulation starts over once its result
+//! is known. The caller doesn't notice: the observer sees each event once, and the report comes from
+//! the last simulation.
 
 mod ending;
 mod probe;
@@ -67,10 +64,6 @@ const LIVENESS_CHECK_INTERVAL: Nanos = 50_000_000;
 /// Runs a plan on the system `S`, and passes every event to `observer`.
 ///
 /// Faults and settings that the system's contract excludes are skipped and listed in the report.
-///
-/// After one minute of virtual time, the run starts discarding already checked history to bound its
-/// memory use. If such a run doesn't pass, it is repeated internally with its full history.
-/// `observer` still sees each event exactly once.
 pub fn run_system<S: System + 'static>(
     plan: &Plan,
     config: &S::Config,
@@ -95,19 +88,17 @@ fn run_program(
             false => observer(event),
         };
         let mut world = World::new(&effective_plan, &mut rest);
-        world.repeat(observed.map_or(0, |seen| seen.events), hindsight.keeps_history);
+        world.repeat(observed.map_or(0, |seen| seen.events));
         let mut run = Simulator::new(world, Rc::clone(program), hindsight);
         simulate(&mut run);
         if run.hindsight.dismissed > hindsight.dismissed {
             hindsight = Hindsight { observed: run.world.abandoned_at(), ..run.hindsight };
             continue;
         }
-        let is_confirmed = run.probe.trial.is_some();
         drop(run.cluster);
         let (mut report, abandoned) = run.world.finish();
         if abandoned.is_some() {
-            hindsight =
-                Hindsight { is_confirmed, keeps_history: true, observed: abandoned, ..hindsight };
+            hindsight = Hindsight { is_confirmed: true, observed: abandoned, ..hindsight };
             earlier = Some(report.verdict);
             continue;
         }
@@ -133,8 +124,6 @@ struct Hindsight {
     dismissed: u32,
     /// Whether a probe has confirmed the suspicion that follows the dismissed ones.
     is_confirmed: bool,
-    /// Whether the history must not be pruned.
-    keeps_history: bool,
     /// The events that the observer has received.
     observed: Option<Prefix>,
 }
@@ -264,7 +253,7 @@ impl<'a> Simulator<'a> {
         self.nemesis.on(&mut self.world, &mut self.cluster, &mut self.clients)
     }
 
-    /// Runs the periodic checks of the fault phase, and prunes the history if that is due.
+    /// Runs the periodic checks of the fault phase.
     fn check_liveness(&mut self) {
         if !self.world.phases.is_fault_phase() || self.probe.loaded.is_some() {
             return;
@@ -276,8 +265,7 @@ impl<'a> Simulator<'a> {
         }
         let next = self.world.now() + LIVENESS_CHECK_INTERVAL;
         self.world.schedule(next, ScheduledEvent::LivenessCheck);
-        self.world.prune();
-        if self.world.phases.is_fault_phase() && self.world.scenario().limits.available_within > 0 {
+        if self.world.scenario().limits.available_within > 0 {
             self.check_outage();
         }
     }

@@ -60,12 +60,6 @@ const MAX_INSTANT_STEPS: u64 = 1_000_000;
 /// messages can use.
 const MAX_SCHEDULED_EVENTS: usize = 1 << 22;
 
-/// The virtual time after which a run starts discarding already checked history to save memory.
-const PRUNE_AFTER: Nanos = 60_000_000_000;
-
-/// The interval, in virtual time, at which already checked history is discarded.
-const PRUNE_INTERVAL: Nanos = 5_000_000_000;
-
 /// The message for a run that is inconclusive because it produced nothing for the checks to verify.
 const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded or no read did, \
     and no node reported a vote or a log entry; check that `workload.mix` includes writes";
@@ -117,8 +111,6 @@ pub(crate) struct World<'a> {
     pub(crate) has_protocol_error: bool,
     /// Why a node can't be simulated, if one has said so. This ends the run.
     pub(crate) setup_error: Option<String>,
-    /// The earliest time at which the history is next pruned.
-    prune_at: Nanos,
     /// The debugging output that the caller has requested.
     session: DiagnosticsContext,
     /// The backtrace of the first panic.
@@ -174,8 +166,6 @@ impl<'a> World<'a> {
             is_durability_unverified: false,
             has_protocol_error: false,
             setup_error: None,
-            // A forced membership needs the whole history.
-            prune_at: if effective_plan.forces_membership() { Nanos::MAX } else { PRUNE_AFTER },
             session: DiagnosticsContext::current(),
             backtrace: None,
             rng,
@@ -687,10 +677,6 @@ impl<'a> World<'a> {
     /// Records a liveness violation and ends the run. Unless the violation says otherwise, it
     /// happens now and cites the latest event.
     pub(crate) fn fail_liveness(&mut self, mut violation: Violation) {
-        if self.recorder.checker.is_history_pruned() {
-            // A failing run must have its full history.
-            self.abandon();
-        }
         if violation.core.is_empty() {
             violation.core.push(self.events() - 1);
         }
@@ -710,11 +696,6 @@ impl<'a> World<'a> {
     /// Records a violation if a recovery has exceeded `expect.recovery.max`. The run continues.
     pub(crate) fn check_recovery_time(&mut self) {
         let Some(violation) = self.recorder.availability.take_slow_recovery() else { return };
-        // A failing run must have its full history.
-        if self.recorder.checker.is_history_pruned() {
-            self.recorder.events.abandon();
-        }
-        self.prune_at = Nanos::MAX;
         self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
         self.slow_recovery = Some(violation);
     }
@@ -727,42 +708,14 @@ impl<'a> World<'a> {
         SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
     }
 
-    /// Declares that this simulation repeats one that was abandoned after `observed` events. With
-    /// `keeps_history`, it doesn't prune its history.
-    pub(crate) fn repeat(&mut self, observed: u64, keeps_history: bool) {
+    /// Declares that this simulation repeats one that was abandoned after `observed` events.
+    pub(crate) fn repeat(&mut self, observed: u64) {
         self.recorder.events.already_observed = observed;
-        if keeps_history {
-            self.prune_at = Nanos::MAX;
-        }
     }
 
     /// Returns the events that the observer received, if the simulation has been abandoned.
     pub(crate) fn abandoned_at(&self) -> Option<Prefix> {
         self.recorder.events.abandoned
-    }
-
-    /// Drops checked operations and compacted log entries from the checker, if pruning is due.
-    ///
-    /// Without pruning, memory use would grow with the length of the run. Pruning records no events
-    /// and doesn't affect any random choice, so the trace is the same with and without it. If an
-    /// already pruned run can no longer pass, this ends it early so that it can be repeated with
-    /// its full history.
-    pub(crate) fn prune(&mut self) {
-        if self.now() <= self.prune_at || self.scenario().limits.stop_on_violation {
-            return;
-        }
-        self.prune_at = self.now() + PRUNE_INTERVAL;
-        let limits = self.check_limits();
-        // Compacted entries can reappear, because the log is deleted in whole segments and a crash
-        // can undo the last compaction.
-        let compacted_max = self.effective_plan.compacted_entries_max();
-        let checker = &mut self.recorder.checker;
-        if checker.can_still_pass() {
-            checker.prune_history(&mut self.recorder.history, limits, compacted_max);
-        } else if checker.is_history_pruned() {
-            self.recorder.events.abandon();
-            self.phases.enter(Phase::Finished);
-        }
     }
 
     /// Updates the statistics after a crash.
@@ -832,13 +785,9 @@ impl<'a> World<'a> {
         let undetectable = self.recorder.checker.undetectable_signatures().collect();
         counters.mark_reported(raft_events);
         let limits = self.check_limits();
-        let has_pruned = self.recorder.checker.is_history_pruned();
         let checked = self.recorder.checker.finish(&history, limits);
         let AssertionResults { violations: failed_assertions, undecided } =
             std::mem::take(&mut self.recorder.assertions).finish();
-        if has_pruned && (checked != Verdict::Pass || !failed_assertions.is_empty()) {
-            self.recorder.events.abandon();
-        }
         let (mut found, unchecked) = match checked {
             Verdict::Pass => (Vec::new(), None),
             Verdict::Fail(found) => (found, None),
@@ -879,7 +828,7 @@ impl<'a> World<'a> {
             raft_events,
             undetectable,
             backtrace: self.backtrace,
-            history: (!has_pruned).then_some(history),
+            history,
             recovery: self.phases.recovery.unwrap_or(0),
             availability,
             missed: misses.faults,
@@ -1032,9 +981,8 @@ pub struct RunReport {
     pub undetectable: Vec<String>,
     /// The backtrace of the first panic in a node, if there was one and `RUST_BACKTRACE` is set.
     pub backtrace: Option<Arc<Backtrace>>,
-    /// The client history, or `None` if it was pruned to save memory. Failing runs always keep
-    /// their full history.
-    pub history: Option<History>,
+    /// The client operations and their results.
+    pub history: History,
     /// The virtual time, in nanoseconds, that the cluster took to converge after the faults ended,
     /// or 0 if it did not converge.
     pub recovery: Nanos,

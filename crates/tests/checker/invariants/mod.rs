@@ -8,7 +8,6 @@ mod config_safety;
 mod disks;
 mod event_order;
 mod evidence;
-mod pruning;
 mod reads;
 mod retries;
 mod states;

@@ -47,7 +47,7 @@
 //! let report = simulation.run(7)?;
 //!
 //! assert!(report.passed());
-//! let operations = &report.history().unwrap().operations;
+//! let operations = &report.history().operations;
 //! let events = report.events().iter();
 //! let invocations = events.filter(|event| matches!(event.kind, EventKind::Invoke { .. }));
 //! assert_eq!(invocations.count(), operations.len());

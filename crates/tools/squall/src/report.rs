@@ -70,12 +70,9 @@ impl SimulationReport {
     }
 
     /// Returns the client operations and their results.
-    ///
-    /// Returns `None` for a passing run longer than one simulated minute, because long runs discard
-    /// operations after checking them.
     #[must_use]
-    pub fn history(&self) -> Option<&History> {
-        self.report.history.as_ref()
+    pub fn history(&self) -> &History {
+        &self.report.history
     }
 
     /// Returns the coverage points that the run reached, each with its number of hits.

@@ -59,7 +59,7 @@ fn systems_with_different_models_of_the_same_name_run_in_parallel() {
         barrier.wait();
         for report in simulation.run_seeds(0..3).unwrap() {
             assert!(report.passed(), "{report}");
-            let operations = &report.history().unwrap().operations;
+            let operations = &report.history().operations;
             let call =
                 operations[0].op.as_model_call().expect("the operation is bound to its model");
             assert_eq!(call.model.step("", "add", "").1, model.0.to_string());

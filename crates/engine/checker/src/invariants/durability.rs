@@ -54,10 +54,6 @@ pub(crate) struct Durability {
     /// writes. A write that was acknowledged before this point can't be at an index that was first
     /// committed after it.
     settled: Option<u64>,
-    /// The highest index of any acknowledged write that was pruned from the history.
-    pruned_writes: u64,
-    /// The highest index whose committed entry may have been pruned.
-    pruned_log: u64,
     /// The clients whose latest operation is a write.
     writers: BTreeSet<ClientId>,
     /// Whether a write was acknowledged without a log index.
@@ -97,49 +93,6 @@ impl Durability {
         self.settled = Some(seq);
     }
 
-    /// Records that the operations in `decided` are being pruned from the history.
-    pub(crate) fn prune_writes(&mut self, decided: &History) {
-        assert!(self.settled.is_none(), "pruning is only allowed during the fault phase");
-        let indexes = decided.operations.iter().filter_map(acknowledged_at);
-        self.pruned_writes = indexes.fold(self.pruned_writes, u64::max);
-    }
-
-    /// Records that committed entries up to `index` may have been pruned.
-    pub(crate) fn prune_log(&mut self, index: u64) {
-        self.pruned_log = self.pruned_log.max(index);
-    }
-
-    /// Returns `true` if the disks are certain to hold every write whose client operation or log
-    /// entry the checker has pruned.
-    ///
-    /// The checker no longer knows which of the pruned log indexes belong to acknowledged writes,
-    /// so it requires every one of them to be durable.
-    pub(crate) fn pruned_writes_are_durable(
-        &self,
-        membership: &MembershipTracker,
-        committed: &Committed,
-        states: &StateDigests,
-    ) -> bool {
-        if !self.can_check(membership, committed, states) {
-            return true;
-        }
-        let configuration = membership.configuration();
-        let has_snapshot = |found: &DiskContents| {
-            found.refused.is_none()
-                && found.first_index > self.pruned_log
-                && is_in_snapshot(found, self.pruned_log, states)
-        };
-        let holders = self.disks.iter().filter(|(_, (_, found))| has_snapshot(found));
-        let is_in_snapshots = configuration.is_durable_on(holders.map(|(node, _)| *node).collect());
-        (1..=self.pruned_writes.max(self.pruned_log)).all(|index| {
-            if committed.entries.is_pruned(index) {
-                return is_in_snapshots;
-            }
-            !self.committed_too_late(0, index, committed, states)
-                && self.check_index(index, configuration, committed, states).is_none()
-        })
-    }
-
     /// Checks that every acknowledged write in `history` is durable.
     ///
     /// The check is skipped if no disk was read, no node ever reported a commit or a state digest,
@@ -159,9 +112,6 @@ impl Durability {
         let mut lost: BTreeMap<Kind, (Vec<&Operation>, String)> = BTreeMap::new();
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
-            if committed.entries.is_pruned(index) {
-                continue; // Checked by `pruned_writes_are_durable` instead.
-            }
             let found = if self.committed_too_late(operation.returned_seq, index, committed, states)
             {
                 Some((Kind::AckedNotCommitted, never_committed(index)))

@@ -46,7 +46,7 @@ pub(crate) struct SeenEntry {
 #[derive(Debug, Default)]
 pub(crate) struct LogMatching {
     /// The entries seen at each index, one per term. There is almost always just one.
-    pub(crate) entries: IndexTable<Vec<SeenEntry>>,
+    entries: IndexTable<Vec<SeenEntry>>,
     /// The term and persisted log index of each node at its most recent recovery. Later terms and
     /// entries may have been lost in the crash.
     recovered: PerNode<Recovered>,
