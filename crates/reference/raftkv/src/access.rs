@@ -17,7 +17,7 @@ use crate::credentials;
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct AccessArgs {
     /// File containing the token that clients must send as `Authorization: Bearer TOKEN` (not
-    /// required for /health and /metrics)
+    /// required for /health)
     #[arg(long, value_name = "FILE")]
     client_token_file: Option<PathBuf>,
     /// PEM certificate to present to clients; enables HTTPS

@@ -40,9 +40,6 @@ pub(crate) struct Args {
 pub(crate) enum Command {
     /// Run a three-node cluster on this machine until Ctrl-C
     Demo(DemoArgs),
-    /// Print a node's write-ahead log, report any corruption, and check whether the node could
-    /// start
-    InspectWal(InspectArgs),
     /// Send a request to a cluster
     #[command(flatten)]
     Client(ClientCommand),
@@ -194,14 +191,6 @@ pub(crate) struct DemoArgs {
     /// Imitate another server, including its consistency bugs
     #[arg(long, value_enum, value_name = "PROGRAM")]
     pub(crate) compat: Option<CompatMode>,
-}
-
-/// Options for `raftkv inspect-wal`.
-#[derive(Debug, ClapArgs)]
-pub(crate) struct InspectArgs {
-    /// Data directory to inspect
-    #[arg(value_name = "DIR")]
-    pub(crate) dir: PathBuf,
 }
 
 /// Validates a `--cluster-name` argument.

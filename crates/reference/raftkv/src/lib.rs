@@ -22,7 +22,7 @@
 //! * The main thread runs a tokio runtime that serves HTTP clients and peer connections.
 //! * A background thread writes snapshots and deletes obsolete files.
 //!
-//! The same binary is also the command-line client (`raftkv get`, `put`, `backup` and so on).
+//! The same binary is also the command-line client (`raftkv get`, `put`, `status` and so on).
 
 // The server runs outside the simulation, so it may use real files, sockets, threads and clocks.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
@@ -37,9 +37,7 @@ mod demo;
 mod disk;
 mod driver;
 mod http;
-mod inspect;
 mod log;
-mod metrics;
 mod peers;
 mod random;
 mod serve;
@@ -78,7 +76,6 @@ fn run(service: Service) -> ExitCode {
     match args.command {
         None => serve::serve(&args.serve, service),
         Some(args::Command::Demo(args)) => demo::demo(&args),
-        Some(args::Command::InspectWal(args)) => inspect::inspect(&args),
         Some(args::Command::Client(command)) => client::run(&command),
     }
 }

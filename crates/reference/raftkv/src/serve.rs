@@ -16,7 +16,6 @@ use crate::args::ServeArgs;
 use crate::disk::{DataDir, DirState};
 use crate::driver;
 use crate::http;
-use crate::metrics::Metrics;
 use crate::peers::{PeerTls, accept, dial};
 use crate::service::Service;
 use crate::settings::ServerSettings;
@@ -80,13 +79,7 @@ fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
             (settings.client_address.ip().to_string(), settings.client_address.port());
         let clients = bind(client_address, "clients").await?;
         let (sender, mailbox) = sync_channel(MAILBOX_EVENTS);
-        let shared = Arc::new(SharedState::new(
-            settings,
-            directory.meta(),
-            Arc::new(Metrics::default()),
-            log,
-            sender,
-        ));
+        let shared = Arc::new(SharedState::new(settings, directory.meta(), log, sender));
         run(shared, tls, directory, mailbox, (peers, clients), args.stop_with_stdin).await
     });
     // Don't wait for the remaining tasks.
@@ -165,14 +158,7 @@ async fn run(
     let asked = stop_requested(stop_with_stdin);
     tokio::pin!(asked);
     let code = tokio::select! {
-        end = &mut ended => {
-            let code = exit_code(&shared, end);
-            if shared.comparison().lacks_majority {
-                // Keep the process running, so that `/health` can report why the node halted.
-                asked.await;
-            }
-            code
-        }
+        end = &mut ended => exit_code(&shared, end),
         reason = &mut asked => {
             slog::info!(shared.log, "stopping: {reason}");
             let (reply_to, resigned) = oneshot::channel();

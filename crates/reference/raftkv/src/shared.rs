@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use squall_system::{
-    AdminRequest, DiskFailure, Key, NodeId, NodeSet, RaftStatus, Reply, Request, System, Value,
+    AdminRequest, DiskFailure, Key, NodeId, RaftStatus, Reply, Request, System, Value,
 };
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
@@ -17,7 +17,6 @@ use crate::address_book::AddressBook;
 use crate::cluster_id::ClusterId;
 use crate::disk::DirMetadata;
 use crate::log::LogRateLimiter;
-use crate::metrics::{FrameDropReason, Metrics};
 use crate::peers::{PeerFrame, RaftMessage};
 use crate::settings::ServerSettings;
 
@@ -48,8 +47,6 @@ pub(crate) enum DriverEvent {
     Expelled { by: NodeId, why: ExpulsionReason },
     /// The node at a peer's address belongs to a different cluster.
     ForeignPeer { peer: NodeId },
-    /// A peer's state digest after applying the entry at `index`.
-    Digest { from: NodeId, index: u64, digest: u64 },
     /// A batch of file operations on the background thread completed or failed.
     Saved { token: u64, failure: Option<DiskFailure> },
     /// A request to transfer leadership before stopping. `reply_to` is dropped if no transfer is
@@ -66,15 +63,6 @@ pub(crate) enum ExpulsionReason {
     Removed,
     /// The ID of the node's data directory changed, so the node has lost its data.
     LostDisk,
-}
-
-/// The result of comparing this node's state digest with those of its peers.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct StateComparison {
-    /// The members whose state differs from this node's.
-    pub(crate) differing: NodeSet,
-    /// Whether the voters that don't differ from this node's state are too few to form a majority.
-    pub(crate) lacks_majority: bool,
 }
 
 /// The maximum number of events in the main loop's input queue. When the queue is full, peer
@@ -107,7 +95,8 @@ pub(crate) struct SharedState {
     pub(crate) disk: u64,
     /// This node's cluster ID. A joining node has none until a member connects to it.
     pub(crate) cluster_id: OnceLock<ClusterId>,
-    pub(crate) metrics: Arc<Metrics>,
+    /// The number of times that the log has been synced.
+    pub(crate) log_syncs: Arc<AtomicU64>,
     pub(crate) log: slog::Logger,
     /// Limits log lines about rejected connections.
     rejection_log_limit: LogRateLimiter,
@@ -117,11 +106,8 @@ pub(crate) struct SharedState {
     /// The remaining capacity for request bodies, in bytes.
     pub(crate) request_capacity: Semaphore,
     raft_status: Mutex<RaftStatus>,
-    comparison: Mutex<StateComparison>,
     /// The total size of all keys and values.
     pub(crate) state_bytes: AtomicU64,
-    /// The memory used by the log, in bytes.
-    pub(crate) log_bytes: AtomicU64,
     address_book: Mutex<AddressBook>,
     /// A signal that fires once, when the address book has been loaded from the recovered state.
     pub(crate) members_known: Notify,
@@ -134,7 +120,6 @@ impl SharedState {
     pub(crate) fn new(
         settings: ServerSettings,
         meta: &DirMetadata,
-        metrics: Arc<Metrics>,
         log: slog::Logger,
         mailbox: SyncSender<DriverEvent>,
     ) -> Self {
@@ -143,16 +128,14 @@ impl SharedState {
             settings,
             disk: meta.disk,
             cluster_id: meta.cluster_id.map(OnceLock::from).unwrap_or_default(),
-            metrics,
+            log_syncs: Arc::default(),
             log,
             rejection_log_limit: LogRateLimiter::default(),
             mailbox,
             mailbox_capacity: Arc::new(Semaphore::new(QUEUE_BYTES)),
             request_capacity: Semaphore::new(REQUEST_BYTES),
             raft_status: Mutex::default(),
-            comparison: Mutex::default(),
             state_bytes: AtomicU64::default(),
-            log_bytes: AtomicU64::default(),
             address_book: Mutex::new(book),
             members_known: Notify::new(),
             book_version: watch::Sender::new(0),
@@ -178,12 +161,7 @@ impl SharedState {
     /// Queues a peer's message for the driver. Returns false if the message was dropped.
     pub(crate) fn post_message(&self, from: NodeId, message: RaftMessage) -> bool {
         let capacity = reserve_capacity(&self.mailbox_capacity, &message);
-        let taken = capacity
-            .is_some_and(|capacity| self.post(DriverEvent::Message { from, message, capacity }));
-        if !taken {
-            self.metrics.drop_frame(FrameDropReason::MailboxFull);
-        }
-        taken
+        capacity.is_some_and(|capacity| self.post(DriverEvent::Message { from, message, capacity }))
     }
 
     /// Logs a rejected client or peer, subject to the rate limit.
@@ -204,15 +182,6 @@ impl SharedState {
 
     pub(crate) fn set_raft_status(&self, view: RaftStatus) {
         *lock(&self.raft_status) = view;
-    }
-
-    /// Returns the result of the latest digest comparison.
-    pub(crate) fn comparison(&self) -> StateComparison {
-        *lock(&self.comparison)
-    }
-
-    pub(crate) fn set_comparison(&self, comparison: StateComparison) {
-        *lock(&self.comparison) = comparison;
     }
 
     /// Calls `f` with the locked address book.
@@ -255,27 +224,16 @@ impl SharedState {
 
     /// Queues a frame for a peer. Returns false if the frame was dropped.
     pub(crate) fn send(&self, to: NodeId, frame: PeerFrame) -> bool {
-        let dropped = {
-            let outboxes = self.outboxes();
-            match outboxes.get(&to) {
-                Some(outbox) if outbox.up.load(Ordering::Relaxed) => {
-                    let capacity = match &frame {
-                        PeerFrame::Message { message, .. } => {
-                            reserve_capacity(&outbox.capacity, message)
-                        }
-                        _ => Arc::clone(&outbox.capacity).try_acquire_many_owned(0).ok(),
-                    };
-                    let taken = capacity
-                        .is_some_and(|capacity| outbox.queue.try_send((frame, capacity)).is_ok());
-                    (!taken).then_some(FrameDropReason::QueueFull)
-                }
-                _ => Some(FrameDropReason::Unreachable),
-            }
+        let outboxes = self.outboxes();
+        let Some(outbox) = outboxes.get(&to).filter(|outbox| outbox.up.load(Ordering::Relaxed))
+        else {
+            return false;
         };
-        if let Some(why) = dropped {
-            self.metrics.drop_frame(why);
-        }
-        dropped.is_none()
+        let capacity = match &frame {
+            PeerFrame::Message { message, .. } => reserve_capacity(&outbox.capacity, message),
+            _ => Arc::clone(&outbox.capacity).try_acquire_many_owned(0).ok(),
+        };
+        capacity.is_some_and(|capacity| outbox.queue.try_send((frame, capacity)).is_ok())
     }
 }
 

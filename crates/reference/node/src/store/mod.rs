@@ -21,7 +21,6 @@
 //! The caller decides when to save, take snapshots and compact. [`inspect`] prints the files for
 //! debugging.
 
-pub mod inspect;
 mod item;
 mod log;
 mod recover;

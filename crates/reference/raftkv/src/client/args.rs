@@ -23,10 +23,6 @@ pub(crate) enum ClientCommand {
     Cas(CasArgs),
     /// Print a consistent snapshot of all keys with a given prefix, and their values
     List(ListArgs),
-    /// Save a consistent snapshot of all keys and values to a private, checksummed file
-    Backup(BackupArgs),
-    /// Validate a backup and write its keys into any cluster, leaving other keys unchanged
-    Restore(RestoreArgs),
     /// List, add or remove members
     Conf(ConfArgs),
     /// Transfer leadership to another node
@@ -131,24 +127,6 @@ pub(crate) struct ListArgs {
     /// Key prefix
     #[arg(default_value = "")]
     pub(crate) prefix: String,
-    #[command(flatten)]
-    pub(crate) servers: ServerArgs,
-}
-
-/// Options for `raftkv backup`.
-#[derive(Debug, Args)]
-pub(crate) struct BackupArgs {
-    /// Path of the backup file
-    pub(crate) file: PathBuf,
-    #[command(flatten)]
-    pub(crate) servers: ServerArgs,
-}
-
-/// Options for `raftkv restore`.
-#[derive(Debug, Args)]
-pub(crate) struct RestoreArgs {
-    /// Path of the backup file
-    pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) servers: ServerArgs,
 }

@@ -4,10 +4,9 @@
 //! retried. Exit codes distinguish requests that failed from those whose outcome is unknown.
 
 pub(crate) mod args;
-mod backup;
 mod request;
 
-use std::io::{IsTerminal, Write as _};
+use std::io::{self, IsTerminal, Write as _};
 use std::process::ExitCode;
 
 use clap::ValueEnum;
@@ -17,8 +16,8 @@ use ureq::http::Method;
 
 use crate::url::percent_encode_bytes;
 use args::{
-    CasArgs, ClientCommand, ConfArgs, ConfCommand, DeleteArgs, GetArgs, ServerArgs, StatusArgs,
-    TransferArgs, WriteArgs, read_value,
+    CasArgs, ClientCommand, ConfArgs, ConfCommand, DeleteArgs, GetArgs, ListArgs, ServerArgs,
+    StatusArgs, TransferArgs, WriteArgs, read_value,
 };
 use request::{ClientRequest, HttpClient, RequestOutcome};
 
@@ -82,23 +81,21 @@ pub(crate) fn run(command: &ClientCommand) -> ExitCode {
         ClientCommand::Append(args) => put(OpKind::Append, args),
         ClientCommand::Delete(args) => delete(args),
         ClientCommand::Cas(args) => cas(args),
-        ClientCommand::List(args) => backup::list(args),
-        ClientCommand::Backup(args) => backup::backup(args),
-        ClientCommand::Restore(args) => backup::restore(args),
+        ClientCommand::List(args) => list(args),
         ClientCommand::Conf(args) => conf(args),
         ClientCommand::Transfer(args) => transfer(args),
         ClientCommand::Status(args) => status(args),
     };
     let Err(Failure { code, reason }) = result else { return ExitCode::SUCCESS };
     if !reason.is_empty() {
-        let _ = writeln!(std::io::stderr(), "error: {reason}");
+        let _ = writeln!(io::stderr(), "error: {reason}");
     }
     ExitCode::from(code)
 }
 
 /// Writes to standard output, ignoring errors such as a closed pipe.
 fn print(bytes: &[u8]) {
-    let mut out = std::io::stdout().lock();
+    let mut out = io::stdout().lock();
     let _ = out.write_all(bytes).and_then(|()| out.flush());
 }
 
@@ -111,7 +108,7 @@ fn get(args: &GetArgs) -> Result<(), Failure> {
     {
         RequestOutcome::Answered { status: 200, mut body } => {
             // Add a newline only on a terminal, so that scripts get the exact value.
-            if std::io::stdout().is_terminal() {
+            if io::stdout().is_terminal() {
                 body.push(b'\n');
             }
             print(&body);
@@ -119,6 +116,19 @@ fn get(args: &GetArgs) -> Result<(), Failure> {
         }
         RequestOutcome::Answered { status: 404, .. } => Err(Failure::new(NO_MATCH, "no such key")),
         outcome => Err(outcome.into()),
+    }
+}
+
+/// Prints all keys with the given prefix, and their values.
+fn list(args: &ListArgs) -> Result<(), Failure> {
+    let target = format!("/v1/kv?prefix={}", percent_encode_bytes(args.prefix.as_bytes()));
+    let mut client = HttpClient::new(&args.servers)?;
+    let mut lines = client.open_stream(&target).map_err(|reason| Failure::new(FAILED, reason))?;
+    match io::copy(&mut lines, &mut io::stdout().lock()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(Failure::new(FAILED, format!("failed to read the server's response: {error}")))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -68,8 +68,6 @@ pub(crate) struct DirMetadata {
 pub(crate) enum DirState {
     #[default]
     Usable,
-    /// The node's state was found to differ from that of the other members.
-    Diverged,
     /// A peer reported that this node previously used a different data directory, or had
     /// acknowledged entries that are missing from this one.
     Wiped,
@@ -131,14 +129,12 @@ impl DataDir {
     /// Checks that the directory has not been marked as unusable. If it has, returns an error that
     /// explains how to recover.
     pub(crate) fn check_usable(&self) -> Result<(), String> {
-        let problem = match self.meta.state {
-            DirState::Usable => return Ok(()),
-            DirState::Diverged => "this node's state diverged from the other members",
-            DirState::Wiped => "a peer reported that this node has lost its original data",
-        };
+        if self.meta.state == DirState::Usable {
+            return Ok(());
+        }
         Err(format!(
-            "{}: {problem}; remove node {} from the cluster, and add it under a new id with an \
-             empty data directory",
+            "{}: a peer reported that this node has lost its original data; remove node {} from \
+             the cluster, and add it under a new id with an empty data directory",
             self.path.display(),
             self.meta.id
         ))
@@ -214,7 +210,7 @@ fn lock(path: &Path) -> Result<File, String> {
 }
 
 /// Syncs the parent of `path`, so that a newly created name survives a power failure.
-pub(crate) fn sync_parent(path: &Path) -> std::io::Result<()> {
+fn sync_parent(path: &Path) -> std::io::Result<()> {
     let parent = path.canonicalize()?;
     match parent.parent() {
         Some(parent) => File::open(parent)?.sync_all(),

@@ -15,15 +15,13 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use squall_system::{
     DiskError, DiskFailure, DiskOutcome, Effect, FileEffect, FilePath, Files, ResolvedEffect,
 };
 
-use crate::metrics::Metrics;
-
-pub(crate) use directory::{DataDir, DirMetadata, DirState, sync_parent};
+pub(crate) use directory::{DataDir, DirMetadata, DirState};
 
 /// The maximum number of files kept open for appending.
 const MAX_OPEN: usize = 4;
@@ -32,14 +30,15 @@ const MAX_OPEN: usize = 4;
 pub(crate) struct RealDisk {
     root: PathBuf,
     open: RefCell<BTreeMap<FilePath, File>>,
-    metrics: Arc<Metrics>,
+    /// The number of times that any handle for this directory has synced the log.
+    log_syncs: Arc<AtomicU64>,
     log: slog::Logger,
 }
 
 impl RealDisk {
     /// Creates a handle for the existing directory `root`.
-    pub(crate) fn new(root: &Path, metrics: Arc<Metrics>, log: slog::Logger) -> Self {
-        RealDisk { root: root.to_owned(), open: RefCell::default(), metrics, log }
+    pub(crate) fn new(root: &Path, log_syncs: Arc<AtomicU64>, log: slog::Logger) -> Self {
+        RealDisk { root: root.to_owned(), open: RefCell::default(), log_syncs, log }
     }
 
     /// Executes a file effect.
@@ -75,7 +74,6 @@ impl RealDisk {
     }
 
     fn append(&self, path: &FilePath, data: &[u8]) -> io::Result<()> {
-        self.metrics.written_bytes.add(data.len() as u64);
         let mut open = self.open.borrow_mut();
         if let Some(mut file) = open.get(path) {
             return file.write_all(data);
@@ -90,20 +88,17 @@ impl RealDisk {
     }
 
     fn write(&self, path: &FilePath, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.metrics.written_bytes.add(data.len() as u64);
         self.create(path, OpenOptions::new().write(true))?.write_all_at(data, offset)
     }
 
     fn sync(&self, path: &FilePath) -> io::Result<()> {
-        let start = Instant::now();
         match self.open.borrow().get(path) {
             Some(file) => file.sync_data()?,
             None => self.existing(path)?.sync_data()?,
         }
-        let is_snapshot = path.starts_with("snap/");
-        let syncs =
-            if is_snapshot { &self.metrics.snapshot_syncs } else { &self.metrics.file_syncs };
-        syncs.record(start.elapsed());
+        if !path.starts_with("snap/") {
+            self.log_syncs.fetch_add(1, Ordering::Relaxed);
+        }
         Ok(())
     }
 
@@ -122,14 +117,12 @@ impl RealDisk {
     }
 
     fn sync_dir(&self, dir: &FilePath) -> io::Result<()> {
-        let start = Instant::now();
         let path = self.root.join(&**dir);
         fs::create_dir_all(&path)?;
         File::open(&path)?.sync_all()?;
         if !dir.is_empty() {
             File::open(&self.root)?.sync_all()?;
         }
-        self.metrics.directory_syncs.record(start.elapsed());
         Ok(())
     }
 
@@ -390,8 +383,7 @@ mod tests {
         perform(Effect::Remove { path: "d/a".into() });
         assert_eq!(disk.read("d/a").unwrap(), None);
         assert_eq!(disk.list("nowhere").unwrap(), []);
-        assert_eq!(disk.metrics.file_syncs.count(), 1);
-        assert_eq!(disk.metrics.directory_syncs.count(), 1);
+        assert_eq!(disk.log_syncs.load(Ordering::Relaxed), 1);
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! receive rate instead.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -49,8 +50,8 @@ fn run(shared: &SharedState, submissions: &Receiver<Submission>) {
         // Use a fresh handle each time, because a deleted file keeps its disk space while it is
         // open.
         let root = &shared.settings.data_dir;
-        let disk = RealDisk::new(root, Arc::clone(&shared.metrics), shared.log.clone());
-        let (start, log_syncs) = (Instant::now(), shared.metrics.file_syncs.count());
+        let disk = RealDisk::new(root, Arc::clone(&shared.log_syncs), shared.log.clone());
+        let (start, log_syncs) = (Instant::now(), shared.log_syncs.load(Relaxed));
         let mut remaining = effects.iter();
         let failure = remaining.find_map(|effect| disk.perform(effect).err());
         let failure = failure.map(|failure| DiskFailure { dropped: remaining.len(), ..failure });
@@ -58,7 +59,7 @@ fn run(shared: &SharedState, submissions: &Receiver<Submission>) {
         if !shared.post_blocking(DriverEvent::Saved { token, failure }) {
             return;
         }
-        if shared.metrics.file_syncs.count() > log_syncs {
+        if shared.log_syncs.load(Relaxed) > log_syncs {
             std::thread::sleep(elapsed);
         }
         let micros = received_bytes(&effects) * 1_000_000 / shared.settings.snapshot_receive_rate;

@@ -21,14 +21,14 @@ use squall_system::{
 use tokio::sync::{SemaphorePermit, oneshot};
 use tokio::time::timeout;
 
-use super::{MAX_HEAD_BYTES, browser, metrics, response, route};
+use super::{MAX_HEAD_BYTES, browser, response, route};
 use crate::address_book;
 use crate::address_book::MemberRecord;
 use crate::args::CompatMode;
 use crate::http::response::HttpResponse;
 use crate::http::response::KeyListing;
 use crate::http::route::{HttpError, Route};
-use crate::shared::{DriverEvent, SharedState, StateComparison};
+use crate::shared::{DriverEvent, SharedState};
 use crate::url::Url;
 
 /// The maximum size of a request body, which equals the node's limit for values.
@@ -38,25 +38,22 @@ const MAX_BODY_BYTES: usize = 1 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Handles one request. If `is_overflow` is set, the connection limit has been reached and only
-/// `/health` and `/metrics` are served.
+/// `/health` is served.
 pub(super) async fn handle(
     shared: &Arc<SharedState>,
     request: HttpRequest<Incoming>,
     from: SocketAddr,
     is_overflow: bool,
 ) -> HttpResponse {
-    let response = match attempt(shared, request, is_overflow).await {
+    match attempt(shared, request, is_overflow).await {
         Ok(response) => response,
         Err(error) => {
             if matches!(error.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
-                super::record_denial(shared, from, &error.reason);
+                super::log_denial(shared, from, &error.reason);
             }
             response::error(&error)
         }
-    };
-    let class = usize::from(response.status().as_u16() / 100);
-    shared.metrics.responses[class].add(1);
-    response
+    }
 }
 
 async fn attempt(
@@ -71,13 +68,12 @@ async fn attempt(
         &shared.settings.client_names,
     )?;
     let route = route::route(request.method(), request.uri())?;
-    let is_probe = matches!(route, Route::Health | Route::Metrics);
+    let is_probe = route == Route::Health;
     if !is_probe && !shared.settings.access.is_authorized(request.headers()) {
         let reason = "missing or invalid token; send it as `Authorization: Bearer TOKEN`";
         return Err(HttpError::new(StatusCode::UNAUTHORIZED, reason));
     }
     if is_overflow && !is_probe {
-        shared.metrics.clients_refused.add(1);
         return Ok(response::unavailable(shared, "too many connections"));
     }
     let session = session(request.headers())?;
@@ -127,7 +123,6 @@ async fn attempt(
         Route::Status => status(shared),
         Route::Members => members(shared),
         Route::Health => health(shared),
-        Route::Metrics => metrics::metrics(shared),
     })
 }
 
@@ -363,14 +358,8 @@ pub(super) fn members(shared: &SharedState) -> HttpResponse {
     json(&json!({ "leader": view.leader, "members": member_list(shared, &view) }))
 }
 
-/// Handles `GET /health`. A node is healthy if it knows a leader and its state matches a majority
-/// of the voters.
+/// Handles `GET /health`. A node is healthy if it knows a leader.
 pub(super) fn health(shared: &SharedState) -> HttpResponse {
-    let StateComparison { differing, lacks_majority } = shared.comparison();
-    if lacks_majority {
-        let reason = format!("inconsistent: this node's state differs from {differing}");
-        return response::unavailable(shared, &reason);
-    }
     if shared.raft_status().leader == 0 {
         return response::unavailable(shared, "no known leader");
     }

@@ -8,7 +8,6 @@
 
 mod browser;
 mod handler;
-mod metrics;
 mod response;
 mod route;
 
@@ -32,7 +31,6 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::peers::Stream;
 use crate::shared::SharedState;
-pub(crate) use route::MAX_KEY_BYTES;
 
 /// Timeout for receiving a request's headers, which is also the idle timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,7 +42,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_HEAD_BYTES: usize = 64 << 10;
 const MAX_HEADERS: usize = 64;
 /// The number of extra connections that are accepted beyond the connection limit. They may only
-/// query `/health` and `/metrics`.
+/// query `/health`.
 const MAX_OVERFLOW: usize = 32;
 /// The timeout for receiving request headers on connections beyond the connection limit, used
 /// instead of [`HEAD_TIMEOUT`].
@@ -93,8 +91,8 @@ struct Connection {
 /// Serves clients until `stop` becomes true, then waits briefly for in-flight requests.
 ///
 /// At the connection limit, a new client replaces the connection that has been idle longest. If
-/// none is idle, the client gets one of a few overflow slots, which only serve `/health` and
-/// `/metrics`. Evicted connections also occupy overflow slots while they close, which keeps the
+/// none is idle, the client gets one of a few overflow slots, which only serve `/health`.
+/// Evicted connections also occupy overflow slots while they close, which keeps the
 /// total number of sockets bounded.
 pub(crate) async fn serve(
     shared: Arc<SharedState>,
@@ -121,7 +119,6 @@ pub(crate) async fn serve(
         if regular.len() == limit
             && let Some(evicted) = evict_idle(&mut regular)
         {
-            shared.metrics.clients_evicted.add(1);
             overflow.push(evicted);
         }
         let is_overflow = regular.len() == limit;
@@ -134,7 +131,6 @@ pub(crate) async fn serve(
         if overflow.len() > MAX_OVERFLOW {
             // Close the oldest one, so that idle connections cannot use up the overflow slots too.
             overflow.remove(0).task.abort();
-            shared.metrics.clients_refused.add(1);
         }
     }
     drop(listener);
@@ -175,17 +171,16 @@ async fn open_connection(
         Some(tls) => {
             match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await {
                 Ok(Ok(stream)) => Box::pin(stream),
-                Ok(Err(error)) => return record_denial(&shared, from, &error.to_string()),
-                Err(_) => return record_denial(&shared, from, "TLS handshake timed out"),
+                Ok(Err(error)) => return log_denial(&shared, from, &error.to_string()),
+                Err(_) => return log_denial(&shared, from, "TLS handshake timed out"),
             }
         }
     };
     serve_connection(shared, stream, from, state, is_overflow).await;
 }
 
-/// Counts and logs a rejected client. `reason` may quote request headers, so it is truncated.
-fn record_denial(shared: &SharedState, from: SocketAddr, reason: &str) {
-    shared.metrics.clients_denied.add(1);
+/// Logs a rejected client. `reason` may quote request headers, so it is truncated.
+fn log_denial(shared: &SharedState, from: SocketAddr, reason: &str) {
     shared.log_rejection(format_args!("a client from {from}: {reason:.200}"));
 }
 

@@ -17,12 +17,12 @@
 //! | `GET /v1/status`, `GET /v1/members` | Describes the node or the membership |
 //! | `POST /v1/members/ID`, `DELETE /v1/members/ID` | Adds or removes a member; takes `?learner` and `?force` |
 //! | `POST /v1/transfer?to=ID` | Transfers leadership |
-//! | `GET /metrics`, `GET /health` | Monitoring |
+//! | `GET /health` | Reports whether the node knows a leader |
 //!
 //! A removed id may be added again if the node still has its data directory. A node with an empty
 //! directory needs a new id, because it has forgotten its votes.
 //!
-//! The short form cannot reach the keys `metrics` and `health` or keys that start with `v1/`, and
+//! The short form cannot reach the key `health` or keys that start with `v1/`, and
 //! its `DELETE` removes a member rather than a key. `/v1/kv/KEY` reaches every key except those
 //! that start with a zero byte. Both forms decode `%XX` escapes.
 
@@ -32,7 +32,7 @@ use percent_encoding::percent_decode_str;
 use squall_system::{NodeId, NodeSet, OpKind, ReadMode};
 
 /// The maximum key length, which equals the node's limit.
-pub(crate) const MAX_KEY_BYTES: usize = 4 << 10;
+const MAX_KEY_BYTES: usize = 4 << 10;
 
 /// A parsed request, without its body.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,6 @@ pub(super) enum Route {
     AddMember { id: NodeId, learner: bool, force: bool },
     RemoveMember { id: NodeId, force: bool },
     Transfer { to: NodeId },
-    Metrics,
     Health,
 }
 
@@ -77,7 +76,6 @@ pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
     let path = uri.path();
     let mut query = QueryParams::parse(uri.query().unwrap_or_default())?;
     let route = match path {
-        "/metrics" => only(method, &Method::GET, Route::Metrics)?,
         "/health" => only(method, &Method::GET, Route::Health)?,
         "/v1/session" => only(method, &Method::POST, Route::OpenSession)?,
         "/v1/kv" => {
@@ -311,7 +309,7 @@ mod tests {
     #[test]
     fn bad_path_method_and_key_have_distinct_statuses() {
         assert_eq!(of("GET", "/v1/nothing").unwrap_err().status, StatusCode::NOT_FOUND);
-        for (method, target) in [("PUT", "/metrics"), ("PATCH", "/k"), ("GET", "/v1/session")] {
+        for (method, target) in [("PUT", "/health"), ("PATCH", "/k"), ("GET", "/v1/session")] {
             let error = of(method, target).unwrap_err();
             assert_eq!(error.status, StatusCode::METHOD_NOT_ALLOWED, "{method} {target}");
             assert!(!error.allowed.contains(method) && !error.allowed.is_empty(), "{error:?}");

@@ -11,9 +11,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::handshake::{self, HandshakeError};
-use super::wire::{self, ConnectionError, PeerFrame};
+use super::wire::{self, ConnectionError, FrameError, PeerFrame};
 use super::{Connection, PeerTls, Stream};
-use crate::metrics::FrameDropReason;
 use crate::shared::{DriverEvent, SharedState};
 
 /// The maximum number of incoming peer connections, including unauthenticated ones.
@@ -39,7 +38,6 @@ pub(crate) async fn listen(shared: Arc<SharedState>, tls: Option<PeerTls>, liste
         };
         connections.retain(|(task, _)| !task.is_finished());
         if connections.len() == MAX_CONNECTIONS {
-            shared.metrics.peers_refused.add(1);
             let oldest = connections.iter().position(|(_, done)| !done.load(Ordering::Relaxed));
             let Some(oldest) = oldest else { continue };
             connections.remove(oldest).0.abort();
@@ -63,23 +61,18 @@ async fn serve(
         match timeout(HANDSHAKE_TIMEOUT, authenticate(shared, tls, stream)).await {
             Ok(Ok(accepted)) => accepted,
             Ok(Err(failure)) => {
-                if let HandshakeError::Connection(ConnectionError::Bad(why)) = failure {
-                    shared.metrics.drop_frame(why);
-                }
                 return refuse(shared, &address, &failure.to_string());
             }
             Err(_) => return refuse(shared, &address, "handshake timed out"),
         };
     authenticated.store(true, Ordering::Relaxed);
     if let Err(ConnectionError::Bad(why)) = receive(shared, peer, connection).await {
-        shared.metrics.drop_frame(why);
-        slog::warn!(shared.log, "disconnected node {}: invalid frame ({})", peer.0, why.name());
+        slog::warn!(shared.log, "disconnected node {}: invalid frame ({why})", peer.0);
     }
 }
 
-/// Counts a rejected connection and logs it, subject to the rate limit.
+/// Logs a rejected connection, subject to the rate limit.
 fn refuse(shared: &SharedState, address: &str, reason: &str) {
-    shared.metrics.peers_refused.add(1);
     shared.log_rejection(format_args!("a peer from {address}: {reason}"));
 }
 
@@ -111,15 +104,13 @@ async fn receive(
             // rejected.
             _ = book.wait_for(|_| shared.expulsion(peer, disk).is_some()) => return Ok(()),
         };
-        shared.metrics.frames_received.add(1);
-        shared.metrics.bytes_received.add(content.len() as u64 + 9);
         let Some(frame) = PeerFrame::decode(kind, &content) else {
-            return Err(ConnectionError::Bad(FrameDropReason::Malformed));
+            return Err(ConnectionError::Bad(FrameError::Malformed));
         };
         match frame {
             PeerFrame::Message { message, report } => {
                 if message.from != peer || message.to != shared.settings.id {
-                    return Err(ConnectionError::Bad(FrameDropReason::Forged));
+                    return Err(ConnectionError::Bad(FrameError::Forged));
                 }
                 let taken = shared.post_message(peer, message);
                 if let Some(token) = report.filter(|_| taken) {
@@ -132,14 +123,11 @@ async fn receive(
             PeerFrame::AdminReply { id, outcome } => {
                 shared.post(DriverEvent::AdminReply { id, reply: outcome.into() });
             }
-            PeerFrame::Digest { index, digest } => {
-                shared.post(DriverEvent::Digest { from: peer, index, digest });
-            }
             PeerFrame::Ping => {
                 PeerFrame::Pong.encode(&mut out);
             }
             PeerFrame::Pong | PeerFrame::Ack { .. } => {
-                return Err(ConnectionError::Bad(FrameDropReason::Malformed));
+                return Err(ConnectionError::Bad(FrameError::Malformed));
             }
         }
         if !out.is_empty() {

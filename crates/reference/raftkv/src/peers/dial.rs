@@ -16,9 +16,8 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::handshake::{self, HandshakeError};
-use super::wire::{self, ConnectionError, PeerFrame};
+use super::wire::{self, ConnectionError, FrameError, PeerFrame};
 use super::{Connection, PeerTls, Stream};
-use crate::metrics::FrameDropReason;
 use crate::shared::{DriverEvent, Outbox, QUEUE_BYTES, QueuedFrame, SharedState};
 use crate::url::Url;
 
@@ -109,9 +108,6 @@ impl PeerLink {
 
     fn set_up(&self, up: bool) {
         self.up.store(up, Ordering::Relaxed);
-        if up {
-            self.shared.metrics.peers_connected.add(1);
-        }
         self.shared.post(DriverEvent::Link { peer: self.peer, up });
     }
 
@@ -141,7 +137,7 @@ impl PeerLink {
                             let to = self.peer;
                             self.shared.post(DriverEvent::Delivery { to, token, delivered: true });
                         }
-                        _ => return Err(ConnectionError::Bad(FrameDropReason::Malformed)),
+                        _ => return Err(ConnectionError::Bad(FrameError::Malformed)),
                     }
                 }
                 _ = pings.tick() => {
@@ -156,7 +152,6 @@ impl PeerLink {
                     // was read meanwhile.
                     reader.reset_idle_timeout();
                 }
-                self.shared.metrics.bytes_sent.add(out.len() as u64);
                 out.clear();
                 if out.capacity() > 4 * BATCH_BYTES {
                     out = Vec::new();
@@ -166,15 +161,12 @@ impl PeerLink {
     }
 
     fn encode(&self, frame: &PeerFrame, out: &mut Vec<u8>) {
-        if frame.encode(out) {
-            self.shared.metrics.frames_sent.add(1);
-        } else {
+        if !frame.encode(out) {
             slog::error!(
                 self.shared.log,
                 "dropped a message for node {} because it exceeds the frame size limit",
                 self.peer
             );
-            self.shared.metrics.drop_frame(FrameDropReason::Oversized);
             self.report_lost(frame);
         }
     }
@@ -184,10 +176,7 @@ impl PeerLink {
     fn discard(&self, frames: &mut mpsc::Receiver<QueuedFrame>) -> bool {
         loop {
             match frames.try_recv() {
-                Ok((frame, _)) => {
-                    self.shared.metrics.drop_frame(FrameDropReason::Unreachable);
-                    self.report_lost(&frame);
-                }
+                Ok((frame, _)) => self.report_lost(&frame),
                 Err(mpsc::error::TryRecvError::Empty) => return true,
                 Err(mpsc::error::TryRecvError::Disconnected) => return false,
             }

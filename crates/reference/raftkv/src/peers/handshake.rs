@@ -37,7 +37,7 @@ use crate::shared::{ExpulsionReason, SharedState};
 use crate::url::Url;
 
 /// The version of the peer protocol.
-const VERSION: u8 = 4;
+const VERSION: u8 = 5;
 const NONCE_BYTES: usize = 32;
 const PROOF_BYTES: usize = 32;
 

@@ -23,8 +23,6 @@ use squall_system::{AdminRequest, NodeSet, ReadPath, Refusal, Reply, Response, S
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::metrics::FrameDropReason;
-
 /// A Raft message.
 pub(crate) type RaftMessage = <RaftNode as System>::Message;
 
@@ -66,8 +64,6 @@ pub(crate) enum PeerFrame {
     Admin { id: u64, admin: AdminRequest },
     /// The reply to a forwarded request.
     AdminReply { id: u64, outcome: AdminOutcome },
-    /// The sender's state digest after applying the entry at `index`.
-    Digest { index: u64, digest: u64 },
     /// A liveness probe.
     Ping,
     /// The response to [`PeerFrame::Ping`], sent back on the same connection.
@@ -181,8 +177,25 @@ pub(super) enum ConnectionError {
     #[error(transparent)]
     Closed(#[from] io::Error),
     /// The peer sent an invalid frame.
-    #[error("invalid frame ({})", .0.name())]
-    Bad(FrameDropReason),
+    #[error("invalid frame ({0})")]
+    Bad(FrameError),
+}
+
+/// The reason why a peer's frame is invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FrameError {
+    /// The checksum does not match.
+    #[error("checksum")]
+    Checksum,
+    /// The frame exceeds the size limit.
+    #[error("oversized")]
+    Oversized,
+    /// The frame cannot be decoded, or is not valid in this direction.
+    #[error("malformed")]
+    Malformed,
+    /// The message's sender or recipient does not match the connection.
+    #[error("forged")]
+    Forged,
 }
 
 /// Reads frames from a stream. Partial frames stay buffered, so reading is cancellation safe.
@@ -238,10 +251,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let (length, crc) = (word(0), word(4));
         let body_bytes = length as usize;
         if body_bytes > self.frame_bytes_max {
-            return Err(ConnectionError::Bad(FrameDropReason::Oversized));
+            return Err(ConnectionError::Bad(FrameError::Oversized));
         }
         if body_bytes == 0 {
-            return Err(ConnectionError::Bad(FrameDropReason::Malformed));
+            return Err(ConnectionError::Bad(FrameError::Malformed));
         }
         if self.buffer.len() < HEAD_BYTES + body_bytes {
             return Ok(None);
@@ -249,7 +262,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.buffer.advance(HEAD_BYTES);
         let mut body = self.buffer.split_to(body_bytes);
         if checksum(&length.to_le_bytes(), &body) != crc {
-            return Err(ConnectionError::Bad(FrameDropReason::Checksum));
+            return Err(ConnectionError::Bad(FrameError::Checksum));
         }
         let kind = body.get_u8();
         Ok(Some((kind, body)))
@@ -372,6 +385,6 @@ mod tests {
     fn large_frame_is_rejected_before_handshake() {
         let head = u32::try_from(MAX_HANDSHAKE_BYTES + 1).unwrap().to_le_bytes();
         let bytes = [&head[..], &[0; 5]].concat();
-        assert!(matches!(run(read(&bytes)), Err(ConnectionError::Bad(FrameDropReason::Oversized))));
+        assert!(matches!(run(read(&bytes)), Err(ConnectionError::Bad(FrameError::Oversized))));
     }
 }

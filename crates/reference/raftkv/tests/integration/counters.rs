@@ -46,7 +46,7 @@ fn counters_survive_chunked_snapshot_and_full_restart() {
 
     cluster.node_mut(3).start();
     eventually("node 3 catches up", || cluster.node(3).get("/tickets").text() == "2");
-    assert!(cluster.node(3).metric("raftkv_snapshots_installed_total") > 0);
+    assert!(cluster.node(3).count_in_log("snapshot installed") > 0);
     cluster.nodes.iter_mut().for_each(Node::kill);
     cluster.nodes.iter_mut().for_each(Node::start);
     assert_eq!([2, 3].map(|number| ticket(cluster.node(3), &session, number)), ["2", "3"]);

@@ -22,11 +22,6 @@ fn segments(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn inspect(directory: &Path) -> (Option<i32>, String) {
-    let output = raftkv(&["inspect-wal", directory.to_str().unwrap()]);
-    (output.status.code(), String::from_utf8(output.stdout).unwrap())
-}
-
 #[test]
 fn directory_is_locked_and_bound_to_its_node() {
     let mut cluster = Cluster::started(1, &[]);
@@ -69,22 +64,11 @@ fn corruption_is_reported_and_prevents_startup() {
         assert_eq!(node.put("/k", value).status, 204);
     }
     node.kill();
-    let (code, text) = inspect(&node.directory);
-    assert_eq!(code, Some(0), "{text}");
-    for expected in ["node 1 of cluster \"raftkv\"", "put \"k\" \"two\"", "a node would start"] {
-        assert!(text.contains(expected), "{text}");
-    }
-
     let segment = segments(&node.directory).remove(0);
-    let line = text.lines().find(|line| line.contains("put \"k\" \"two\"")).unwrap();
-    let offset: u64 = line.split_whitespace().next().unwrap().parse().unwrap();
+    let bytes = fs::read(&segment).unwrap();
+    let offset = bytes.windows(3).position(|window| window == b"two").unwrap();
     let file = fs::File::options().write(true).open(&segment).unwrap();
-    file.write_all_at(b"TWO", offset + 60).unwrap();
-    let (code, text) = inspect(&node.directory);
-    assert_eq!(code, Some(1), "{text}");
-    for expected in ["DAMAGED: corrupt", "three", "would not start (corrupt)"] {
-        assert!(text.contains(expected), "{text}");
-    }
+    file.write_all_at(b"TWO", offset as u64).unwrap();
     node.start();
     assert_eq!(node.wait().code(), Some(1));
     assert!(node.log().contains("shows that it was synced"));

@@ -108,12 +108,10 @@ fn clients_are_rejected_while_every_connection_is_busy() {
     sleep(Duration::from_millis(400));
     let refused = node.get("/k");
     assert_eq!((refused.status, refused.header("retry-after")), (503, Some("1")));
-    // The monitoring endpoints still respond.
-    assert_eq!((node.get("/health").status, node.get("/metrics").status), (200, 200));
+    assert_eq!(node.get("/health").status, 200);
 
     drop(slow);
     eventually("connections are accepted again", || node.get("/k").status == 404);
-    assert!(node.metric("raftkv_http_connections_refused_total") > 0);
 }
 
 #[test]
@@ -168,7 +166,7 @@ fn silent_connections_do_not_lock_out_peers() {
 }
 
 #[test]
-fn garbage_on_peer_port_is_counted_and_disconnected() {
+fn garbage_on_peer_port_is_logged_and_disconnected() {
     let cluster = Cluster::started(1, &[]);
     let node = cluster.node(1);
     let port: u16 = cluster.addresses.rsplit_once(':').unwrap().1.parse().unwrap();
@@ -188,24 +186,18 @@ fn garbage_on_peer_port_is_counted_and_disconnected() {
         (&frame(17, &[1; 120]), ""),
     ];
     for (expected, (bytes, reason)) in (1..).zip(garbage) {
-        let dropped = || match reason {
-            "" => 0,
-            reason => {
-                let name = format!("raftkv_peer_frames_dropped_total{{reason=\"{reason}\"}}");
-                node.metric(&name)
-            }
-        };
-        let before = dropped();
         let mut intruder = TcpStream::connect(("127.0.0.1", port)).unwrap();
         intruder.write_all(bytes).unwrap();
         intruder.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
         // The server sends its challenge and possibly a refusal, then closes the connection.
         let ended = intruder.read_to_end(&mut Vec::new());
         assert!(!matches!(ended, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock));
-        eventually("the rejection is counted", || {
-            node.metric("raftkv_peer_connections_refused_total") == expected
-        });
-        assert_eq!(dropped() - before, u64::from(!reason.is_empty()), "{reason}");
+        eventually("the rejection is logged", || node.count_in_log("rejected a peer") == expected);
+        let log = node.log();
+        assert!(
+            log.lines().rfind(|line| line.contains("rejected")).unwrap().contains(reason),
+            "{log}"
+        );
     }
     assert_eq!(node.put("/k", "v").status, 204);
 }
@@ -221,7 +213,7 @@ fn invalid_arguments_exit_with_code_2() {
     std::fs::set_permissions(&open, Permissions::from_mode(0o644)).unwrap();
     let directory = dir.path().join("node");
     let directory = directory.to_str().unwrap();
-    let bad: [(&[&str], &str); 8] = [
+    let bad: [(&[&str], &str); 7] = [
         (&["--id", "2"], "out of range"),
         (&["--cluster", "http://10.1.2.3:80"], "pass --token-file, --tls-cert or --insecure-peers"),
         (&["--host", "0.0.0.0"], "not a loopback address"),
@@ -229,7 +221,6 @@ fn invalid_arguments_exit_with_code_2() {
         (&["--token-file", &open], "change its mode to 0600"),
         (&["--no-such-option"], "unexpected argument"),
         (&["--cluster", &used_address, "--data-dir", directory], "cannot listen for peers"),
-        (&["inspect-wal", directory], "no log segments found"),
     ];
     for (arguments, expected) in bad {
         let output = raftkv(arguments);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
-use crate::support::{Cluster, Node, curl, eventually_within, free_port};
+use crate::support::{Cluster, Node, bytes_below, curl, eventually_within, free_port};
 
 const VALUES: u64 = 1_024;
 const VALUE_BYTES: usize = 1 << 20;
@@ -88,21 +88,21 @@ fn large_snapshots_do_not_stall_writers() {
         assert_eq!(response.status, 204, "{response:?}");
     };
     (0..VALUES / 16).for_each(|part| write(&format!("/large-{part}-[1-16]")));
-    let snapshot_syncs = || leader.metric("raftkv_fsync_seconds_count{kind=\"snapshot\"}");
-    let taken = || leader.metric("raftkv_snapshots_taken_total");
+    let snapshot_bytes = || bytes_below(&leader.directory.join("snap"));
+    let taken = || leader.count_in_log("snapshot taken");
     let term = leader.status("term");
 
     eventually_within(LONG, "no snapshot is in progress", || {
-        let before = snapshot_syncs();
+        let before = snapshot_bytes();
         sleep(Duration::from_secs(5));
-        snapshot_syncs() == before
+        snapshot_bytes() == before
     });
     let writers = Writers::start(leader);
     sleep(Duration::from_secs(8));
     let quiet = (Instant::now() - Duration::from_secs(5), Instant::now());
-    let (old_syncs, old_taken) = (snapshot_syncs(), taken());
+    let (old_bytes, old_taken) = (snapshot_bytes(), taken());
     let mut part = 0;
-    while snapshot_syncs() < old_syncs + 3 {
+    while snapshot_bytes() == old_bytes {
         write(&format!("/large-{}-1", part % (VALUES / 16)));
         part += 1;
     }
@@ -132,7 +132,7 @@ fn large_snapshots_do_not_stall_writers() {
     eprintln!(
         "writes/s and p99: {quiet:?}, with a snapshot {writing:?}, with a new member {sending:?}"
     );
-    let state = leader.metric("raftkv_state_bytes");
+    let state = VALUES * VALUE_BYTES as u64;
     let percents: Vec<u64> = peaks.iter().map(|peak| peak * 100 / state).collect();
     eprintln!("memory in % of the state (lost, leader, follower, new, restarted): {percents:?}");
     assert!(writing.1 < 10 * quiet.1 && sending.1 < 10 * quiet.1);

@@ -4,13 +4,11 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod access;
-mod backup;
 mod client;
 mod cluster_id;
 mod counters;
 mod data_dir;
 mod demo;
-mod divergence;
 mod http_api;
 mod invalid_input;
 mod large;

@@ -14,8 +14,7 @@ fn assert_third_node_needs_credentials(cluster: &mut Cluster, wrong: &[&[&str]],
     }
     cluster.node(1).wait_for_leader();
     assert_eq!(cluster.node(1).put("/k", "v").status, 204);
-    let refused =
-        |cluster: &Cluster| cluster.node(1).metric("raftkv_peer_connections_refused_total");
+    let refused = |cluster: &Cluster| cluster.node(1).count_in_log("rejected a peer");
     for arguments in wrong {
         let before = refused(cluster);
         cluster.node_mut(3).start_with(arguments);
@@ -32,7 +31,6 @@ fn assert_third_node_needs_credentials(cluster: &mut Cluster, wrong: &[&[&str]],
     cluster.node_mut(3).start_with(right);
     cluster.node(3).wait_for_leader();
     assert_eq!(cluster.node(3).get("/k").text(), "v");
-    assert_eq!(cluster.node(3).metric("raftkv_peer_up{peer=\"1\"}"), 1);
 }
 
 #[test]

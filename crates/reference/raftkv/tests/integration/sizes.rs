@@ -1,22 +1,8 @@
 //! Tests of disk and memory limits, and of chunked snapshot transfer.
 
-use std::fs;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::support::{Cluster, Node, curl, eventually, free_port};
-
-/// Returns the total size of the files under `directory`.
-fn bytes_below(directory: &Path) -> u64 {
-    let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap());
-    let bytes = entries.map(|entry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => bytes_below(&entry.path()),
-        Ok(metadata) => metadata.len(),
-        // The node deleted the file after it was listed.
-        Err(_) => 0,
-    });
-    bytes.sum()
-}
+use crate::support::{Cluster, Node, bytes_below, curl, eventually, free_port};
 
 #[test]
 fn overwrites_keep_disk_and_log_bounded() {
@@ -30,12 +16,12 @@ fn overwrites_keep_disk_and_log_bounded() {
     let mut arguments = vec!["-XPUT", "--data-binary", &body];
     arguments.extend(urls.iter().map(String::as_str));
     assert_eq!(curl(&arguments).status, 204);
-    assert!(node.metric("raftkv_snapshots_taken_total") >= 5);
+    assert!(node.count_in_log("snapshot taken") >= 5);
     // The requests wrote 10 MB in total.
-    let (disk, log) = (bytes_below(&node.directory), node.metric("raftkv_log_bytes"));
+    let disk = bytes_below(&node.directory);
     assert!(disk < 2_500_000, "{disk} bytes of files");
-    assert!((50_000..1_700_000).contains(&log), "{log} bytes of log");
-    assert!(node.metric("raftkv_state_bytes") < 51_000);
+    let entries = node.status("last_index").unwrap() - node.status("first_index").unwrap();
+    assert!(entries < 34, "{entries} entries of 50 KB in the log");
 }
 
 #[test]
@@ -65,7 +51,7 @@ fn new_member_receives_chunked_snapshot_during_writes() {
     let body = format!("@{value}");
     let many = leader.url("/key-[1-100]");
     assert_eq!(curl(&[&many, "-XPUT", "--data-binary", &body]).status, 204);
-    eventually("the log is compacted", || leader.metric("raftkv_first_index") > 1);
+    eventually("the log is compacted", || leader.status("first_index") > Some(1));
     let term = leader.status("term");
 
     let address = format!("http://127.0.0.1:{}", free_port());
@@ -78,7 +64,7 @@ fn new_member_receives_chunked_snapshot_during_writes() {
     eventually("the snapshot is installed", || {
         written += 1;
         assert_eq!(leader.put("/counter", &written.to_string()).status, 204);
-        fourth.metric("raftkv_snapshots_installed_total") > 0
+        fourth.count_in_log("snapshot installed") > 0
     });
     assert!(
         began.elapsed() > Duration::from_secs(3),
@@ -89,7 +75,7 @@ fn new_member_receives_chunked_snapshot_during_writes() {
     });
     assert_eq!(fourth.get("/counter?consistency=local").text(), written.to_string());
     assert_eq!(fourth.get("/key-100?consistency=local").body.len(), 50_000);
-    assert_eq!(leader.metric("raftkv_snapshots_sent_total"), 1);
+    assert_eq!(leader.count_in_log("snapshot sent"), 1);
     assert_eq!(leader.status("term"), term, "the transfer caused an election");
     // The node can restart from the snapshot that it received in chunks.
     fourth.kill();

@@ -181,9 +181,9 @@ impl Node {
         number(&self.get("/v1/status").text(), &format!("\"{field}\": "))
     }
 
-    /// Returns the value of a metric, or 0 if it is missing.
-    pub(crate) fn metric(&self, name: &str) -> u64 {
-        number(&self.get("/metrics").text(), &format!("\n{name} ")).unwrap_or(0)
+    /// Returns how often `text` occurs in the node's log.
+    pub(crate) fn count_in_log(&self, text: &str) -> u64 {
+        self.log().matches(text).count() as u64
     }
 
     /// Returns the process's peak resident memory.
@@ -323,4 +323,16 @@ pub(crate) fn kill_command() -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", "kill \"$@\"", "kill"]);
     command
+}
+
+/// Returns the total size of the files under `directory`.
+pub(crate) fn bytes_below(directory: &Path) -> u64 {
+    let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap());
+    let bytes = entries.map(|entry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => bytes_below(&entry.path()),
+        Ok(metadata) => metadata.len(),
+        // The node deleted the file after it was listed.
+        Err(_) => 0,
+    });
+    bytes.sum()
 }

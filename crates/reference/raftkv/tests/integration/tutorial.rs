@@ -116,6 +116,6 @@ fn lagging_member_receives_a_snapshot() {
     cluster.node_mut(3).start();
     let third = cluster.node(3);
     eventually("node 3 catches up", || third.get("/k?consistency=local").text() == "value-59");
-    assert!(third.metric("raftkv_snapshots_installed_total") > 0);
+    assert!(third.count_in_log("snapshot installed") > 0);
     assert_eq!(third.get("/k").text(), "value-59");
 }
