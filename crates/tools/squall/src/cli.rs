@@ -18,7 +18,6 @@ mod execution;
 mod exit;
 mod input;
 mod printing;
-mod settings;
 mod storage;
 
 use std::process::ExitCode;
@@ -50,8 +49,5 @@ const BUILD: &str = concat!(
 #[must_use]
 pub fn main(systems: impl Into<Vec<Sut>>) -> ExitCode {
     registry::register_systems(systems.into());
-    match settings::parse() {
-        Ok(args) => commands::dispatch(args),
-        Err(code) => code,
-    }
+    commands::dispatch(commands::Args::from_process())
 }

@@ -19,8 +19,8 @@ use crate::{Scenario, Simulation, SimulationReport, Sut, Verdict, Violation, log
 pub(crate) const NOTATION: &str = "n4 is node 4; op c1.2 is the 2nd operation of client 1";
 
 const SEED_VARIABLE: &str = "SQUALL_SEED";
-pub(crate) const SEEDS_VARIABLE: &str = "SQUALL_SEEDS";
-pub(crate) const SCENARIO_VARIABLE: &str = "SQUALL_SCENARIO";
+const SEEDS_VARIABLE: &str = "SQUALL_SEEDS";
+const SCENARIO_VARIABLE: &str = "SQUALL_SCENARIO";
 
 /// Runs seeds `0..seeds` of a scenario, and panics at the first failure.
 ///

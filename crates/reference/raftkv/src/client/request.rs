@@ -59,7 +59,6 @@ pub(super) struct HttpClient {
     agent: Agent,
     servers: Vec<String>,
     at: usize,
-    within: Duration,
     until: Instant,
 }
 
@@ -94,12 +93,7 @@ impl HttpClient {
         let servers = servers.map_err(|error| Failure::new(BAD_ARGUMENT, error))?;
         let within = Duration::from_millis(args.within_millis);
         let agent = agent(args).map_err(|error| Failure::new(BAD_ARGUMENT, error))?;
-        Ok(HttpClient { agent, servers, at: 0, within, until: Instant::now() + within })
-    }
-
-    /// Restarts the deadline, so that the next request gets the full timeout.
-    pub(super) fn reset_deadline(&mut self) {
-        self.until = Instant::now() + self.within;
+        Ok(HttpClient { agent, servers, at: 0, until: Instant::now() + within })
     }
 
     /// Sends a GET request and returns a reader that streams the response body.

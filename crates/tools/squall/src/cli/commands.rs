@@ -23,15 +23,16 @@ mod sweep;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::builder::BoolishValueParser;
+use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::cli::args::parse_duration;
 use crate::cli::execution::{interrupt, supervisor};
+use crate::cli::exit;
 use crate::cli::input::registry;
 use crate::cli::printing::output::{self, Color, CommandError, Format};
 use crate::cli::printing::progress;
-use crate::cli::{exit, settings};
 use check::CheckArgs;
 use conformance::ConformanceArgs;
 use corpus::CorpusArgs;
@@ -70,6 +71,46 @@ pub(crate) struct Args {
     #[arg(long, global = true, hide = true, value_name = "DURATION", default_value = "30s")]
     #[arg(value_parser = parse_duration)]
     hang_limit: Duration,
+}
+
+impl Args {
+    /// Parses the process's arguments and `SQUALL_*` variables. Exits after printing a usage error,
+    /// the help text or the version.
+    pub(crate) fn from_process() -> Args {
+        let matches = with_variables(Args::command()).get_matches();
+        if is_quiet(&matches) {
+            progress::end();
+        }
+        Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    }
+}
+
+/// Lets environment variables set the flags of `command` and of its subcommands.
+fn with_variables(command: clap::Command) -> clap::Command {
+    command.mut_args(with_variable).mut_subcommands(with_variables)
+}
+
+/// Lets a variable such as `SQUALL_MAX_FAIL` set the flag `--max-fail`.
+fn with_variable(arg: Arg) -> Arg {
+    let Some(flag) = arg.get_long().filter(|_| !arg.is_hide_set()) else { return arg };
+    let variable = format!("SQUALL_{}", flag.replace('-', "_").to_uppercase());
+    // CI systems often represent an unset variable as an empty one.
+    if std::env::var_os(&variable).is_none_or(|value| value.is_empty()) {
+        return arg;
+    }
+    let arg = arg.env(&*variable.leak());
+    match arg.get_action() {
+        ArgAction::SetTrue => arg.value_parser(BoolishValueParser::new()),
+        _ => arg,
+    }
+}
+
+/// Returns whether the innermost subcommand was given `--quiet`.
+fn is_quiet(matches: &ArgMatches) -> bool {
+    match matches.subcommand() {
+        Some((_, inner)) => is_quiet(inner),
+        None => matches!(matches.try_get_one("quiet"), Ok(Some(true))),
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -183,7 +224,7 @@ fn help_template() -> String {
     text + &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}")
 }
 
-/// Sets up signal handling and the progress line, and warns about misspelled `SQUALL_*` variables.
+/// Sets up signal handling and the progress line.
 fn prepare(command: &Command) -> Result<(), CommandError> {
     match command {
         // The parent process controls the lifetime of the internal commands.
@@ -196,7 +237,6 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
         _ => interrupt::install_handler().map_err(CommandError::environment)?,
     }
     progress::start();
-    settings::warn_unknown_variables(&Args::command());
     Ok(())
 }
 
