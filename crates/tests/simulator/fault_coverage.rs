@@ -45,7 +45,7 @@ fn is_graceful(fault: &Fault) -> bool {
 
 #[test]
 fn every_fault_fires_in_a_built_in_scenario() {
-    let kinds = FAULTS.iter().flat_map(|kind| names(kind.name, (kind.variants)()));
+    let kinds = FAULTS.iter().flat_map(|spec| names(spec.kind.name(), (spec.variants)()));
     let disk = DiskFaultKind::ALL.map(|kind| format!("disk-{}", kind.name()));
     let mut missing: BTreeSet<String> =
         kinds.chain(disk).chain(COUNTERS.map(str::to_owned)).collect();
@@ -60,14 +60,14 @@ fn every_fault_fires_in_a_built_in_scenario() {
         // because some of the counted faults come from its `[net]` and `[disk]` settings.
         let mut planned = plan.faults.iter().flat_map(|planned| match &planned.fault {
             Fault::Disk(disk) => vec![format!("disk-{}", disk.fault.kind.name())],
-            fault => names(fault.kind(), fault.variants()),
+            fault => names(fault.kind().name(), fault.variants()),
         });
         if scenario.name != "swarm" && !planned.any(|name| missing.contains(&name)) {
             continue;
         }
         let report = squall_bugs::run(&plan, &mut |event| {
             if let Some(fault) = fired(&plan, &event.kind) {
-                for name in names(fault.kind(), fault.variants()) {
+                for name in names(fault.kind().name(), fault.variants()) {
                     missing.remove(&name);
                 }
             }

@@ -10,7 +10,7 @@ use squall_simulator::{LivenessNote, RunReport};
 use squall_system::{
     Input, MessageKind, NodeSet, Op, ReadPath, Refusal, Reply, Request, Response, System,
 };
-use squall_trace::{Event, EventKind, Phase, Verdict};
+use squall_trace::{Event, EventKind, FaultKind, Phase, Verdict};
 
 /// Drops outgoing messages of the given type.
 fn drop_messages(effects: &mut Vec<NodeEffect>, kind: MessageKind) {
@@ -531,7 +531,7 @@ fn unhealed_nodes_stay_down_or_isolated() {
         let report =
             squall_bugs::run(&squall_simulator::build_plan(&scenario, seed), &mut |event| {
                 match &event.kind {
-                    EventKind::FaultStart { name, detail, .. } if name == "unhealed" => {
+                    EventKind::FaultStart { kind: FaultKind::Unhealed, detail, .. } => {
                         broken = Some(detail.nodes);
                     }
                     EventKind::Phase { name: Phase::Settle } => broken = None,

@@ -14,7 +14,7 @@ use squall_system::{
     BootContext, ConfigOverrides, Contract, DiskFault, EntryFingerprint, Halt, MessageSummary,
     Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, System,
 };
-use squall_trace::{Event, EventKind, Phase};
+use squall_trace::{Event, EventKind, FaultKind, Phase};
 
 type Message = <RaftNode as System>::Message;
 type Effects = squall_system::Effects<Message>;
@@ -245,22 +245,22 @@ fn check_displayed_faults(table: &StateTable, event: &Event, started: &BTreeMap<
         EventKind::Start { node, .. } => {
             // A crash of this node alone is over.
             for start in table.faults().map(|fault| &started[&fault]) {
-                let EventKind::FaultStart { name, detail, .. } = &start.kind else {
+                let EventKind::FaultStart { kind, detail, .. } = &start.kind else {
                     unreachable!()
                 };
                 assert!(
-                    name != "crash" || !detail.nodes.iter().eq([*node]),
+                    *kind != FaultKind::Crash || !detail.nodes.iter().eq([*node]),
                     "{start:?} at {event:?}"
                 );
             }
         }
         EventKind::Phase { name: Phase::FinalReads } => {
             for start in table.faults().map(|fault| &started[&fault]) {
-                let EventKind::FaultStart { name, detail, .. } = &start.kind else {
+                let EventKind::FaultStart { kind, detail, .. } = &start.kind else {
                     unreachable!()
                 };
-                let remains =
-                    ["unhealed", "admin"].contains(&&**name) || !detail.nodes.iter().all(is_up);
+                let remains = matches!(kind, FaultKind::Unhealed | FaultKind::Admin)
+                    || !detail.nodes.iter().all(is_up);
                 assert!(remains, "{start:?} is still displayed after healing");
             }
         }
@@ -275,7 +275,7 @@ fn displayed_faults_are_those_in_effect() {
         scenario.add_declared_options(&Config::SUPPORT);
         // With an `until` condition, a crash fault can outlast a restart for another reason.
         scenario.swarm.iter_mut().for_each(|generator| generator.aimed = 0);
-        scenario.swarm.retain(|generator| generator.fault.kind() != "hold");
+        scenario.swarm.retain(|generator| generator.fault.kind() != FaultKind::Hold);
         for seed in 0..crate::scaled(6) {
             let (mut table, mut started) = (StateTable::default(), BTreeMap::new());
             squall_bugs::run(&squall_simulator::build_plan(&scenario, seed), &mut |event| {

@@ -7,7 +7,7 @@ use squall::scenario::ScenarioSource;
 use squall_scenario::{FAULTS, Scenario, Trigger, scenario_schema};
 use squall_system::options::MILLISECOND;
 use squall_system::{MessageKind, Sampling};
-use squall_trace::{CoveragePoint, EventKind, Verdict};
+use squall_trace::{CoveragePoint, EventKind, FaultKind, Verdict};
 
 use crate::scripted::Run;
 
@@ -124,7 +124,7 @@ fn sampled_limits_do_not_starve_the_largest_writes() {
 #[test]
 fn every_kind_of_fault_is_aimed_at_every_event() {
     let scenario = Scenario { draws: Vec::new(), ..swarm() };
-    let mut triggers: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    let mut triggers: BTreeMap<FaultKind, BTreeSet<String>> = BTreeMap::new();
     for seed in 0..1_500 {
         for planned in squall_simulator::build_plan(&scenario, seed).faults {
             let Some(when) = planned.when else { continue };
@@ -139,14 +139,15 @@ fn every_kind_of_fault_is_aimed_at_every_event() {
         }
     }
     // A destroyed node never returns, which the `lost-nodes` scenario tests.
-    let kinds = FAULTS.iter().filter(|kind| kind.supports_swarm && kind.name != "destroy");
-    let all = &triggers["crash"];
+    let kinds = FAULTS.iter().filter(|spec| spec.supports_swarm).map(|spec| spec.kind);
+    let kinds = kinds.filter(|kind| *kind != FaultKind::Destroy);
+    let all = &triggers[&FaultKind::Crash];
     assert!(CoveragePoint::ALL.iter().all(|point| all.contains(point.name())));
     assert!(all.contains("k:raft.transfer") && all.contains("k:raft.role role:candidate"));
     for kind in kinds {
-        let expected = if kind.name == "hold" { MessageKind::ALL.len() } else { all.len() };
+        let expected = if kind == FaultKind::Hold { MessageKind::ALL.len() } else { all.len() };
         // The faults that are rarely aimed need more seeds to reach every event.
-        assert!(triggers[kind.name].len() * 100 >= expected * 50, "{}", kind.name);
+        assert!(triggers[&kind].len() * 100 >= expected * 50, "{kind}");
     }
 }
 

@@ -18,7 +18,7 @@ use squall_system::{
     RaftEventKinds, RaftStatus, RaftVariation,
 };
 use squall_trace::violation::ViolationKind as _;
-use squall_trace::{Event, EventKind, Phase, SystemContract, Verdict, Violation};
+use squall_trace::{Event, EventKind, FaultKind, Phase, SystemContract, Verdict, Violation};
 
 use crate::committed::Committed;
 use crate::configuration::{Configuration, InitialMembers};
@@ -185,9 +185,7 @@ impl Checker {
                 self.admin_responses.on_complete(seq, *id, true, &mut self.violation_log);
                 self.membership.confirm(*id);
             }
-            EventKind::FaultStart { name, detail, .. }
-                if name == squall_trace::fault::RESTART_KIND =>
-            {
+            EventKind::FaultStart { kind: FaultKind::Restart, detail, .. } => {
                 self.membership.prepare_restart(detail);
             }
             EventKind::Invoke { id, op } => self.durability.invoke(*id, op),

@@ -14,7 +14,7 @@ use squall_system::{
     DiskError, EffectKind, EntryKind, FilePrefixes, HaltReason, MessageKind, NodeId, NodeSet,
     RaftEvent, RaftEventKinds, ReadPath, RequestId, Role,
 };
-use squall_trace::{CoveragePoint, DropReason, Event, EventKind, Phase, fault};
+use squall_trace::{CoveragePoint, DropReason, Event, EventKind, FaultKind, Phase};
 
 use crate::configuration::{Configuration, InitialMembers};
 use crate::per_node::PerNode;
@@ -24,12 +24,9 @@ use crate::{Checker, Replica};
 /// entries before the configuration entry that promotes it.
 const MIN_LEARNER_LAG: u64 = 10;
 
-/// The bit in a mask of fault kinds that stands for "no fault was active".
-const NO_FAULT_BIT: u32 = 1 << 31;
-
-/// The number of bits available for fault kinds in a bit mask. This exceeds the number of kinds
-/// that exist.
-const MAX_FAULT_KINDS: usize = 31;
+/// The bit in a mask of fault kinds that stands for "no fault was active". The lower bits stand for
+/// the kinds, in declaration order.
+const NO_FAULT_BIT: u32 = 1 << FaultKind::ALL.len();
 
 /// The hit count of one coverage point in one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,7 +170,7 @@ impl CoverageTracker {
             total: 0,
             hits: [0; CoveragePoint::COUNT],
             fault_masks: [0; CoveragePoint::COUNT],
-            faults: ActiveFaults::new(),
+            faults: ActiveFaults::default(),
             reported: RaftEventKinds::NONE,
         };
         let cluster =
@@ -243,7 +240,7 @@ impl CoverageTracker {
             .map(|&point| ReachedPoint {
                 point,
                 hits: counts.hits[point as usize],
-                faults: counts.faults.names(counts.fault_masks[point as usize]),
+                faults: ActiveFaults::names(counts.fault_masks[point as usize]),
             })
             .collect()
     }
@@ -366,13 +363,13 @@ impl CoverageTracker {
             EventKind::Buggify { name, .. } => {
                 *self.application.entry(format!("buggify/{name}")).or_default() += 1;
             }
-            EventKind::FaultStart { name, .. } => {
+            EventKind::FaultStart { kind, .. } => {
                 counts.faults.latest = Some(event.seq);
-                counts.faults.begin(name);
+                counts.faults.begin(*kind);
             }
             // The effect of an instantaneous fault, such as a clock jump, lasts until healing.
             EventKind::FaultEnd { .. } if counts.faults.latest == Some(event.cause) => {}
-            EventKind::FaultEnd { name, .. } => counts.faults.end(name),
+            EventKind::FaultEnd { kind, .. } => counts.faults.end(*kind),
             EventKind::Phase { name: Phase::Settle } => counts.faults.heal(),
             _ => {}
         }
@@ -441,9 +438,9 @@ fn on_elected(id: NodeId, term: u64, cluster: &mut ClusterCoverage, counts: &mut
     cluster.leader_term = cluster.leader_term.max(term);
     let again = std::mem::take(&mut cluster.crashed_leader) == id;
     counts.hit_if(again, CoveragePoint::CrashedLeaderLeadsAgain);
-    counts.hit_if(counts.faults.is_active(fault::PAUSE_KIND), CoveragePoint::ElectedInPause);
+    counts.hit_if(counts.faults.is_any_active(&[FaultKind::Pause]), CoveragePoint::ElectedInPause);
     counts.hit_if(
-        ["drift", "jump", "tick-stall"].iter().any(|kind| counts.faults.is_active(kind)),
+        counts.faults.is_any_active(&FaultKind::CLOCK),
         CoveragePoint::ElectedUnderClockFault,
     );
 }
@@ -672,12 +669,13 @@ fn on_new_configuration(
     cluster.configuration = conf;
 }
 
-/// Tracks which kinds of fault are active. Each kind is assigned a bit when it first occurs.
-#[derive(Debug)]
+/// Tracks which kinds of fault are active.
+#[derive(Debug, Default)]
 struct ActiveFaults {
-    /// The name of the fault kind that each bit of a mask stands for, and the number of active
-    /// faults of that kind. Bit 0 is always [`fault::CRASH_KIND`].
-    kinds: Vec<(CowStr, u32)>,
+    /// The number of active faults of each kind.
+    counts: [u32; FaultKind::ALL.len()],
+    /// The mask of the kinds whose count is positive.
+    kinds: u32,
     /// The nodes that have crashed and not yet recovered. A crash counts as active until then.
     crashed: NodeSet,
     /// The event that started the most recent fault.
@@ -685,33 +683,30 @@ struct ActiveFaults {
 }
 
 impl ActiveFaults {
-    fn new() -> ActiveFaults {
-        let kinds = vec![(fault::CRASH_KIND.into(), 0)];
-        ActiveFaults { kinds, crashed: NodeSet::EMPTY, latest: None }
+    fn bit(kind: FaultKind) -> u32 {
+        1 << kind as u32
     }
 
     /// Returns a bit mask of the active fault kinds, or [`NO_FAULT_BIT`] if no fault is active.
     fn mask(&self) -> u32 {
-        let bits = (0..).zip(&self.kinds).map(|(bit, (_, count))| u32::from(*count > 0) << bit);
-        let mask = bits.sum::<u32>() | u32::from(!self.crashed.is_empty());
+        let crash = if self.crashed.is_empty() { 0 } else { Self::bit(FaultKind::Crash) };
+        let mask = self.kinds | crash;
         if mask == 0 { NO_FAULT_BIT } else { mask }
     }
 
-    /// Returns `true` if a fault of the kind `name` is active.
-    fn is_active(&self, name: &str) -> bool {
-        self.kinds.iter().any(|(kind, count)| kind == name && *count > 0)
+    fn is_any_active(&self, kinds: &[FaultKind]) -> bool {
+        kinds.iter().any(|kind| self.kinds & Self::bit(*kind) != 0)
     }
 
     /// Returns `true` if a partition, steady or flapping, is active.
     fn is_partitioned(&self) -> bool {
-        self.is_active(fault::PARTITION_KIND) || self.is_active(fault::FLAP_KIND)
+        self.is_any_active(&FaultKind::CUTS)
     }
 
     /// Returns the sorted names of the fault kinds in `mask`.
-    fn names(&self, mask: u32) -> Vec<CowStr> {
-        let kinds = self.kinds.iter().enumerate();
-        let mut names: Vec<CowStr> =
-            kinds.filter(|(bit, _)| mask & 1 << bit != 0).map(|(_, kind)| kind.0.clone()).collect();
+    fn names(mask: u32) -> Vec<CowStr> {
+        let kinds = FaultKind::ALL.into_iter().filter(|kind| mask & Self::bit(*kind) != 0);
+        let mut names: Vec<CowStr> = kinds.map(|kind| kind.name().into()).collect();
         if mask & NO_FAULT_BIT != 0 {
             names.push(NO_FAULT_LABEL.into());
         }
@@ -720,28 +715,25 @@ impl ActiveFaults {
     }
 
     /// Marks a fault as active until its end event, or until all faults are healed.
-    fn begin(&mut self, name: &CowStr) {
+    fn begin(&mut self, kind: FaultKind) {
         // Crashes and restarts are tracked per node instead, through `crashed`.
-        if name == fault::CRASH_KIND || name == fault::RESTART_KIND {
-            return;
+        if !matches!(kind, FaultKind::Crash | FaultKind::Restart) {
+            self.counts[kind as usize] += 1;
+            self.kinds |= Self::bit(kind);
         }
-        match self.kinds.iter_mut().find(|(kind, _)| kind == name) {
-            Some((_, count)) => *count += 1,
-            None => self.kinds.push((name.clone(), 1)),
-        }
-        assert!(self.kinds.len() <= MAX_FAULT_KINDS, "too many fault kinds for the bit mask");
     }
 
     /// Marks all faults as ended.
     fn heal(&mut self) {
-        self.kinds.iter_mut().for_each(|(_, count)| *count = 0);
-        self.crashed = NodeSet::EMPTY;
+        *self = ActiveFaults { latest: self.latest, ..ActiveFaults::default() };
     }
 
-    /// Marks one fault of the kind `name` as ended.
-    fn end(&mut self, name: &str) {
-        if let Some((_, count)) = self.kinds.iter_mut().find(|(kind, _)| kind == name) {
-            *count = count.saturating_sub(1);
+    /// Marks one fault of the given kind as ended.
+    fn end(&mut self, kind: FaultKind) {
+        let count = &mut self.counts[kind as usize];
+        *count = count.saturating_sub(1);
+        if *count == 0 {
+            self.kinds &= !Self::bit(kind);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The faults that a scenario can inject.
 //!
 //! Every kind of fault is declared once, in the `faults!` invocation in this module. A declaration
-//! gives the fault's scenario key, its description and its fields. The type of each field defines
+//! gives the fault's [`FaultKind`], its description and its fields. The type of each field defines
 //! how it is parsed, serialized, described in the schema and sampled.
 //!
 //! Each kind has two representations. A [`Fault`] is one concrete occurrence, as written under
@@ -31,6 +31,7 @@ use serde_json::{Value as Json, json};
 use squall_environment::{LinkConditions as LinkFault, RngStream};
 use squall_system::options::Ppm;
 use squall_system::{ClientId, ConfChange, ConfTransition, ConfigOverrides, Nanos, NodeId};
+pub use squall_trace::FaultKind;
 
 use crate::parse::reader::{Reader, Table};
 pub use aim::Aim;
@@ -57,13 +58,13 @@ pub use trigger::{Trigger, TriggerCondition};
 
 faults! { $
     /// Cuts the network links selected by a shape or by explicit nodes.
-    Partition = "partition", DurationSemantics::Lasting, {
+    Partition, DurationSemantics::Lasting, {
         /// The links to cut.
         shape: Vec<LinkSelector> => LinkSelector = shape::Shapes<true>,
     }
 
     /// Cuts a node's power, kills it or stops it gracefully, and restarts it later.
-    Crash = "crash", DurationSemantics::Downtime, {
+    Crash, DurationSemantics::Downtime, {
         /// The node to crash.
         target: Vec<FaultTarget> => FaultTarget,
         /// Whether the node loses power, is killed or stops gracefully.
@@ -74,7 +75,7 @@ faults! { $
     }
 
     /// Changes the delay, loss, duplication, ordering, corruption or bandwidth of links.
-    Links = "links", DurationSemantics::Lasting, {
+    Links, DurationSemantics::Lasting, {
         /// The link conditions to override.
         quality: LinkConditionsDistribution => LinkFault,
         /// The affected links. `None` selects all links, including those of clients.
@@ -84,7 +85,7 @@ faults! { $
     }
 
     /// Makes a node's disk fail, slow down or lose data, within the fault budget.
-    Disk = "disk", DurationSemantics::Lasting, {
+    Disk, DurationSemantics::Lasting, {
         /// The node whose disk is affected.
         target: Vec<FaultTarget> => FaultTarget,
         /// The kind of disk fault and its parameters.
@@ -92,7 +93,7 @@ faults! { $
     }
 
     /// Adds, promotes, demotes or removes specific nodes, optionally via joint consensus.
-    Reconfigure = "reconfigure", DurationSemantics::Deadline, {
+    Reconfigure, DurationSemantics::Deadline, {
         /// The membership changes to request, in order.
         changes: Infallible => Vec<ConfChange>,
         /// Whether to force joint consensus even if only one node changes.
@@ -100,19 +101,19 @@ faults! { $
     }
 
     /// Transfers leadership to a specific node.
-    Transfer = "transfer", DurationSemantics::Deadline, {
+    Transfer, DurationSemantics::Deadline, {
         /// The node that should become leader.
         to: Infallible => NodeId = members::TransferTarget,
     }
 
     /// Requests a random membership change that is valid for the current configuration.
-    Membership = "membership", DurationSemantics::Deadline, {
+    Membership, DurationSemantics::Deadline, {
         /// The kind of change and its constraints.
         change: MemberChangeDistribution => MemberChange,
     }
 
     /// Holds back the messages on some links, then delivers them all at once.
-    Clog = "clog", DurationSemantics::Lasting, {
+    Clog, DurationSemantics::Lasting, {
         /// The links to clog.
         shape: Vec<LinkSelector> => LinkSelector = shape::Shapes<false>,
         /// Whether messages that are already in flight when the clog starts are held too.
@@ -120,13 +121,13 @@ faults! { $
     }
 
     /// Holds back the one message whose `msg.send` event triggered the fault, then delivers it.
-    Hold = "hold", DurationSemantics::Lasting, {
+    Hold, DurationSemantics::Lasting, {
         /// Whether the message is delivered on time and a duplicate is held instead.
         copy: bool => bool = links::HoldsCopy,
     }
 
     /// Repeatedly cuts and heals the same links.
-    Flap = "flap", DurationSemantics::Lasting, {
+    Flap, DurationSemantics::Lasting, {
         /// The links to cut.
         shape: Vec<LinkSelector> => LinkSelector = shape::Shapes<false>,
         /// The length of each cut period and each healed period, in nanoseconds.
@@ -134,7 +135,7 @@ faults! { $
     }
 
     /// Suspends a node's process, like SIGSTOP. Its inputs queue up until it resumes.
-    Pause = "pause", DurationSemantics::Lasting, {
+    Pause, DurationSemantics::Lasting, {
         /// The node to pause.
         target: Vec<FaultTarget> => FaultTarget,
         /// Whether the node then receives its backlog one input at a time, instead of all at once.
@@ -142,7 +143,7 @@ faults! { $
     }
 
     /// Crashes a node repeatedly, often while it is still recovering.
-    CrashLoop = "crash-loop", DurationSemantics::Lasting, {
+    CrashLoop, DurationSemantics::Lasting, {
         /// The node to crash.
         target: Vec<FaultTarget> => FaultTarget,
         /// Whether the node loses power, is killed or stops gracefully.
@@ -152,13 +153,13 @@ faults! { $
     }
 
     /// Kills a node permanently. It is not restarted, even when all other faults end.
-    Destroy = "destroy", DurationSemantics::Instant, {
+    Destroy, DurationSemantics::Instant, {
         /// The node to destroy. A node that is named explicitly may already be down.
         target: Vec<FaultTarget> => FaultTarget,
     }
 
     /// Restarts a node with different settings.
-    Restart = "restart", DurationSemantics::Downtime, {
+    Restart, DurationSemantics::Downtime, {
         /// The node to restart.
         target: Vec<FaultTarget> => FaultTarget,
         /// Whether the node loses power, is killed or stops gracefully.
@@ -168,7 +169,7 @@ faults! { $
     }
 
     /// Makes a node's clock run fast or slow.
-    Drift = "drift", DurationSemantics::Lasting, {
+    Drift, DurationSemantics::Lasting, {
         /// The node whose clock drifts.
         target: Vec<FaultTarget> => FaultTarget,
         /// The minimum and maximum drift, in parts per million. Both are below one million.
@@ -179,7 +180,7 @@ faults! { $
     }
 
     /// Moves a node's clock forward or backward.
-    Jump = "jump", DurationSemantics::Instant, {
+    Jump, DurationSemantics::Instant, {
         /// The node whose clock jumps.
         target: Vec<FaultTarget> => FaultTarget,
         /// The minimum and maximum size of the jump, in nanoseconds.
@@ -190,13 +191,13 @@ faults! { $
     }
 
     /// Pauses clients, changes their request rate, or directs them to one node.
-    Load = "load", DurationSemantics::Lasting, {
+    Load, DurationSemantics::Lasting, {
         /// The affected clients and their new behavior.
         orders: Infallible => LoadChange,
     }
 
     /// Prevents a node's timers from firing.
-    TickStall = "tick-stall", DurationSemantics::Lasting, {
+    TickStall, DurationSemantics::Lasting, {
         /// The node whose timers stall.
         target: Vec<FaultTarget> => FaultTarget,
     }
@@ -204,9 +205,9 @@ faults! { $
 
 /// Static metadata about one kind of fault.
 #[derive(Clone, Copy, Debug)]
-pub struct FaultKind {
-    /// The key that selects this kind under `[[fault]]` and `[[swarm]]`.
-    pub name: &'static str,
+pub struct FaultSpec {
+    /// The kind, whose name is its key under `[[fault]]` and `[[swarm]]`.
+    pub kind: FaultKind,
     /// A one-line description of the fault.
     pub description: &'static str,
     /// Whether this kind can be generated randomly, under `[[swarm]]`.
@@ -224,9 +225,10 @@ pub struct FaultKind {
     read: fn(&mut Reader, Table<'_>) -> Option<Fault>,
 }
 
-impl FaultKind {
-    fn from_name(name: &str) -> &'static FaultKind {
-        FAULTS.iter().find(|kind| kind.name == name).expect("the fault name was validated")
+impl FaultSpec {
+    fn from_name(name: &str) -> &'static FaultSpec {
+        let spec = FAULTS.iter().find(|spec| spec.kind.name() == name);
+        spec.expect("the fault name was validated")
     }
 
     /// Returns the names of the fault kinds. If `is_swarm` is true, only the kinds that can be
@@ -234,8 +236,8 @@ impl FaultKind {
     fn names(is_swarm: bool) -> Vec<&'static str> {
         FAULTS
             .iter()
-            .filter(|kind| kind.supports_swarm || !is_swarm)
-            .map(|kind| kind.name)
+            .filter(|spec| spec.supports_swarm || !is_swarm)
+            .map(|spec| spec.kind.name())
             .collect()
     }
 }
@@ -247,7 +249,7 @@ impl Fault {
     pub fn has_duration(&self) -> bool {
         match self {
             Fault::Disk(disk) => disk.fault.kind.has_duration(),
-            other => FaultKind::from_name(other.kind()).timing == DurationSemantics::Lasting,
+            other => other.timing() == DurationSemantics::Lasting,
         }
     }
 

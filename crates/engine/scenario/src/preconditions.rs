@@ -4,7 +4,7 @@
 //! rules out, such as a lease read in a scenario without leases.
 
 use squall_system::{ConfChange, ConfTransition, ReadMode};
-use squall_trace::{CoveragePoint, Precondition};
+use squall_trace::{CoveragePoint, FaultKind, Precondition};
 
 use crate::faults::{
     Crash, CrashLoop, CrashMode, Fault, FaultDistribution, Links, Reconfigure, Restart,
@@ -38,12 +38,12 @@ fn satisfies(scenario: &Scenario, precondition: Precondition) -> bool {
         // A graceful stop doesn't count as a crash.
         Precondition::Crash => has_crash(scenario, |how| how != CrashMode::Stop),
         Precondition::Power => has_crash(scenario, |how| how == CrashMode::Power),
-        Precondition::Partition => has_fault_kind(scenario, &["partition", "flap"]),
+        Precondition::Partition => has_fault_kind(scenario, &FaultKind::CUTS),
         Precondition::Net => {
             net.loss > 0
                 || net.duplicate > 0
                 || net.reorder > 0
-                || has_fault_kind(scenario, &["links", "clog", "hold"])
+                || has_fault_kind(scenario, &[FaultKind::Links, FaultKind::Clog, FaultKind::Hold])
         }
         Precondition::Disk => {
             let disk = &scenario.disk;
@@ -51,10 +51,10 @@ fn satisfies(scenario: &Scenario, precondition: Precondition) -> bool {
             fails
                 || disk.misdirect > 0
                 || disk.capacity.is_some()
-                || has_fault_kind(scenario, &["disk"])
+                || has_fault_kind(scenario, &[FaultKind::Disk])
         }
-        Precondition::Pause => has_fault_kind(scenario, &["pause"]),
-        Precondition::Clock => has_fault_kind(scenario, &["drift", "jump", "tick-stall"]),
+        Precondition::Pause => has_fault_kind(scenario, &[FaultKind::Pause]),
+        Precondition::Clock => has_fault_kind(scenario, &FaultKind::CLOCK),
         Precondition::Corruption => {
             net.checksum && (net.corrupt > 0 || corrupts_messages(scenario))
         }
@@ -63,14 +63,18 @@ fn satisfies(scenario: &Scenario, precondition: Precondition) -> bool {
         Precondition::Snapshots => node.snapshot_every > 0,
         Precondition::Membership => changes_membership(scenario),
         Precondition::Joint => {
-            has_fault_kind(scenario, &["membership"])
+            has_fault_kind(scenario, &[FaultKind::Membership])
                 || changes(scenario).any(|(joint, n)| joint || n > 1)
         }
         Precondition::Learners => {
             let promotes = changes(scenario).next().is_some() && scenario.cluster.learners > 0;
-            has_fault_kind(scenario, &["membership"]) || promotes || scripted_learner(scenario)
+            has_fault_kind(scenario, &[FaultKind::Membership])
+                || promotes
+                || scripted_learner(scenario)
         }
-        Precondition::Transfer => has_fault_kind(scenario, &["membership", "transfer"]),
+        Precondition::Transfer => {
+            has_fault_kind(scenario, &[FaultKind::Membership, FaultKind::Transfer])
+        }
         Precondition::Reads => workload.mix.get > 0 || !workload.script.is_empty(),
         Precondition::IndexReads => {
             let confirmed = matches!(workload.read, ReadMode::ReadIndex | ReadMode::Lease);
@@ -88,7 +92,7 @@ fn has_faults(scenario: &Scenario) -> bool {
 }
 
 /// Returns `true` if the scenario can inject a fault of one of these kinds.
-fn has_fault_kind(scenario: &Scenario, kinds: &[&str]) -> bool {
+fn has_fault_kind(scenario: &Scenario, kinds: &[FaultKind]) -> bool {
     scenario.faults.iter().any(|fault| kinds.contains(&fault.fault.kind()))
         || random_faults(scenario).any(|fault| kinds.contains(&fault.kind()))
 }
@@ -130,7 +134,7 @@ fn corrupts_messages(scenario: &Scenario) -> bool {
 }
 
 fn changes_membership(scenario: &Scenario) -> bool {
-    has_fault_kind(scenario, &["membership"]) || changes(scenario).next().is_some()
+    has_fault_kind(scenario, &[FaultKind::Membership]) || changes(scenario).next().is_some()
 }
 
 /// Returns, for each `reconfigure` fault, whether it forces joint consensus and how many changes it

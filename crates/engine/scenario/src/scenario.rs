@@ -220,7 +220,7 @@ impl Scenario {
         let kind = self.swarm[entry].fault.kind();
         let earlier = &self.swarm[..entry];
         match earlier.iter().filter(|other| other.fault.kind() == kind).count() {
-            0 => kind.to_owned(),
+            0 => kind.to_string(),
             before => format!("{kind}-{}", before + 1),
         }
     }

@@ -102,11 +102,11 @@ impl<'a> EffectivePlan<'a> {
                 FaultSupport::Partial(fault, reason) => {
                     effective.plan.to_mut().faults[index].fault = fault;
                     effective.weakened_faults.insert(index as FaultId + 1, reason);
-                    effective.record_unsupported(planned.fault.kind(), reason);
+                    effective.record_unsupported(planned.fault.kind().name(), reason);
                 }
                 FaultSupport::Skipped(reason) => {
                     effective.skipped_faults.insert(index as FaultId + 1, reason);
-                    effective.record_unsupported(planned.fault.kind(), reason);
+                    effective.record_unsupported(planned.fault.kind().name(), reason);
                 }
             }
         }

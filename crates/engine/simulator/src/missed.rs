@@ -6,14 +6,14 @@
 //!
 //! Every step counts as missed until something shows otherwise. Some faults take effect by
 //! starting, such as an immediate crash. The others must first affect a message, a disk operation,
-//! a timer or a client operation; see [`initial_miss_reason`].
+//! a timer or a client operation.
 
 use std::collections::BTreeMap;
 
-use squall_scenario::{CrashPoint, Fault, ScriptedFault, ScriptedOp};
+use squall_scenario::{Fault, ScriptedFault, ScriptedOp};
 use squall_system::{ClientId, Nanos, NodeId};
 use squall_trace::text::format_time;
-use squall_trace::{Event, EventKind, FaultId};
+use squall_trace::{Event, EventKind, FaultId, FaultKind};
 
 use crate::contract::{EffectivePlan, OPERATION};
 
@@ -22,8 +22,8 @@ use crate::contract::{EffectivePlan, OPERATION};
 pub struct MissedFault {
     /// The fault's ID in the plan, such as `f3`.
     pub id: String,
-    /// The kind of fault, as it is written in a scenario file, such as `crash`.
-    pub kind: &'static str,
+    /// The kind of fault.
+    pub kind: FaultKind,
     /// The planned start time.
     pub at: Nanos,
     /// Whether the run can still pass if this fault has no effect.
@@ -253,9 +253,10 @@ impl MissTracker {
         self.faults.get((fault as usize).checked_sub(1)?).copied()
     }
 
-    /// Records that a fault is about to start.
-    pub(crate) fn start(&mut self, number: FaultId, fault: &Fault) {
-        self.set(number, initial_miss_reason(fault).map_or(Progress::Effective, Progress::Waiting));
+    /// Records that a fault is about to start. If `initial` is given, the fault is missed for that
+    /// reason unless it goes on to affect something.
+    pub(crate) fn start(&mut self, number: FaultId, initial: Option<MissReason>) {
+        self.set(number, initial.map_or(Progress::Effective, Progress::Waiting));
     }
 
     /// Records that an active fault has affected something.
@@ -377,32 +378,7 @@ fn missed_fault(fault: &ScriptedFault, reason: MissReason) -> MissedFault {
 fn kind_name(fault: &Fault) -> String {
     match fault {
         Fault::Disk(disk) => format!("disk/{}", disk.fault.kind.name()),
-        other => other.kind().to_owned(),
-    }
-}
-
-/// Returns the reason to report if `fault` starts but never affects anything. Returns `None` for
-/// faults that take effect as soon as they start.
-fn initial_miss_reason(fault: &Fault) -> Option<MissReason> {
-    match fault {
-        Fault::Partition(_)
-        | Fault::Links(_)
-        | Fault::Clog(_)
-        | Fault::Flap(_)
-        | Fault::Hold(_) => Some(MissReason::NoMessage),
-        Fault::Crash(crash) => (crash.point != CrashPoint::Now).then_some(MissReason::NoEffect),
-        Fault::Disk(_) => Some(MissReason::NoOperation),
-        Fault::Reconfigure(_) | Fault::Transfer(_) | Fault::Membership(_) => {
-            Some(MissReason::Incomplete(None))
-        }
-        Fault::Pause(_) => Some(MissReason::NoInput),
-        Fault::TickStall(_) => Some(MissReason::NoTimer),
-        Fault::Load(_) => Some(MissReason::NoClientOperation),
-        Fault::CrashLoop(_)
-        | Fault::Destroy(_)
-        | Fault::Restart(_)
-        | Fault::Drift(_)
-        | Fault::Jump(_) => None,
+        other => other.kind().to_string(),
     }
 }
 

@@ -25,7 +25,7 @@ use squall_system::{
     RaftEventKinds, Reply, Request, RequestId,
 };
 use squall_trace::{
-    DropReason, Event, EventKind, FaultDetail, FaultId, MessageId, PanicInfo, ReplyKind,
+    DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind, MessageId, PanicInfo, ReplyKind,
     SystemContract, Verdict, Violation,
 };
 
@@ -68,7 +68,7 @@ const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded
 #[derive(Clone, Copy)]
 pub(crate) struct ActiveFault {
     pub(crate) id: FaultId,
-    pub(crate) name: &'static str,
+    pub(crate) kind: FaultKind,
     /// The event that started the fault.
     pub(crate) start: u64,
     pub(crate) nodes: NodeSet,
@@ -342,14 +342,15 @@ impl<'a> World<'a> {
         &mut self,
         cause: u64,
         fault: FaultId,
-        name: &'static str,
+        kind: FaultKind,
         detail: FaultDetail,
     ) -> u64 {
-        let (nodes, detail) = (detail.nodes, Box::new(detail));
-        let start = self.record(cause, EventKind::FaultStart { fault, name: name.into(), detail });
+        let nodes = detail.nodes;
+        let detail = Box::new(detail);
+        let start = self.record(cause, EventKind::FaultStart { fault, kind, detail });
         self.active_faults.push(ActiveFault {
             id: fault,
-            name,
+            kind,
             start,
             nodes,
             awaited: NodeSet::EMPTY,
@@ -362,8 +363,8 @@ impl<'a> World<'a> {
         let Some(at) = self.active_faults.iter().position(|active| active.id == fault) else {
             return cause;
         };
-        let name = self.active_faults.remove(at).name.into();
-        self.record(cause, EventKind::FaultEnd { fault, name })
+        let kind = self.active_faults.remove(at).kind;
+        self.record(cause, EventKind::FaultEnd { fault, kind })
     }
 
     /// Records that a fault's time is up or its `until` condition is met. Returns the event's

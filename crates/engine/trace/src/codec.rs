@@ -134,7 +134,7 @@ macro_rules! markers {
 }
 
 markers!(Number Flag Term Index Hex Text Name NameText Node Peer Nodes FaultRef OpRef ClientOp Request);
-markers!(KindList Texts Variations GroupList LinkList LogEntries Counts Flatten Nested);
+markers!(StableName KindList Texts Variations GroupList LinkList LogEntries Counts Flatten Nested);
 markers!(Sent SentTo Received MessageType SummaryFields OpFields AdminFields ViolationFields);
 
 /// A string type that a field may have.
@@ -156,6 +156,10 @@ codecs! {
     for Hex: u64 => DigestText { |digest| DigestText(*digest), |wire| wire.0 }
     impl<T: StringType> for Text: T => String { |text| text.as_ref(), |wire| wire.into() }
     impl<T: Named> for Name: T => Word<T> { |value| Word(*value), |wire| wire.0 }
+    // The hash covers the name instead of the position, so variants can be added anywhere.
+    impl<T: Named> for StableName: T => Word<T> {
+        |value| Word(*value), |wire| wire.0, hash: value.value_name()
+    }
     for NameText: MessageName => String {
         |name| name.as_str(), |wire| MessageName::new(&wire).ok_or("a message name is empty")?
     }

@@ -19,10 +19,10 @@ use crate::codec::{
     AdminFields, Annotation, ClientOp, Codec, DeclaredKinds, ErrorText, Fault, Flag, Flatten,
     KindTable, LogEntries, MaybeErrorText, MaybeFlag, MaybeName, MaybeNumber, MaybePeer, MaybeText,
     MessageType, Name, NativeName, Nested, Node, NonEmptyNodes, Number, OpFields, OpRef, Peer,
-    Received, ReportedHex, ReportedTerm, Request, Sent, SentTo, SummaryFields, Text, Texts,
-    Variations, ViolationFields, fields, first,
+    Received, ReportedHex, ReportedTerm, Request, Sent, SentTo, StableName, SummaryFields, Text,
+    Texts, Variations, ViolationFields, fields, first,
 };
-use crate::fault::FaultDetail;
+use crate::fault::{FaultDetail, FaultKind};
 use crate::kinds::events;
 use crate::subject::{EventSubject, FaultId, MessageId};
 use crate::violation::Violation;
@@ -324,7 +324,7 @@ events! {
             /// The fault ID. `f1` is the first fault in the run's fault schedule.
             fault: FaultId = Fault,
             /// The fault kind, as written in scenarios.
-            name: CowStr = Text("kind"),
+            kind: FaultKind = StableName,
             /// The targets and parameters of the fault.
             detail: Box<FaultDetail> = Flatten,
         },
@@ -333,7 +333,7 @@ events! {
             /// The fault ID. `f1` is the first fault in the run's fault schedule.
             fault: FaultId = Fault,
             /// The fault kind, as written in scenarios.
-            name: CowStr = Text("kind"),
+            kind: FaultKind = StableName,
         },
         /// A client invokes an operation.
         Invoke "op.invoke" {

@@ -1,4 +1,6 @@
-//! Structured descriptions of injected faults: their targets and parameters.
+//! Structured descriptions of injected faults: their kinds, targets and parameters.
+
+use std::fmt;
 
 #[cfg(feature = "schema")]
 use schemars::JsonSchema;
@@ -12,22 +14,68 @@ use crate::codec::{
 };
 use crate::json::Line;
 
-/// The name of the fault kind that crashes nodes.
-pub const CRASH_KIND: &str = "crash";
-/// The name of the fault kind that restarts nodes, possibly with different settings.
-pub const RESTART_KIND: &str = "restart";
-/// The name of the fault kind that blocks network links.
-pub const PARTITION_KIND: &str = "partition";
-/// The name of the fault kind that repeatedly blocks and restores network links.
-pub const FLAP_KIND: &str = "flap";
-/// The name of the fault kind that suspends and later resumes processes.
-pub const PAUSE_KIND: &str = "pause";
-/// The name of the fault kind that changes the rate of clocks.
-pub const DRIFT_KIND: &str = "drift";
-/// The name of the fault kind that moves clocks forward or backward.
-pub const JUMP_KIND: &str = "jump";
-/// The name of the fault kind that keeps timers from firing.
-pub const TICK_STALL_KIND: &str = "tick-stall";
+squall_system::named! {
+    /// A kind of fault. Scenarios and traces use the same names.
+    pub enum FaultKind {
+        /// Cuts network links.
+        Partition = "partition",
+        /// Terminates a node and restarts it later.
+        Crash = "crash",
+        /// Changes the conditions on network links.
+        Links = "links",
+        /// Makes a disk fail, slow down or lose data.
+        Disk = "disk",
+        /// Changes the membership as specified.
+        Reconfigure = "reconfigure",
+        /// Transfers leadership.
+        Transfer = "transfer",
+        /// Changes the membership at random.
+        Membership = "membership",
+        /// Holds back the messages on some links.
+        Clog = "clog",
+        /// Holds back one message.
+        Hold = "hold",
+        /// Repeatedly cuts and restores network links.
+        Flap = "flap",
+        /// Suspends a process and resumes it later.
+        Pause = "pause",
+        /// Crashes a node repeatedly.
+        CrashLoop = "crash-loop",
+        /// Kills a node permanently.
+        Destroy = "destroy",
+        /// Restarts a node with different settings.
+        Restart = "restart",
+        /// Changes the rate of a clock.
+        Drift = "drift",
+        /// Moves a clock forward or backward.
+        Jump = "jump",
+        /// Changes the behavior of clients.
+        Load = "load",
+        /// Keeps timers from firing.
+        TickStall = "tick-stall",
+        /// A `reconfigure`, `transfer` or `membership` fault, as events record it: a sequence of
+        /// admin requests.
+        Admin = "admin",
+        /// Keeps the nodes outside the healed quorum down or isolated.
+        Unhealed = "unhealed",
+        /// A fault in an imported history that matches none of the other kinds.
+        External = "external",
+    }
+}
+
+impl FaultKind {
+    /// The kinds that disturb a node's clock or timers.
+    pub const CLOCK: [FaultKind; 3] = [FaultKind::Drift, FaultKind::Jump, FaultKind::TickStall];
+
+    /// The kinds that cut network links.
+    pub const CUTS: [FaultKind; 2] = [FaultKind::Partition, FaultKind::Flap];
+}
+
+impl fmt::Display for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
 
 fields! {
     /// The targets and parameters of a fault, with selectors such as "the leader" resolved to
@@ -150,12 +198,12 @@ impl FaultDetail {
     }
 
     /// Appends a JSON line that describes this fault as active at the time `at`.
-    pub fn write_state(&self, at: u64, fault: crate::FaultId, name: &str, out: &mut String) {
+    pub fn write_state(&self, at: u64, fault: crate::FaultId, kind: FaultKind, out: &mut String) {
         Line::write(out, |line| {
             line.field("k", &"fault.state");
             line.field("t", &at);
             line.field("fault", &crate::json::FaultText(fault));
-            line.field("kind", &name);
+            line.field("kind", &kind.name());
             <crate::codec::Flatten as crate::codec::Codec<_>>::write(
                 &Box::new(self.clone()),
                 "",

@@ -71,7 +71,7 @@ pub use event::{
     CrashKind, DiskContents, DropReason, Event, EventKind, PanicInfo, Phase, ReplyKind,
     SystemContract, reported_raft_events,
 };
-pub use fault::{FaultDetail, FaultParameter};
+pub use fault::{FaultDetail, FaultKind, FaultParameter};
 pub use hash::{RunHash, format_hash};
 pub use header::{BuildInfo, TRACE_VERSION, TraceHeader};
 pub use histogram::Histogram;

@@ -523,7 +523,7 @@ mod tests {
         assert!(!matches("op:c2.40", attempt()));
         let leader = RaftEvent::Role { role: Role::Leader, term: 2, leader: 3 };
         assert!(matches("k:raft.role leader", EventKind::Raft { node: 3, raft_event: leader }));
-        let end = || EventKind::FaultEnd { fault: 1, name: "partition".into() };
+        let end = || EventKind::FaultEnd { fault: 1, kind: crate::FaultKind::Partition };
         assert!(matches("fault:f1 partition", end()));
         assert!(
             !matches("term:>=0", end()),

@@ -14,7 +14,7 @@ use squall_system::{
 
 use crate::codec::action_name;
 use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind};
-use crate::fault::{FaultDetail, FaultParameter};
+use crate::fault::{FaultDetail, FaultKind, FaultParameter};
 use crate::subject::{EventSubject, FaultId};
 
 const SECOND: Nanos = 1_000_000_000;
@@ -164,8 +164,8 @@ pub fn describe_event(kind: &EventKind) -> String {
             let (size, fault) = (size_suffix(*bytes), fault_suffix(*fault));
             format!("disk fault: {}{file}{size}{fault}", what.name())
         }
-        EventKind::FaultStart { fault, name, detail } => active_fault(*fault, name, detail),
-        EventKind::FaultEnd { fault, name } => format!("{} ends", fault_label(*fault, name)),
+        EventKind::FaultStart { fault, kind, detail } => active_fault(*fault, *kind, detail),
+        EventKind::FaultEnd { fault, kind } => format!("{} ends", fault_label(*fault, *kind)),
         EventKind::Invoke { id, op } => format!("invokes op {id}: {}", format_operation(op)),
         EventKind::Attempt { id, to, attempt: 1 } => format!("sends op {id} to n{to}"),
         EventKind::Attempt { id, to, attempt } => {
@@ -204,15 +204,15 @@ fn quantity(number: u64, singular: &str, plural: &str) -> String {
 
 /// Describes a fault with its targets and parameters.
 #[must_use]
-pub fn active_fault(id: FaultId, name: &str, detail: &FaultDetail) -> String {
+pub fn active_fault(id: FaultId, kind: FaultKind, detail: &FaultDetail) -> String {
     let detail = detail.to_string();
     let separator = if detail.is_empty() { "" } else { ": " };
-    format!("{}{separator}{detail}", fault_label(id, name))
+    format!("{}{separator}{detail}", fault_label(id, kind))
 }
 
-/// Formats a fault's ID and name. Faults that aren't part of the plan have no ID.
-fn fault_label(id: FaultId, name: &str) -> String {
-    if id == 0 { format!("fault ({name})") } else { format!("fault f{id} ({name})") }
+/// Formats a fault's ID and kind. Faults that aren't part of the plan have no ID.
+fn fault_label(id: FaultId, kind: FaultKind) -> String {
+    if id == 0 { format!("fault ({kind})") } else { format!("fault f{id} ({kind})") }
 }
 
 fn fault_suffix(fault: FaultId) -> String {
@@ -583,7 +583,7 @@ mod tests {
 
     #[test]
     fn unplanned_fault_has_no_id() {
-        let end = |fault| describe_event(&EventKind::FaultEnd { fault, name: "unhealed".into() });
+        let end = |fault| describe_event(&EventKind::FaultEnd { fault, kind: FaultKind::Unhealed });
         assert_eq!([end(0), end(1)], ["fault (unhealed) ends", "fault f1 (unhealed) ends"]);
     }
 

@@ -1,8 +1,7 @@
 //! Test cases for coverage points that involve disk, network, process and clock faults.
 
 use squall_system::{DiskError, EffectKind, HaltReason, MessageKind, RaftEvent};
-use squall_trace::CoveragePoint as S;
-use squall_trace::{DropReason, EventKind};
+use squall_trace::{CoveragePoint as S, DropReason, EventKind, FaultKind};
 
 use crate::coverage::Case;
 use crate::coverage::script::Script;
@@ -36,13 +35,13 @@ pub(crate) const CASES: &[Case] = &[
     ),
     (
         S::ElectedInPause,
-        |run| run.begin("pause").lead(1, 1),
-        |run| run.begin("pause").end("pause").lead(1, 1),
+        |run| run.begin(FaultKind::Pause).lead(1, 1),
+        |run| run.begin(FaultKind::Pause).end(FaultKind::Pause).lead(1, 1),
     ),
     (
         S::ElectedUnderClockFault,
-        |run| run.begin("drift").lead(1, 1),
-        |run| run.begin("pause").lead(1, 1),
+        |run| run.begin(FaultKind::Drift).lead(1, 1),
+        |run| run.begin(FaultKind::Pause).lead(1, 1),
     ),
 ];
 

@@ -1,7 +1,7 @@
 //! Test cases for coverage points that involve membership changes and leadership transfers.
 
 use squall_system::{EntryKind, RaftEvent};
-use squall_trace::CoveragePoint as S;
+use squall_trace::{CoveragePoint as S, FaultKind};
 
 use crate::coverage::Case;
 
@@ -55,10 +55,10 @@ pub(crate) const CASES: &[Case] = &[
     ),
     (
         S::ChangeInPartition,
-        |run| run.begin("partition").conf(1, 5, [&[1, 2], &[], &[]]),
+        |run| run.begin(FaultKind::Partition).conf(1, 5, [&[1, 2], &[], &[]]),
         // Only the first node's report counts as the change taking effect.
         |run| {
-            let changed = run.conf(1, 5, [&[1, 2], &[], &[]]).begin("partition");
+            let changed = run.conf(1, 5, [&[1, 2], &[], &[]]).begin(FaultKind::Partition);
             changed.conf(2, 5, [&[1, 2], &[], &[]])
         },
     ),

@@ -11,7 +11,7 @@ mod script;
 mod snapshots;
 
 use script::Script;
-use squall_trace::{CoveragePoint, EventKind, Phase};
+use squall_trace::{CoveragePoint, EventKind, FaultKind, Phase};
 
 /// A coverage point, a script that reaches it exactly once, and a similar script that doesn't reach
 /// it.
@@ -47,11 +47,15 @@ fn hits_record_active_faults() {
     let faults = |script: Script| script.reached()[0].faults.clone();
     let send = |script: Script| script.send_snapshot(1, 2);
     assert_eq!(faults(send(Script::new())), ["none"]);
-    let cut = Script::new().begin("links").begin("partition").begin("partition");
-    assert_eq!(faults(send(cut.end("partition").end("links"))), ["partition"]);
-    let twice = send(Script::new().begin("links")).end("links");
+    let cut = Script::new()
+        .begin(FaultKind::Links)
+        .begin(FaultKind::Partition)
+        .begin(FaultKind::Partition);
+    assert_eq!(faults(send(cut.end(FaultKind::Partition).end(FaultKind::Links))), ["partition"]);
+    let twice = send(Script::new().begin(FaultKind::Links)).end(FaultKind::Links);
     assert_eq!(faults(send(twice)), ["links", "none"]);
-    let healed = Script::new().begin("disk").event(EventKind::Phase { name: Phase::Settle });
+    let healed =
+        Script::new().begin(FaultKind::Disk).event(EventKind::Phase { name: Phase::Settle });
     assert_eq!(faults(send(healed)), ["none"]);
 }
 
@@ -62,10 +66,10 @@ fn crash_is_active_until_node_recovers() {
         let sent = reached.iter().find(|seen| seen.point == CoveragePoint::SnapshotSent);
         sent.unwrap().faults.clone()
     };
-    let down = Script::new().begin("crash").crash(3);
+    let down = Script::new().begin(FaultKind::Crash).crash(3);
     assert_eq!(send(down), ["crash"]);
-    let armed = Script::new().begin("crash");
+    let armed = Script::new().begin(FaultKind::Crash);
     assert_eq!(send(armed), ["none"]);
-    let up = Script::new().begin("crash").crash(3).restart(3, 0, 0, 0);
+    let up = Script::new().begin(FaultKind::Crash).crash(3).restart(3, 0, 0, 0);
     assert_eq!(send(up), ["none"]);
 }

@@ -7,7 +7,7 @@ use squall_system::{
     EffectKind, EntryKind, HaltReason, MessageKind, NodeId, NodeSet, Op, Output, RaftEvent,
     ReadPath, RequestId, Role,
 };
-use squall_trace::{CrashKind, DropReason, Event, EventKind, MessageId};
+use squall_trace::{CrashKind, DropReason, Event, EventKind, FaultKind, MessageId};
 
 pub(crate) struct Script {
     tracker: CoverageTracker,
@@ -171,12 +171,12 @@ impl Script {
         )
     }
 
-    pub(crate) fn begin(self, name: &'static str) -> Script {
-        self.event(EventKind::FaultStart { fault: 1, name: name.into(), detail: Box::default() })
+    pub(crate) fn begin(self, kind: FaultKind) -> Script {
+        self.event(EventKind::FaultStart { fault: 1, kind, detail: Box::default() })
     }
 
-    pub(crate) fn end(self, name: &'static str) -> Script {
-        self.event(EventKind::FaultEnd { fault: 1, name: name.into() })
+    pub(crate) fn end(self, kind: FaultKind) -> Script {
+        self.event(EventKind::FaultEnd { fault: 1, kind })
     }
 
     pub(crate) fn send_snapshot(self, node: NodeId, to: NodeId) -> Script {

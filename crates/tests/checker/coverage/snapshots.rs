@@ -1,8 +1,7 @@
 //! Test cases for coverage points that involve snapshots.
 
 use squall_system::MessageKind::{Append, Snapshot};
-use squall_trace::CoveragePoint as S;
-use squall_trace::DropReason;
+use squall_trace::{CoveragePoint as S, DropReason, FaultKind};
 
 use crate::coverage::Case;
 
@@ -17,8 +16,13 @@ pub(crate) const CASES: &[Case] = &[
     (S::SnapshotInstalled, |run| run.install(2, 9), |run| run.receive(1, 2, Snapshot)),
     (
         S::SnapshotInstalledInPartition,
-        |run| run.begin("partition").install(2, 9),
-        |run| run.begin("partition").end("partition").begin("links").install(2, 9),
+        |run| run.begin(FaultKind::Partition).install(2, 9),
+        |run| {
+            run.begin(FaultKind::Partition)
+                .end(FaultKind::Partition)
+                .begin(FaultKind::Links)
+                .install(2, 9)
+        },
     ),
     (
         S::SnapshotInstalledTwice,

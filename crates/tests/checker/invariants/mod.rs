@@ -341,11 +341,11 @@ fn panics_and_unexpected_halts_are_violations() {
 #[test]
 fn halt_needs_an_event_that_supports_its_reason() {
     use squall_system::{AdminRequest, ConfChange, ConfTransition};
-    use squall_trace::FaultDetail;
+    use squall_trace::{FaultDetail, FaultKind};
 
-    let fault = |name: &'static str, how: &'static str, node| {
+    let fault = |kind: FaultKind, how: &'static str, node| {
         let detail = Box::new(FaultDetail::for_nodes(how, [node].into_iter().collect()));
-        EventKind::FaultStart { fault: 1, name: name.into(), detail }
+        EventKind::FaultStart { fault: 1, kind, detail }
     };
     let remove = |node| {
         let (changes, transition) = (vec![ConfChange::Remove(node)], ConfTransition::Auto);
@@ -353,8 +353,8 @@ fn halt_needs_an_event_that_supports_its_reason() {
         EventKind::AdminInvoke { id: squall_history::OpId { client: 0, number: 1 }, admin }
     };
     for (reason, [own, other]) in [
-        (HaltReason::Stopped, [1, 2].map(|node| fault("crash", "stop", node))),
-        (HaltReason::DiskFailed, [1, 2].map(|node| fault("disk", "io-error", node))),
+        (HaltReason::Stopped, [1, 2].map(|node| fault(FaultKind::Crash, "stop", node))),
+        (HaltReason::DiskFailed, [1, 2].map(|node| fault(FaultKind::Disk, "io-error", node))),
         (HaltReason::Removed, [1, 2].map(remove)),
     ] {
         let halt = || EventKind::Halt { node: 1, reason, detail: "".into() };

@@ -7,7 +7,7 @@ use squall_system::{
     Contract, EffectKind, EntryKind, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, Op,
     PortableSettings, RaftEvent, RaftEventKinds, ReadPath, RestartContract, Role, SettingsSupport,
 };
-use squall_trace::{Event, EventKind, FaultDetail, MessageId};
+use squall_trace::{Event, EventKind, FaultDetail, FaultKind, MessageId};
 
 /// The contract of a system to which every rule applies.
 pub(super) const STRICT: Contract = Contract {
@@ -123,25 +123,25 @@ impl Cluster {
     }
 
     pub(super) fn drift(&mut self, node: NodeId) -> &mut Self {
-        self.start_fault(node, "drift")
+        self.start_fault(node, FaultKind::Drift)
     }
 
-    pub(super) fn start_fault(&mut self, node: NodeId, name: &'static str) -> &mut Self {
-        self.start_fault_with(node, name, FaultDetail::default())
+    pub(super) fn start_fault(&mut self, node: NodeId, kind: FaultKind) -> &mut Self {
+        self.start_fault_with(node, kind, FaultDetail::default())
     }
 
     pub(super) fn start_fault_with(
         &mut self,
         node: NodeId,
-        name: &'static str,
+        kind: FaultKind,
         detail: FaultDetail,
     ) -> &mut Self {
         let detail = Box::new(FaultDetail { nodes: set(&[node]), ..detail });
-        self.event(0, EventKind::FaultStart { fault: 1, name: name.into(), detail })
+        self.event(0, EventKind::FaultStart { fault: 1, kind, detail })
     }
 
-    pub(super) fn end_fault(&mut self, name: &'static str) -> &mut Self {
-        self.event(0, EventKind::FaultEnd { fault: 1, name: name.into() })
+    pub(super) fn end_fault(&mut self, kind: FaultKind) -> &mut Self {
+        self.event(0, EventKind::FaultEnd { fault: 1, kind })
     }
 
     /// Sends a message that is lost.

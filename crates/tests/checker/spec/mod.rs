@@ -14,7 +14,7 @@ use squall_system::{
     Capabilities, Contract, EntryKind, MessageSummary, Op, RaftEvent, RaftVariation, ReadPath,
     RestartContract, SettingsSupport, Support,
 };
-use squall_trace::FaultDetail;
+use squall_trace::{FaultDetail, FaultKind};
 
 fn fresh() -> Cluster {
     Cluster::new(&STRICT)
@@ -500,10 +500,10 @@ fn expired_lease_cites_a_recent_clock_fault() {
     let cites_clock = |cluster: &mut Cluster| {
         read_from_lease(cluster.wait(160)).checker.violations()[0].message.contains("clock")
     };
-    assert!(cites_clock(led().start_fault(1, "jump")));
-    assert!(!cites_clock(led().start_fault(2, "jump")));
+    assert!(cites_clock(led().start_fault(1, FaultKind::Jump)));
+    assert!(!cites_clock(led().start_fault(2, FaultKind::Jump)));
     let mut renewed = led();
-    renewed.start_fault(1, "jump").wait(1).deliver(1, 2, heartbeat(1, 0));
+    renewed.start_fault(1, FaultKind::Jump).wait(1).deliver(1, 2, heartbeat(1, 0));
     assert!(!cites_clock(renewed.deliver(2, 1, message(HeartbeatResponse, 1))));
 }
 
@@ -513,7 +513,7 @@ fn read_from_lease(cluster: &mut Cluster) -> &mut Cluster {
 
 #[test]
 fn faulty_clock_does_not_extend_the_leaders_lease() {
-    for fault in ["drift", "jump"] {
+    for fault in [FaultKind::Drift, FaultKind::Jump] {
         read_from_lease(led().start_fault(1, fault).wait(140)).conforms();
         read_from_lease(led().start_fault(1, fault).wait(160)).breaks("lease-expired");
         read_from_lease(led().start_fault(2, fault).wait(160)).breaks("lease-expired");
@@ -522,7 +522,7 @@ fn faulty_clock_does_not_extend_the_leaders_lease() {
 
 #[test]
 fn lease_may_last_longer_if_a_quorum_shares_the_clock_fault() {
-    for fault in ["drift", "jump"] {
+    for fault in [FaultKind::Drift, FaultKind::Jump] {
         let shared = || {
             let mut cluster = led();
             cluster.start_fault(1, fault).start_fault(2, fault).wait(160);
@@ -828,7 +828,7 @@ fn refused_request_does_not_reset_the_election_timer() {
 
 #[test]
 fn campaign_is_not_overdue_if_the_node_may_have_missed_ticks() {
-    for fault in ["pause", "tick-stall"] {
+    for fault in [FaultKind::Pause, FaultKind::TickStall] {
         let mut cluster = led();
         cluster.ping(3).start_fault(3, fault).wait(400).ping(3).wait(400).end_fault(fault);
         cluster.ping(3).conforms();
@@ -907,7 +907,7 @@ fn skip_pre_vote(cluster: &mut Cluster) -> &mut Cluster {
 fn restarted_node_is_held_to_the_settings_that_did_not_change() {
     let reconfigured = |detail| {
         let mut cluster = fresh();
-        cluster.start_fault_with(3, "restart", detail);
+        cluster.start_fault_with(3, FaultKind::Restart, detail);
         cluster
     };
     let setting = |name, value| FaultDetail::default().with_number(name, value);
@@ -925,7 +925,7 @@ fn restarted_node_is_held_to_the_settings_that_did_not_change() {
     skip_pre_vote(&mut reconfigured(no_pre_vote())).breaks("pre-vote-skipped");
     skip_pre_vote(reconfigured(no_pre_vote()).restart(3, 0, 0).restart(3, 0, 0)).conforms();
     let mut reverted = reconfigured(no_pre_vote());
-    reverted.restart(3, 0, 0).start_fault(3, "restart").restart(3, 0, 0);
+    reverted.restart(3, 0, 0).start_fault(3, FaultKind::Restart).restart(3, 0, 0);
     skip_pre_vote(&mut reverted).breaks("pre-vote-skipped");
 
     let campaigned_early = |detail| {
@@ -953,7 +953,7 @@ fn timeouts_are_checked_again_after_a_restart_with_an_accurate_clock() {
         let mut cluster = led();
         cluster.drift(3);
         if !is_still_drifting {
-            cluster.end_fault("drift");
+            cluster.end_fault(FaultKind::Drift);
         }
         cluster.wait(1).restart(3, 0, 0).ping(3).wait(50).tick(3).role(3, PreCandidate, 1);
         cluster

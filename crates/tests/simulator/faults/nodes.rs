@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Fault, Links, Scenario};
 use squall_system::{EffectKind, RaftEvent};
-use squall_trace::{CrashKind, Event, EventKind, Phase, Verdict, fault};
+use squall_trace::{CrashKind, Event, EventKind, FaultKind, Phase, Verdict};
 
 const MS: u64 = 1_000_000;
 
@@ -123,10 +123,10 @@ fn max_unavailable(events: &[Event]) -> usize {
             EventKind::Phase { name: Phase::Settle } => break,
             EventKind::Crash { node, .. } => _ = away.insert(format!("n{node}")),
             EventKind::Start { node, .. } => _ = away.remove(&format!("n{node}")),
-            EventKind::FaultStart { name, detail, .. } if name == fault::PAUSE_KIND => {
+            EventKind::FaultStart { kind: FaultKind::Pause, detail, .. } => {
                 away.extend(detail.nodes.iter().map(|node| format!("n{node}")));
             }
-            EventKind::FaultEnd { name, .. } if name == fault::PAUSE_KIND => away.clear(),
+            EventKind::FaultEnd { kind: FaultKind::Pause, .. } => away.clear(),
             _ => {}
         }
         max = max.max(away.len());
@@ -234,7 +234,7 @@ fn swarm_entries_are_independent() {
     let both = squall_simulator::build_plan(&scenario(&entries.concat()), 9);
     let first = squall_simulator::build_plan(&scenario(entries[0]), 9);
     let of = |plan: &squall_scenario::Plan| {
-        let links = plan.faults.iter().filter(|fault| fault.fault.kind() == "links");
+        let links = plan.faults.iter().filter(|fault| fault.fault.kind() == FaultKind::Links);
         links.map(|fault| (fault.at, fault.duration, fault.fault.clone())).collect::<Vec<_>>()
     };
     assert_eq!(of(&both), of(&first));
@@ -249,7 +249,7 @@ fn every_fault_of_a_plan_is_a_known_variant() {
     for seed in 0..20 {
         for planned in squall_simulator::build_plan(&everything, seed).faults {
             let kind =
-                squall_scenario::FAULTS.iter().find(|kind| kind.name == planned.fault.kind());
+                squall_scenario::FAULTS.iter().find(|spec| spec.kind == planned.fault.kind());
             let known = (kind.expect("the fault kind is declared").variants)();
             let own = planned.fault.variants();
             assert_eq!(own.is_empty(), known.is_empty(), "{}", planned.fault.kind());

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use squall_history::Outcome;
 use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, Plan, Scenario};
 use squall_system::{EffectKind, HaltReason, RaftEvent, Role};
-use squall_trace::{BuildInfo, CrashKind, Event, EventKind, LoadedTrace, Phase, Verdict, fault};
+use squall_trace::{
+    BuildInfo, CrashKind, Event, EventKind, FaultKind, LoadedTrace, Phase, Verdict,
+};
 
 const MS: u64 = 1_000_000;
 
@@ -94,9 +96,7 @@ fn stop_events_form_a_causal_chain() {
     let find = |is: &dyn Fn(&EventKind) -> bool| {
         events.iter().find(|event| is(&event.kind)).expect("the event exists")
     };
-    let fault = find(
-        &|kind| matches!(kind, EventKind::FaultStart { name, .. } if name == fault::CRASH_KIND),
-    );
+    let fault = find(&|kind| matches!(kind, EventKind::FaultStart { kind: FaultKind::Crash, .. }));
     let halt = find(&|kind| matches!(kind, EventKind::Halt { .. }));
     let start = find(&|kind| matches!(kind, EventKind::Start { incarnation: 1, .. }));
     assert!(matches!(&fault.kind, EventKind::FaultStart { detail, .. } if detail.how == "stop"));

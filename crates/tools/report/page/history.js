@@ -5,8 +5,8 @@ function describeHistory(run) {
   const { faults } = run.about.history;
   run.events.forEach((event, pos) => {
     if (event.k.startsWith('fault.')) {
-      const value = faults[Number(event.fault.slice(1)) - 1];
-      const text = event.k === 'fault.end' ? `${event.kind} ends` : `${event.kind} ${value}`;
+      const [name, value] = faults[Number(event.fault.slice(1)) - 1];
+      const text = event.k === 'fault.end' ? `${name} ends` : `${name} ${value}`;
       run.texts[pos] = `nemesis ${text}`;
       return;
     }

@@ -129,7 +129,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         "history": input.history.as_ref().map(|history| json!({
             "model": history.model,
             "keyed": history.is_keyed,
-            "faults": history.fault_values,
+            "faults": history.faults,
         })),
         "plan": header.map(|header| serde_json::to_string_pretty(&header.scenario).unwrap_or_default()),
     })

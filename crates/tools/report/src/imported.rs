@@ -5,7 +5,7 @@ use squall_history::formats::{ImportedHistory, NemesisEvent};
 use squall_history::linearizability::{Counterexample, Linearization};
 use squall_history::operation::UNTIMED_FLAG;
 use squall_system::{Nanos, Output, Value};
-use squall_trace::{Event, EventKind, Violation};
+use squall_trace::{Event, EventKind, FaultKind, Violation};
 
 /// Results are cut off after this many bytes, because a read of a set can be megabytes long.
 const MAX_RESULT_BYTES: usize = 512;
@@ -18,8 +18,8 @@ pub struct HistoryDetails {
     pub model: &'static str,
     /// Whether the operations have keys.
     pub is_keyed: bool,
-    /// The value that the nemesis logged for each fault, in the order of the fault IDs.
-    pub fault_values: Vec<String>,
+    /// The name and value that the nemesis logged for each fault, in the order of the fault IDs.
+    pub faults: Vec<(String, String)>,
     /// The proof that the history is not linearizable, if it isn't.
     pub counterexample: Option<Box<Counterexample>>,
     /// The linearizations (sequential orders of the operations) to draw in the report.
@@ -95,11 +95,10 @@ pub(crate) fn history_to_events(
     let event = |seq, at, kind| Event { seq, at: display_time(at), cause: Event::NO_CAUSE, kind };
     let (mut events, mut unordered) = (Vec::new(), Vec::new());
     for (fault, ImportedFault { name, start, end, .. }) in (1..).zip(faults) {
-        let name = || name.to_string().into();
+        let kind = FaultKind::named(name).unwrap_or(FaultKind::External);
         let detail = Box::default();
-        unordered.push(event(NONE, *start, EventKind::FaultStart { fault, name: name(), detail }));
-        unordered
-            .extend(end.map(|at| event(NONE, at, EventKind::FaultEnd { fault, name: name() })));
+        unordered.push(event(NONE, *start, EventKind::FaultStart { fault, kind, detail }));
+        unordered.extend(end.map(|at| event(NONE, at, EventKind::FaultEnd { fault, kind })));
     }
     for operation in &found.history.operations {
         let (id, op) = (operation.id, Box::new(operation.op.clone()));

@@ -103,7 +103,10 @@ impl ReportInput {
             history: Some(HistoryDetails {
                 model: found.model.name(),
                 is_keyed: found.keyed,
-                fault_values: faults.iter().map(|fault| fault.value.to_owned()).collect(),
+                faults: faults
+                    .iter()
+                    .map(|fault| (fault.name.into(), fault.value.into()))
+                    .collect(),
                 counterexample,
                 linearizations,
             }),

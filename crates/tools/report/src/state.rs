@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use squall_checker::{Configuration, Replica};
-use squall_history::CowStr;
 use squall_system::{DiskError, Nanos, NodeId, NodeSet, RaftEventKind, RaftEventKinds, Role};
-use squall_trace::{Event, EventKind, FaultDetail, FaultId, fault, text};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, FaultKind, text};
 
 /// The state of one node. Values that the node has not reported since it last started are `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -75,7 +74,7 @@ struct Node {
 #[derive(Clone, Debug, Default)]
 pub struct StateTable {
     nodes: BTreeMap<NodeId, Node>,
-    faults: BTreeMap<FaultId, (CowStr, FaultDetail)>,
+    faults: BTreeMap<FaultId, (FaultKind, FaultDetail)>,
     reported: RaftEventKinds,
     /// The nodes that a liveness probe has given ideal conditions.
     probed: Option<NodeSet>,
@@ -93,8 +92,8 @@ impl StateTable {
     /// changed.
     pub fn observe(&mut self, event: &Event) -> Option<NodeId> {
         match &event.kind {
-            EventKind::FaultStart { fault, name, detail } => {
-                self.faults.insert(*fault, (name.clone(), (**detail).clone()));
+            EventKind::FaultStart { fault, kind, detail } => {
+                self.faults.insert(*fault, (*kind, (**detail).clone()));
             }
             EventKind::FaultEnd { fault, .. } => _ = self.faults.remove(fault),
             EventKind::Probe { healthy, .. } => self.probed = Some(*healthy),
@@ -200,8 +199,8 @@ impl StateTable {
             out += &format!(r#"{{"k":"raft.state","t":{at},"node":"n{id}",{}"#, &fields[1..]);
             out.push('\n');
         }
-        for (fault, (name, detail)) in &self.faults {
-            detail.write_state(at, *fault, name, &mut out);
+        for (fault, (kind, detail)) in &self.faults {
+            detail.write_state(at, *fault, *kind, &mut out);
             out.push('\n');
         }
         out
@@ -211,7 +210,7 @@ impl StateTable {
     /// A `?` stands for a value that the system doesn't report.
     #[must_use]
     pub fn render(&self, at: Nanos) -> String {
-        let partition = self.faults.values().rfind(|(name, _)| name == fault::PARTITION_KIND);
+        let partition = self.faults.values().rfind(|(kind, _)| *kind == FaultKind::Partition);
         let groups = partition.map_or(&[][..], |(_, detail)| &detail.groups);
         let mut rows = vec![
             ["node", "role", "term", "commit", "applied", "last entry", "disk", "restarts", "side"]
@@ -224,7 +223,7 @@ impl StateTable {
         let faults = self
             .faults
             .iter()
-            .map(|(id, (name, detail))| text::active_fault(*id, name, detail) + "\n");
+            .map(|(id, (kind, detail))| text::active_fault(*id, *kind, detail) + "\n");
         let probe = self.probed.filter(|_| !self.faults.is_empty()).map(|nodes| {
             format!("probe: {nodes} have ideal conditions, and the other nodes keep their faults\n")
         });
@@ -280,7 +279,7 @@ mod tests {
 
     use super::StateTable;
     use squall_system::{NodeId, RaftEventKinds};
-    use squall_trace::{CrashKind, Event, EventKind, FaultDetail};
+    use squall_trace::{CrashKind, Event, EventKind, FaultDetail, FaultKind};
 
     fn table(kinds: Vec<EventKind>) -> StateTable {
         let mut table = StateTable::default();
@@ -312,7 +311,7 @@ mod tests {
             append(1, 3, 1),
             raft_event(1, RaftEvent::Commit { index: 2 }),
             raft_event(1, RaftEvent::Apply { index: 1, term: Some(1), digest: Some(5) }),
-            EventKind::FaultStart { fault: 1, name: "partition".into(), detail },
+            EventKind::FaultStart { fault: 1, kind: FaultKind::Partition, detail },
             EventKind::Crash {
                 node: 3,
                 how: CrashKind::Power,
@@ -342,11 +341,11 @@ fault f1 (partition): {n1 n2}|{n3}
     #[test]
     fn faults_that_outlast_the_fault_phase_are_explained_by_the_probe() {
         let mut events = vec![
-            EventKind::FaultStart { fault: 1, name: "links".into(), detail: Box::default() },
+            EventKind::FaultStart { fault: 1, kind: FaultKind::Links, detail: Box::default() },
             EventKind::Probe { healthy: NodeSet::first_n(2), patience: 1 },
         ];
         assert!(table(events.clone()).render(0).contains("probe: {n1 n2} have ideal conditions"));
-        events.push(EventKind::FaultEnd { fault: 1, name: "links".into() });
+        events.push(EventKind::FaultEnd { fault: 1, kind: FaultKind::Links });
         assert!(!table(events).render(0).contains("probe"));
     }
 

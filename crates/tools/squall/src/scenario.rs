@@ -47,11 +47,11 @@ pub mod faults {
     pub use squall_scenario::faults::{
         ClockSkewDirection, Clog, Crash, CrashLoop, CrashMode, CrashPoint, CrashPointDistribution,
         Destroy, Disk, DiskFaultKind, DiskFaultOptions, Drift, EffectClass, EffectStage, Endpoint,
-        Fault, FaultDistribution, FaultTarget, Flap, Hold, Jump, LinkConditionsDistribution,
-        LinkGroup, LinkSelector, Links, Load, LoadChange, MemberChange, MemberChangeDistribution,
-        MemberChangeKind, Membership, MessageSelector, PacingOverride, Partition, Pause,
-        RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices, ScriptedFault,
-        TickStall, Transfer, Trigger, TriggerCondition, VoterBounds,
+        Fault, FaultDistribution, FaultKind, FaultTarget, Flap, Hold, Jump,
+        LinkConditionsDistribution, LinkGroup, LinkSelector, Links, Load, LoadChange, MemberChange,
+        MemberChangeDistribution, MemberChangeKind, Membership, MessageSelector, PacingOverride,
+        Partition, Pause, RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices,
+        ScriptedFault, TickStall, Transfer, Trigger, TriggerCondition, VoterBounds,
     };
 }
 

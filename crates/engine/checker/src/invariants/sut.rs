@@ -1,7 +1,7 @@
 //! The system under test doesn't panic, fail its own assertions, or halt without a good reason.
 
 use squall_system::{AdminRequest, ConfChange, HaltReason, NodeId, NodeSet};
-use squall_trace::{EventKind, FaultDetail, PanicInfo, Violation};
+use squall_trace::{EventKind, FaultDetail, FaultKind, PanicInfo, Violation};
 
 use crate::violation_log::ViolationLog;
 
@@ -69,17 +69,17 @@ impl HaltCheck {
     #[inline(always)]
     pub(crate) fn observe(&mut self, event: &EventKind) {
         match event {
-            EventKind::FaultStart { name, detail, .. } => self.on_fault_start(name, detail),
+            EventKind::FaultStart { kind, detail, .. } => self.on_fault_start(*kind, detail),
             EventKind::AdminInvoke { admin, .. } => self.on_admin_request(admin),
             EventKind::Disk { node, error: Some(_), .. } => self.faulty_disks.insert(*node),
             _ => {}
         }
     }
 
-    fn on_fault_start(&mut self, name: &str, detail: &FaultDetail) {
-        if name == "disk" {
+    fn on_fault_start(&mut self, kind: FaultKind, detail: &FaultDetail) {
+        if kind == FaultKind::Disk {
             self.allow_disk_errors(detail.nodes);
-        } else if name == "crash-loop" || detail.how == "stop" {
+        } else if kind == FaultKind::CrashLoop || detail.how == "stop" {
             self.asked_to_stop = self.asked_to_stop.union(detail.nodes);
         }
         if let Some(forced) = detail.forced_members() {

@@ -47,14 +47,14 @@ impl DurationSemantics {
 
 /// Declares all kinds of fault.
 ///
-/// Each entry consists of a one-line doc comment, the type name, the scenario key, the
+/// Each entry consists of a one-line doc comment, a variant of [`squall_trace::FaultKind`], the
 /// [`DurationSemantics`] and the fields. A field is written as `name: RangeType => ValueType`,
 /// followed by `= Parser` if the value type doesn't implement the field trait itself. A range type
 /// of [`std::convert::Infallible`] marks a fault that can only be scripted.
 macro_rules! faults {
     ($d:tt $(
         #[doc = $about:literal]
-        $name:ident = $key:literal, $timing:expr, {
+        $name:ident, $timing:expr, {
             $($(#[doc = $doc:literal])+ $field:ident: $range:ty => $one:ty $(= $part:ty)?,)+
         }
     )+) => {
@@ -86,8 +86,8 @@ macro_rules! faults {
         }
 
         /// Metadata for every kind of fault, in declaration order.
-        pub const FAULTS: &[FaultKind] = &[$(FaultKind {
-            name: $key,
+        pub const FAULTS: &[FaultSpec] = &[$(FaultSpec {
+            kind: FaultKind::$name,
             description: $about.trim_ascii(),
             supports_swarm: true $(&& <part!($one $(, $part)?)>::SUPPORTS_SWARM)+,
             variants: || [$(<part!($one $(, $part)?)>::variants()),+].concat(),
@@ -108,14 +108,18 @@ macro_rules! faults {
         }),+];
 
         impl Fault {
-            /// Returns the scenario key of this fault's kind, such as `crash`.
+            /// Returns the kind of fault.
             #[must_use]
-            pub fn kind(&self) -> &'static str {
-                match self { $(Fault::$name(_) => $key,)+ }
+            pub fn kind(&self) -> FaultKind {
+                match self { $(Fault::$name(_) => FaultKind::$name,)+ }
+            }
+
+            fn timing(&self) -> DurationSemantics {
+                match self { $(Fault::$name(_) => $timing,)+ }
             }
 
             /// Returns the subtypes that this fault belongs to, such as its partition shape. They
-            /// are a subset of [`FaultKind::variants`].
+            /// are a subset of [`FaultSpec::variants`].
             #[must_use]
             pub fn variants(&self) -> Vec<&'static str> {
                 match self {
@@ -159,10 +163,10 @@ macro_rules! faults {
         }
 
         impl FaultDistribution {
-            /// Returns the scenario key of this fault's kind, such as `crash`.
+            /// Returns the kind of fault.
             #[must_use]
-            pub fn kind(&self) -> &'static str {
-                match self { $(FaultDistribution::$name { .. } => $key,)+ }
+            pub fn kind(&self) -> FaultKind {
+                match self { $(FaultDistribution::$name { .. } => FaultKind::$name,)+ }
             }
 
             /// Serializes the parameter ranges, except for the scheduling keys such as `every` and

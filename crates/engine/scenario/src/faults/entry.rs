@@ -13,7 +13,7 @@ use squall_system::Nanos;
 use squall_system::options::{MILLISECOND, Ppm};
 
 use super::{
-    DurationSemantics, FAULTS, Fault, FaultDistribution, FaultKind, HOLD_WITHOUT_SEND,
+    DurationSemantics, FAULTS, Fault, FaultDistribution, FaultKind, FaultSpec, HOLD_WITHOUT_SEND,
     TriggerCondition,
 };
 use crate::parse::quantity::{MAX_DURATION, format_duration, format_ppm};
@@ -98,13 +98,13 @@ impl RandomFaultGenerator {
 
 /// Parses one `[[swarm]]` entry.
 pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGenerator> {
-    let kinds = FaultKind::names(true);
+    let kinds = FaultSpec::names(true);
     let entry = reader.table_of(node, "[[swarm]]", &kinds, ("S012", "fault"));
-    let kind = FaultKind::from_name(reader.exactly_one(entry, &kinds)?);
+    let spec = FaultSpec::from_name(reader.exactly_one(entry, &kinds)?);
     let table = kind_table(
         reader,
         entry,
-        kind,
+        spec,
         "this swarm entry",
         &["on", "every", "when", "aimed", "for"],
     );
@@ -112,7 +112,7 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGener
     let every = |r: &mut Reader, n: &_| r.range(n, |r, n| r.duration_at_least(n, MILLISECOND));
     let every = reader.required(table, "every", every);
     let duration = |r: &mut Reader, n: &_| r.range(n, Reader::duration);
-    let duration = match kind.timing.default_duration(true) {
+    let duration = match spec.timing.default_duration(true) {
         Some(default) => reader.optional(table, "for", duration).or(Some((default, default))),
         None => reader.required(table, "for", duration),
     };
@@ -120,7 +120,7 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGener
         .optional(table, "when", |r, n| r.nonempty_list(n, TriggerCondition::read))
         .unwrap_or_default();
     let aimed = reader.optional(table, "aimed", Reader::ppm).unwrap_or(0);
-    let fault = (kind.read_range)(reader, table);
+    let fault = (spec.read_range)(reader, table);
     let is_hold = matches!(fault, Some(FaultDistribution::Hold { .. }));
     match table.get("when") {
         Some(node) if aimed == MILLION => {
@@ -155,13 +155,13 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGener
 /// Parses one `[[fault]]` table. `number` is the table's 1-based position in the file, which
 /// determines the default fault ID, such as `f1`.
 pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Option<ScriptedFault> {
-    let kinds = FaultKind::names(false);
+    let kinds = FaultSpec::names(false);
     let known = [&["id", "optional"], &kinds[..]].concat();
     let entry = reader.table_of(node, "[[fault]]", &known, ("S012", "fault"));
     let id = reader.optional(entry, "id", Reader::nonempty);
     let optional = reader.optional(entry, "optional", Reader::flag).unwrap_or(false);
-    let kind = FaultKind::from_name(reader.exactly_one(entry, &kinds)?);
-    let table = kind_table(reader, entry, kind, "this fault", &["at", "when", "for", "until"]);
+    let spec = FaultSpec::from_name(reader.exactly_one(entry, &kinds)?);
+    let table = kind_table(reader, entry, spec, "this fault", &["at", "when", "for", "until"]);
     let when = reader.optional(table, "when", TriggerCondition::read);
     // A triggered fault starts waiting at time 0 by default.
     let at = match table.get("when") {
@@ -171,11 +171,11 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
     let until =
         reader.optional(table, "until", |r, n| TriggerCondition::read_once(r, n, "`until`"));
     let unlimited = table.get("until").map(|_| MAX_DURATION);
-    let duration = match kind.timing.default_duration(false).or(unlimited) {
+    let duration = match spec.timing.default_duration(false).or(unlimited) {
         Some(default) => reader.optional(table, "for", Reader::duration).or(Some(default)),
         None => reader.required(table, "for", Reader::duration),
     };
-    let fault = (kind.read)(reader, table);
+    let fault = (spec.read)(reader, table);
     if let Some(span) = table.key_span("until")
         && let Some(reason) = fault.as_ref().and_then(Fault::why_until_is_invalid)
     {
@@ -191,18 +191,18 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
 fn kind_table<'a>(
     reader: &mut Reader,
     entry: Table<'a>,
-    kind: &FaultKind,
+    spec: &FaultSpec,
     what: &'static str,
     times: &[&'static str],
 ) -> Table<'a> {
     // Cached, because listing the keys also builds their schemas, which is slower than parsing a
     // whole scenario.
-    static KEYS: LazyLock<BTreeMap<&str, [Vec<&str>; 2]>> = LazyLock::new(|| {
+    static KEYS: LazyLock<BTreeMap<FaultKind, [Vec<&str>; 2]>> = LazyLock::new(|| {
         let names = |keys: Vec<(_, Json)>| keys.into_iter().map(|(key, _)| key).collect();
-        FAULTS.iter().map(|kind| (kind.name, [false, true].map(kind.keys).map(names))).collect()
+        FAULTS.iter().map(|spec| (spec.kind, [false, true].map(spec.keys).map(names))).collect()
     });
-    let own = &KEYS[kind.name][usize::from(times.contains(&"every"))];
-    let node = entry.get(kind.name).expect("the entry contains the key of its kind");
+    let own = &KEYS[&spec.kind][usize::from(times.contains(&"every"))];
+    let node = entry.get(spec.kind.name()).expect("the entry contains the key of its kind");
     reader.table(node, what, &[times, own].concat())
 }
 
@@ -220,7 +220,7 @@ pub fn fault_to_json(fault: &ScriptedFault) -> Json {
     if let Some(when) = &fault.when {
         fields["when"] = when.document();
     }
-    let mut entry = json!({ "id": fault.id, fault.fault.kind(): fields });
+    let mut entry = json!({ "id": fault.id, fault.fault.kind().name(): fields });
     if fault.optional {
         entry["optional"] = true.into();
     }
@@ -241,7 +241,7 @@ pub(crate) fn swarm_document(swarm: &RandomFaultGenerator) -> Json {
     if swarm.aimed > 0 {
         fields["aimed"] = format_ppm(swarm.aimed).into();
     }
-    json!({ swarm.fault.kind(): fields })
+    json!({ swarm.fault.kind().name(): fields })
 }
 
 /// Returns the JSON schema of a `[[swarm]]` entry.
@@ -286,20 +286,20 @@ fn kinds(
     duration: &str,
     times: &[(&'static str, Json)],
 ) -> Vec<(&'static str, Json)> {
-    let kinds = FAULTS.iter().filter(|kind| kind.supports_swarm || !is_swarm);
-    let kinds = kinds.map(|kind| {
-        let needs_end = kind.timing.default_duration(is_swarm).is_none();
-        let own = kind.required_keys[usize::from(!is_swarm)].concat();
+    let kinds = FAULTS.iter().filter(|spec| spec.supports_swarm || !is_swarm);
+    let kinds = kinds.map(|spec| {
+        let needs_end = spec.timing.default_duration(is_swarm).is_none();
+        let own = spec.required_keys[usize::from(!is_swarm)].concat();
         let needed = is_swarm.then_some("every").into_iter();
         let needed = needed.chain((is_swarm && needs_end).then_some("for"));
         let needs: Vec<&str> = needed.chain(own).collect();
-        let lasts = ("for", described(reference(duration), kind.timing.description()));
+        let lasts = ("for", described(reference(duration), spec.timing.description()));
         let can_end_early =
-            matches!(kind.timing, DurationSemantics::Lasting | DurationSemantics::Downtime);
+            matches!(spec.timing, DurationSemantics::Lasting | DurationSemantics::Downtime);
         let until = (!is_swarm && can_end_early)
             .then(|| ("until", described(TriggerCondition::schema_once(), UNTIL)));
-        let fields = times.iter().cloned().chain([lasts]).chain(until).chain((kind.keys)(is_swarm));
-        let mut schema = described(table(&needs, fields), kind.description);
+        let fields = times.iter().cloned().chain([lasts]).chain(until).chain((spec.keys)(is_swarm));
+        let mut schema = described(table(&needs, fields), spec.description);
         if !is_swarm {
             let either = |a, b| json!([{ "required": [a] }, { "required": [b] }]);
             schema["anyOf"] = either("at", "when");
@@ -307,7 +307,7 @@ fn kinds(
                 schema["allOf"] = json!([{ "anyOf": either("for", "until") }]);
             }
         }
-        (kind.name, schema)
+        (spec.kind.name(), schema)
     });
     kinds.collect()
 }

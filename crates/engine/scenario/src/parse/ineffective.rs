@@ -38,7 +38,7 @@ pub(crate) fn check(
         let reason =
             check_alone(fault, context).or_else(|| check_target_down(fault, faults, context));
         if let Some((key, message, label)) = reason {
-            let span = span_of(item, fault.fault.kind(), key);
+            let span = span_of(item, fault.fault.kind().name(), key);
             let diagnostic = reader.error("S032", message, span, label);
             diagnostic.help =
                 Some("add `optional = true` to allow the fault to have no effect".to_owned());

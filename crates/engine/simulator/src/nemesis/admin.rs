@@ -21,9 +21,6 @@ use crate::phase::Phase;
 use crate::plan;
 use crate::world::{ScheduledEvent, request_id};
 
-/// The name that traces use for these faults.
-pub(super) const NAME: &str = "admin";
-
 /// The interval between attempts.
 const RETRY: Nanos = 100_000_000;
 
@@ -290,7 +287,7 @@ impl Injector<'_, '_> {
         kind: &'static str,
     ) {
         let detail = FaultDetail::for_admin_ops(kind, &steps);
-        let cause = self.fault_started(injection.number, NAME, detail);
+        let cause = self.fault_started(injection.number, detail);
         // All steps share one deadline.
         let deadline = self.world.now() + injection.duration.max(RETRY);
         let voters = members::voters_after_each(&steps, self.members());
@@ -316,12 +313,20 @@ impl Inject for Reconfigure {
         );
         Ok(())
     }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::Incomplete(None))
+    }
 }
 
 impl Inject for Transfer {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         injector.request_changes(injection, vec![AdminRequest::Transfer { to: self.to }], "");
         Ok(())
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::Incomplete(None))
     }
 }
 
@@ -338,6 +343,10 @@ impl Inject for Membership {
         }
         injector.request_changes(injection, steps, self.change.kind.name());
         Ok(())
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::Incomplete(None))
     }
 }
 

@@ -1,7 +1,6 @@
 //! Injection of clock faults: drift, jumps and stalled timers.
 
 use squall_scenario::{ClockSkewDirection, Drift, Jump, TickStall};
-use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, TICK_STALL_KIND};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
@@ -30,7 +29,7 @@ impl Inject for Drift {
             detail = detail.with_number(format!("n{id}_ppm"), rate);
             detail.nodes.insert(id);
         }
-        injector.fault_started(injection.number, DRIFT_KIND, detail);
+        injector.fault_started(injection.number, detail);
         Ok(())
     }
 
@@ -41,6 +40,10 @@ impl Inject for Drift {
         for clock in clocks.filter(|clock| clock.fault == number) {
             clock.drift(now, 0, 0);
         }
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        None
     }
 }
 
@@ -59,8 +62,12 @@ impl Inject for Jump {
             detail = detail.with_number(format!("n{id}_ns"), by);
             detail.nodes.insert(id);
         }
-        injector.fault_started(injection.number, JUMP_KIND, detail);
+        injector.fault_started(injection.number, detail);
         Ok(())
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        None
     }
 }
 
@@ -71,12 +78,16 @@ impl Inject for TickStall {
             injector.cluster[id].timers_stalled_by = injection.number;
         }
         let detail = FaultDetail::for_nodes("", victims);
-        injector.fault_started(injection.number, TICK_STALL_KIND, detail);
+        injector.fault_started(injection.number, detail);
         Ok(())
     }
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.cluster.iter_mut().for_each(|node| node.resume_timers(number));
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::NoTimer)
     }
 }
 

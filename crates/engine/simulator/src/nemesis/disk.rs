@@ -68,7 +68,7 @@ impl Inject for Disk {
         if let Some(files) = &fault.files {
             detail = detail.with_text("files", files.as_str().to_owned());
         }
-        injector.fault_started(injection.number, "disk", detail);
+        injector.fault_started(injection.number, detail);
         for id in victims.iter() {
             injector.inject_disk_fault(injection, id, fault);
         }
@@ -80,6 +80,10 @@ impl Inject for Disk {
         for node in injector.cluster.iter_mut() {
             node.disk_mut().clear_fault(number);
         }
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::NoOperation)
     }
 }
 

@@ -19,7 +19,7 @@ use squall_environment::partition::DirectedLink;
 use squall_environment::{RngStream, StreamKey};
 use squall_scenario::{Fault, FaultTarget, for_fault};
 use squall_system::{Nanos, NodeId, NodeSet};
-use squall_trace::{Event, FaultDetail, FaultId};
+use squall_trace::{Event, FaultDetail, FaultId, FaultKind};
 
 use crate::client::Client;
 use crate::cluster::{Cluster, NodeLifecycle, SimNode};
@@ -73,6 +73,10 @@ pub(crate) trait Inject {
     /// Starts the fault, or returns the reason why it has no effect.
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult;
 
+    /// Returns the reason to report if the fault starts but never affects anything, or `None` if it
+    /// takes effect by starting.
+    fn initial_miss_reason(&self) -> Option<MissReason>;
+
     /// Ends the fault. Only called if [`Fault::has_duration`] is true or the fault has an `until`
     /// condition.
     fn end(&self, _injector: &mut Injector<'_, '_>, _number: FaultId) {}
@@ -109,7 +113,7 @@ impl Injector<'_, '_> {
         let fault = &fault;
         let mut injection =
             Injection { number, duration, may_end_early: planned.until.is_some(), stream };
-        self.world.misses_mut().start(number, fault);
+        self.world.misses_mut().start(number, for_fault!(fault, one => one.initial_miss_reason()));
         if let Err(reason) = for_fault!(fault, one => one.begin(self, &mut injection)) {
             self.world.misses_mut().record(number, reason);
             return false;
@@ -162,9 +166,16 @@ impl Injector<'_, '_> {
         (subject, peer.or_else(|| pick_one(up.difference(subject.into_iter().collect()), stream)))
     }
 
-    fn fault_started(&mut self, fault: FaultId, name: &'static str, detail: FaultDetail) -> u64 {
-        let cause = self.world.cause_of(Action::StartFault(fault));
-        self.world.record_fault_start(cause, fault, name, detail)
+    /// Records the start of a planned fault, and returns the event's sequence number.
+    fn fault_started(&mut self, number: FaultId, detail: FaultDetail) -> u64 {
+        let kind = match plan::fault(self.world.plan, number).fault.kind() {
+            FaultKind::Reconfigure | FaultKind::Transfer | FaultKind::Membership => {
+                FaultKind::Admin
+            }
+            other => other,
+        };
+        let cause = self.world.cause_of(Action::StartFault(number));
+        self.world.record_fault_start(cause, number, kind, detail)
     }
 
     /// Ends a fault that has no duration, or arranges for it to end when its victims restart.
@@ -175,7 +186,9 @@ impl Injector<'_, '_> {
                 || node.crash.is_some_and(|armed| armed.fault == number)
         });
         let mut faults = self.world.active_faults.iter_mut();
-        if let Some(fault) = faults.find(|fault| fault.id == number && fault.name != admin::NAME) {
+        if let Some(fault) =
+            faults.find(|fault| fault.id == number && fault.kind != FaultKind::Admin)
+        {
             fault.awaited = fault.nodes.intersection(going_down);
             if let Some(start) = fault.awaited.is_empty().then_some(fault.start) {
                 self.world.record_fault_end(start, number);
@@ -194,7 +207,7 @@ impl Injector<'_, '_> {
             self.world.phases.phase() == Phase::Probe && healed.len() < self.cluster.iter().len();
         for active in self.world.active_faults.clone().into_iter().filter(|active| active.id > 0) {
             let is_over = match &plan::fault(self.world.plan, active.id).fault {
-                _ if active.name == admin::NAME
+                _ if active.kind == FaultKind::Admin
                     || !active.awaited.intersection(down).is_empty() =>
                 {
                     false

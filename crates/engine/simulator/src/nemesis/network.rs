@@ -48,13 +48,17 @@ impl Cuts {
 
 impl Inject for Partition {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        let pairs = injector.start_link_fault(injection, &self.shape, "partition", None)?;
+        let pairs = injector.start_link_fault(injection, &self.shape, None)?;
         injector.world.network_mut().partition(injection.number, pairs);
         Ok(())
     }
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().heal_partition(number);
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::NoMessage)
     }
 }
 
@@ -71,12 +75,16 @@ impl Inject for Links {
         }
         let scope = injector.world.transport.scope(links, &self.kinds);
         injector.world.network_mut().set_conditions(injection.number, &scope, self.quality);
-        injector.fault_started(injection.number, "links", with_conditions(detail, self.quality));
+        injector.fault_started(injection.number, with_conditions(detail, self.quality));
         Ok(())
     }
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().clear_conditions(number);
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::NoMessage)
     }
 }
 
@@ -101,7 +109,7 @@ fn with_conditions(mut detail: FaultDetail, conditions: LinkConditions) -> Fault
 
 impl Inject for Clog {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        let pairs = injector.start_link_fault(injection, &self.shape, "clog", None)?;
+        let pairs = injector.start_link_fault(injection, &self.shape, None)?;
         let until = injector.world.now() + injection.duration;
         let network = injector.world.network_mut();
         if self.in_flight {
@@ -116,6 +124,10 @@ impl Inject for Clog {
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().unclog(number);
     }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::NoMessage)
+    }
 }
 
 impl Inject for Hold {
@@ -125,18 +137,22 @@ impl Inject for Hold {
         let message = trigger.and_then(|event| event.sent).ok_or(MissReason::NoMessage)?;
         injector.world.transport.holds.push(MessageHold { fault, message, needs_copy: self.copy });
         let detail = FaultDetail::new(if self.copy { "duplicate" } else { "original" });
-        injector.fault_started(fault, "hold", detail.with_text("message", message.to_string()));
+        injector.fault_started(fault, detail.with_text("message", message.to_string()));
         Ok(())
     }
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.transport.holds.retain(|hold| hold.fault != number);
     }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::NoMessage)
+    }
 }
 
 impl Inject for Flap {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        let pairs = injector.start_link_fault(injection, &self.shape, "flap", Some(self.period))?;
+        let pairs = injector.start_link_fault(injection, &self.shape, Some(self.period))?;
         let (fault, period) = (injection.number, self.period);
         injector.nemesis.cuts.flapping.push(Flapping { fault, pairs, period, on: false });
         injector.flap(fault);
@@ -145,6 +161,10 @@ impl Inject for Flap {
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.world.network_mut().heal_partition(number);
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::NoMessage)
     }
 }
 
@@ -171,7 +191,6 @@ impl Injector<'_, '_> {
         &mut self,
         injection: &mut Injection,
         shape: &LinkSelector,
-        name: &'static str,
         every: Option<Nanos>,
     ) -> Result<Vec<DirectedLink>, MissReason> {
         let (pairs, detail) = self.links_of(shape, &mut injection.stream)?;
@@ -181,7 +200,7 @@ impl Injector<'_, '_> {
         self.nemesis.cuts.blocked.push((injection.number, pairs.clone()));
         let detail =
             every.into_iter().fold(detail, |detail, every| detail.with_number("every_ns", every));
-        self.fault_started(injection.number, name, detail);
+        self.fault_started(injection.number, detail);
         Ok(pairs)
     }
 

@@ -36,7 +36,7 @@ impl Inject for Crash {
                 outcome.map_or(detail.clone(), |outcome| detail.with_number("outcome", outcome))
             }
         };
-        let cause = injector.fault_started(fault, "crash", detail);
+        let cause = injector.fault_started(fault, detail);
         injector.track_downtime(injection, victims);
         for id in victims.iter() {
             match self.point {
@@ -53,6 +53,10 @@ impl Inject for Crash {
         }
         Ok(())
     }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        (self.point != CrashPoint::Now).then_some(MissReason::NoEffect)
+    }
 }
 
 impl Inject for Destroy {
@@ -64,11 +68,15 @@ impl Inject for Destroy {
             FaultTarget::Node(id) if stopped.contains(id) => [id].into_iter().collect(),
             target => injector.victims(target, None, &mut injection.stream)?,
         };
-        injector.fault_started(injection.number, "destroy", FaultDetail::for_nodes("", victims));
+        injector.fault_started(injection.number, FaultDetail::for_nodes("", victims));
         for id in victims.iter() {
             injector.cluster[id].destroy(injector.world, injection.number);
         }
         Ok(())
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        None
     }
 }
 
@@ -87,7 +95,7 @@ impl Inject for Restart {
         let detail =
             FaultDetail::for_nodes(crash_label(self.how), victims).with_overrides(&self.setup);
         let (fault, downtime) = (injection.number, injection.duration);
-        let cause = injector.fault_started(fault, "restart", detail);
+        let cause = injector.fault_started(fault, detail);
         injector.track_downtime(injection, victims);
         for id in victims.iter() {
             let node = &mut injector.cluster[id];
@@ -101,6 +109,10 @@ impl Inject for Restart {
         }
         Ok(())
     }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        None
+    }
 }
 
 /// Pauses the targeted nodes. [`Injector::end_fault`] resumes them after it has recorded the end of
@@ -112,8 +124,12 @@ impl Inject for Pause {
             injector.cluster[id].paused_by = injection.number;
             injector.cluster[id].defers_receipts |= self.gradual;
         }
-        injector.fault_started(injection.number, "pause", FaultDetail::for_nodes("", victims));
+        injector.fault_started(injection.number, FaultDetail::for_nodes("", victims));
         Ok(())
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::NoInput)
     }
 }
 
@@ -121,7 +137,7 @@ impl Inject for CrashLoop {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let (how, fault, up) = (self.how, injection.number, self.up);
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
-        injector.fault_started(fault, "crash-loop", FaultDetail::for_nodes("", victims));
+        injector.fault_started(fault, FaultDetail::for_nodes("", victims));
         let until = injector.world.now() + injection.duration;
         for id in victims.iter() {
             injector.cluster[id].crash_loop =
@@ -134,6 +150,10 @@ impl Inject for CrashLoop {
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.cluster.iter_mut().for_each(|node| node.end_crash_loop(number));
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        None
     }
 }
 
@@ -213,11 +233,15 @@ impl Inject for Load {
             let names: Vec<String> = orders.clients.iter().map(|id| format!("c{id}")).collect();
             detail = detail.with_text("clients", names.join(" "));
         }
-        injector.fault_started(injection.number, "load", detail);
+        injector.fault_started(injection.number, detail);
         Ok(())
     }
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
         injector.clients.iter_mut().for_each(|client| client.end_override(injector.world, number));
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        Some(MissReason::NoClientOperation)
     }
 }

@@ -30,7 +30,7 @@ use squall_scenario::HealScope;
 use squall_system::options::OptionValue;
 use squall_system::{Nanos, NodeId, NodeSet, NodeStatus};
 use squall_trace::text::format_time;
-use squall_trace::{Event, EventKind, FaultDetail, FaultId, Violation};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, FaultKind, Violation};
 
 use super::{LIVENESS_CHECK_INTERVAL, Simulator};
 use crate::cluster::{NodeLifecycle, SimNode};
@@ -345,7 +345,7 @@ impl Simulator<'_> {
         self.world.record_fault_end(Event::NO_CAUSE, UNHEALED);
         if !isolated.is_empty() {
             let detail = FaultDetail::for_nodes("", isolated);
-            self.world.record_fault_start(Event::NO_CAUSE, UNHEALED, "unhealed", detail);
+            self.world.record_fault_start(Event::NO_CAUSE, UNHEALED, FaultKind::Unhealed, detail);
         }
         let is_probing = self.world.phases.phase() == Phase::Probe;
         let network = self.world.network_mut();

@@ -20,7 +20,7 @@ use squall_system::{
 
 use crate::codec::DISK_KINDS;
 use crate::event::{CrashKind, DropReason, Event, EventKind, Phase, ReplyKind};
-use crate::fault::FaultParameter;
+use crate::fault::{FaultKind, FaultParameter};
 use crate::subject::MessageId;
 use crate::violation::Violation;
 
@@ -126,6 +126,7 @@ any! { source;
     for DiskError: source.choose(&DiskError::ALL);
     for DiskFault: source.choose(&DiskFault::ALL);
     for EffectKind: source.choose(&DISK_KINDS.map(|(_, act, _)| act));
+    for FaultKind: source.choose(&FaultKind::ALL);
     for CrashKind: source.choose(&CrashKind::ALL);
     for DropReason: source.choose(&DropReason::ALL);
     for Phase: source.choose(&Phase::ALL);

@@ -23,9 +23,8 @@ use squall_system::{
     ConfigOverrides, EffectKind, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent,
     RaftVariation, Role,
 };
-use squall_trace::fault::{DRIFT_KIND, JUMP_KIND, PAUSE_KIND, RESTART_KIND, TICK_STALL_KIND};
 use squall_trace::violation::ViolationKind as _;
-use squall_trace::{Event, EventKind, FaultDetail, FaultId, MessageId, SystemContract};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, FaultKind, MessageId, SystemContract};
 
 use self::knowledge::{Knowledge, Message, Moment, TurnsWithoutDiskIo};
 use self::rules::Step;
@@ -477,8 +476,8 @@ impl Specification {
                     knowledge.synced = event.seq;
                 }
             }
-            EventKind::FaultStart { fault, name, detail } => {
-                self.start_fault(event.at, *fault, name, detail)
+            EventKind::FaultStart { fault, kind, detail } => {
+                self.start_fault(event.at, *fault, *kind, detail)
             }
             EventKind::FaultEnd { fault, .. } => self.end_fault(event.at, *fault),
             _ => {}
@@ -528,23 +527,25 @@ impl Specification {
     }
 
     /// Records the effect of a fault on the settings and timers of its target nodes.
-    fn start_fault(&mut self, now: Nanos, fault: FaultId, name: &str, detail: &FaultDetail) {
+    fn start_fault(&mut self, now: Nanos, fault: FaultId, kind: FaultKind, detail: &FaultDetail) {
         for node in detail.nodes.iter() {
             // A leader may hand over before it stops.
             if detail.how == "stop" {
                 self.knowledge[node].transfer_requested = Some(now);
             }
-            match name {
-                PAUSE_KIND | TICK_STALL_KIND => self.knowledge[node].election_timer.suspend(fault),
-                DRIFT_KIND => {
+            match kind {
+                FaultKind::Pause | FaultKind::TickStall => {
+                    self.knowledge[node].election_timer.suspend(fault)
+                }
+                FaultKind::Drift => {
                     self.settings[node].election_timeout = None;
                     self.clock_faults[node].drift = Some(fault);
                 }
-                JUMP_KIND => {
+                FaultKind::Jump => {
                     self.settings[node].election_timeout = None;
                     self.clock_faults[node].last_ended = Some(now);
                 }
-                RESTART_KIND => self.overrides[node] = detail.config_overrides(),
+                FaultKind::Restart => self.overrides[node] = detail.config_overrides(),
                 _ => {}
             }
         }

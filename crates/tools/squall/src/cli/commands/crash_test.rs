@@ -191,7 +191,7 @@ fn save_failure(signature: &str, count: u64, plan: &Plan) -> Result<SavedFailure
 /// Describes a crash, such as `n1 loses power inside effect 15, disk state 1`.
 fn describe_crash(fault: &Fault) -> String {
     let Fault::Crash(Crash { target: FaultTarget::Node(node), how, point }) = fault else {
-        return fault.kind().to_owned();
+        return fault.kind().to_string();
     };
     let CrashPoint::Effect { n, stage, outcome, .. } = point else {
         return format!("n{node} crashes");

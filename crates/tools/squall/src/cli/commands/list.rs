@@ -85,8 +85,8 @@ fn faults() -> String {
     let mut items = Vec::new();
     for fault in squall_scenario::FAULTS {
         let only = if fault.supports_swarm { "" } else { " (scripted only)" };
-        items.push((fault.name.to_owned(), format!("{}{only}", fault.description)));
-        if fault.name == "disk" {
+        items.push((fault.kind.to_string(), format!("{}{only}", fault.description)));
+        if fault.kind == squall_trace::FaultKind::Disk {
             let kinds = squall_scenario::DiskFaultKind::ALL.iter();
             items.extend(
                 kinds.map(|kind| (format!("  {}", kind.name()), kind.description().to_string())),

@@ -461,7 +461,7 @@ fn evidence(violation: &Violation) -> String {
 fn missed_fault_json(fault: &MissedFault) -> Value {
     json!({
         "id": fault.id,
-        "kind": fault.kind,
+        "kind": fault.kind.name(),
         "t": fault.at,
         "optional": fault.optional,
         "partial": fault.partial,
