@@ -2,7 +2,7 @@
 
 use squall_scenario::Scenario;
 use squall_simulator::shrink::{ShrinkResult, shrink};
-use squall_trace::Verdict;
+use squall_trace::{UnknownCause, Verdict};
 
 use crate::partial_reports::Reticent;
 use crate::scripted::{Run, scenario};
@@ -80,7 +80,7 @@ fn assertion_on_unreported_data_is_inconclusive() {
             1,
         );
         let verdict = Reticent::run(&plan, &[]).verdict;
-        let is_undecided = matches!(&verdict, Verdict::Unknown(why) if why.contains("be checked"));
+        let is_undecided = matches!(&verdict, Verdict::Unknown(why) if why.cause == UnknownCause::UndecidedAssertion && why.reason.contains("be checked"));
         assert!(is_undecided, "{assertion}: {verdict:?}");
     }
 }

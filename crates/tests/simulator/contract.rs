@@ -10,7 +10,7 @@ use guard::{ContractMonitor, Declared, Restricted};
 use squall_scenario::{Scenario, SweepExpectation};
 use squall_simulator::RunReport;
 use squall_system::{Capabilities, Contract, LinkContract, ModelSupport, RestartContract};
-use squall_trace::Verdict;
+use squall_trace::{UnknownCause, Verdict};
 
 /// The full set of capabilities.
 const ALL: Capabilities = Capabilities {
@@ -204,16 +204,22 @@ fn skipped_faults_are_reported() {
 #[test]
 fn required_step_that_is_unsupported_or_uncheckable_is_inconclusive() {
     let put = "{ client = 1, at = '500ms', put = { key = 'x', value = '1' } }";
-    for (step, reason) in [
+    for (step, cause, reason) in [
         (
             "op = [PUT, { client = 1, at = '0s', delete = { key = 'x' } OPTIONAL }]",
+            UnknownCause::MissedStep,
             "does not support this operation",
         ),
         (
             "fault = [{ links = { at = '0s', for = '1s', delay = '1ms', loss = 0.1 } OPTIONAL }]",
+            UnknownCause::MissedStep,
             "partly unsupported",
         ),
-        ("assert = [{ never = 'k:raft.role candidate' }]", "reported no Raft events"),
+        (
+            "assert = [{ never = 'k:raft.role candidate' }]",
+            UnknownCause::UndecidedAssertion,
+            "reported no Raft events",
+        ),
     ] {
         let verdict = |optional: &str| {
             let scenario = crate::scripted::scenario(
@@ -223,7 +229,11 @@ fn required_step_that_is_unsupported_or_uncheckable_is_inconclusive() {
             run(&scenario, Contract::MINIMAL, Contract::MINIMAL, false, 1).0.verdict
         };
         let required = verdict("");
-        assert!(matches!(&required, Verdict::Unknown(why) if why.contains(reason)), "{required:?}");
+        assert_eq!(required.unknown_cause(), Some(cause));
+        assert!(
+            matches!(&required, Verdict::Unknown(why) if why.reason.contains(reason)),
+            "{required:?}"
+        );
         if step.contains("OPTIONAL") {
             assert_eq!(verdict(", optional = true"), Verdict::Pass, "{step}");
         }

@@ -4,7 +4,7 @@
 use squall_bugs::{InjectionPoint, NodeEffect};
 use squall_scenario::Scenario;
 use squall_system::{Output, RaftEvent, Refusal, Reply, Response};
-use squall_trace::Verdict;
+use squall_trace::{Inconclusive, UnknownCause, Verdict};
 
 /// Suppresses all Raft events except role changes.
 const NO_NOTES: InjectionPoint = InjectionPoint::Effects(|_, effects| {
@@ -68,7 +68,9 @@ fn node_without_raft_events_is_checked_by_history() {
 fn vacuous_run_is_inconclusive() {
     let text =
         "node.check-spec = false\n[workload]\nmix = { get = 1 }\n[limits]\nduration = \"2s\"";
-    let Verdict::Unknown(reason) = report(text, Some(NO_NOTES)).verdict else {
+    let Verdict::Unknown(Inconclusive { cause: UnknownCause::NothingTested, reason }) =
+        report(text, Some(NO_NOTES)).verdict
+    else {
         panic!("a run that only reads an empty store should be inconclusive");
     };
     assert!(reason.starts_with("the run tested nothing"), "{reason}");

@@ -10,7 +10,7 @@ use squall_simulator::{LivenessNote, RunReport};
 use squall_system::{
     Input, MessageKind, NodeSet, Op, ReadPath, Refusal, Reply, Request, Response, System,
 };
-use squall_trace::{Event, EventKind, FaultKind, Phase, Verdict};
+use squall_trace::{Event, EventKind, FaultKind, Phase, UnknownCause, Verdict};
 
 /// Drops outgoing messages of the given type.
 fn drop_messages(effects: &mut Vec<NodeEffect>, kind: MessageKind) {
@@ -205,7 +205,10 @@ fn outage_caused_by_the_baseline_conditions_is_a_slow_recovery() {
 fn values_above_the_message_limit_are_inconclusive() {
     let text = "net.message-bytes-max = 1000\nworkload.value-bytes = 2000";
     let verdict = verdict(NOTHING, &scenario(text), 1);
-    assert!(matches!(&verdict, Verdict::Unknown(why) if why.contains("not fit")), "{verdict:?}");
+    assert!(
+        matches!(&verdict, Verdict::Unknown(why) if why.cause == UnknownCause::UnsuitableScenario && why.reason.contains("not fit")),
+        "{verdict:?}"
+    );
 }
 
 #[test]

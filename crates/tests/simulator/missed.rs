@@ -3,7 +3,7 @@
 
 use squall_scenario::Scenario;
 use squall_simulator::{MissedFault, RunReport};
-use squall_trace::Verdict;
+use squall_trace::{Inconclusive, UnknownCause, Verdict};
 
 use crate::scripted::Run;
 
@@ -28,7 +28,11 @@ fn why(faults: &[&str], more: &str) -> String {
     };
     assert_eq!(*id, format!("f{}", faults.len()), "{why}");
     assert_eq!(report.counters.missed, 1);
-    let Verdict::Unknown(reason) = &report.verdict else { panic!("{:?}", report.verdict) };
+    let Verdict::Unknown(Inconclusive { cause: UnknownCause::MissedStep, reason }) =
+        &report.verdict
+    else {
+        panic!("{:?}", report.verdict)
+    };
     assert!(reason.ends_with(why), "{reason}");
     why.clone()
 }
@@ -161,7 +165,7 @@ fn reason_counts_further_missed_faults() {
     let report = run(&scenario(&faults, "[cluster]\nspares = 1"));
     let reason = "fault f1 (jump at 1.000s) had no effect: n6 was not a cluster member; 2 other scripted \
          steps also had no effect";
-    assert_eq!(report.verdict, Verdict::Unknown(reason.to_owned()));
+    assert_eq!(report.verdict, Verdict::unknown(UnknownCause::MissedStep, reason));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use squall_system::{
     BootContext, Capabilities, Contract, Effects, Halt, Input, Key, NodeId, Op, ReadPath, Refusal,
     Reply, Request, Response, RestartContract, System, Value,
 };
-use squall_trace::Verdict;
+use squall_trace::{Inconclusive, UnknownCause, Verdict};
 
 /// The circumstances of a request.
 struct Call<'a> {
@@ -242,7 +242,11 @@ fn run_in_which_most_writes_are_unknown_says_so() {
         true => Serve,
         false => Conceal,
     };
-    let Verdict::Unknown(reason) = run("", conceal).verdict else { panic!("no fault explains it") };
+    let Verdict::Unknown(Inconclusive { cause: UnknownCause::UnknownOutcomes, reason }) =
+        run("", conceal).verdict
+    else {
+        panic!("no fault explains it")
+    };
     assert!(
         reason.contains("writes succeeded") && reason.contains("without any fault"),
         "{reason}"

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use squall_scenario::{Scenario, SweepExpectation};
 use squall_simulator::Counters;
-use squall_trace::Verdict;
+use squall_trace::{Inconclusive, UnknownCause, Verdict};
 
 /// Returns the built-in scenarios, followed by some that break Raft's assumptions on purpose.
 #[expect(clippy::disallowed_methods, reason = "the test reads scenario files")]
@@ -133,14 +133,18 @@ fn run_exceeding_limits_is_inconclusive() {
         (report.verdict, report.steps)
     };
     let (found, steps) = verdict(&|scenario| scenario.limits.steps_max = 5_000);
-    let Verdict::Unknown(reason) = &found else { panic!("{found:?}") };
+    let Verdict::Unknown(Inconclusive { cause: UnknownCause::RunLimit, reason }) = &found else {
+        panic!("{found:?}")
+    };
     assert!(
         reason.contains("limit of 5000 steps") && reason.contains("limits.steps-max"),
         "{reason}"
     );
     assert_eq!(steps, 5_001);
     let (found, _) = verdict(&|scenario| scenario.limits.events_max = 5_000);
-    let Verdict::Unknown(reason) = &found else { panic!("{found:?}") };
+    let Verdict::Unknown(Inconclusive { cause: UnknownCause::RunLimit, reason }) = &found else {
+        panic!("{found:?}")
+    };
     assert!(
         reason.contains("limit of 5000 events") && reason.contains("limits.events-max"),
         "{reason}"

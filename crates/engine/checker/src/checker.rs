@@ -18,7 +18,9 @@ use squall_system::{
     RaftEventKinds, RaftStatus, RaftVariation,
 };
 use squall_trace::violation::ViolationKind as _;
-use squall_trace::{Event, EventKind, FaultKind, Phase, SystemContract, Verdict, Violation};
+use squall_trace::{
+    Event, EventKind, FaultKind, Phase, SystemContract, UnknownCause, Verdict, Violation,
+};
 
 use crate::committed::Committed;
 use crate::configuration::{Configuration, InitialMembers};
@@ -370,11 +372,12 @@ impl Checker {
             return Verdict::Fail(found);
         }
         if let DetailedVerdict::Unknown(reason) = clients_saw {
-            return Verdict::Unknown(reason);
+            return Verdict::unknown(UnknownCause::SearchLimit, reason);
         }
         if !has_success(history) && !self.allows_no_success {
-            return Verdict::Unknown(
-                "no client operation succeeded, so there was nothing to check".into(),
+            return Verdict::unknown(
+                UnknownCause::NothingTested,
+                "no client operation succeeded, so there was nothing to check",
             );
         }
         Verdict::Pass

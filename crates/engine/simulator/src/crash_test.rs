@@ -370,11 +370,11 @@ impl Search<'_, '_> {
                 let signature = report.verdict.signature().unwrap_or_default();
                 self.report.failures.entry(signature).or_insert((0, plan)).0 += 1;
             }
-            (Verdict::Unknown(reason), Some(_)) => {
+            (Verdict::Unknown(why), Some(_)) => {
                 let (count, first) = &mut self.report.inconclusive;
                 *count += 1;
                 if first.is_empty() {
-                    first.clone_from(reason);
+                    first.clone_from(&why.reason);
                 }
             }
             _ => {}

@@ -46,7 +46,7 @@ use std::rc::Rc;
 use squall_checker::liveness::Liveness;
 use squall_scenario::Plan;
 use squall_system::{ClientId, MemoryLimit, MemoryUsage, Nanos, NodeSet, System};
-use squall_trace::{Event, RunHash, Verdict, Violation};
+use squall_trace::{Event, RunHash, UnknownCause, Verdict, Violation};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -107,7 +107,7 @@ fn run_program(
         if has_diverged && !matches!(report.verdict, Verdict::Fail(_)) {
             report.verdict = match earlier {
                 Some(failure @ Verdict::Fail(_)) => failure,
-                _ => Verdict::Unknown(NOT_DETERMINISTIC.to_owned()),
+                _ => Verdict::unknown(UnknownCause::Nondeterminism, NOT_DETERMINISTIC),
             };
         }
         return report;

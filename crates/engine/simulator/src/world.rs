@@ -25,8 +25,8 @@ use squall_system::{
     RaftEventKinds, Reply, Request, RequestId,
 };
 use squall_trace::{
-    DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind, MessageId, PanicInfo, ReplyKind,
-    SystemContract, Verdict, Violation,
+    DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind, Inconclusive, MessageId,
+    PanicInfo, ReplyKind, SystemContract, UnknownCause, Verdict, Violation,
 };
 
 use crate::assertions::{AssertionMonitor, AssertionResults};
@@ -101,8 +101,8 @@ pub(crate) struct World<'a> {
     liveness: Option<Violation>,
     /// The first recovery that exceeded `expect.recovery.max`.
     slow_recovery: Option<Violation>,
-    /// A message describing the event or step limit that stopped the run, if any.
-    cut_off: Option<String>,
+    /// Why the run was stopped before it could reach a verdict, if it was.
+    cut_off: Option<Inconclusive>,
     /// Whether the final durability check was unable to verify some acknowledged writes, either on
     /// the disks or by reading them back.
     is_durability_unverified: bool,
@@ -635,9 +635,10 @@ impl<'a> World<'a> {
             return self.cut_off(None);
         }
         if self.queue.len() > MAX_SCHEDULED_EVENTS {
-            return self.cut_off(Some(format!(
+            let reason = format!(
                 "the nodes scheduled more than {MAX_SCHEDULED_EVENTS} timers and messages at once"
-            )));
+            );
+            return self.cut_off(Some(Inconclusive::new(UnknownCause::RunLimit, reason)));
         }
         let now = || squall_trace::text::format_time(self.queue.now());
         if self.steps.within_instant > MAX_INSTANT_STEPS {
@@ -660,11 +661,11 @@ impl<'a> World<'a> {
             "the run exceeded its limit of {max} {what} at {}; increase `limits.{what}-max`",
             now()
         );
-        self.cut_off(Some(reason))
+        self.cut_off(Some(Inconclusive::new(UnknownCause::RunLimit, reason)))
     }
 
     /// Ends the run early. Always returns `false`, so that callers can return the result directly.
-    pub(crate) fn cut_off(&mut self, reason: Option<String>) -> bool {
+    pub(crate) fn cut_off(&mut self, reason: Option<Inconclusive>) -> bool {
         self.cut_off = reason;
         self.enter(Phase::Finished);
         false
@@ -802,20 +803,20 @@ impl<'a> World<'a> {
         checks.extend(has_assertions.then_some(("assertion", undecided.is_none())));
         let verdict = if found.is_empty() {
             let is_vacuous = exercised.is_nothing_exercised() && !may_test_nothing;
-            let vacuous = || is_vacuous.then(|| NOTHING_TESTED_MESSAGE.to_owned());
-            let reason =
-                self.setup_error.clone().or(self.cut_off).or_else(|| misses.inconclusive_reason());
-            reason
+            let vacuous = is_vacuous.then(|| NOTHING_TESTED_MESSAGE.to_owned());
+            let because = |cause, reason: Option<String>| Some(Inconclusive::new(cause, reason?));
+            because(UnknownCause::Unsupported, self.setup_error)
+                .or(self.cut_off)
+                .or(because(UnknownCause::MissedStep, misses.inconclusive_reason()))
                 .or(unchecked)
-                .or(undecided)
-                .or_else(vacuous)
-                .or(unexplained)
+                .or(because(UnknownCause::UndecidedAssertion, undecided))
+                .or(because(UnknownCause::NothingTested, vacuous))
+                .or(because(UnknownCause::UnknownOutcomes, unexplained))
                 .map_or(Verdict::Pass, Verdict::Unknown)
         } else {
             Verdict::Fail(found)
         };
         let report = RunReport {
-            setup_error: self.setup_error.filter(|_| matches!(verdict, Verdict::Unknown(_))),
             verdict,
             hash,
             events,
@@ -952,9 +953,6 @@ impl Steps {
 pub struct RunReport {
     /// Whether the run passed, failed or was inconclusive.
     pub verdict: Verdict,
-    /// Why the system can't be simulated, for example because it opened a real socket. If this is
-    /// set, the verdict is inconclusive.
-    pub setup_error: Option<String>,
     /// The hash of all events. Identical runs have identical hashes.
     pub hash: u64,
     /// The number of events recorded.

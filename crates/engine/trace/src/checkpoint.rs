@@ -9,12 +9,13 @@ use squall_system::diagnostics::{Level, LogRecord};
 use squall_system::{MessageKind, Nanos, NodeId};
 
 use crate::codec::{
-    Codec, Counts, Flatten, Hex, KindTable as _, MaybeText, Name, Node, NonEmptyText, Number, Text,
-    fields, first,
+    Codec, Counts, Flatten, Hex, KindTable as _, MaybeName, MaybeText, Name, Node, NonEmptyText,
+    Number, Text, fields, first,
 };
 use crate::event::{Event, EventKind};
 use crate::json::Line;
 use crate::kinds::events;
+use crate::verdict::UnknownCause;
 
 events! {
     /// A trace line that summarizes or annotates the events around it.
@@ -89,6 +90,8 @@ fields! {
         hash: u64 = Hex,
         /// The verdict: `pass`, `fail` or `unknown`.
         verdict: String = Text,
+        /// The category of problem, if the verdict is `unknown`.
+        cause: Option<UnknownCause> = MaybeName("why"),
         /// A one-sentence explanation of the verdict. May be empty.
         reason: String = NonEmptyText,
         /// The signature (`check/kind`) of the first violation, if the run failed.

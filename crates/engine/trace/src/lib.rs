@@ -84,7 +84,7 @@ pub use subject::{EventSubject, FaultId, MessageId};
 pub use suggest::closest_match;
 #[cfg(feature = "schema")]
 pub use trace_schema::trace_schema;
-pub use verdict::Verdict;
+pub use verdict::{Inconclusive, UnknownCause, Verdict};
 pub use violation::Violation;
 #[cfg(feature = "zstd")]
 pub use write::zstd_encoder;

@@ -439,6 +439,7 @@ mod tests {
             events: events.len() as u64,
             hash: 0,
             verdict: "fail".into(),
+            cause: None,
             reason: "a check failed".into(),
             signature: Some("linearizable/stale-read".into()),
             counts: [].into(),

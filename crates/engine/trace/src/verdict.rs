@@ -1,5 +1,7 @@
 //! The result of checking a run.
 
+use std::fmt;
+
 use crate::violation::Violation;
 
 /// The overall result of checking a run.
@@ -10,11 +12,73 @@ pub enum Verdict {
     /// At least one check failed. The first violation determines the signature of the failure.
     Fail(Vec<Violation>),
     /// The run is inconclusive, for example because a limit was reached or there was nothing to
-    /// check. The string gives the reason.
-    Unknown(String),
+    /// check.
+    Unknown(Inconclusive),
+}
+
+/// The explanation of a [`Verdict::Unknown`]. It is displayed as its `reason`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Inconclusive {
+    /// The category of the problem.
+    pub cause: UnknownCause,
+    /// A description of the problem for the user.
+    pub reason: String,
+}
+
+impl Inconclusive {
+    /// Creates an explanation.
+    #[must_use]
+    pub fn new(cause: UnknownCause, reason: impl Into<String>) -> Self {
+        Inconclusive { cause, reason: reason.into() }
+    }
+}
+
+impl fmt::Display for Inconclusive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.reason)
+    }
+}
+
+squall_system::named! {
+    /// The category of problem that makes a run inconclusive.
+    #[non_exhaustive]
+    pub enum UnknownCause {
+        /// The system can't be simulated, for example because it opened a real socket.
+        Unsupported = "unsupported",
+        /// The run exceeded a limit on its events or steps.
+        RunLimit = "run-limit",
+        /// The scenario doesn't suit the system, for example because its values fit in no message.
+        UnsuitableScenario = "unsuitable-scenario",
+        /// A required fault, operation or link setting had no effect.
+        MissedStep = "missed-step",
+        /// The linearizability search reached its limit of states, time or memory.
+        SearchLimit = "search-limit",
+        /// An assertion of the scenario could not be checked.
+        UndecidedAssertion = "undecided-assertion",
+        /// The run produced nothing for the checks to verify.
+        NothingTested = "nothing-tested",
+        /// Most writes had an unknown outcome, although no fault accounts for that.
+        UnknownOutcomes = "unknown-outcomes",
+        /// The run had to be repeated, which produced different events.
+        Nondeterminism = "nondeterminism",
+        /// The model that the history is checked against failed.
+        ModelError = "model-error",
+    }
 }
 
 impl Verdict {
+    /// Creates an inconclusive verdict.
+    #[must_use]
+    pub fn unknown(cause: UnknownCause, reason: impl Into<String>) -> Self {
+        Verdict::Unknown(Inconclusive::new(cause, reason))
+    }
+
+    /// Returns the category of an inconclusive verdict, or `None` if the run passed or failed.
+    #[must_use]
+    pub fn unknown_cause(&self) -> Option<UnknownCause> {
+        if let Verdict::Unknown(why) = self { Some(why.cause) } else { None }
+    }
+
     /// Returns `"pass"`, `"fail"` or `"unknown"`.
     #[must_use]
     pub fn name(&self) -> &'static str {

@@ -5,6 +5,7 @@ use std::{fmt, io};
 
 use squall_scenario::Diagnostics;
 use squall_simulator::RunReport;
+use squall_trace::{Inconclusive, UnknownCause, Verdict};
 
 /// An error that prevents a simulation from running.
 ///
@@ -120,5 +121,10 @@ fn suggest(similar: Option<&str>) -> String {
 
 /// Fails if a run ended because the system can't be simulated.
 pub(crate) fn check_setup(report: &RunReport) -> Result<(), Error> {
-    report.setup_error.clone().map_or(Ok(()), |reason| Err(Error::Unsupported { reason }))
+    match &report.verdict {
+        Verdict::Unknown(Inconclusive { cause: UnknownCause::Unsupported, reason }) => {
+            Err(Error::Unsupported { reason: reason.clone() })
+        }
+        _ => Ok(()),
+    }
 }

@@ -212,8 +212,8 @@ pub use squall_scenario::Scenario;
 #[cfg(feature = "tokio")]
 #[doc(inline)]
 pub use squall_tokio as tokio;
-pub use squall_trace::Verdict;
 pub use squall_trace::Violation;
+pub use squall_trace::{Inconclusive, UnknownCause, Verdict};
 pub use sut::Sut;
 
 /// The interface that a system under test implements. Start at [`System`](system::System).

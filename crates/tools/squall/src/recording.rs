@@ -102,13 +102,20 @@ impl Recording {
         let reason = match &report.verdict {
             Verdict::Pass => String::new(),
             Verdict::Fail(violations) => violations.first().map_or("", |v| &v.message).to_owned(),
-            Verdict::Unknown(reason) => reason.clone(),
+            Verdict::Unknown(why) => why.reason.clone(),
         };
-        let (verdict, signature) = (report.verdict.name().to_owned(), report.verdict.signature());
         // A run can consist of several simulations. If the system is nondeterministic, the events
         // of the last one differ from those that were written.
-        let (events, hash) = (writer.event_count(), writer.hash());
-        let footer = TraceFooter { events, hash, verdict, reason, signature, counts };
+        let hash = writer.hash();
+        let footer = TraceFooter {
+            events: writer.event_count(),
+            hash,
+            verdict: report.verdict.name().to_owned(),
+            cause: report.verdict.unknown_cause(),
+            reason,
+            signature: report.verdict.signature(),
+            counts,
+        };
         writer.finish(&footer)?;
         trace.footer = Some(footer);
         Ok(Recording { has_diverged: hash != report.hash, report, trace })

@@ -11,7 +11,7 @@ use squall_history::OpId;
 use squall_scenario::CrashMode;
 use squall_system::{Nanos, NodeId, NodeSet, Op};
 use squall_trace::text::format_time;
-use squall_trace::{Event, EventKind, Violation};
+use squall_trace::{Event, EventKind, Inconclusive, UnknownCause, Violation};
 
 use super::Simulator;
 use crate::client::Client;
@@ -269,7 +269,7 @@ impl Simulator<'_> {
         if scenario.net.message_bytes_max.is_some_and(|max| max < entry_bytes) {
             let reason = "the cluster stalled, but a value of `workload.value-bytes` does not fit in \
                           `net.message-bytes-max`";
-            self.world.cut_off(Some(reason.to_owned()));
+            self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnsuitableScenario, reason)));
             return;
         }
         let healthy: NodeSet = self.cluster.ids(SimNode::is_up).intersection(healed);

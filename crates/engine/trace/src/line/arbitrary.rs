@@ -22,6 +22,7 @@ use crate::codec::DISK_KINDS;
 use crate::event::{CrashKind, DropReason, Event, EventKind, Phase, ReplyKind};
 use crate::fault::{FaultKind, FaultParameter};
 use crate::subject::MessageId;
+use crate::verdict::UnknownCause;
 use crate::violation::Violation;
 
 /// A source of arbitrary values.
@@ -127,6 +128,7 @@ any! { source;
     for DiskFault: source.choose(&DiskFault::ALL);
     for EffectKind: source.choose(&DISK_KINDS.map(|(_, act, _)| act));
     for FaultKind: source.choose(&FaultKind::ALL);
+    for UnknownCause: source.choose(&UnknownCause::ALL);
     for CrashKind: source.choose(&CrashKind::ALL);
     for DropReason: source.choose(&DropReason::ALL);
     for Phase: source.choose(&Phase::ALL);

@@ -7,12 +7,12 @@ use std::time::Instant;
 use clap::Args;
 use squall_history::History;
 use squall_history::formats::{self, FormatHints, ImportedHistory};
-use squall_history::linearizability::{DetailedVerdict, SearchLimits};
+use squall_history::linearizability::SearchLimits;
 use squall_scenario::Plan;
-use squall_trace::{TraceFooter, Violation};
+use squall_trace::{Inconclusive, TraceFooter, UnknownCause, Violation};
 
 use crate::cli::args::OutputArgs;
-use crate::cli::input::history::{self, CheckResult, HistoryArgs};
+use crate::cli::input::history::{self, CheckResult, HistoryArgs, HistoryVerdict};
 use crate::cli::input::traces;
 use crate::cli::printing::format;
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
@@ -52,7 +52,7 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
             violations.retain(|found| found.check != "linearizable");
         }
     }
-    if let DetailedVerdict::No(proof) = &explained
+    if let HistoryVerdict::NotLinearizable(proof) = &explained
         && violations.iter().all(|found| found.check != "linearizable")
     {
         violations.insert(0, Violation::from(&**proof));
@@ -85,21 +85,24 @@ fn check_trace(
 /// Adjusts the verdict on a run's history to the rest of the run. A forced membership may lose
 /// writes, and a run that skipped part of its scenario is inconclusive.
 fn with_run_verdict(
-    explained: DetailedVerdict,
+    explained: HistoryVerdict,
     violations: &[Violation],
     run: &TraceFooter,
     history: &History,
-) -> DetailedVerdict {
-    let is_undecided = run.verdict == "unknown" && !history::is_search_limit(&run.reason);
+) -> HistoryVerdict {
     let is_linearizable = violations.iter().all(|found| found.check != "linearizable");
-    match explained {
-        DetailedVerdict::No(_) if is_linearizable && run.verdict != "unknown" => {
-            DetailedVerdict::Yes
+    match (explained, run.cause) {
+        (HistoryVerdict::NotLinearizable(_), None) if is_linearizable => {
+            HistoryVerdict::Linearizable
         }
-        DetailedVerdict::No(_) => explained,
-        _ if is_undecided => DetailedVerdict::Unknown(run.reason.clone()),
-        _ if run.verdict == "pass" && !history::has_success(history) => DetailedVerdict::Yes,
-        _ => explained,
+        (failure @ HistoryVerdict::NotLinearizable(_), _) => failure,
+        // The search has just been repeated, possibly with higher limits.
+        (explained, Some(UnknownCause::SearchLimit)) => explained,
+        (_, Some(cause)) => HistoryVerdict::Unknown(Inconclusive::new(cause, &run.reason)),
+        _ if run.signature.is_none() && !history::has_success(history) => {
+            HistoryVerdict::Linearizable
+        }
+        (explained, None) => explained,
     }
 }
 

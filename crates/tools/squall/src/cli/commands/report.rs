@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args as ClapArgs;
 use squall_history::formats::{FormatHints, HistoryFormat, detect_format};
-use squall_history::linearizability::{DetailedVerdict, linearizations};
+use squall_history::linearizability::linearizations;
 use squall_report::ReportInput;
 use squall_system::diagnostics::LogFilter;
 
 use crate::cli::execution::{logs, record};
 use crate::cli::exit;
-use crate::cli::input::history::{self, HistoryArgs};
+use crate::cli::input::history::{self, HistoryArgs, HistoryVerdict};
 use crate::cli::printing::output::{self, Color, CommandError};
 use crate::cli::storage::{destination, html, saved_runs};
 
@@ -80,11 +80,11 @@ fn from_history(
     let verdict = history::check_history(&found, effort);
     let started = Instant::now();
     let orders = match verdict {
-        DetailedVerdict::Unknown(_) => Vec::new(),
+        HistoryVerdict::Unknown(_) => Vec::new(),
         _ => linearizations(&found.history, effort.search_limits(&found.history), &mut |_, _| {
             started.elapsed() < effort.check_limit.min(MAX_ORDER_TIME)
         }),
     };
     let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
-    Ok(ReportInput::from_history(&name, &found, verdict, orders))
+    Ok(ReportInput::from_history(&name, &found, verdict.into(), orders))
 }

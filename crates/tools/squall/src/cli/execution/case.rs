@@ -255,6 +255,7 @@ mod tests {
         assert_eq!(compare_verdict(&stale, &Verdict::Pass), CaseOutcome::NotReproduced);
         assert_eq!(compare_verdict(&pass, &Verdict::Pass), CaseOutcome::AsExpected);
         assert_eq!(compare_verdict(&pass, &failure(&["stale-read"])), CaseOutcome::Failed);
-        assert_eq!(compare_verdict(&pass, &Verdict::Unknown(String::new())), CaseOutcome::Unknown);
+        let unknown = Verdict::unknown(squall_trace::UnknownCause::RunLimit, "");
+        assert_eq!(compare_verdict(&pass, &unknown), CaseOutcome::Unknown);
     }
 }

@@ -13,6 +13,7 @@ use squall_scenario::{Case, ExpectedCaseVerdict, Plan, fault_to_json};
 use squall_simulator::shrink::{
     DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult,
 };
+use squall_trace::{UnknownCause, Verdict};
 
 use crate::cli::args::parse_duration;
 use crate::cli::execution::case::{self, CaseOutcome};
@@ -190,13 +191,17 @@ fn run_shrink_candidate(
 ) -> squall_simulator::RunReport {
     let mut report = registry::run(plan, observer);
     if plan.scenario.cluster.nodes < registry::contract(&plan.scenario).min_voters {
-        report.verdict = squall_trace::Verdict::Unknown(
-            "the cluster has fewer voters than the system requires".into(),
+        report.verdict = Verdict::unknown(
+            UnknownCause::UnsuitableScenario,
+            "the cluster has fewer voters than the system requires",
         );
     }
     let [old, new] = [&failure.plan, plan].map(|plan| &plan.scenario.system_options);
     if let Some(key) = failure.overridden_keys.iter().find(|key| old.get(key) != new.get(key)) {
-        report.verdict = squall_trace::Verdict::Unknown(format!("`node.{key}` must be kept"));
+        report.verdict = Verdict::unknown(
+            UnknownCause::UnsuitableScenario,
+            format!("`node.{key}` must be kept"),
+        );
     }
     report
 }

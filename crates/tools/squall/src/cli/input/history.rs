@@ -18,7 +18,7 @@ use squall_history::linearizability::{
     Counterexample, DetailedVerdict, OperationTerminology, SearchLimits, explain,
 };
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG, formats};
-use squall_trace::{Violation, text};
+use squall_trace::{Inconclusive, UnknownCause, Violation, text};
 
 use crate::cli::args::parse_duration;
 use crate::cli::exit;
@@ -118,8 +118,26 @@ pub(crate) fn parse(
         .ok_or_else(|| exceeds_memory_limit(path))
 }
 
+/// The verdict on a history. Unlike the verdict of the search, it can be unknown for other reasons
+/// than a limit.
+pub(crate) enum HistoryVerdict {
+    Linearizable,
+    NotLinearizable(Box<Counterexample>),
+    Unknown(Inconclusive),
+}
+
+impl From<HistoryVerdict> for DetailedVerdict {
+    fn from(verdict: HistoryVerdict) -> Self {
+        match verdict {
+            HistoryVerdict::Linearizable => DetailedVerdict::Yes,
+            HistoryVerdict::NotLinearizable(proof) => DetailedVerdict::No(proof),
+            HistoryVerdict::Unknown(why) => DetailedVerdict::Unknown(why.reason),
+        }
+    }
+}
+
 /// Checks a history for linearizability, within the given time and memory limits.
-pub(crate) fn check_history(found: &ImportedHistory, effort: CheckLimits) -> DetailedVerdict {
+pub(crate) fn check_history(found: &ImportedHistory, effort: CheckLimits) -> HistoryVerdict {
     check_history_until(&AtomicBool::new(false), found, effort)
 }
 
@@ -129,28 +147,29 @@ pub(crate) fn check_history_until(
     stop: &AtomicBool,
     found: &ImportedHistory,
     effort: CheckLimits,
-) -> DetailedVerdict {
+) -> HistoryVerdict {
     let history = &found.history;
     if !has_success(history) {
-        return DetailedVerdict::Unknown(
-            "no operation succeeded, so there is nothing to check".to_owned(),
-        );
+        let reason = "no operation succeeded, so there is nothing to check";
+        return HistoryVerdict::Unknown(Inconclusive::new(UnknownCause::NothingTested, reason));
     }
     let started = Instant::now();
-    explain(history, effort.search_limits(history), &mut |done, all| {
+    let searched = explain(history, effort.search_limits(history), &mut |done, all| {
         progress::CHECKED.set(done, all);
         started.elapsed() < effort.check_limit && !stop.load(Ordering::Relaxed)
-    })
+    });
+    match searched {
+        DetailedVerdict::Yes => HistoryVerdict::Linearizable,
+        DetailedVerdict::No(proof) => HistoryVerdict::NotLinearizable(proof),
+        DetailedVerdict::Unknown(reason) => {
+            HistoryVerdict::Unknown(Inconclusive::new(UnknownCause::SearchLimit, reason))
+        }
+    }
 }
 
 /// Returns `true` if any operation of the history succeeded.
 pub(crate) fn has_success(history: &History) -> bool {
     history.operations.iter().any(|operation| matches!(operation.outcome, Outcome::Ok { .. }))
-}
-
-/// Returns `true` if the reason for an inconclusive verdict is a limit of the linearizability search.
-pub(crate) fn is_search_limit(reason: &str) -> bool {
-    reason.contains("the search")
 }
 
 /// Time and memory limits for the linearizability search.
@@ -275,7 +294,7 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
 pub(crate) struct CheckResult<'a> {
     pub(crate) path: &'a Path,
     pub(crate) input: &'a ImportedHistory,
-    pub(crate) explained: DetailedVerdict,
+    pub(crate) explained: HistoryVerdict,
     /// Violations of properties other than linearizability, such as Raft's invariants.
     pub(crate) violations: Vec<Violation>,
     pub(crate) wall: Duration,
@@ -298,8 +317,8 @@ pub(crate) fn describe_history_size(found: &ImportedHistory) -> String {
 impl CheckResult<'_> {
     pub(crate) fn exit_code(&self) -> u8 {
         match &self.explained {
-            DetailedVerdict::Yes if self.violations.is_empty() => exit::PASS,
-            DetailedVerdict::Unknown(_) if self.violations.is_empty() => exit::UNKNOWN,
+            HistoryVerdict::Linearizable if self.violations.is_empty() => exit::PASS,
+            HistoryVerdict::Unknown(_) if self.violations.is_empty() => exit::UNKNOWN,
             _ => exit::FAIL,
         }
     }
@@ -308,28 +327,30 @@ impl CheckResult<'_> {
     pub(crate) fn to_text(&self, color: bool) -> String {
         let wall = format::format_wall_time(self.wall);
         let mut out = match &self.explained {
-            DetailedVerdict::Yes | DetailedVerdict::Unknown(_) if !self.violations.is_empty() => {
+            HistoryVerdict::Linearizable | HistoryVerdict::Unknown(_)
+                if !self.violations.is_empty() =>
+            {
                 String::new()
             }
-            DetailedVerdict::Yes => {
+            HistoryVerdict::Linearizable => {
                 let label = output::label("PASS", Style::Success, color);
                 format!(
                     "{label}  linearizable: {}   wall {wall}\n",
                     describe_history_size(self.input)
                 )
             }
-            DetailedVerdict::Unknown(reason) => {
+            HistoryVerdict::Unknown(Inconclusive { cause, reason }) => {
                 let label = output::label("UNKNOWN", Style::Warning, color);
-                let hint = match is_search_limit(reason) {
+                let hint = match *cause == UnknownCause::SearchLimit {
                     true => detail("hint", "raise --check-limit or --check-memory"),
                     false => String::new(),
                 };
                 let reason = format::wrap_text(&format!("{reason}   wall {wall}"), 10, 10);
                 format!("{label}  {reason}\n{hint}")
             }
-            DetailedVerdict::No(proof) => self.format_failure(proof, color),
+            HistoryVerdict::NotLinearizable(proof) => self.format_failure(proof, color),
         };
-        let has_proof = matches!(self.explained, DetailedVerdict::No(_));
+        let has_proof = matches!(self.explained, HistoryVerdict::NotLinearizable(_));
         for violation in
             self.violations.iter().filter(|found| !has_proof || found.check != "linearizable")
         {
@@ -376,10 +397,10 @@ impl CheckResult<'_> {
     /// Formats the result as one line of JSON.
     pub(crate) fn to_json(&self) -> String {
         let (verdict, reason) = match &self.explained {
-            DetailedVerdict::No(_) => ("fail", None),
+            HistoryVerdict::NotLinearizable(_) => ("fail", None),
             _ if !self.violations.is_empty() => ("fail", None),
-            DetailedVerdict::Yes => ("pass", None),
-            DetailedVerdict::Unknown(why) => ("unknown", Some(why)),
+            HistoryVerdict::Linearizable => ("pass", None),
+            HistoryVerdict::Unknown(why) => ("unknown", Some(&why.reason)),
         };
         let violations: Vec<_> = self
             .violations
@@ -395,7 +416,7 @@ impl CheckResult<'_> {
             })
             .collect();
         let proof = match &self.explained {
-            DetailedVerdict::No(proof) => {
+            HistoryVerdict::NotLinearizable(proof) => {
                 json!({
                     "key": text::format_bytes(&proof.key),
                     "explained": proof.explained_response_count,

@@ -7,7 +7,7 @@ use std::sync::{LazyLock, OnceLock};
 use squall_scenario::{Plan, Scenario};
 use squall_simulator::RunReport;
 use squall_system::{Contract, Model, OptionSpec};
-use squall_trace::{Event, Verdict};
+use squall_trace::{Event, UnknownCause, Verdict};
 
 use crate::cli::execution::supervisor;
 use crate::cli::printing::output::CommandError;
@@ -179,7 +179,7 @@ pub(crate) fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
         observer(event);
     });
     if let Some(error) = subprocess::take_model_error() {
-        report.verdict = Verdict::Unknown(error);
+        report.verdict = Verdict::unknown(UnknownCause::ModelError, error);
     }
     report
 }

@@ -14,7 +14,7 @@ use squall_simulator::{
 };
 use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats};
 use squall_system::RaftEventKind;
-use squall_trace::{Verdict, Violation};
+use squall_trace::{UnknownCause, Verdict, Violation};
 
 use crate::cli::execution::case;
 use crate::cli::execution::record::TraceDifference;
@@ -124,9 +124,9 @@ impl RunResult<'_> {
                 squall_trace::format_hash(self.report.hash),
                 self.format_times(),
             ),
-            Verdict::Unknown(reason) => format!(
+            Verdict::Unknown(why) => format!(
                 "{label}  {}\n          {}\n{rest}{}{}",
-                wrap_text(reason, TEXT_COLUMN, TEXT_COLUMN),
+                wrap_text(&why.reason, TEXT_COLUMN, TEXT_COLUMN),
                 self.format_times(),
                 self.format_missed_faults(),
                 self.format_next_steps()
@@ -260,9 +260,9 @@ impl RunResult<'_> {
             .map(MissedFault::message)
             .chain(operations.map(MissedOperation::message))
             .collect();
-        // Don't repeat a step that the verdict already names.
-        let is_verdict = |message: &String| matches!(&self.report.verdict, Verdict::Unknown(reason) if reason.starts_with(message));
-        let others = sentences.iter().filter(|message| !is_verdict(message));
+        // Don't repeat the first step if the verdict already names it.
+        let is_named = self.report.verdict.unknown_cause() == Some(UnknownCause::MissedStep);
+        let others = sentences.iter().skip(usize::from(is_named));
         let mut text: String = others
             .take(if self.is_verbose { usize::MAX } else { MAX_MISSED_STEPS })
             .map(|message| detail("missed", &wrap_text(message, DETAIL_COLUMN, DETAIL_COLUMN)))
@@ -356,7 +356,7 @@ impl RunResult<'_> {
         let (report, scenario) = (self.report, &self.plan.scenario);
         let violations = report.verdict.violations();
         let reason = if let Verdict::Unknown(why) = &report.verdict {
-            Some(why.clone())
+            Some(why.reason.clone())
         } else {
             self.describe_unreproduced().or(self.unmet.clone())
         };

@@ -218,8 +218,8 @@ impl Worker<'_> {
 /// passed.
 fn finding(chunk: u64, scenario: &Scenario, seed: u64, report: &RunReport) -> Option<SeedFinding> {
     let found = match &report.verdict {
-        squall_trace::Verdict::Unknown(reason) => {
-            SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Unknown, reason)
+        squall_trace::Verdict::Unknown(why) => {
+            SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Unknown, &why.reason)
         }
         _ => failure(chunk, scenario, seed, &rerun::violations(report))?,
     };
