@@ -105,7 +105,8 @@ fn overhead(sh: &Shell) -> Result<()> {
             let completed = result["counters"]["ops-ok"].as_f64();
             operations += completed.context("the run's summary has no operation count")?;
         }
-        let (seeds, puts) = (format!("0..{SEEDS}"), PUTS.to_string());
+        let seeds = format!("0..{SEEDS}");
+        let puts = PUTS.to_string();
         let simulate = cmd!(sh, "{squall} __hash saturated.toml --seeds {seeds}");
         let simulated = median_cpu_seconds(|_| Ok(simulate.read().map(drop)?))? / operations;
         let bare = cmd!(sh, "{bare_loop} {nodes} {puts}").quiet();
@@ -148,7 +149,9 @@ fn register_history(operations: u64, unknown: u64, seed: u64) -> String {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (state >> 33) % bound
     };
-    let (mut edn, mut register, mut invoked) = (String::new(), None, 0);
+    let mut edn = String::new();
+    let mut register = None;
+    let mut invoked = 0;
     let mut processes: Vec<(u64, Option<String>, bool)> =
         (0..10).map(|p| (p, None, false)).collect();
     while invoked < operations || processes.iter().any(|(_, pending, _)| pending.is_some()) {

@@ -40,7 +40,8 @@ pub(crate) fn package(sh: &Shell) -> Result<()> {
 /// Generates each project that `squall init` offers, and builds and tests it from scratch. The
 /// projects have no lock file, so they get the same releases of their dependencies as a new user.
 pub(crate) fn projects(sh: &Shell) -> Result<()> {
-    let (squall, root) = (repo::squall(sh)?, repo::root());
+    let squall = repo::squall(sh)?;
+    let root = repo::root();
     // Inside the repository, Cargo would treat a project as a member of the workspace.
     let temp = sh.create_temp_dir()?;
     for (name, template) in

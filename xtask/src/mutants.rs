@@ -105,14 +105,15 @@ impl Mutant {
 
 /// Loads the mutants of every package, and makes their `file` paths relative to the workspace root.
 fn load(sh: &Shell) -> Result<Vec<Mutant>> {
-    let (mut mutants, mut names) = (Vec::new(), BTreeSet::new());
+    let mut mutants = Vec::new();
+    let mut names = BTreeSet::new();
     for (package, dir) in PACKAGES {
         let path = repo::root().join(format!("xtask/mutants/{package}.toml"));
         let tables: BTreeMap<String, Vec<Mutant>> =
             toml::from_str(&sh.read_file(&path)?).with_context(|| path.display().to_string())?;
         for mutant in tables.into_values().flatten() {
-            let (file, name) =
-                (Path::new(dir).join(&mutant.file), format!("{package}/{}", mutant.id));
+            let file = Path::new(dir).join(&mutant.file);
+            let name = format!("{package}/{}", mutant.id);
             ensure!(names.insert(name.clone()), "{name} is defined twice");
             mutants.push(Mutant { file, package, name, ..mutant });
         }
@@ -146,7 +147,9 @@ impl Mutants {
         all.retain(|mutant| packages.contains(&mutant.package));
         let binaries = self.binaries(sh, &all)?;
 
-        let (mut results, mut mislabeled, mut false_alarms) = (vec![], vec![], BTreeSet::new());
+        let mut results = vec![];
+        let mut mislabeled = vec![];
+        let mut false_alarms = BTreeSet::new();
         let mut missed = 0;
         println!("{:<58} {:>6} {:>7}  Result", "Mutant", "Seeds", "CPU (s)");
         for mutant in all.iter().filter(|mutant| is_selected(mutant)) {
@@ -199,7 +202,8 @@ impl Mutants {
         for stage in stages {
             let budget = f64::from(self.budget) / stage.len() as f64;
             for scenario in &stage {
-                let (mut seed, deadline) = (self.seed, total.cpu_seconds + budget);
+                let mut seed = self.seed;
+                let deadline = total.cpu_seconds + budget;
                 while total.cpu_seconds < deadline {
                     sh.remove_path(out)?;
                     let remaining = deadline - total.cpu_seconds;
@@ -233,7 +237,8 @@ fn sweep(
     out: &Path,
 ) -> Result<Search> {
     // Request more seeds than any machine can run within the budget.
-    let (seed, count) = (seed.to_string(), (budget as u64 * 200 + 200).to_string());
+    let seed = seed.to_string();
+    let count = (budget as u64 * 200 + 200).to_string();
     let sweep =
         cmd!(sh, "{squall} sweep {scenario} --seed {seed} --seeds {count} --chunk 1 --max-fail 1")
             .args(["-j1", "--verify=none", "--wall-limit=60s", "--format=json", "--out"])
@@ -246,7 +251,8 @@ fn sweep(
     let (sender, lines) = mpsc::channel();
     thread::spawn(move || stdout.lines().try_for_each(|line| sender.send(line)));
 
-    let (mut search, mut is_spent) = (Search::default(), false);
+    let mut search = Search::default();
+    let mut is_spent = false;
     loop {
         let record: Value = match lines.recv_timeout(Duration::from_millis(250)) {
             Ok(line) => serde_json::from_str(&line?)?,
@@ -362,7 +368,8 @@ fn build(sh: &Shell, copy: &Path, mutant: &Mutant, profile: &str) -> Result<Path
     } else {
         (vec!["squall-cli"], "squall")
     };
-    let (_dir, target) = (sh.push_dir(copy), repo::target_dir().join("mutants"));
+    let _dir = sh.push_dir(copy);
+    let target = repo::target_dir().join("mutants");
     let build =
         cmd!(sh, "cargo build -q --profile {profile} --target-dir {target} -p {package...}");
     build.quiet().run()?;
@@ -387,10 +394,13 @@ fn by_file(mutants: &[Mutant]) -> BTreeMap<&Path, Vec<&Mutant>> {
 /// instead starts with `if MUTANT { return { BODY }; }`, where `BODY` is a copy of its body with
 /// only that snippet replaced.
 fn mutate(source: &str, mutants: &[&Mutant]) -> Result<String> {
-    let (mut edits, mut replaced) = (Vec::new(), Vec::<Range<usize>>::new());
+    let mut edits = Vec::new();
+    let mut replaced = Vec::<Range<usize>>::new();
     for mutant in mutants {
         let offsets: Vec<usize> = source.match_indices(&mutant.from).map(|(at, _)| at).collect();
-        let (name, file, count) = (&mutant.name, mutant.file.display(), offsets.len());
+        let name = &mutant.name;
+        let file = mutant.file.display();
+        let count = offsets.len();
         ensure!(
             count == 1,
             "{name}: the snippet occurs {count} times in {file}; expected exactly once"
@@ -419,7 +429,8 @@ fn mutate(source: &str, mutants: &[&Mutant]) -> Result<String> {
         edits.push((body.start..body.start, copy));
     }
     edits.sort_by_key(|(range, _)| (range.start, range.end));
-    let (mut mutated, mut copied) = (String::new(), 0);
+    let mut mutated = String::new();
+    let mut copied = 0;
     for (range, text) in edits {
         ensure!(range.start >= copied, "a snippet in {:?} spans two functions", mutants[0].file);
         mutated += &source[copied..range.start];

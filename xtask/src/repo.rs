@@ -61,7 +61,8 @@ pub(crate) fn squall(sh: &Shell) -> Result<PathBuf> {
 /// Builds the Go adapters in `target/go`, where their saved cases expect them.
 pub(crate) fn build_go_adapters(sh: &Shell) -> Result<()> {
     require(sh, "go")?;
-    let (build, out) = (["run", "squall/cmd/squall-go", "build"], root().join("target/go"));
+    let build = ["run", "squall/cmd/squall-go", "build"];
+    let out = root().join("target/go");
     cmd!(sh, "go -C crates/third-party/go {build...} -o {out}/ squall/examples/kv ./etcdraft")
         .run()?;
     Ok(cmd!(sh, "go -C crates/third-party/go/raftwal {build...} -o {out}/raftwal .").run()?)
@@ -118,7 +119,8 @@ pub(crate) fn process_tree_cpu_ticks(pid: u32) -> Result<u64> {
         let fields: Vec<u64> = fields.map(|field| field.parse().unwrap_or(0)).collect();
         processes.push((id, fields[1], fields[11..15].iter().sum::<u64>()));
     }
-    let (mut pending, mut total) = (vec![u64::from(pid)], 0);
+    let mut pending = vec![u64::from(pid)];
+    let mut total = 0;
     while let Some(next) = pending.pop() {
         for &(id, parent, ticks) in &processes {
             total += if id == next { ticks } else { 0 };

@@ -22,8 +22,10 @@ const SWEEPS: &[(&str, &str, &str, &[&str])] = &[
 pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
     let is_supported = cfg!(all(target_os = "linux", target_arch = "x86_64"));
     ensure!(is_supported, Unavailable("x86-64 Linux".to_owned()));
-    let (squall, prefix) = (repo::squall(sh)?, repo::target_dir().join("servers"));
-    let (bin, path) = (prefix.join("bin"), sh.var("PATH")?);
+    let squall = repo::squall(sh)?;
+    let prefix = repo::target_dir().join("servers");
+    let bin = prefix.join("bin");
+    let path = sh.var("PATH")?;
     sh.set_var("PATH", format!("{}:{path}", bin.display()));
     sh.change_dir("crates/third-party/servers");
     for (name, scenario, seeds, signatures) in SWEEPS.iter().filter(|row| row.0.contains(filter)) {
@@ -59,7 +61,8 @@ fn install(sh: &Shell, name: &str, prefix: &std::path::Path) -> Result<()> {
         }
         "raft-java" => {
             repo::require(sh, "mvn")?;
-            let (_dir, bugs) = (sh.push_dir("raft-java"), repo::scratch(sh, "raft-java-bugs")?);
+            let _dir = sh.push_dir("raft-java");
+            let bugs = repo::scratch(sh, "raft-java-bugs")?;
             cmd!(sh, "mvn -q -B dependency:copy-dependencies -DoutputDirectory=target").run()?;
             cmd!(sh, "javac -proc:none -cp target/* -d target Server.java Bugs.java").run()?;
             let open = "--add-opens=java.base/java.lang=ALL-UNNAMED";

@@ -42,7 +42,8 @@ fn test(cluster: &Cluster<'_>, squall: &Path) -> Result<()> {
     cmd!(sh, "{squall} sweep plan chaos raftexample --seeds 0..200 --chunk 5 --out plan.json")
         .run()?;
     let job = Job::submit(cluster, squall, TASKS, "sharded")?;
-    let (killed, evicted) = (1, 2);
+    let killed = 1;
+    let evicted = 2;
     let worker = job.worker(killed)?;
     let task = job.task(evicted);
     let node = wait_for("the task to start", || {

@@ -12,8 +12,10 @@ use crate::repo;
 pub(crate) const ADAPTERS: [&str; 4] = ["raft-0.7", "openraft-0.9", "omnipaxos-0.2", "noraft-0.7"];
 
 pub(crate) fn soak(sh: &Shell, seeds: u64) -> Result<()> {
-    let (squall, scenarios) = (repo::squall(sh)?, repo::passing_scenarios(sh)?);
-    let (out, seeds) = (repo::scratch(sh, "soak")?, format!("0..{seeds}"));
+    let squall = repo::squall(sh)?;
+    let scenarios = repo::passing_scenarios(sh)?;
+    let out = repo::scratch(sh, "soak")?;
+    let seeds = format!("0..{seeds}");
     let sweep = cmd!(sh, "{squall} sweep {scenarios...} --seeds {seeds} --out {out}");
     Ok(sweep.args(["--max-fail=0", "--no-require-coverage"]).run()?)
 }
@@ -105,7 +107,9 @@ pub(crate) fn cross(sh: &Shell, seeds: u64) -> Result<()> {
 /// Returns a `SEED HASH` line for each seed in `start..end`. `squall` is the command to run: the
 /// binary, optionally preceded by an emulator.
 fn hashes(sh: &Shell, squall: &[&Path], scenario: &str, start: u64, end: u64) -> Result<String> {
-    let (program, args, seeds) = (squall[0], &squall[1..], format!("{start}..{end}"));
+    let program = squall[0];
+    let args = &squall[1..];
+    let seeds = format!("{start}..{end}");
     Ok(cmd!(sh, "{program} {args...} __hash {scenario} --seeds {seeds}").read()?)
 }
 
@@ -115,9 +119,11 @@ pub(crate) fn adapters(sh: &Shell, systems: &[String], seeds: u64) -> Result<()>
     cmd!(sh, "cargo build --release --package squall-adapters").run()?;
     let binary = repo::target_dir().join("release/squall-adapters");
     let scenarios = &repo::passing_scenarios(sh)?;
-    let (mut new, mut results) = (Vec::new(), Vec::new());
+    let mut new = Vec::new();
+    let mut results = Vec::new();
     for sut in systems {
-        let (out, range) = (repo::scratch(sh, &format!("adapters/{sut}"))?, format!("0..{seeds}"));
+        let out = repo::scratch(sh, &format!("adapters/{sut}"))?;
+        let range = format!("0..{seeds}");
         let sweep = cmd!(sh, "{binary} sweep {scenarios...} --sut {sut} --seeds {range}")
             .args(["--no-require-coverage", "--max-fail=0", "--out"])
             .arg(&out);

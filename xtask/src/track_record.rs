@@ -266,8 +266,8 @@ mod tests {
     fn readme_has_the_current_counts() {
         let (sh, record) = open();
         let readme = sh.read_file("README.md").unwrap().replace('\n', " ");
-        let ([_, current, new], [all, ..]) =
-            (counts(widely_used(&record)), counts(&record.libraries));
+        let [_, current, new] = counts(widely_used(&record));
+        let [all, ..] = counts(&record.libraries);
         for claim in [
             format!("{current} bugs in the latest releases"),
             format!("no upstream report of {new}"),

@@ -25,9 +25,11 @@ const CASE: &str =
 
 pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
     let scratch = repo::scratch(sh, "workflows")?;
-    let (clone, root) = (scratch.join("squall"), repo::root());
+    let clone = scratch.join("squall");
+    let root = repo::root();
     cmd!(sh, "git clone -q {root} {clone}").run()?;
-    let (url, search) = (format!("file://{}", clone.display()), sh.var("PATH")?);
+    let url = format!("file://{}", clone.display());
+    let search = sh.var("PATH")?;
     sh.set_var("CARGO_TARGET_DIR", repo::target_dir().join("workflows"));
     sh.change_dir(&clone);
 
@@ -49,7 +51,8 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
     {
         // The project must be outside this workspace, and must install its own `squall`.
         let temporary = sh.create_temp_dir()?;
-        let (project, tools) = (temporary.path().join("project"), temporary.path().join("tools"));
+        let project = temporary.path().join("project");
+        let tools = temporary.path().join("tools");
         let _directory = sh.push_dir(sh.create_dir(&project)?);
         let _root = sh.push_env("CARGO_INSTALL_ROOT", &tools);
         let _path = sh.push_env("PATH", format!("{}/bin:{search}", tools.display()));

@@ -110,7 +110,9 @@ fn read_modules(sh: &Shell, file: &Path, path: &str, modules: &mut Modules) {
 fn referenced_paths(module: &str, text: &str) -> Vec<String> {
     let code = text.lines().take_while(|line| *line != "#[cfg(test)]");
     let code: String = code.filter(|line| !line.trim().starts_with("//")).collect();
-    let (mut paths, mut groups, mut path) = (Vec::new(), Vec::<String>::new(), String::new());
+    let mut paths = Vec::new();
+    let mut groups = Vec::<String>::new();
+    let mut path = String::new();
     for c in code.chars() {
         if c.is_alphanumeric() || "_:".contains(c) {
             path.push(c);
@@ -124,9 +126,11 @@ fn referenced_paths(module: &str, text: &str) -> Vec<String> {
         }
     }
     let resolve = |path: &String| {
-        let (mut base, mut rest) = (module, path.as_str());
+        let mut base = module;
+        let mut rest = path.as_str();
         while let Some(inner) = rest.strip_prefix("super::") {
-            (base, rest) = (base.rsplit_once("::").map_or("", |(parent, _)| parent), inner);
+            base = base.rsplit_once("::").map_or("", |(parent, _)| parent);
+            rest = inner;
         }
         if base == module { path.clone() } else { format!("{base}::{rest}") }
     };
@@ -150,7 +154,8 @@ fn import_violations(modules: &Modules) -> Vec<String> {
         }
     }
     let reaches = |start: &str, goal: &str| {
-        let (mut seen, mut open) = (BTreeSet::new(), vec![start]);
+        let mut seen = BTreeSet::new();
+        let mut open = vec![start];
         while let Some(next) = open.pop() {
             let targets = imports.iter().filter(|(from, _)| *from == next).map(|(_, to)| *to);
             open.extend(targets.filter(|to| seen.insert(*to)));
@@ -170,7 +175,8 @@ fn import_violations(modules: &Modules) -> Vec<String> {
 
 #[test]
 fn commands_are_independent_and_imports_are_acyclic() {
-    let (mut modules, cli) = (Modules::new(), Path::new(ROOT).join("crates/tools/squall/src/cli"));
+    let mut modules = Modules::new();
+    let cli = Path::new(ROOT).join("crates/tools/squall/src/cli");
     read_modules(&Shell::new().unwrap(), &cli, "crate::cli", &mut modules);
     assert!(modules.contains_key("crate::cli::commands::sweep::plan"));
     assert_eq!(import_violations(&modules), [""; 0]);

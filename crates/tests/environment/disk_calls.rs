@@ -91,7 +91,8 @@ fn calls_return_injected_errors_immediately() {
         let fired = disk.borrow_mut().take_injected_faults();
         assert!(fired.iter().all(|fault| (fault.kind, fault.fault) == (kind, 7)), "{fired:?}");
         assert!(!fired.is_empty(), "{}", kind.name());
-        let (bytes, full) = (after_power_loss(&disk, "d/f").unwrap(), kind == DiskFault::Full);
+        let bytes = after_power_loss(&disk, "d/f").unwrap();
+        let full = kind == DiskFault::Full;
         assert_eq!(bytes, if full { &b"old.ne"[..] } else { b"old." }, "{}", kind.name());
     }
 }

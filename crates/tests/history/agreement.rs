@@ -216,7 +216,9 @@ fn pooled_write_is_used_at_most_once() {
 #[test]
 fn many_identical_optional_operations() {
     let histories = 600 * scale();
-    let (mut right, mut wrong, mut unknown) = (0, 0, 0);
+    let mut right = 0;
+    let mut wrong = 0;
+    let mut unknown = 0;
     for seed in 0..histories {
         let mut draw = SplitMix64::new(seed ^ 7 << 32);
         let mut history = generate(&Shape {

@@ -54,8 +54,12 @@ const VALUES: [Option<&str>; 7] =
 
 impl Enumerator {
     fn new(op_set: OpSet, all: usize, sampled: usize, stride: u64) -> Enumerator {
-        let (operations, open) = (Vec::new(), Vec::new());
-        let (skipped, seq, right, wrong) = (0, 0, 0, 0);
+        let operations = Vec::new();
+        let open = Vec::new();
+        let skipped = 0;
+        let seq = 0;
+        let right = 0;
+        let wrong = 0;
         Enumerator { op_set, all, sampled, stride, skipped, operations, open, seq, right, wrong }
     }
 
@@ -242,7 +246,8 @@ fn small_store_histories() {
 
 #[test]
 fn random_walks_of_twelve_operations() {
-    let (mut right, mut wrong) = (0, 0);
+    let mut right = 0;
+    let mut wrong = 0;
     for seed in 0..400 * scale() {
         let op_set = if seed % 2 == 0 { OpSet::Register } else { OpSet::Store };
         let mut enumerator = Enumerator::new(op_set, 0, 0, 1);

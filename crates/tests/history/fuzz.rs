@@ -164,8 +164,9 @@ fn write_porcupine_kv(history: &History, out: &mut dyn Write) -> io::Result<()> 
             _ => continue,
         };
         let kind = if returns { "ok" } else { "invoke" };
-        let (process, f, key) =
-            (operation.id.client, operation.op.name(), quote(operation.op.key()));
+        let process = operation.id.client;
+        let f = operation.op.name();
+        let key = quote(operation.op.key());
         writeln!(
             out,
             "{{:process {process}, :type :{kind}, :f :{f}, :key {key}, :value {value}}}"

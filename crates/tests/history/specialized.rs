@@ -59,7 +59,8 @@ fn generate(
     for number in 0..size {
         let client = (0..free.len()).min_by_key(|client| free[*client]).expect("there are clients");
         let longest = [20, 100, 400][rng.below(3) as usize];
-        let (start, length) = (free[client] + 1 + rng.below(10), 2 + rng.below(longest));
+        let start = free[client] + 1 + rng.below(10);
+        let length = 2 + rng.below(longest);
         free[client] = start + length;
         intervals.push((start + 1 + rng.below(length - 1), start, start + length, number));
     }
@@ -74,7 +75,8 @@ fn generate(
         let is_applied = !is_unknown || rng.below(2) == 0;
         let result =
             if is_applied { state.call(call.kind.name, call.argument) } else { String::new() };
-        let (invoked, returned) = (start * size + number, end * size + number);
+        let invoked = start * size + number;
+        let returned = end * size + number;
         operations.push(Operation {
             id: OpId { client: number, number: 1 },
             invoked_seq: invoked,
@@ -122,7 +124,8 @@ fn prefix(history: &History, horizon: u64) -> Vec<Operation> {
     let mut operations = history.operations.clone();
     operations.retain(|o| o.invoked_seq <= horizon && !matches!(o.outcome, Outcome::Failed(_)));
     for operation in operations.iter_mut().filter(|o| o.returned_seq > horizon) {
-        (operation.outcome, operation.returned_seq) = (Outcome::Unknown("open".into()), u64::MAX);
+        operation.outcome = Outcome::Unknown("open".into());
+        operation.returned_seq = u64::MAX;
     }
     operations
 }
@@ -148,9 +151,13 @@ fn assert_order_is_valid(history: &History, horizon: u64) {
 #[test]
 fn small_histories_match_brute_force() {
     for workload in [QUEUE, GROWING_SET, UNIQUE_SET, SMALL_SET, COUNTER, SIGNED_COUNTER] {
-        let (mut rng, mut failures, cases) = (SplitMix64(1), 0, 400 * scale());
+        let mut rng = SplitMix64(1);
+        let mut failures = 0;
+        let cases = 400 * scale();
         for _ in 0..cases {
-            let (size, clients, unknown) = (3 + rng.below(7), 1 + rng.below(5), 20 * rng.below(3));
+            let size = 3 + rng.below(7);
+            let clients = 1 + rng.below(5);
+            let unknown = 20 * rng.below(3);
             let mut history = generate(workload, size, clients, unknown, &mut rng);
             (0..rng.below(4)).for_each(|_| corrupt(&mut history, &mut rng));
             let is_valid = |horizon| {
@@ -191,7 +198,8 @@ fn small_histories_match_brute_force() {
 
 #[test]
 fn displayed_calls_are_contradictory_after_any_hidden_calls() {
-    let (mut rng, mut counts) = (SplitMix64(3), [0; 2]);
+    let mut rng = SplitMix64(3);
+    let mut counts = [0; 2];
     for _ in 0..300 * scale() {
         let mut history = generate(SMALL_SET, 40, 3, 0, &mut rng);
         corrupt(&mut history, &mut rng);
@@ -231,7 +239,8 @@ fn displayed_calls_are_contradictory_after_any_hidden_calls() {
 #[test]
 fn longer_histories_match_generic_search() {
     for workload in [QUEUE, GROWING_SET, UNIQUE_SET, SMALL_SET, COUNTER, SIGNED_COUNTER] {
-        let (mut rng, mut compared) = (SplitMix64(2), 0);
+        let mut rng = SplitMix64(2);
+        let mut compared = 0;
         for _ in 0..25 * scale() {
             let mut history = generate(workload, 20, 4, 15, &mut rng);
             (0..rng.below(3)).for_each(|_| corrupt(&mut history, &mut rng));

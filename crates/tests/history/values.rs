@@ -196,7 +196,8 @@ proptest! {
             {"ClientId":1,"Input":{"Op":"get","Key":@B},"Call":3,"Output":{"Value":@A},"Return":4}]"#;
         for template in [lines, porcupine] {
             let text = template.replace("@A", &a).replace("@B", &b);
-            let (verdict, expected) = (check(&text, None, None), if first == second { "pass" } else { "fail" });
+            let verdict = check(&text, None, None);
+            let expected = if first == second { "pass" } else { "fail" };
             prop_assert!(verdict.starts_with(expected), "{text}: {verdict}");
         }
     }

@@ -223,7 +223,8 @@ impl Runner {
 
 fn op_request(name: &str, args: &mut ArgumentConsumer<'_>) -> Result<Request, Box<dyn Error>> {
     let mut number = |name| args.take_key(name).map(str::parse).transpose();
-    let (session, seq) = (number("session")?, number("seq")?.unwrap_or(1));
+    let session = number("session")?;
+    let seq = number("seq")?.unwrap_or(1);
     let session = session.map(|session| SessionSeq { session, seq });
     let read = match args.take_key("read") {
         None | Some("index") => ReadMode::ReadIndex,

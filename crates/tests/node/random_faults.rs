@@ -57,7 +57,8 @@ fn run_seed(seed: u64) -> u64 {
         };
         cluster.add(id, start);
     }
-    let (mut states, mut installed) = (BTreeMap::new(), 0);
+    let mut states = BTreeMap::new();
+    let mut installed = 0;
     for step in 0..3_000 {
         act(&mut cluster, &mut rng);
         // On odd seeds, delay submissions for a third of the time.

@@ -66,7 +66,8 @@ fn wal_bit_flips_never_lose_data_silently() {
         let run = synced_store(segment_bytes);
         let disk = run.disk.0.borrow().clone();
         assert!(starts(&run, &disk), "the undamaged store must open");
-        let (mut refused, mut started) = (0, 0);
+        let mut refused = 0;
+        let mut started = 0;
         for (path, len) in files(&disk, "wal/") {
             for bit in 0..len * 8 {
                 let mut damaged = disk.clone();
@@ -138,7 +139,8 @@ fn stale_record_breaks_the_crc_chain() {
         }
         (run, lengths)
     };
-    let ((run, lengths), (other, other_lengths)) = (history(1), history(2));
+    let (run, lengths) = history(1);
+    let (other, other_lengths) = history(2);
     assert_eq!(lengths, other_lengths);
     let stale = other.disk.0.borrow().files().next().expect("there is a segment").1.to_vec();
     let mut disk = run.disk.0.borrow().clone();

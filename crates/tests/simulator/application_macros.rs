@@ -133,7 +133,8 @@ fn contract_decides_whether_stopping_on_a_disk_error_is_a_violation() {
     for hook in [panics, halts] {
         let run = |accepts| simulation(accepts, hook).set("fault", fault).run(0).unwrap();
         let has_stopped = |report| signatures(report).iter().any(|sig| sig.starts_with("sut/"));
-        let (strict, lenient) = (run(false), run(true));
+        let strict = run(false);
+        let lenient = run(true);
         assert!(has_stopped(&strict) && !has_stopped(&lenient));
         let mut events = lenient.events().iter().map(|event| &event.kind);
         assert!(events.any(|kind| matches!(kind, EventKind::Disk { error: Some(_), .. })));

@@ -119,7 +119,8 @@ fn shrunk_assertion_failure_passes_once_the_cause_is_fixed() {
         scenario(LEADER_SHOULD_STAY, &[("cluster.nodes", "4"), ("limits.duration", "1600ms")]);
     assert_eq!(Run::of(&fixed).report.verdict, Verdict::Pass);
     let mut broken = fixed.clone();
-    (broken.node.pre_vote, broken.node.check_quorum) = (false, false);
+    broken.node.pre_vote = false;
+    broken.node.check_quorum = false;
     let best = shrunk(&broken, "assertion/too-many#leader-stays").best;
     assert_eq!(best.scenario.assertions, fixed.assertions[..1]);
     assert_eq!(best.scenario.cluster.nodes, 4);

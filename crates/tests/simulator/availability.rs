@@ -259,7 +259,8 @@ fn write_without_an_index_is_read_back_after_a_power_failure() {
             }
         }
     });
-    let (mut phase, mut reads) = (Phase::Faults, 0);
+    let mut phase = Phase::Faults;
+    let mut reads = 0;
     let plan = plan("limits.duration = '1s'", 1);
     let report =
         squall_bugs::run_with_injection(hide_indexes, &plan, &mut |event| match event.kind {

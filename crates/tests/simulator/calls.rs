@@ -110,7 +110,8 @@ fn record(bytes: &[u8]) -> Option<(Key, Option<Value>, &[u8])> {
     let number = |at: usize| {
         u32::from_le_bytes(head[at..at + 4].try_into().expect("the slice has four bytes"))
     };
-    let (key_len, value_len) = (number(8) as usize, number(12));
+    let key_len = number(8) as usize;
+    let value_len = number(12);
     let value_bytes = if value_len == ABSENT { 0 } else { value_len as usize };
     let (key, rest) = rest.split_at_checked(key_len)?;
     let (value, rest) = rest.split_at_checked(value_bytes)?;
@@ -243,7 +244,9 @@ fn log_store_survives_every_disk_fault() {
     // No store can survive being rolled back to a backup.
     for kind in DiskFaultKind::ALL.into_iter().filter(|kind| *kind != DiskFaultKind::Restore) {
         let name = kind.name();
-        let (mut injected, mut answered, mut crashed) = (0, 0, BTreeSet::new());
+        let mut injected = 0;
+        let mut answered = 0;
+        let mut crashed = BTreeSet::new();
         for seed in 0..seeds {
             let plan = squall_simulator::build_plan(&scenario(kind), seed);
             let mut observer = |event: &Event| match &event.kind {

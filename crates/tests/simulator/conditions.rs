@@ -18,7 +18,8 @@ fn operation_waits_for_its_condition() {
         &[("workload.attempt-timeout", "100ms")],
     );
     assert_eq!(run.report.verdict, Verdict::Pass);
-    let (crash, triggered) = (run.first("k:node.crash"), run.first("k:op.invoke op:c1.2"));
+    let crash = run.first("k:node.crash");
+    let triggered = run.first("k:op.invoke op:c1.2");
     assert_eq!((triggered.at, triggered.cause), (crash.at + 5 * MILLISECOND, crash.seq));
     assert!(run.first("k:op.invoke op:c1.3").at > triggered.at);
 }

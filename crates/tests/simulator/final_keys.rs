@@ -55,7 +55,8 @@ fn run(scenario: &Scenario, seed: u64) -> RunReport {
 /// Runs a plan with `bug` injected. Returns the verdict and the operations that were invoked during
 /// `phase`.
 fn operations_in(phase: Phase, bug: InjectionPoint, plan: &Plan) -> (Verdict, Vec<Op>) {
-    let (mut current, mut operations) = (Phase::Faults, Vec::new());
+    let mut current = Phase::Faults;
+    let mut operations = Vec::new();
     let report =
         squall_bugs::run_with_injection(bug, plan, &mut |event: &Event| match &event.kind {
             EventKind::Phase { name } => current = *name,
@@ -129,7 +130,8 @@ fn large_key_space_is_read_where_it_was_used_and_in_any_amount_of_time() {
         assert_eq!(verdict, Verdict::Pass);
         keys(&operations)
     };
-    let (written, read) = (keys_in(Phase::Faults), keys_in(Phase::DurabilityCheck));
+    let written = keys_in(Phase::Faults);
+    let read = keys_in(Phase::DurabilityCheck);
     assert!(written.len() > 250 && written.iter().all(|key| read.contains(key)));
     // The others are the key of the final write, and that of an operation that never started.
     assert!(read.len() <= written.len() + 2, "{} keys were read", read.len());

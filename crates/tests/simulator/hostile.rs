@@ -114,7 +114,8 @@ fn invalid_output_is_a_protocol_error() {
         ),
         (
             |_, e| {
-                let (effect, error) = (append("a"), Some(DiskError::Io));
+                let effect = append("a");
+                let error = Some(DiskError::Io);
                 let call = ResolvedEffect { effect, ticket: 1, error, is_result_returned: true };
                 e.push(Effect::Resolved(Box::new(call)));
             },
@@ -197,8 +198,11 @@ impl Fuzzer {
 
     fn event(&mut self) -> RaftEvent {
         let [index, term, other] = [12, 4, 12].map(|bound| self.number(bound));
-        let (node, digest) = (self.number(5).saturating_add(1), self.pick(&[None, Some(other)]));
-        let (voters, outgoing, learners) = (self.nodes(), self.nodes(), self.nodes());
+        let node = self.number(5).saturating_add(1);
+        let digest = self.pick(&[None, Some(other)]);
+        let voters = self.nodes();
+        let outgoing = self.nodes();
+        let learners = self.nodes();
         let events = [
             RaftEvent::Recovered {
                 term: Some(term),
@@ -232,7 +236,8 @@ impl Fuzzer {
 
     fn file_effect<M>(&mut self) -> Effect<M> {
         let [path, to] = [(); 2].map(|()| self.pick(&["wal", "snap", "x"]).into());
-        let (number, data) = (self.number(2000), vec![7; self.pick(&[0, 1, 700])]);
+        let number = self.number(2000);
+        let data = vec![7; self.pick(&[0, 1, 700])];
         match self.random.below(7) {
             0 => Effect::Append { path, data },
             1 => Effect::Write { path, offset: number, data },
@@ -251,7 +256,8 @@ impl Fuzzer {
             1..20 => Effect::Submit { token: 0, effects: vec![self.file_effect()] },
             20..60 => self.file_effect(),
             60..90 => {
-                let (to, message) = (self.number(5).saturating_add(1), self.number(99));
+                let to = self.number(5).saturating_add(1);
+                let message = self.number(99);
                 Effect::Send { to, message, report: self.pick(&[None, Some(1)]) }
             }
             90..100 => Effect::CancelTimer { timer },
@@ -262,7 +268,8 @@ impl Fuzzer {
             _ => Effect::RaftEvent(self.event()),
         });
         let [commit, applied, last_index] = [(); 3].map(|()| Some(self.number(12)));
-        let (role, voters) = (Some(self.pick(&Role::ALL)), self.nodes());
+        let role = Some(self.pick(&Role::ALL));
+        let voters = self.nodes();
         self.status = NodeStatus { role, commit, applied, last_index, voters, ..self.status };
     }
 }
@@ -295,7 +302,8 @@ impl System for Fuzzer {
             Request::Op { op, .. } => Response::Output(op.apply(None).1),
             _ => Response::Changed,
         };
-        let (index, path) = (self.number(12), self.pick(&ReadPath::ALL));
+        let index = self.number(12);
+        let path = self.pick(&ReadPath::ALL);
         effects.emit(RaftEvent::Read { request: id, path, index });
         effects.reply(
             id,
@@ -384,7 +392,8 @@ fn mutated_responses_never_crash_the_simulator() {
     };
     let mut accepted = 0;
     for _ in 0..100 * scale() {
-        let (mut response, mut description) = (valid.clone(), description.clone());
+        let mut response = valid.clone();
+        let mut description = description.clone();
         mutate(&mut response, &mut random);
         description.program.arguments.push(response.to_string());
         let description = Arc::new(description);

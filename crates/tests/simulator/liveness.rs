@@ -131,7 +131,9 @@ fn notes(text: &str) -> String {
 
 /// Returns the phases of a run, and asserts that its observer sees every event exactly once.
 fn phases(bug: Option<InjectionPoint>, scenario: &Scenario) -> Vec<(Phase, u64)> {
-    let (mut phases, mut hash, mut count) = (Vec::new(), squall_trace::RunHash::new(), 0);
+    let mut phases = Vec::new();
+    let mut hash = squall_trace::RunHash::new();
+    let mut count = 0;
     let report = run(bug, scenario, 1, &mut |event| {
         assert_eq!(event.seq, count);
         count += 1;
@@ -527,7 +529,8 @@ fn unhealed_nodes_stay_down_or_isolated() {
     let heal = [("limits.heal".to_owned(), "quorum".to_owned())];
     let scenario = squall_scenario::parse_scenario("membership-storm.toml", &text, &heal)
         .expect("valid scenario");
-    let (mut ever_down, mut ever_cut) = (0, 0);
+    let mut ever_down = 0;
+    let mut ever_cut = 0;
     for seed in 0..20 {
         let mut broken: Option<NodeSet> = None;
         let mut up: BTreeMap<u64, bool> = BTreeMap::new();

@@ -170,7 +170,8 @@ fn reason_counts_further_missed_faults() {
 
 #[test]
 fn fault_that_affects_nothing_is_missed() {
-    let (no_message, no_operation) = ("it matched no message", "it affected no client operation");
+    let no_message = "it matched no message";
+    let no_operation = "it affected no client operation";
     for (fault, reason) in [
         ("links = { at = '500ms', for = '400ms', kind = 'Snapshot', loss = 1.0 }", no_message),
         ("partition = { at = '1ms', for = '5ms', shape = 'halves' }", no_message),

@@ -40,7 +40,8 @@ struct ModelComparison {
 impl ModelComparison {
     fn new(plan: &Plan) -> ModelComparison {
         let cluster = &plan.scenario.cluster;
-        let (nodes, learners) = (cluster.nodes, cluster.learners);
+        let nodes = cluster.nodes;
+        let learners = cluster.learners;
         let voters = NodeSet::first_n(nodes - learners);
         let initial_nodes = NodeSet::first_n(nodes);
         let initial_members = InitialMembers { voters, learners: initial_nodes.difference(voters) };
@@ -76,7 +77,8 @@ impl ModelComparison {
             return;
         }
         self.compared += 1;
-        let (mut modeled, view) = (self.checker.node_status(id), node.raft_status());
+        let mut modeled = self.checker.node_status(id);
+        let view = node.raft_status();
         if modeled.digest == 0 {
             modeled.digest = view.digest;
         }
@@ -104,7 +106,8 @@ impl ModelComparison {
         self.changed.remove(id);
         // Also check one index on either side of the log, which must be absent from both.
         for index in (first - 1..=view.last_index + 1).filter(|index| *index > 0) {
-            let (checked, held) = (self.checker.log_entry(id, index), node.entry(index));
+            let checked = self.checker.log_entry(id, index);
+            let held = node.entry(index);
             let is_outside = index < view.first_index || index > view.last_index;
             if checked != held || checked.is_none() != is_outside {
                 self.wrong = Some(format!(
@@ -277,7 +280,8 @@ fn displayed_faults_are_those_in_effect() {
         scenario.swarm.iter_mut().for_each(|generator| generator.aimed = 0);
         scenario.swarm.retain(|generator| generator.fault.kind() != FaultKind::Hold);
         for seed in 0..crate::scaled(6) {
-            let (mut table, mut started) = (StateTable::default(), BTreeMap::new());
+            let mut table = StateTable::default();
+            let mut started = BTreeMap::new();
             squall_bugs::run(&squall_simulator::build_plan(&scenario, seed), &mut |event| {
                 match event.kind {
                     EventKind::FaultStart { fault, .. } => {

@@ -111,7 +111,8 @@ fn correct_run_passes_with_any_subset_of_raft_events() {
             let undeclared = (number % 4 == 0).then_some(RaftEventKinds::NONE);
             for declared in [kinds].into_iter().chain(undeclared) {
                 if let Verdict::Fail(found) = recording.check(kinds, declared) {
-                    let (name, found) = (&plan.scenario.name, &found[0]);
+                    let name = &plan.scenario.name;
+                    let found = &found[0];
                     panic!("{name} with {kinds:?}: {}: {}", found.signature(), found.message);
                 }
             }
@@ -152,7 +153,8 @@ impl Reticent {
                 | RaftEvent::SnapshotInstalled { term, digest, .. }
                 | RaftEvent::Recovered { term, snapshot_digest: digest, .. } = event
                 {
-                    (*term, *digest) = (None, None);
+                    *term = None;
+                    *digest = None;
                 }
                 self.kinds.contains(event.kind())
             });

@@ -84,7 +84,8 @@ fn scenario(seed: u64) -> String {
     lines.push(format!("limits.duration = {}", timeouts(rng.uniform_between(10, 60))));
     for _ in 0..rng.uniform_below(5) {
         let (kind, fields) = *rng.choose(FAULTS);
-        let (every, length) = (timeouts(rng.uniform_between(2, 20)), rng.uniform_between(1, 40));
+        let every = timeouts(rng.uniform_between(2, 20));
+        let length = rng.uniform_between(1, 40);
         let length = match kind {
             "jump" => String::new(),
             _ => format!("for = [{}, {}], ", timeouts(1), timeouts(length)),
@@ -96,8 +97,10 @@ fn scenario(seed: u64) -> String {
 
 #[test]
 fn reference_node_fails_no_random_scenario() {
-    let (sut, count) = (squall_bugs::reference_node(), crate::scaled(30));
-    let (mut failures, mut passes) = (Vec::new(), 0);
+    let sut = squall_bugs::reference_node();
+    let count = crate::scaled(30);
+    let mut failures = Vec::new();
+    let mut passes = 0;
     for seed in 0..count {
         let text = scenario(seed);
         let loaded = ScenarioSource::toml("random", &text).load(&sut);
@@ -107,7 +110,8 @@ fn reference_node_fails_no_random_scenario() {
             Verdict::Pass => passes += 1,
             Verdict::Unknown(_) => {}
             Verdict::Fail(found) => {
-                let (signature, message) = (found[0].signature(), &found[0].message);
+                let signature = found[0].signature();
+                let message = &found[0].message;
                 failures.push(format!("# seed {seed}, {signature}: {message}\n{text}"));
             }
         }

@@ -15,7 +15,8 @@ fn signatures(bug: InjectionPoint, settings: &str) -> Vec<String> {
          limits = {{ duration = '1s', idle = true }}\n{settings}"
     );
     let scenario = squall_scenario::parse_scenario("test.toml", &text, &[]).unwrap();
-    let (plan, mut events) = (squall_simulator::build_plan(&scenario, 1), Vec::new());
+    let plan = squall_simulator::build_plan(&scenario, 1);
+    let mut events = Vec::new();
     let report =
         squall_bugs::run_with_injection(bug, &plan, &mut |event| events.push(event.clone()));
     assert!(report.exercised.contains(&("resources", true)), "{:?}", report.verdict);
@@ -24,7 +25,8 @@ fn signatures(bug: InjectionPoint, settings: &str) -> Vec<String> {
     let next = events[idle..].iter().find(|event| matches!(event.kind, EventKind::Invoke { .. }));
     assert!(next.unwrap().at >= events[idle].at + 3 * SECOND);
     squall_verifier::verify_violations(&events).unwrap();
-    let (history, limits) = (report.history, SearchLimits::new(1_000_000));
+    let history = report.history;
+    let limits = SearchLimits::new(1_000_000);
     let found = squall_simulator::check_events(&plan, &mut events.into_iter(), &history, limits);
     assert_eq!(found, report.verdict.violations());
     found.iter().map(squall_trace::Violation::signature).collect()
@@ -81,7 +83,8 @@ impl EffectFilter for Repeater {
 macro_rules! repeating {
     ($kind:ident, $is_immediate:literal) => {
         InjectionPoint::Filter(|| {
-            let (kind, is_immediate) = (MessageKind::$kind, $is_immediate);
+            let kind = MessageKind::$kind;
+            let is_immediate = $is_immediate;
             Box::new(Repeater {
                 kind,
                 is_immediate,

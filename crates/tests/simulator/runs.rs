@@ -94,7 +94,8 @@ fn chaos_exercises_every_counter() {
     let chaos =
         scenarios().into_iter().find(|s| s.name == "chaos").expect("the `chaos` scenario exists");
     let mut reached: Vec<(&str, u64)> = Counters::default().entries();
-    let (mut ok, mut elections) = (Vec::new(), Vec::new());
+    let mut ok = Vec::new();
+    let mut elections = Vec::new();
     for seed in 0..100 {
         let report = squall_bugs::run(&squall_simulator::build_plan(&chaos, seed), &mut |_| {});
         for (total, (_, count)) in reached.iter_mut().zip(report.counters.entries()) {
@@ -117,7 +118,8 @@ fn chaos_exercises_every_counter() {
     assert!(never.iter().all(|(name, _)| not_missed.contains(name)), "never: {never:?}");
     ok.sort_unstable();
     elections.sort_unstable();
-    let (ok, elections) = (ok[ok.len() / 2], elections[elections.len() / 2]);
+    let ok = ok[ok.len() / 2];
+    let elections = elections[elections.len() / 2];
     assert!(ok >= 300, "a median seed completes {ok} operations");
     assert!(elections >= 3, "a median seed has {elections} elections");
 }

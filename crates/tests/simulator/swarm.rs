@@ -39,7 +39,8 @@ fn swarm() -> Scenario {
 
 #[test]
 fn every_option_is_drawn_or_excluded() {
-    let (scenario, options) = (swarm(), squall_node::Config::SUPPORT.options);
+    let scenario = swarm();
+    let options = squall_node::Config::SUPPORT.options;
     let schema = scenario_schema(options);
     let mut undrawn = BTreeSet::new();
     for section in ["cluster", "node", "workload", "net", "disk"] {
@@ -159,7 +160,8 @@ fn swarm_share_scales_the_number_of_enabled_entries() {
         let knobs = (0..20).flat_map(|seed| squall_simulator::build_plan(&scenario, seed).knobs);
         knobs.filter(|(name, _)| name.ends_with(".every")).count()
     };
-    let (all, quarter) = (enabled(1_000_000), enabled(250_000));
+    let all = enabled(1_000_000);
+    let quarter = enabled(250_000);
     assert!((all / 6..all / 3).contains(&quarter), "{quarter} of {all}");
 }
 

@@ -261,7 +261,8 @@ impl CoverageTracker {
         replicas: &PerNode<Replica>,
     ) {
         let CoverageTracker { nodes, cluster, counts, last_ops, .. } = self;
-        let (node, replica) = (&mut nodes[id], &replicas[id]);
+        let node = &mut nodes[id];
+        let replica = &replicas[id];
         match *raft_event {
             RaftEvent::Apply { .. }
             | RaftEvent::Compact { .. }
@@ -385,7 +386,8 @@ fn on_role(
     cluster: &mut ClusterCoverage,
     counts: &mut HitCounts,
 ) {
-    let (old, old_term) = (replicas[id].role, std::mem::replace(&mut node.term, term));
+    let old = replicas[id].role;
+    let old_term = std::mem::replace(&mut node.term, term);
     if old == Role::Leader && role != Role::Leader {
         on_step_down(id, term > old_term, cluster, counts);
     }
@@ -404,7 +406,8 @@ fn on_role(
             cluster.candidate_term = last.max(term);
         }
         Role::Leader => {
-            (node.first_of_term, node.last_appended_as_leader) = (NodeCoverage::NOT_YET, 0);
+            node.first_of_term = NodeCoverage::NOT_YET;
+            node.last_appended_as_leader = 0;
             counts.hit_if(others_in(role, id, replicas), CoveragePoint::TwoLeadersAtOnce);
             on_elected(id, term, cluster, counts);
         }
@@ -494,7 +497,9 @@ fn on_snapshot_installed(
     counts.hit_if(last > index, CoveragePoint::SnapshotShortensLog);
     counts.hit_if(last == 0, CoveragePoint::NewcomerInstallsSnapshot);
 
-    (node.last_appended_as_leader, node.recovered, node.last_config_index) = (0, 0, 0);
+    node.last_appended_as_leader = 0;
+    node.recovered = 0;
+    node.last_config_index = 0;
 }
 
 fn on_crash(
@@ -592,7 +597,8 @@ fn on_request(
     counts: &mut HitCounts,
 ) {
     let Some(last) = current_op(op, last_ops) else { return };
-    (last.node, last.term) = (id, node.term);
+    last.node = id;
+    last.term = node.term;
     let waits = replica.role == Role::Leader && replica.commit < node.first_of_term;
     counts.hit_if(last.is_read && waits, CoveragePoint::ReadBeforeFirstCommit);
 }

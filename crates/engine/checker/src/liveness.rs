@@ -115,7 +115,8 @@ impl fmt::Display for LivenessNote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             LivenessNote::SlowRecovery { outage, relaxed } => {
-                let (start, duration) = (format_time(outage.start), format_time(outage.duration));
+                let start = format_time(outage.start);
+                let duration = format_time(outage.duration);
                 write!(f, "slow recovery: an outage that began at {start} lasted at least ")?;
                 write!(f, "{duration}, but ends if a quorum gets ideal conditions")?;
                 match relaxed.is_empty() {
@@ -297,7 +298,8 @@ impl AvailabilityMeter {
             self.advance(event.at);
             self.end(JOINT, false);
             self.waits[JOINT].pending = u64::from(!membership.outgoing.is_empty());
-            (self.membership, self.last_event) = (membership, event.seq);
+            self.membership = membership;
+            self.last_event = event.seq;
             self.update_quorum(event.at);
         }
     }
@@ -373,7 +375,8 @@ impl AvailabilityMeter {
 
     /// Starts an outage of one class if a response is awaited and no outage is in progress.
     fn begin(&mut self, class: usize) {
-        let (wait, first_event) = (&mut self.waits[class], self.last_event);
+        let wait = &mut self.waits[class];
+        let first_event = self.last_event;
         if self.has_quorum && wait.pending > 0 {
             wait.current.get_or_insert(Outage { start: self.now, duration: 0, first_event });
         }

@@ -108,13 +108,15 @@ impl MembershipTracker {
             index > kept && voters == self.configuration.voters && outgoing.is_empty()
         });
         if ends_override {
-            (self.forced_after, self.valid_from) = (None, index);
+            self.forced_after = None;
+            self.valid_from = index;
         } else if self.forced_after.is_some() {
             return false;
         }
         if !self.is_reported || index > self.configuration.index {
             self.configuration = Configuration { index, voters, outgoing, learners };
-            (self.is_reported, self.uncertain) = (true, NodeSet::EMPTY);
+            self.is_reported = true;
+            self.uncertain = NodeSet::EMPTY;
         }
         ends_override
     }
@@ -125,7 +127,8 @@ impl MembershipTracker {
             return;
         };
         for change in changes {
-            let (node, voters) = (change.node(), &mut self.configuration.voters);
+            let node = change.node();
+            let voters = &mut self.configuration.voters;
             if voters.contains(node) != matches!(change, ConfChange::AddVoter(_)) {
                 voters.remove(node);
                 self.uncertain.insert(node);
@@ -181,7 +184,8 @@ impl MembershipTracker {
         let index = self.configuration.index;
         if index > kept || self.configuration != (Configuration { index, ..forced }) {
             self.configuration = forced;
-            (self.forced_after, self.is_reported) = (Some(kept), false);
+            self.forced_after = Some(kept);
+            self.is_reported = false;
             self.uncertain = NodeSet::EMPTY;
         }
     }
@@ -202,13 +206,15 @@ mod tests {
     }
 
     fn request(tracker: &mut MembershipTracker, number: u64, change: ConfChange) -> OpId {
-        let (id, transition) = (OpId { client: 0, number }, ConfTransition::Auto);
+        let id = OpId { client: 0, number };
+        let transition = ConfTransition::Auto;
         tracker.request(id, &AdminRequest::Reconfigure { changes: vec![change], transition });
         id
     }
 
     fn report(tracker: &mut MembershipTracker, index: u64, voters: &[NodeId]) -> bool {
-        let (voters, none) = (set(voters), NodeSet::EMPTY);
+        let voters = set(voters);
+        let none = NodeSet::EMPTY;
         let raft_event = RaftEvent::Conf { index, voters, outgoing: none, learners: none };
         tracker.observe_committed(&raft_event)
     }

@@ -37,7 +37,9 @@ impl LastChanged {
         let seq = event.seq;
         match event.raft_event {
             RaftEvent::Recovered { .. } | RaftEvent::SnapshotInstalled { .. } => {
-                (self.commit, self.applied, self.snapshot) = (seq, seq, seq);
+                self.commit = seq;
+                self.applied = seq;
+                self.snapshot = seq;
                 self.durable = Some(seq);
             }
             RaftEvent::Persisted { .. } | RaftEvent::Truncate { .. } => self.durable = Some(seq),
@@ -178,7 +180,8 @@ impl Replica {
     /// If `term` is higher than the node's current term, advances to it and clears the vote.
     fn advance_term(&mut self, term: u64) {
         if term > self.term {
-            (self.term, self.vote) = (term, 0);
+            self.term = term;
+            self.vote = 0;
         }
     }
 
@@ -206,7 +209,8 @@ impl Replica {
                 self.state = snapshot_digest;
                 self.snapshot = snapshot_index;
                 self.durable = snapshot_index.max(first_index.saturating_sub(1));
-                (self.is_recovering, self.recovered) = (true, true);
+                self.is_recovering = true;
+                self.recovered = true;
             }
             RaftEvent::Append { index, .. } if recovers => {
                 self.durable = index;
@@ -217,7 +221,8 @@ impl Replica {
                 self.durable = last_index;
             }
             RaftEvent::Role { role, term, leader } => {
-                (self.role, self.leader) = (role, leader);
+                self.role = role;
+                self.leader = leader;
                 self.advance_term(term);
             }
             RaftEvent::Vote { term, candidate } => {
@@ -324,7 +329,8 @@ impl LogView {
     /// the base index. The term at the base index is 0 if it is unknown.
     #[must_use]
     pub fn terms(&self) -> Vec<(u64, u64)> {
-        let (mut runs, mut offset) = (vec![(self.base_index, self.base_term)], 0);
+        let mut runs = vec![(self.base_index, self.base_term)];
+        let mut offset = 0;
         while let Some(&LogEntry { term, .. }) = self.entries.get(offset) {
             if runs[runs.len() - 1].1 != term {
                 runs.push((self.base_index + 1 + offset as u64, term));
@@ -374,7 +380,8 @@ impl LogView {
                 return;
             };
             self.base_index += 1;
-            (self.base_term, self.base_seq) = (entry.term, seq);
+            self.base_term = entry.term;
+            self.base_seq = seq;
         }
     }
 

@@ -96,11 +96,14 @@ impl IdleUsage {
     pub(crate) fn observe(&mut self, event: &Event, findings: &mut ViolationLog) {
         match &event.kind {
             &EventKind::Idle { nodes, duration } => {
-                (self.nodes, self.start, self.window) =
-                    (nodes, event.at, duration / WINDOWS as u64);
+                self.nodes = nodes;
+                self.start = event.at;
+                self.window = duration / WINDOWS as u64;
             }
             EventKind::Send { message, summary, .. } if self.nodes.contains(message.to) => {
-                let (from, to, index) = (message.from, message.to, summary.index);
+                let from = message.from;
+                let to = message.to;
+                let index = summary.index;
                 let has_entries = summary.kind == MessageKind::Append && summary.entries > Some(0);
                 if summary.kind == MessageKind::Snapshot || has_entries && index.is_some() {
                     self.add(event, (from, Usage::Data { to, index }), 1, findings);
@@ -118,7 +121,8 @@ impl IdleUsage {
     }
 
     fn add(&mut self, event: &Event, key: (NodeId, Usage), amount: u64, log: &mut ViolationLog) {
-        let ((node, usage), elapsed) = (key, event.at.saturating_sub(self.start));
+        let (node, usage) = key;
+        let elapsed = event.at.saturating_sub(self.start);
         let position = (elapsed / self.window.max(1)) as usize;
         if position >= WINDOWS || !self.nodes.contains(node) {
             return;
@@ -127,7 +131,8 @@ impl IdleUsage {
         windows[position] = (windows[position].0.saturating_add(amount), event.seq);
         if windows.iter().all(|(used, _)| *used >= usage.limit()) {
             let total = windows.iter().map(|(used, _)| *used).fold(0, u64::saturating_add);
-            let ((kind, what), elapsed) = (usage.describe(total), format_duration(elapsed));
+            let (kind, what) = usage.describe(total);
+            let elapsed = format_duration(elapsed);
             let message = format!("n{node} {what} during {elapsed} without clients or faults");
             log.add(
                 Violation::new(kind, message).with_events(&windows.map(|(_, seq)| (node, seq))),

@@ -113,7 +113,8 @@ impl StateDigests {
                 _ => self.has_compared_snapshot |= has_digests,
             }
         }
-        (old.term, old.digest) = (old.term.or(term), old.digest.or(digest));
+        old.term = old.term.or(term);
+        old.digest = old.digest.or(digest);
         let digests_differ = mismatch.old.digest.zip(digest).is_some_and(|(old, new)| old != new);
         if digests_differ && mismatch.different_terms().is_none() {
             self.diverged_at = Some(self.diverged_at.map_or(index, |known| known.min(index)));

@@ -727,7 +727,8 @@ impl Disk {
 
     /// Replaces the baseline options. The active faults stay in place.
     pub fn set_baseline(&mut self, options: DiskOptions) {
-        (self.options, self.base_rates) = (options, options.rates());
+        self.options = options;
+        self.base_rates = options.rates();
         self.update_effective_faults();
     }
 
@@ -822,7 +823,8 @@ impl Disk {
         let slowed = time(&worst.spec);
         if slowed > usual && !std::mem::replace(&mut worst.has_slowed, true) {
             let fault = worst.number;
-            let (kind, path) = (DiskFault::Slow, path.clone());
+            let kind = DiskFault::Slow;
+            let path = path.clone();
             self.injected.push(InjectedDiskFault { kind, fault, path, bytes: 0 });
         }
         slowed
@@ -927,7 +929,8 @@ impl Disk {
         {
             self.inode_mut(victim).overwrite(byte / sector * sector, data);
         }
-        let (now, grown) = (self.inode(id).len(), len.max(end));
+        let now = self.inode(id).len();
+        let grown = len.max(end);
         assert!(data.is_empty() || now == grown, "{path} has {now} bytes, expected {grown}");
         self.lost_silently = true;
         self.record_fault(DiskFault::Misdirect, path.clone(), data.len() as u64);
@@ -1042,7 +1045,8 @@ mod tests {
     type TestEffect = Effect<()>;
 
     fn write(disk: &mut Disk, path: &str, data: &[u8]) {
-        let (path, data) = (FilePath::from(path), data.to_vec());
+        let path = FilePath::from(path);
+        let data = data.to_vec();
         for execute in [TestEffect::Append { path: path.clone(), data }, TestEffect::Sync { path }]
         {
             disk.perform(&execute).expect("no fault is active");
@@ -1089,11 +1093,13 @@ mod tests {
 
     #[test]
     fn sync_latency_includes_transfer_time() {
-        let (write, sync) = (Delay::Fixed(1), Delay::Fixed(5));
+        let write = Delay::Fixed(1);
+        let sync = Delay::Fixed(5);
         let options =
             DiskOptions { write, sync, bandwidth: Some(1_000_000), ..DiskOptions::default() };
         let mut disk = Disk::new(options, 1, &KeyedRng::new(1));
-        let (path, data) = (FilePath::from("wal"), vec![7; 2_000]);
+        let path = FilePath::from("wal");
+        let data = vec![7; 2_000];
         disk.perform(&TestEffect::Append { path: path.clone(), data }).expect("no fault is active");
         let sync = TestEffect::Sync { path };
         assert_eq!(disk.sample_latency(&sync), 2_000_005);

@@ -156,7 +156,8 @@ impl Network {
             (None, Some(departure)) => link.arrive(departure, free_at, &randomness, &options),
             _ => MessageOutcome { arrival: None, duplicate: None, lost, corruption: None },
         };
-        let (arrival, cause) = (outcome.arrival, outcome.lost);
+        let arrival = outcome.arrival;
+        let cause = outcome.lost;
         assert!(
             arrival.is_some() != cause.is_some(),
             "a message must either arrive ({arrival:?}) or be lost ({cause:?})"

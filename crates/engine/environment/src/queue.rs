@@ -187,7 +187,8 @@ impl Wheel {
             return false;
         }
         let bucket = bucket(key.at());
-        let (word, bit) = (&mut self.used[bucket / 64], 1 << (bucket % 64));
+        let word = &mut self.used[bucket / 64];
+        let bit = 1 << (bucket % 64);
         let (first, last) = &mut self.buckets[bucket];
         if *word & bit == 0 {
             *word |= bit;

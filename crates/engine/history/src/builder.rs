@@ -87,7 +87,8 @@ mod tests {
         let ok = Outcome::Ok { output: Output::Value(None), path: ReadPath::Log, index: 4 };
         let outcomes = [Some(ok), Some(Outcome::Unknown("timeout".into())), None];
         for (number, outcome) in (0..).zip(outcomes) {
-            let (begin, end) = (number * 2, number * 2 + 1);
+            let begin = number * 2;
+            let end = number * 2 + 1;
             builder.invoke(id(number), &op, begin, begin * 10);
             if let Some(outcome) = outcome {
                 builder.complete(id(number), &outcome, end, end * 10);

@@ -357,7 +357,8 @@ impl ImportedHistory {
         let model = hints.model.unwrap_or(self.model);
         if let Some(operation) = self.history.operations.iter().find(|o| !model.supports_op(&o.op))
         {
-            let (id, name) = (operation.id, operation.op.name());
+            let id = operation.id;
+            let name = operation.op.name();
             let message =
                 format!("model `{}` does not support `{name}` (operation {id})", model.name());
             return Err(HistoryFileError::new(0, message));

@@ -14,7 +14,8 @@
 //! use squall_system::{Op, Output, ReadPath};
 //!
 //! let ok = |output| Outcome::Ok { output, path: ReadPath::Log, index: 0 };
-//! let (put, get) = (OpId { client: 1, number: 1 }, OpId { client: 2, number: 1 });
+//! let put = OpId { client: 1, number: 1 };
+//! let get = OpId { client: 2, number: 1 };
 //!
 //! // The last two arguments are the event's sequence number and its time in nanoseconds.
 //! let mut builder = HistoryBuilder::new();

@@ -185,7 +185,8 @@ fn bounds(reader: &mut Reader, entry: Table<'_>, form: &str) -> (u64, Option<u64
     }
     let errors = reader.diagnostics.len();
     let mut bound = |key| reader.optional(entry, key, |r, n| r.int(n, 0..=MAX_INT_OPTION));
-    let (at_least, at_most) = (bound("at-least").unwrap_or(0), bound("at-most"));
+    let at_least = bound("at-least").unwrap_or(0);
+    let at_most = bound("at-most");
     if at_most.is_some_and(|max| max < at_least) {
         let label = "`at-least` exceeds `at-most`";
         reader.error("S019", "this assertion can never hold", entry.span(), label);

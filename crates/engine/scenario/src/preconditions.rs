@@ -31,7 +31,9 @@ impl Scenario {
 }
 
 fn satisfies(scenario: &Scenario, precondition: Precondition) -> bool {
-    let (net, node, workload) = (&scenario.net, &scenario.node, &scenario.workload);
+    let net = &scenario.net;
+    let node = &scenario.node;
+    let workload = &scenario.workload;
     match precondition {
         Precondition::Voters(min) => scenario.cluster.nodes >= min || changes_membership(scenario),
         Precondition::AnyFault => net.loss > 0 || has_faults(scenario),

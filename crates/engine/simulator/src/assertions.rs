@@ -69,7 +69,8 @@ impl AssertionMonitor {
     pub(crate) fn new(plan: &Plan) -> Self {
         let counters = plan.scenario.assertions.iter().map(Counter::new).collect();
         let cluster = &plan.scenario.cluster;
-        let (nodes, faults) = (cluster.total_nodes(), plan.faults.len() as u64);
+        let nodes = cluster.total_nodes();
+        let faults = plan.faults.len() as u64;
         let size = RunSize { nodes, clients: cluster.clients, faults };
         AssertionMonitor { counters, size, ..AssertionMonitor::default() }
     }
@@ -141,7 +142,8 @@ impl Counter {
         let mut prefilter = KindPrefilter::default();
         prefilter.add_query(&assertion.filter);
         let raft_kinds = assertion.filter.allowed_kinds().map(RaftEventKind::named).collect();
-        let (audit, assertion) = (FilterAudit::new(&assertion.filter), assertion.clone());
+        let audit = FilterAudit::new(&assertion.filter);
+        let assertion = assertion.clone();
         Counter { assertion, prefilter, audit, raft_kinds, matches: 0, last_seq: 0, exceeded: None }
     }
 
@@ -161,9 +163,11 @@ impl Counter {
     }
 
     fn too_many(&self, event: &Event) -> Violation {
-        let (filter, window) = (self.assertion.filter.as_str(), self.window());
-        let (at, actor, what) =
-            (format_time(event.at), actor_name(&event.kind), describe_event(&event.kind));
+        let filter = self.assertion.filter.as_str();
+        let window = self.window();
+        let at = format_time(event.at);
+        let actor = actor_name(&event.kind);
+        let what = describe_event(&event.kind);
         let message = match self.matches - 1 {
             0 => format!(
                 "no event may match `{filter}` {window}, but one did at {at}: {actor} {what}"
@@ -180,7 +184,8 @@ impl Counter {
 
     fn too_few(&self, observed_until: Nanos) -> Violation {
         let Assertion { filter, at_least, before, .. } = &self.assertion;
-        let (filter, window) = (filter.as_str(), self.window());
+        let filter = filter.as_str();
+        let window = self.window();
         let message = match at_least {
             1 => format!("an event must match `{filter}` {window}, but none did"),
             _ => format!(

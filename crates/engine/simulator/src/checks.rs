@@ -58,8 +58,8 @@ pub fn check_events(
     history: &History,
     limits: SearchLimits,
 ) -> Vec<Violation> {
-    let (mut checker, mut assertions) =
-        (Checker::new(initial_members(plan)), AssertionMonitor::new(plan));
+    let mut checker = Checker::new(initial_members(plan));
+    let mut assertions = AssertionMonitor::new(plan);
     let mut outcomes = Vec::new();
     for event in events {
         if let Some(found) = event.kind.violation() {

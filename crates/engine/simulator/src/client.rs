@@ -205,7 +205,8 @@ impl Client {
     pub(crate) fn release_operation(&mut self, world: &mut World<'_>, index: usize) {
         let mut script = self.script.iter_mut().flatten();
         if let Some((_, scripted)) = script.find(|(other, _)| *other == index) {
-            (scripted.when, scripted.at) = (None, world.now());
+            scripted.when = None;
+            scripted.at = world.now();
         }
         if self.is_idle() && world.phases.is_fault_phase() {
             self.schedule_next_op(world);
@@ -400,7 +401,9 @@ impl Client {
             operation.waiting_for = WaitingFor::Reply;
             Request::Op { op: operation.op.clone(), read, session: operation.session }
         };
-        let (id, attempt, cause) = (operation.id, operation.attempt, operation.cause);
+        let id = operation.id;
+        let attempt = operation.attempt;
+        let cause = operation.cause;
         let wake = (world.now() + Timeouts::of(world).attempt).min(operation.deadline);
         let cause = world.record(cause, EventKind::Attempt { id, to, attempt });
         let request_id = request_id(id.client, id.number, attempt);
@@ -666,7 +669,9 @@ impl Client {
         let workload = &world.scenario().workload;
         self.needs_write =
             writes && self.generator.final_write(workload, self.id, self.number + 1).is_some();
-        (self.pending_reads, self.last_write, self.last_failure) = (reads.into(), None, None);
+        self.pending_reads = reads.into();
+        self.last_write = None;
+        self.last_failure = None;
         self.replica_reads.clear();
         self.replica_results.clear();
         if !world.phases.healed.contains(self.preferred_node) {

@@ -185,7 +185,8 @@ impl Cluster {
         let random = world.rng.stream(StreamKey::Node { id, incarnation });
         self[id].bounds = world.bounds();
         let node = &self[id];
-        let (voters, learners) = (initial_voters(world.plan), initial_learners(world.plan));
+        let voters = initial_voters(world.plan);
+        let learners = initial_learners(world.plan);
         let is_initial_member = voters.union(learners).contains(id);
         let boot = BootContext {
             id,
@@ -262,7 +263,8 @@ impl Cluster {
             Ok(Err(halt)) => return refused(halt.detail),
             Err(panic) => return refused(panic.message),
         };
-        let (node, mut found) = (&mut self[id], DiskContents::default());
+        let node = &mut self[id];
+        let mut found = DiskContents::default();
         node.system = Some(system);
         while let Some(effect) = effects.pop() {
             if let Effect::RaftEvent(event) = &effect

@@ -97,7 +97,8 @@ impl Conditions {
         from: Nanos,
         coverage: &CoverageTracker,
     ) {
-        let (mut before, mut prefilter) = (0, KindPrefilter::default());
+        let mut before = 0;
+        let mut prefilter = KindPrefilter::default();
         match &when.trigger {
             Trigger::Event(query) => {
                 prefilter.add_query(query);
@@ -134,7 +135,8 @@ impl Conditions {
         waiting.retain_mut(|waiting| {
             let TriggerCondition { trigger, nth, after, cooldown, .. } = &waiting.when;
             if spaced.contains(&waiting.when) {
-                (waiting.from, waiting.seen) = (waiting.from.max(event.at + cooldown), 0);
+                waiting.from = waiting.from.max(event.at + cooldown);
+                waiting.seen = 0;
             }
             let counts = event.at >= waiting.from;
             match trigger {

@@ -401,11 +401,14 @@ fn tolerated_conditions(
     conditions: LinkConditions,
     link: LinkContract,
 ) -> (LinkConditions, Option<&'static str>) {
-    let (mut allowed, mut reason) = (conditions, None);
+    let mut allowed = conditions;
+    let mut reason = None;
     if !link.loss {
         // Corruption and bandwidth limits also lose messages, through checksum failures and full
         // send buffers.
-        (allowed.loss, allowed.corrupt, allowed.bandwidth) = (None, None, None);
+        allowed.loss = None;
+        allowed.corrupt = None;
+        allowed.bandwidth = None;
         reason = (allowed != conditions).then_some(LOSS);
     }
     if !link.duplicates && allowed.duplicate.take().is_some() {

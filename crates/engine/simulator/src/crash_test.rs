@@ -279,7 +279,8 @@ impl Search<'_, '_> {
         };
         let CrashState { effect: kind, outcomes } = before;
         let is_sync = matches!(kind, EffectKind::Sync | EffectKind::SyncDir);
-        let (mut points, mut next) = (self.count_tested(outcomes), None);
+        let mut points = self.count_tested(outcomes);
+        let mut next = None;
         for stage in stages(kind) {
             let point = CrashSpec { stage: *stage, ..first };
             // Every state that a crash during a sync can leave is also an outcome of a crash just
@@ -417,7 +418,8 @@ impl CrashSpec {
 
     fn fault(self, plan: &Plan, number: u32, downtime: Nanos) -> ScriptedFault {
         let CrashSpec { node, effect: n, stage, how, outcome } = self;
-        let (class, outcome) = (EffectClass::Any, (how == CrashMode::Power).then_some(outcome));
+        let class = EffectClass::Any;
+        let outcome = (how == CrashMode::Power).then_some(outcome);
         let point = CrashPoint::Effect { n, class, stage, outcome };
         let fault = Fault::Crash(Crash { target: FaultTarget::Node(node), how, point });
         // A crash can only be armed on a running node, and a spare doesn't run until it is added.

@@ -328,7 +328,8 @@ impl MissTracker {
             Progress::Planned | Progress::Waiting(_) | Progress::Effective => None,
         };
         let plan = &effective_plan.plan;
-        let (mut faults, mut fault_kinds) = (Vec::new(), BTreeMap::new());
+        let mut faults = Vec::new();
+        let mut fault_kinds = BTreeMap::new();
         for ((number, fault), progress) in (1..).zip(&plan.faults).zip(self.faults) {
             let weakened = effective_plan.weakening_reason(number).map(MissReason::Weakened);
             let missed = reason(progress).or(weakened).map(|reason| missed_fault(fault, reason));

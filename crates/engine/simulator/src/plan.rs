@@ -123,7 +123,8 @@ pub struct PlannedOp {
 /// Panics if `client` is not between 1 and the scenario's number of clients.
 #[must_use]
 pub fn planned_operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp> {
-    let (workload, clients) = (&plan.scenario.workload, plan.scenario.cluster.clients);
+    let workload = &plan.scenario.workload;
+    let clients = plan.scenario.cluster.clients;
     assert!((1..=clients).contains(&client), "the client must be one of c1 to c{clients}");
     let id = |number| OpId { client, number };
     if !workload.script.is_empty() {
@@ -161,10 +162,12 @@ pub(crate) fn sample_swarm(
     }
     let mut knobs = rng.stream(StreamKey::Knob(kind));
     let every = knobs.uniform_between(swarm.every.0, swarm.every.1);
-    let (mut fault, mut values) = (swarm.fault.clone(), Vec::new());
+    let mut fault = swarm.fault.clone();
+    let mut values = Vec::new();
     fault.sample_knobs(&mut knobs, &mut values);
     values.push(("every", every));
-    let (mut at, mut faults) = (0, Vec::new());
+    let mut at = 0;
+    let mut faults = Vec::new();
     let mut aim = None;
     loop {
         at += stream.uniform_between(every / 2, every + every / 2).max(1);

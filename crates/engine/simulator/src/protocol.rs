@@ -240,7 +240,8 @@ impl Bounds {
         let Reply::Ok { response, index, .. } = reply else { return Ok(()) };
         let found = ResponseKind::of(response);
         if found != needed {
-            let (found, expected) = (found.name(), needed.name());
+            let found = found.name();
+            let expected = needed.name();
             return Err(ProtocolError::WrongResponse { request, found, expected });
         }
         self.index("its reply", *index)

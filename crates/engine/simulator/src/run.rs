@@ -78,11 +78,13 @@ fn run_program(
     observer: &mut dyn FnMut(&Event),
 ) -> RunReport {
     let effective_plan = EffectivePlan::new(plan, program.contract());
-    let (mut hindsight, mut earlier) = (Hindsight::default(), None);
+    let mut hindsight = Hindsight::default();
+    let mut earlier = None;
     loop {
         // The events that the observer has already received are only hashed, to verify that the
         // simulations match.
-        let (observed, mut hash) = (hindsight.observed, RunHash::new());
+        let observed = hindsight.observed;
+        let mut hash = RunHash::new();
         let mut rest = |event: &Event| match observed.is_some_and(|seen| event.seq < seen.events) {
             true => hash.update(event),
             false => observer(event),

@@ -351,7 +351,8 @@ impl<'a> Search<'a> {
         constraints.remove_unrelated_assertions(&mut whole.scenario);
         let mut short = whole.clone();
         short.scenario.limits.stop_on_violation = true;
-        let (mut runs, mut events) = (0, 0);
+        let mut runs = 0;
+        let mut events = 0;
         let mut reproduce = |candidate: ShrinkCandidate| {
             let plan = crate::build_plan(&candidate.scenario, candidate.seed);
             let report = run(&plan, &mut |_| {});
@@ -432,7 +433,8 @@ impl<'a> Search<'a> {
         }
         let weight = self.best.size.weight();
         if weight + weight / 32 < self.progress_weight {
-            (self.progress_at, self.progress_weight) = (self.events, weight);
+            self.progress_at = self.events;
+            self.progress_weight = weight;
         }
         let progress = ShrinkProgress {
             pass: self.pass,

@@ -157,7 +157,8 @@ impl WorkloadGenerator {
             [] => workload.mix.weight(*kind) > 0,
             script => script.iter().any(|scripted| scripted.op.kind() == *kind),
         };
-        (self.value_bytes, self.is_small) = (workload.value_bytes as usize, false);
+        self.value_bytes = workload.value_bytes as usize;
+        self.is_small = false;
         let key = final_write_key(workload, owner);
         if let Some(model) = final_write_model(workload) {
             return Some(self.call(model, key, false, number));
@@ -171,8 +172,10 @@ impl WorkloadGenerator {
 
     /// Generates a write with the same kind and key as `write`, and a new value.
     pub(crate) fn repeat(&mut self, workload: &Workload, write: &Op, number: u64) -> Op {
-        (self.value_bytes, self.is_small) = (workload.value_bytes as usize, false);
-        let (key, expect) = (write.key().clone(), write.expected_value().flatten().cloned());
+        self.value_bytes = workload.value_bytes as usize;
+        self.is_small = false;
+        let key = write.key().clone();
+        let expect = write.expected_value().flatten().cloned();
         match called_model(write) {
             Some(model) => self.call(model, key, false, number),
             None => self.op(write.kind(), key, expect, number),

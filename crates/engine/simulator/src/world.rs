@@ -123,7 +123,8 @@ impl<'a> World<'a> {
         effective_plan: &'a EffectivePlan<'a>,
         observer: &'a mut dyn FnMut(&Event),
     ) -> Self {
-        let (plan, contract) = (&*effective_plan.plan, &effective_plan.contract);
+        let plan = &*effective_plan.plan;
+        let contract = &effective_plan.contract;
         let rng = KeyedRng::new(plan.seed);
         let members = initial_members(plan);
         let cluster = &plan.scenario.cluster;
@@ -403,7 +404,9 @@ impl<'a> World<'a> {
     /// Reports the current link states, and the nodes that are `suspended`, to the availability
     /// meter.
     pub(crate) fn update_health(&mut self, suspended: NodeSet) {
-        let (now, nodes, network) = (self.now(), self.nodes(), self.transport.network());
+        let now = self.now();
+        let nodes = self.nodes();
+        let network = self.transport.network();
         let is_open = |a, b| !network.is_blocked(now, a, b) && !network.is_blocked(now, b, a);
         let mut clients = (1..=self.scenario().cluster.clients).map(client_endpoint);
         // To the clients, a cluster that they can't reach is not running.
@@ -469,7 +472,9 @@ impl<'a> World<'a> {
         self.confirm_network_faults(from, to, Some(info));
         let id = MessageId { from, to, number: sent.number };
         let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary, contents));
-        let (kind, name, corruption) = (summary.kind, summary.name, sent.outcome.corruption);
+        let kind = summary.kind;
+        let name = summary.name;
+        let corruption = sent.outcome.corruption;
         let arrival = Arrival { message: id, kind, name, body: message, cause, report, corruption };
         let max_bytes = self.plan.scenario.net.message_bytes_max.unwrap_or(u64::MAX);
         if u64::from(summary.bytes)
@@ -512,7 +517,8 @@ impl<'a> World<'a> {
         to: u64,
         message: Option<MessageInfo>,
     ) {
-        let (network, misses) = (self.transport.network(), &mut self.recorder.misses);
+        let network = self.transport.network();
+        let misses = &mut self.recorder.misses;
         if misses.awaits_message() {
             network.faults_on_link(from, to, message).for_each(|fault| misses.confirm(fault));
             if let Some(message) = message {
@@ -530,7 +536,8 @@ impl<'a> World<'a> {
         else {
             return Some(arrival);
         };
-        let (fault, needs_copy) = (hold.fault, std::mem::take(&mut hold.needs_copy));
+        let fault = hold.fault;
+        let needs_copy = std::mem::take(&mut hold.needs_copy);
         self.recorder.misses.confirm(fault);
         if !needs_copy {
             self.transport.hold(arrival);
@@ -797,7 +804,8 @@ impl<'a> World<'a> {
         };
         self.recorder.events.add_violations(&found);
         self.recorder.events.add_violations(&failed_assertions);
-        let (hash, events) = (self.recorder.events.hash(), self.recorder.events.count());
+        let hash = self.recorder.events.hash();
+        let events = self.recorder.events.count();
         found.extend(self.liveness.into_iter().chain(self.slow_recovery).chain(failed_assertions));
         let has_assertions = !self.plan.scenario.assertions.is_empty();
         checks.extend(has_assertions.then_some(("assertion", undecided.is_none())));

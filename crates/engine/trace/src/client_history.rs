@@ -58,7 +58,8 @@ fn history_from_trace(
     };
     let mut reader = open_trace(bytes).map_err(wrong)?;
     let mut builder = HistoryBuilder::new();
-    let (mut lines, mut memory) = (1, 0);
+    let mut lines = 1;
+    let mut memory = 0;
     for line in &mut reader {
         let line = line.map_err(wrong)?;
         lines = line.number;

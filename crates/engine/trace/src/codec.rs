@@ -78,7 +78,9 @@ pub(crate) struct KindName {
 
 impl KindName {
     pub(crate) const fn new(text: &'static str) -> Self {
-        let (bytes, mut hash, mut at) = (text.as_bytes(), 0xcbf2_9ce4_8422_2325_u64, 0);
+        let bytes = text.as_bytes();
+        let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+        let mut at = 0;
         while at < bytes.len() {
             hash = (hash ^ bytes[at] as u64).wrapping_mul(0x0000_0100_0000_01b3);
             at += 1;
@@ -611,13 +613,15 @@ struct OpWire<'a> {
 impl<'a> OpWire<'a> {
     fn new(op: &'a Op) -> Self {
         let expect = op.expected_value().map(|value| value.cloned().map(Data));
-        let (key, r#in) = (Data(op.key().clone()), op.value().cloned().map(Data));
+        let key = Data(op.key().clone());
+        let r#in = op.value().cloned().map(Data);
         OpWire { f: op.name().into(), key, expect, r#in }
     }
 
     fn into_op(self) -> Result<Op, String> {
         let kind = OpKind::from_name(&self.f).ok_or(format!("unknown function `{}`", self.f))?;
-        let (expect, value) = (self.expect.flatten(), self.r#in.map(|data| data.0));
+        let expect = self.expect.flatten();
+        let value = self.r#in.map(|data| data.0);
         Ok(kind.to_op(self.key.0, expect.map(|data| data.0), value.unwrap_or_default()))
     }
 }
@@ -700,7 +704,8 @@ impl AdminWire {
                 let pair =
                     |change: &ConfChange| (action_name(*change).into(), NodeText(change.node()));
                 let how = if *transition == ConfTransition::Joint { "joint" } else { "auto" };
-                let (changes, transition) = (Some(map(changes, pair)), Some(how.into()));
+                let changes = Some(map(changes, pair));
+                let transition = Some(how.into());
                 AdminWire { f: "reconfigure".into(), to: None, changes, transition }
             }
         }
@@ -745,7 +750,9 @@ struct ViolationWire {
 impl ViolationWire {
     fn new(found: &Violation) -> Self {
         let Violation { check, message: msg, at, ops, nodes, indexes, core, .. } = found.clone();
-        let (sig, ops, nodes) = (found.signature(), map(ops, OpText), map(nodes, NodeText));
+        let sig = found.signature();
+        let ops = map(ops, OpText);
+        let nodes = map(nodes, NodeText);
         ViolationWire { check, sig, msg, at, ops, nodes, indexes, core }
     }
 
@@ -753,7 +760,8 @@ impl ViolationWire {
         let ViolationWire { check, sig, msg: message, at, ops, nodes, indexes, core } = self;
         let kind = sig.strip_prefix(&format!("{check}/"));
         let kind = kind.ok_or("field `sig`: expected the form `check/kind`")?.to_owned();
-        let (ops, nodes) = (map(ops, |op| op.0), map(nodes, |node| node.0));
+        let ops = map(ops, |op| op.0);
+        let nodes = map(nodes, |node| node.0);
         Ok(Violation { check, kind, message, at, ops, nodes, indexes, core })
     }
 }

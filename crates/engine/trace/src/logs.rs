@@ -19,7 +19,8 @@ pub fn interleave<'a>(
     events: &'a [Event],
     logs: &'a [LogRecord],
 ) -> impl Iterator<Item = EventOrLog<'a>> {
-    let (mut events, mut logs) = (events.iter().peekable(), logs.iter().peekable());
+    let mut events = events.iter().peekable();
+    let mut logs = logs.iter().peekable();
     std::iter::from_fn(move || {
         let next = events.peek();
         let log = logs.next_if(|record| next.is_none_or(|event| precedes(record, event)));
@@ -53,7 +54,8 @@ mod tests {
             message: String::new(),
         };
         // The first record comes from an earlier tick that had no effects.
-        let (events, logs) = ([event(0, 20), event(1, 30)], [log(0, 10), log(0, 20), log(2, 40)]);
+        let events = [event(0, 20), event(1, 30)];
+        let logs = [log(0, 10), log(0, 20), log(2, 40)];
         let order = interleave(&events, &logs).map(|line| match line {
             EventOrLog::Event(event) => ("event", event.at),
             EventOrLog::Log(record) => ("log", record.turn.at),

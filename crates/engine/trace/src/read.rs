@@ -205,8 +205,9 @@ impl<R: BufRead> TraceReader<R> {
             ));
         }
         if hash != found.value() {
-            let (number, hash, found) =
-                (self.number, format_hash(hash), format_hash(found.value()));
+            let number = self.number;
+            let hash = format_hash(hash);
+            let found = format_hash(found.value());
             return Err(format!(
                 "hash mismatch between line {from} and line {number}: the trace records {hash}, \
                  but its events hash to {found}"
@@ -478,7 +479,8 @@ mod tests {
             Ok(reader) => reader,
             Err(error) => return (vec![error], 0),
         };
-        let (mut problems, mut events) = (Vec::new(), 0);
+        let mut problems = Vec::new();
+        let mut events = 0;
         for line in reader {
             match line {
                 Ok(line) => events += usize::from(line.event.is_some()),

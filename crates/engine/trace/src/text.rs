@@ -65,7 +65,8 @@ pub fn format_event_line(event: &Event) -> String {
 #[must_use]
 pub fn format_log_line(record: &LogRecord) -> String {
     let LogRecord { turn, level, target, message } = record;
-    let (time, level) = (format_exact_time(turn.at), level.name().to_ascii_uppercase());
+    let time = format_exact_time(turn.at);
+    let level = level.name().to_ascii_uppercase();
     let line = format!("{time} n{:<2} {level:<5} {target}: {message}", turn.node);
     line.trim_end().lines().map(escape_controls).collect::<Vec<_>>().join("\n    ")
 }
@@ -136,16 +137,14 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Role { role, term: None, .. } => format!("is {}", role.name()),
         EventKind::Role { role, term: Some(n), .. } => format!("is {} in term {n}", role.name()),
         EventKind::Timer { timer, .. } => format!("timer {timer} fires"),
-        EventKind::Send { message, summary, .. } => {
-            let (name, fields) = (summary.label(), message_fields(summary));
-            let separator = if fields.is_empty() { "" } else { ": " };
-            format!("sends {name} to n{}{separator}{fields} [{message}]", message.to)
-        }
+        EventKind::Send { message, summary, .. } => send(*message, summary),
         EventKind::Receive { message, kind, name } => {
             format!("receives {} from n{} [{message}]", kind.label(name), message.from)
         }
         EventKind::Drop { message, kind, name, why, fault } => {
-            let (name, why, fault) = (kind.label(name), drop_reason(*why), fault_suffix(*fault));
+            let name = kind.label(name);
+            let why = drop_reason(*why);
+            let fault = fault_suffix(*fault);
             format!("{name} to n{} dropped: {why}{fault} [{message}]", message.to)
         }
         EventKind::Duplicate { message, kind, name } => {
@@ -161,7 +160,8 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::WriteBack { path, .. } => format!("disk writes back {}", visible_path(path)),
         EventKind::DiskFault { fault, what, path, bytes, .. } => {
             let file = if path.is_empty() { String::new() } else { format!(" in {path}") };
-            let (size, fault) = (size_suffix(*bytes), fault_suffix(*fault));
+            let size = size_suffix(*bytes);
+            let fault = fault_suffix(*fault);
             format!("disk fault: {}{file}{size}{fault}", what.name())
         }
         EventKind::FaultStart { fault, kind, detail } => active_fault(*fault, *kind, detail),
@@ -189,6 +189,13 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::DiskContents { found, .. } => disk_contents(found),
         EventKind::Violation { found } => format!("{}: {}", found.signature(), found.message),
     }
+}
+
+fn send(message: crate::MessageId, summary: &MessageSummary) -> String {
+    let name = summary.label();
+    let fields = message_fields(summary);
+    let separator = if fields.is_empty() { "" } else { ": " };
+    format!("sends {name} to n{}{separator}{fields} [{message}]", message.to)
 }
 
 fn deviations(contract: &crate::SystemContract) -> String {
@@ -469,7 +476,8 @@ pub fn format_duration(nanos: Nanos) -> String {
 /// Formats a time in seconds at full precision, without trailing zeros: `1.303029958s`, `0.5s`.
 #[must_use]
 pub fn format_exact_time(nanos: Nanos) -> String {
-    let (whole, rest) = (nanos / SECOND, nanos % SECOND);
+    let whole = nanos / SECOND;
+    let rest = nanos % SECOND;
     if rest == 0 {
         return format!("{whole}s");
     }

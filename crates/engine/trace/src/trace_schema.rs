@@ -36,11 +36,13 @@ fn lines<T: KindTable>(
 ) -> Vec<Value> {
     let line = |(kind, about)| {
         let name = json!({"const": kind, "description": "The kind of event or checkpoint."});
-        let (properties, required) = (Map::from_iter([("k".into(), name)]), vec!["k".into()]);
+        let properties = Map::from_iter([("k".into(), name)]);
+        let required = vec!["k".into()];
         let mut line = LineSchema { generator, kind, properties, required };
         common(&mut line);
         T::add_schema(&mut line);
-        let (LineSchema { properties, required, .. }, about) = (line, description(about));
+        let LineSchema { properties, required, .. } = line;
+        let about = description(about);
         json!({"type": "object", "properties": properties, "required": required, "description": about})
     };
     T::kinds().into_iter().map(line).collect()

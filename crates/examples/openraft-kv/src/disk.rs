@@ -41,7 +41,8 @@ impl RecordFile {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             result => result?,
         };
-        let (mut records, mut rest) = (Vec::new(), &bytes[..]);
+        let mut records = Vec::new();
+        let mut rest = &bytes[..];
         while let Some((payload, tail)) = decode(rest) {
             records.push(postcard::from_bytes(payload).map_err(io::Error::other)?);
             rest = tail;

@@ -72,7 +72,8 @@ impl<C: Types> Log<C> {
 impl<C: Types> LogStore<C> {
     /// Opens the log in the directory `dir`, or creates an empty one.
     pub fn open(dir: &Path) -> io::Result<Self> {
-        let (path, mut log) = (dir.join("wal"), Log::default());
+        let path = dir.join("wal");
+        let mut log = Log::default();
         RecordFile::read(&path)?.into_iter().for_each(|change| log.apply(change));
         // This removes a torn record, and makes records durable that were only in the page cache.
         let file = log.checkpoint(&path)?;

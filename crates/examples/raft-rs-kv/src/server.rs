@@ -158,7 +158,9 @@ impl<B: Backend> Server<B> {
         // Without pre-vote or check-quorum, raft-rs ignores a leader from an earlier term. A node
         // that cannot win an election would never catch up, so tell the leader the current term.
         if message.msg_type == MessageType::MsgHeartbeat && message.term < raft.term {
-            let (msg_type, from, term) = (MessageType::MsgAppendResponse, raft.id, raft.term);
+            let msg_type = MessageType::MsgAppendResponse;
+            let from = raft.id;
+            let term = raft.term;
             raft.msgs.push(Message {
                 msg_type,
                 from,
@@ -258,7 +260,8 @@ impl<B: Backend> Server<B> {
 
     /// Saves the snapshot, entries and hard state of a `Ready`.
     fn persist(&mut self, ready: &Ready) -> Result<(), BoxError> {
-        let (log, has_snapshot) = (self.node.mut_store(), !ready.snapshot().is_empty());
+        let log = self.node.mut_store();
+        let has_snapshot = !ready.snapshot().is_empty();
         if has_snapshot {
             self.data = postcard::from_bytes(&ready.snapshot().data)?;
             self.applied = ready.snapshot().get_metadata().index;
@@ -278,7 +281,8 @@ impl<B: Backend> Server<B> {
 
     fn send(&mut self, messages: Vec<Message>, environment: &mut impl Environment) {
         for message in messages {
-            let (to, kind) = (message.to, message.get_msg_type());
+            let to = message.to;
+            let kind = message.get_msg_type();
             environment.send(message);
             if kind == MessageType::MsgSnapshot {
                 // Resume replication. If the snapshot is lost, the follower rejects the next append.
@@ -325,7 +329,8 @@ impl<B: Backend> Server<B> {
     /// Responds to completed reads and leadership transfers, and abandons the requests that can no
     /// longer complete.
     fn respond(&mut self) {
-        let (index, raft) = (self.applied, &self.node.raft);
+        let index = self.applied;
+        let raft = &self.node.raft;
         // Reads are confirmed in order.
         while let Some(read) = self.reads.first_entry()
             && read.get().1.is_some_and(|confirmed| confirmed <= index)

@@ -60,7 +60,8 @@ pub(crate) fn snapshot((index, term): (u64, u64), members: ConfState, data: &Dat
     let data = postcard::to_stdvec(data).expect("strings are serializable");
     let mut snapshot = Snapshot { data: data.into(), ..Snapshot::default() };
     let metadata = snapshot.mut_metadata();
-    (metadata.index, metadata.term) = (index, term);
+    metadata.index = index;
+    metadata.term = term;
     metadata.set_conf_state(members);
     snapshot
 }
@@ -141,11 +142,13 @@ impl Record {
 
 impl Backend for FileBackend {
     fn open(dir: &Path) -> Result<(Self, Option<Log>), BoxError> {
-        let (path, mut saved) = (dir.join("wal"), None::<Log>);
+        let path = dir.join("wal");
+        let mut saved = None::<Log>;
         for Record { checkpoint, hard_state, entries } in RecordFile::read(&path)? {
             let log = saved.get_or_insert_default();
             if let Some((snapshot, compacted)) = checkpoint {
-                (log.snapshot, log.compacted) = (Snapshot::parse_from_bytes(&snapshot)?, compacted);
+                log.snapshot = Snapshot::parse_from_bytes(&snapshot)?;
+                log.compacted = compacted;
             }
             log.hard_state = HardState::parse_from_bytes(&hard_state)?;
             for entry in entries {

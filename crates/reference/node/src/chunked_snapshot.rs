@@ -104,14 +104,16 @@ impl ChunkAck {
         put_varint(&mut context, offset);
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgSnapStatus);
-        (message.index, message.log_term, message.context) =
-            (position.index, position.term, context.into());
+        message.index = position.index;
+        message.log_term = position.term;
+        message.context = context.into();
         message
     }
 
     pub(crate) fn decode(context: &Bytes) -> Option<Self> {
         let mut reader = Reader::new(context.clone());
-        let (kind, offset) = (reader.read_u8()?, reader.read_u64()?);
+        let kind = reader.read_u8()?;
+        let offset = reader.read_u64()?;
         match kind {
             0 => Some(ChunkAck::Durable(offset)),
             1 => Some(ChunkAck::Missing(offset)),

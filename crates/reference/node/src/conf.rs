@@ -31,7 +31,8 @@ impl MemberConfiguration {
         let set = |ids: &[u64]| ids.iter().copied().collect::<NodeSet>();
         let [voters, outgoing] = [set(&state.voters), set(&state.voters_outgoing)];
         let learners = set(&state.learners);
-        let (named, found) = (state.voters.len(), voters.len());
+        let named = state.voters.len();
+        let found = voters.len();
         assert!(
             named == found,
             "entry {index} lists {named} voters, but only {found} are distinct"
@@ -44,7 +45,8 @@ impl MemberConfiguration {
         assert!(!voters.is_empty(), "the initial configuration has no voters");
         let both = voters.intersection(learners);
         assert!(both.is_empty(), "{both} are both initial voters and initial learners");
-        let (voters, learners) = (voters.iter().collect(), learners.iter().collect());
+        let voters = voters.iter().collect();
+        let learners = learners.iter().collect();
         MemberConfiguration::new(0, ConfState { voters, learners, ..ConfState::default() })
     }
 
@@ -59,7 +61,8 @@ impl MemberConfiguration {
         if old.is_empty() {
             return;
         }
-        let (was, joint) = (old.voters, self.is_joint());
+        let was = old.voters;
+        let joint = self.is_joint();
         assert!(
             !joint || outgoing == was,
             "entry {index} has outgoing voters {outgoing}, but the previous voters were {was}"

@@ -61,7 +61,9 @@ impl Lease {
             return;
         }
         if !self.is_held || attempt.term > self.term {
-            (self.is_held, self.term, self.start) = (true, attempt.term, attempt.at);
+            self.is_held = true;
+            self.term = attempt.term;
+            self.start = attempt.at;
         } else if attempt.term == self.term {
             self.start = self.start.max(attempt.at);
         }
@@ -85,7 +87,8 @@ impl Lease {
         if self.scope == LeaseScope::Configuration {
             let revoked = self.revoked_through;
             assert!(number >= revoked, "attempt number went back to {number} from {revoked}");
-            (self.is_held, self.revoked_through) = (false, number);
+            self.is_held = false;
+            self.revoked_through = number;
         }
     }
 

@@ -95,7 +95,9 @@ mod tests {
         let message = |kind, term| {
             let mut message = Message::default();
             message.set_msg_type(kind);
-            (message.from, message.to, message.term) = (2, 1, term);
+            message.from = 2;
+            message.to = 1;
+            message.term = term;
             message
         };
         let refused = [

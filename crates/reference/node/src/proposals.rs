@@ -35,7 +35,8 @@ struct Waiting {
 
 impl PendingProposals {
     pub(crate) fn new(origin: NodeId, nonce: u64) -> Self {
-        let (waiting, appended) = (BTreeMap::new(), BTreeSet::new());
+        let waiting = BTreeMap::new();
+        let appended = BTreeSet::new();
         PendingProposals { origin, nonce, counter: 0, waiting, appended }
     }
 
@@ -69,7 +70,8 @@ impl PendingProposals {
         );
         // Deadlines must be in order, because `take_expired` only checks the first.
         if let Some((&last, waiting)) = self.waiting.last_key_value() {
-            let (counter, until) = (id.counter, waiting.deadline);
+            let counter = id.counter;
+            let until = waiting.deadline;
             assert!(counter > last, "proposal {counter} is registered after proposal {last}");
             assert!(
                 deadline >= until,

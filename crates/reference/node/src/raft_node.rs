@@ -289,7 +289,8 @@ impl RaftNode {
         if !self.is_leader() {
             return 0;
         }
-        let (log, term) = (&self.raw.raft.raft_log, self.raw.raft.term);
+        let log = &self.raw.raft.raft_log;
+        let term = self.raw.raft.term;
         let open = (log.committed + 1..=log.last_index()).rev();
         let entries = open.map_while(|index| self.raw.store().entry_at(index));
         let own = entries.take_while(|entry| entry.term == term);
@@ -333,7 +334,8 @@ impl RaftNode {
         if self.halt_if_entries_lost(&message, effects) {
             return;
         }
-        let (leader_heard, now) = (self.leader_heard, self.ticks);
+        let leader_heard = self.leader_heard;
+        let now = self.ticks;
         assert!(
             leader_heard <= now,
             "last heard from a leader at tick {leader_heard}, but the current tick is {now}"
@@ -385,7 +387,9 @@ impl RaftNode {
         };
         if is_stuck {
             // Send an empty append response, as the library does when it reports a later term.
-            let (from, to, term) = (self.id, message.from, raft.term);
+            let from = self.id;
+            let to = message.from;
+            let term = raft.term;
             let msg_type = MessageType::MsgAppendResponse;
             raft.msgs.push(Message { msg_type, from, to, term, ..Message::default() });
         }
@@ -672,7 +676,8 @@ impl RaftNode {
     fn change_context(&self, id: ProposalId) -> ChangeContext {
         let is_complete = !self.config.semantics.bare_changes;
         let included = |set| if is_complete { set } else { NodeSet::EMPTY };
-        let (voters, learners) = (included(self.conf.voters), included(self.conf.learners));
+        let voters = included(self.conf.voters);
+        let learners = included(self.conf.learners);
         ChangeContext { id, voters, learners }
     }
 
@@ -719,7 +724,8 @@ impl RaftNode {
         let raft = &self.raw.raft;
         let Some(moved) = transfer.outcome(raft.term, raft.leader_id, self.ticks) else { return };
         self.transfer = None;
-        let (id, to) = (self.id, transfer.to);
+        let id = self.id;
+        let to = transfer.to;
         assert!(
             !moved || !self.is_leader(),
             "n{id} is still the leader after transferring leadership to n{to}"
@@ -781,7 +787,8 @@ impl RaftNode {
             && message.term >= self.raw.raft.term
             && message.commit > last;
         if is_lost {
-            let (leader, commit) = (message.from, message.commit);
+            let leader = message.from;
+            let commit = message.commit;
             let detail = format!(
                 "the log ends at index {last}, but this node acknowledged index {commit} to \
                      n{leader}: {ENTRIES_LOST}"

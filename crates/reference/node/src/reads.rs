@@ -289,9 +289,12 @@ mod tests {
 
     #[test]
     fn duplicate_request_is_dropped_within_a_term() {
-        let (mut filter, mut of_n2, mut of_n3) =
-            (ReadIndexFilter::default(), PendingReads::new(2, 7), PendingReads::new(3, 7));
-        let (first, second, other) = (name(&mut of_n2), name(&mut of_n2), name(&mut of_n3));
+        let mut filter = ReadIndexFilter::default();
+        let mut of_n2 = PendingReads::new(2, 7);
+        let mut of_n3 = PendingReads::new(3, 7);
+        let first = name(&mut of_n2);
+        let second = name(&mut of_n2);
+        let other = name(&mut of_n3);
         assert!(filter.is_new(1, &first) && filter.is_new(1, &second) && filter.is_new(1, &other));
         assert!(!filter.is_new(1, &first) && !filter.is_new(1, &second));
         assert!(filter.is_new(2, &first), "a new term resets the filter");

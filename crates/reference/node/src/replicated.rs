@@ -31,7 +31,9 @@ impl<M: StateMachine + Default> System for StateMachineNode<M> {
         let offers = &mut contract.capabilities;
         offers.calls = M::calls();
         if let ModelSupport::Only(_) = offers.calls {
-            (offers.delete, offers.cas, offers.append) = (false, false, false);
+            offers.delete = false;
+            offers.cas = false;
+            offers.append = false;
         }
         contract
     }

@@ -92,7 +92,8 @@ pub(crate) fn bearer_token(option: &str, path: &Path) -> Result<String, String> 
 
 /// Rejects a secret file that all users of the machine can access.
 pub(crate) fn check_private(option: &str, path: &Path) -> Result<(), String> {
-    let (path, metadata) = (path.display(), std::fs::metadata(path));
+    let metadata = std::fs::metadata(path);
+    let path = path.display();
     let mode = metadata.map_err(|error| format!("{option} {path}: {error}"))?.permissions().mode();
     if mode & 0o007 == 0 {
         return Ok(());

@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn rate_limiter_bounds_lines_per_second() {
-        let (lines, start) = (LogRateLimiter::default(), Instant::now());
+        let lines = LogRateLimiter::default();
+        let start = Instant::now();
         let admit = |millis| lines.admit(start + Duration::from_millis(millis));
         assert_eq!((0..12).filter(|millis| admit(*millis) == Some(0)).count(), 10);
         assert_eq!([999, 1_000, 1_001, 2_000].map(admit), [None, Some(3), Some(0), Some(0)]);

@@ -201,8 +201,8 @@ fn start_node(
 /// the cause.
 async fn stop_requested(stop_with_stdin: bool) -> &'static str {
     let listen = |kind| signal(kind).expect("signal handlers can be installed");
-    let (mut terminate, mut interrupt) =
-        (listen(SignalKind::terminate()), listen(SignalKind::interrupt()));
+    let mut terminate = listen(SignalKind::terminate());
+    let mut interrupt = listen(SignalKind::interrupt());
     let input_end = Arc::new(Notify::new());
     if stop_with_stdin {
         let input_end = Arc::clone(&input_end);

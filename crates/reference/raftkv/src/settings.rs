@@ -191,7 +191,8 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
     let tick_millis = args.heartbeat_millis / HEARTBEAT_TICKS;
     let election_ticks = args.election_millis / tick_millis;
     if !(2 * HEARTBEAT_TICKS..=100_000).contains(&election_ticks) {
-        let (given, minimum) = (args.election_millis, 2 * args.heartbeat_millis);
+        let given = args.election_millis;
+        let minimum = 2 * args.heartbeat_millis;
         return Err(format!(
             "--election-millis {given} is too short; it must be at least two heartbeat \
                  intervals ({minimum} ms)"
@@ -220,7 +221,8 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
 /// Returns the validated `--snapshot-receive-rate`. It must be at least one snapshot chunk per
 /// second, because the leader abandons a transfer that stalls.
 fn receive_rate(args: &ServeArgs) -> Result<u64, String> {
-    let (rate, chunk_bytes) = (args.snapshot_receive_rate, args.snapshot_chunk_bytes);
+    let rate = args.snapshot_receive_rate;
+    let chunk_bytes = args.snapshot_chunk_bytes;
     if rate < chunk_bytes {
         return Err(format!(
             "--snapshot-receive-rate {rate} is too low; it must be at least one chunk ({chunk_bytes} \

@@ -26,7 +26,8 @@ impl Url {
     pub(crate) fn parse(text: &str) -> Result<Url, String> {
         let wrong = || format!("invalid URL \"{text}\": expected http://HOST:PORT");
         let uri: Uri = text.parse().map_err(|_| wrong())?;
-        let (host, port) = (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(0));
+        let host = uri.host().unwrap_or_default();
+        let port = uri.port_u16().unwrap_or(0);
         let host = host.trim_matches(['[', ']']).to_owned();
         let url = Url { tls: uri.scheme_str() == Some("https"), host, port };
         // If the URL doesn't round-trip, it has an unsupported scheme or extra parts, such as a

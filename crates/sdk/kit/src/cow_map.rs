@@ -84,7 +84,8 @@ impl CowMap {
         let (mut page, found) = self.find(key);
         let mut read = found.unwrap_or_else(|index| index);
         if self.pages.get(page).is_some_and(|pairs| read == pairs.len()) {
-            (page, read) = (page + 1, 0);
+            page += 1;
+            read = 0;
         }
         CowIter { pages: self.pages.iter().skip(page).cloned().collect(), position: read }
     }
@@ -126,7 +127,8 @@ mod tests {
     #[test]
     fn matches_btree_map_and_clones_are_isolated() {
         let mut random = 1u64;
-        let (mut pages, mut map) = (CowMap::default(), BTreeMap::new());
+        let mut pages = CowMap::default();
+        let mut map = BTreeMap::new();
         let mut copy = None;
         for step in 0..40_000u64 {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

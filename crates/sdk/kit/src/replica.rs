@@ -146,13 +146,17 @@ impl Replica {
         effects: &Effects<M>,
     ) -> Result<(Replica, DurableState), Halt> {
         let (mut replica, recovered) = Self::load(boot, effects)?;
-        let (mut durable, members) = (recovered.unwrap_or_default(), replica.membership());
+        let mut durable = recovered.unwrap_or_default();
+        let members = replica.membership();
         // A power failure during the first start can leave a log without the snapshot.
         if durable == DurableState::default() && !members.voters.is_empty() {
-            let (context, data) = (context(members), replica.snapshot_data());
+            let context = context(members);
+            let data = replica.snapshot_data();
             durable.snapshot = Snapshot { index: 1, term: 1, context, data };
             replica.wal = Wal::rewrite(&durable, effects);
-            (replica.snapshot, replica.applied, replica.commit) = (durable.snapshot.clone(), 1, 1);
+            replica.snapshot = durable.snapshot.clone();
+            replica.applied = 1;
+            replica.commit = 1;
         }
         replica.report_recovery(effects);
         Ok((replica, durable))
@@ -171,8 +175,8 @@ impl Replica {
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
         let DurableState { term, vote, snapshot, log, .. } = recovered.clone().unwrap_or_default();
-        let (mut machine, mut cluster) =
-            (ReplicatedState::new(MAX_SESSIONS), AdminState::default());
+        let mut machine = ReplicatedState::new(MAX_SESSIONS);
+        let mut cluster = AdminState::default();
         if snapshot.index > 0 {
             cluster.snapshot_conf_index = restore(&mut machine, &snapshot)?;
         } else if let StartMode::Bootstrap { voters, learners } = boot.start {
@@ -383,7 +387,8 @@ impl Replica {
     /// Records that the library switched to the configuration introduced by the entry at `index`.
     pub fn set_membership<M>(&mut self, index: u64, members: ClusterConfig, effects: &Effects<M>) {
         if (index, members) != (self.admin.index, self.admin.members) {
-            (self.admin.index, self.admin.members) = (index, members);
+            self.admin.index = index;
+            self.admin.members = members;
             self.report_membership(effects);
             self.reply_to_change(effects);
         }
@@ -549,7 +554,8 @@ impl Replica {
     fn serve_reads<M>(&mut self, effects: &Effects<M>) {
         let later = self.confirmed.split_off(&(self.applied + 1, 0));
         for ((_, request), key) in std::mem::replace(&mut self.confirmed, later) {
-            let (index, path) = (self.applied, ReadPath::ReadIndex);
+            let index = self.applied;
+            let path = ReadPath::ReadIndex;
             effects.emit(RaftEvent::Read { request, path, index });
             let response = Response::Output(Output::Value(self.machine.get(&key)));
             effects.reply(request, Reply::Ok { response, index, path });
@@ -604,8 +610,10 @@ impl Replica {
             Ok(members_index) => self.admin.snapshot_conf_index = members_index,
             Err(halt) => return effects.halt(halt),
         }
-        (self.snapshot, self.log) = (snapshot, log);
-        (self.applied, self.commit) = (index, index);
+        self.snapshot = snapshot;
+        self.log = log;
+        self.applied = index;
+        self.commit = index;
         effects.emit(RaftEvent::SnapshotInstalled {
             index,
             term: Some(term),
@@ -623,7 +631,8 @@ impl Replica {
 
     fn rewrite_wal<M>(&mut self, effects: &Effects<M>) {
         let RaftState { term, vote, .. } = self.raft_state;
-        let (snapshot, log) = (self.snapshot.clone(), self.log.clone());
+        let snapshot = self.snapshot.clone();
+        let log = self.log.clone();
         let now = DurableState { term, vote, commit: 0, snapshot, log };
         self.wal = Wal::rewrite(&now, effects);
         let last_index = self.last_index();

@@ -73,7 +73,8 @@ impl Sessions {
             Session { last_used: index, seq: 0, index: 0, output: Output::Done, digest: 0 },
         );
         // A snapshot from a node with a higher limit may already have exceeded ours.
-        let (open, max_sessions) = (self.table.len() as u64, self.max_sessions.max(before));
+        let open = self.table.len() as u64;
+        let max_sessions = self.max_sessions.max(before);
         assert!(open <= max_sessions, "{open} open sessions exceed the limit of {max_sessions}");
     }
 
@@ -87,7 +88,8 @@ impl Sessions {
         if request.seq < session.seq || request.seq == 0 {
             return DedupDecision::Refused(Refusal::Superseded);
         }
-        let (old, used) = (session.digest, session.last_used);
+        let old = session.digest;
+        let used = session.last_used;
         assert!(
             used <= index,
             "session {id} was used at index {index}, which precedes its previous use at \
@@ -114,9 +116,11 @@ impl Sessions {
     pub fn record_result(&mut self, index: u64, request: SessionSeq, answer: Output) {
         let id = request.session;
         let session = self.table.get_mut(&id).expect("the request was admitted");
-        let (seq, last) = (request.seq, session.seq);
+        let seq = request.seq;
+        let last = session.seq;
         assert!(seq > last, "session {id} executed request {seq} after request {last}");
-        let (old, used) = (session.digest, session.last_used);
+        let old = session.digest;
+        let used = session.last_used;
         assert!(
             used <= index,
             "session {id} recorded a result at index {index}, which precedes its previous \

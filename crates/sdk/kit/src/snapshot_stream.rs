@@ -29,11 +29,13 @@ pub struct StateWriter {
 impl StateWriter {
     pub(crate) fn new(conf_index: u64, state: &StateRouter, sessions: &Sessions) -> Self {
         let pairs = state.write_snapshot();
-        let (mut head, mut tail) = (Vec::new(), Vec::new());
+        let mut head = Vec::new();
+        let mut tail = Vec::new();
         put_varint(&mut head, conf_index);
         put_varint(&mut head, pairs.remaining());
         sessions.encode(&mut tail);
-        let (open, sessions) = (VecDeque::from([head.into()]), Some(tail.into()));
+        let open = VecDeque::from([head.into()]);
+        let sessions = Some(tail.into());
         StateWriter { pairs, buffered: open, sessions }
     }
 
@@ -203,7 +205,8 @@ mod tests {
     #[test]
     fn writer_is_unaffected_by_later_operations() {
         let mut machine = machine();
-        let (mut writer, before) = (machine.snapshot_writer(3), machine.encode(3));
+        let mut writer = machine.snapshot_writer(3);
+        let before = machine.encode(3);
         let op = Op::Delete { key: "1".into() };
         let id = ProposalId { origin: 1, nonce: 0, counter: 300 };
         machine.apply(300, &Command { id, session: None, action: CommandAction::Op(op) });

@@ -150,7 +150,9 @@ impl Wal {
     fn write<M>(&mut self, file: &str, payload: &[u8], effects: &Effects<M>) {
         let mut data = frame::begin_frame(payload.len());
         data.extend_from_slice(payload);
-        let (offset, watermark, chain) = (self.offset, self.synced, self.chain);
+        let offset = self.offset;
+        let watermark = self.synced;
+        let chain = self.chain;
         let at = FramePosition { sequence: SEQUENCE, offset, watermark, chain };
         self.chain = frame::finish_frame(&mut data, at);
         self.offset += data.len() as u64;
@@ -194,7 +196,8 @@ fn entries_record(first: u64, entries: &[WalEntry]) -> Vec<u8> {
 /// Replays all records in a file. Ignores a torn tail, and fails on any other damage.
 fn replay(bytes: &[u8]) -> Result<DurableState, Halt> {
     let mut recovered = DurableState::default();
-    let (mut offset, mut chain) = (0, 0);
+    let mut offset = 0;
+    let mut chain = 0;
     while offset < bytes.len() {
         let Some(found) = frame::read_frame(bytes, SEQUENCE, offset) else {
             let is_torn = frame::find_later_synced_frame(bytes, SEQUENCE, offset).is_none()
@@ -205,7 +208,8 @@ fn replay(bytes: &[u8]) -> Result<DurableState, Halt> {
         if found.chain != chain || apply_record(&mut recovered, Reader::new(payload)).is_none() {
             return Err(corrupt(offset));
         }
-        (offset, chain) = (found.end, found.crc);
+        offset = found.end;
+        chain = found.crc;
     }
     Ok(recovered)
 }
@@ -215,7 +219,8 @@ fn replay(bytes: &[u8]) -> Result<DurableState, Halt> {
 fn apply_record(recovered: &mut DurableState, mut reader: Reader) -> Option<()> {
     match reader.read_u8()? {
         VOTE => {
-            (recovered.term, recovered.vote) = (reader.read_u64()?, reader.read_u64()?);
+            recovered.term = reader.read_u64()?;
+            recovered.vote = reader.read_u64()?;
             return reader.is_empty().then_some(());
         }
         COMMIT => {
@@ -223,8 +228,10 @@ fn apply_record(recovered: &mut DurableState, mut reader: Reader) -> Option<()> 
             return reader.is_empty().then_some(());
         }
         SNAPSHOT => {
-            let (index, term) = (reader.read_u64()?, reader.read_u64()?);
-            let (context, data) = (reader.read_bytes()?, reader.read_bytes()?);
+            let index = reader.read_u64()?;
+            let term = reader.read_u64()?;
+            let context = reader.read_bytes()?;
+            let data = reader.read_bytes()?;
             recovered.snapshot = Snapshot { index, term, context, data };
             return reader.is_empty().then_some(());
         }
@@ -237,7 +244,8 @@ fn apply_record(recovered: &mut DurableState, mut reader: Reader) -> Option<()> 
     }
     recovered.log.truncate(before);
     while !reader.is_empty() {
-        let (term, kind) = (reader.read_u64()?, reader.read_u8()?);
+        let term = reader.read_u64()?;
+        let kind = reader.read_u8()?;
         let kind = EntryKind::ALL.into_iter().find(|known| *known as u8 == kind)?;
         recovered.log.push(WalEntry { term, kind, data: reader.read_bytes()? });
     }
@@ -263,7 +271,8 @@ mod tests {
 
     /// Builds a log file in which each record was synced before the next was written.
     fn file(records: &[Vec<u8>]) -> Vec<u8> {
-        let (mut file, mut chain) = (Vec::new(), 0);
+        let mut file = Vec::new();
+        let mut chain = 0;
         for record in records {
             let mut data = frame::begin_frame(record.len());
             data.extend_from_slice(record);
@@ -296,7 +305,8 @@ mod tests {
 
     #[test]
     fn log_continues_after_snapshot() {
-        let (context, data) = ("members".into(), "state".into());
+        let context = "members".into();
+        let data = "state".into();
         let snapshot = Snapshot { index: 7, term: 2, context, data };
         let records = [
             snapshot_record(&snapshot),

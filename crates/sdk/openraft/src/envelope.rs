@@ -77,10 +77,12 @@ pub(crate) fn serve<T: Body, R: Body>(
     node: &Node,
     handler: impl AsyncFn(T) -> Option<(MessageSummary, R)> + 'static,
 ) {
-    let (mut calls, handler) = (node.incoming_calls::<Envelope<T, R>>(), std::rc::Rc::new(handler));
+    let mut calls = node.incoming_calls::<Envelope<T, R>>();
+    let handler = std::rc::Rc::new(handler);
     tokio::task::spawn_local(async move {
         loop {
-            let ((request, responder), handler) = (calls.recv().await, handler.clone());
+            let (request, responder) = calls.recv().await;
+            let handler = handler.clone();
             tokio::task::spawn_local(async move {
                 if let Some((summary, response)) = handler(request.open()).await {
                     responder.respond(Envelope::new(summary, response));

@@ -124,7 +124,8 @@ impl Settings {
     /// Creates a node's configuration from the scenario's node settings.
     #[must_use]
     pub fn new(settings: &NodeSettings) -> Self {
-        let (options, workarounds) = (settings.options(), settings.options());
+        let options = settings.options();
+        let workarounds = settings.options();
         Settings { portable: settings.portable, options, workarounds }
     }
 

@@ -97,7 +97,8 @@ impl LogEntry {
         let mut hasher = Hasher(Digest::new(), 0);
         // If `Debug` fails, the output up to that point is still deterministic.
         let _ = write!(hasher, "{command:?}");
-        let (digest, bytes) = (hasher.0.finish(), hasher.1);
+        let digest = hasher.0.finish();
+        let bytes = hasher.1;
         LogEntry { position, kind: EntryKind::Command, digest, bytes, members: None }
     }
 }
@@ -140,7 +141,8 @@ impl Recovered {
                 entry.index, entry.term, before.index, before.term
             ));
         }
-        let (applied, config) = (self.machine.applied.index, self.machine.config.index);
+        let applied = self.machine.applied.index;
+        let config = self.machine.config.index;
         // If the node crashed while installing a snapshot, its log may still hold entries that
         // conflict with the snapshot. The log is known to match only up to an entry from the same
         // term as the applied one.
@@ -293,7 +295,8 @@ impl Tracker {
         let applied = machine.applied.index;
         // The node crashed after it installed a snapshot. openraft now purges the whole log.
         if applied > entries.last().map_or(purged.index, |entry| entry.position.index) {
-            (purged, entries) = (machine.applied, Vec::new());
+            purged = machine.applied;
+            entries = Vec::new();
         }
         let mut state = State {
             id: node.id(),
@@ -326,7 +329,8 @@ impl Tracker {
             state.entries.iter().for_each(|entry| tracker.report_entry(entry));
             tracker.report_configs(state);
         });
-        let (for_status, for_entries) = (tracker.state.clone(), tracker.state.clone());
+        let for_status = tracker.state.clone();
+        let for_entries = tracker.state.clone();
         tracker.node.set_status_fn(move || for_status.borrow().status());
         tracker.node.set_entry_lookup(move |index| for_entries.borrow().fingerprint(index));
         tracker
@@ -355,7 +359,8 @@ impl Tracker {
             if ballot == state.ballot {
                 return false;
             }
-            (state.ballot, state.has_stepped_down) = (ballot, false);
+            state.ballot = ballot;
+            state.has_stepped_down = false;
             if ballot.is_unique && !ballot.is_committed {
                 self.node.emit(RaftEvent::Vote { term: ballot.term, candidate: ballot.candidate });
             }
@@ -508,7 +513,9 @@ impl Tracker {
     }
 
     fn report_role(&self, state: &State) {
-        let (role, term, leader) = (state.role(), state.ballot.term, state.leader());
+        let role = state.role();
+        let term = state.ballot.term;
+        let leader = state.leader();
         self.node.emit(RaftEvent::Role { role, term, leader });
     }
 
@@ -518,7 +525,8 @@ impl Tracker {
     }
 
     fn report_persisted(&self, state: &State) {
-        let (term, vote) = (state.saved_ballot.term, state.saved_ballot.reported_vote());
+        let term = state.saved_ballot.term;
+        let vote = state.saved_ballot.reported_vote();
         // `save_committed` is not required to be durable.
         self.node.emit(RaftEvent::Persisted { term, vote, commit: 0, last_index: state.durable });
     }
@@ -571,9 +579,10 @@ mod tests {
             4 => LogEntry::membership(Position { index, term }, ClusterConfig::default()),
             _ => LogEntry::blank(Position { index, term }),
         });
-        let mut machine = MachineState::default();
-        (machine.applied, machine.config.index) = (applied, config);
-        let (purged, entries) = (Position { index: 2, term: 2 }, entries.collect());
+        let mut machine = MachineState { applied, ..MachineState::default() };
+        machine.config.index = config;
+        let purged = Position { index: 2, term: 2 };
+        let entries = entries.collect();
         Recovered { ballot: Ballot::default(), commit: 0, purged, entries, machine }.validate()
     }
 

@@ -98,7 +98,8 @@ fn initial_vote<C: SupportedTypes>(_: NodeId) -> Vote<C> {
 }
 
 fn ballot<C: SupportedTypes>(vote: &Vote<C>) -> Ballot {
-    let (term, candidate) = (vote.leader_id.get_term(), vote.leader_id.voted_for().unwrap_or(0));
+    let term = vote.leader_id.get_term();
+    let candidate = vote.leader_id.voted_for().unwrap_or(0);
     Ballot::new(term, candidate, vote.committed, has_unique_terms::<C>())
 }
 

@@ -126,7 +126,9 @@ impl State {
         let status = &mut self.status;
         match event {
             RaftEvent::Role { role, term, leader } => {
-                (status.role, status.term, status.leader) = (role, term, leader);
+                status.role = role;
+                status.term = term;
+                status.leader = leader;
             }
             RaftEvent::Append { index, term, digest, .. } => {
                 status.last_index = index;
@@ -138,14 +140,20 @@ impl State {
             }
             RaftEvent::Commit { index } => status.commit = index,
             RaftEvent::Apply { index, digest, .. } => {
-                (status.applied, self.digest) = (index, digest)
+                status.applied = index;
+                self.digest = digest;
             }
             RaftEvent::Conf { voters, outgoing, learners, .. } => {
-                (status.voters, status.outgoing, status.learners) = (voters, outgoing, learners);
+                status.voters = voters;
+                status.outgoing = outgoing;
+                status.learners = learners;
             }
             RaftEvent::SnapshotInstalled { index, digest, .. } => {
-                (status.first_index, status.last_index) = (index + 1, index);
-                (status.commit, status.applied, self.digest) = (index, index, digest);
+                status.first_index = index + 1;
+                status.last_index = index;
+                status.commit = index;
+                status.applied = index;
+                self.digest = digest;
                 self.log.clear();
             }
             RaftEvent::Compact { first_index } => {
@@ -173,8 +181,10 @@ impl Observer {
         digest: Option<u64>,
         emit: impl FnMut(RaftEvent) + Send + 'static,
     ) -> raft::Result<Self> {
-        let (raft, log) = (&node.raft, &node.raft.raft_log);
-        let (first_index, applied) = (log.first_index(), log.applied);
+        let raft = &node.raft;
+        let log = &node.raft.raft_log;
+        let first_index = log.first_index();
+        let applied = log.applied;
         let entries = log.entries(first_index, None, GetEntriesContext::empty(false))?;
         let status = RaftStatus {
             term: raft.term,
@@ -221,7 +231,8 @@ impl Observer {
     pub fn on_ready<S: Storage>(&mut self, node: &RawNode<S>, ready: &Ready) {
         let raft = &node.raft;
         self.report_votes(raft, ready);
-        let (role, before) = (role(raft.state), self.status());
+        let role = role(raft.state);
+        let before = self.status();
         let is_elected =
             role == Role::Leader && (before.role, before.term) != (Role::Leader, raft.term);
         if !is_elected {
@@ -231,7 +242,8 @@ impl Observer {
         }
         let metadata = ready.snapshot().get_metadata();
         if metadata.index > 0 {
-            let (index, term) = (metadata.index, Some(metadata.term));
+            let index = metadata.index;
+            let term = Some(metadata.term);
             self.report(RaftEvent::SnapshotInstalled { index, term, digest: None });
             self.report_config(index, metadata.get_conf_state());
             self.limit_unpersisted(index);
@@ -360,7 +372,8 @@ impl Observer {
         if !self.unpersisted.is_empty() {
             return None;
         }
-        let (last, found) = (self.status().last_index, storage.last_index());
+        let last = self.status().last_index;
+        let found = storage.last_index();
         if found != Ok(last) {
             return Some(format!("`Storage::last_index` returned {found:?} instead of {last}"));
         }
@@ -380,7 +393,9 @@ impl Observer {
 
     fn report_entries(&mut self, entries: &[Entry]) {
         for entry in entries {
-            let (index, term, kind) = (entry.index, entry.term, kind(entry));
+            let index = entry.index;
+            let term = entry.term;
+            let kind = kind(entry);
             self.report(RaftEvent::Append { index, term, kind, digest: digest(entry) });
         }
     }
@@ -515,7 +530,8 @@ mod tests {
         let mut numbers = Vec::new();
         for (leader, term, after, count) in [(2, 1, 0, 3), (3, 2, 1, 1)] {
             let mut append = message(MessageType::MsgAppend, leader, term);
-            (append.index, append.log_term) = (after, after);
+            append.index = after;
+            append.log_term = after;
             let entry = |index| Entry { index, term, ..Entry::default() };
             append.entries = (after + 1..=after + count).map(entry).collect();
             node.step(append).unwrap();

@@ -405,7 +405,8 @@ mod tests {
 
     #[test]
     fn cas_swaps_only_if_expected_value_matches() {
-        let (six, seven) = (Value::from("6"), Value::from("7"));
+        let six = Value::from("6");
+        let seven = Value::from("7");
         let cas = Op::Cas { key: "x".into(), expect: Some(six.clone()), value: seven.clone() };
         assert_eq!(cas.apply(Some(&six)), (Some(seven), Output::Swapped(true)));
         assert_eq!(cas.apply(None), (None, Output::Swapped(false)));

@@ -315,7 +315,8 @@ macro_rules! system_options {
 
         impl $crate::SystemOptions for $name {
             const SPECS: &'static [$crate::OptionSpec] = &[$({
-                let (key, about) = ($crate::key!($field), concat!($($doc),+).trim_ascii());
+                let key = $crate::key!($field);
+                let about = concat!($($doc),+).trim_ascii();
                 let default: $type = $default;
                 $crate::OptionSpec {
                     per_node: !stringify!($($node)?).is_empty(),

@@ -45,7 +45,8 @@ impl<A> TokioNode<A> {
     /// Runs the node until all of its threads are blocked, and queues the resulting effects.
     /// Returns the halt reason if the node has halted.
     fn run(&mut self, now: Nanos, effects: &Effects<Packet>) -> Option<Halt> {
-        let (process, node) = (&self.process, &self.process.node);
+        let process = &self.process;
+        let node = &self.process.node;
         let uptime = process.advance(now);
         node.with_sockets(|sockets| sockets.network.advance(uptime));
         let deadline =

@@ -161,11 +161,13 @@ impl Node {
     where
         F: Future<Output = Reply> + Send + 'static,
     {
-        let (node, mut requests) = (self.clone(), self.client_requests());
+        let node = self.clone();
+        let mut requests = self.client_requests();
         tokio::spawn(async move {
             loop {
                 let (id, request) = requests.recv().await;
-                let (node, reply) = (node.clone(), handler(request));
+                let node = node.clone();
+                let reply = handler(request);
                 tokio::spawn(async move { node.reply(id, reply.await) });
             }
         });

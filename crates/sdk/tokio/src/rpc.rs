@@ -138,7 +138,8 @@ impl Node {
         };
         let node = self.clone();
         incoming.map(move |(caller, id, payload)| {
-            let (node, response) = (node.clone(), None);
+            let node = node.clone();
+            let response = None;
             (downcast(payload), Responder { node, caller, id, response, marker: PhantomData })
         })
     }

@@ -120,7 +120,8 @@ impl Script {
         lost_bytes: u64,
         torn_writes: u32,
     ) -> Script {
-        let (how, during) = (CrashKind::Power, EffectKind::named(during));
+        let how = CrashKind::Power;
+        let during = EffectKind::named(during);
         self.event(EventKind::Crash { node, how, fault: 1, during, lost_bytes, torn_writes })
     }
 

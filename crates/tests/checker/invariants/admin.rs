@@ -21,7 +21,8 @@ impl Run {
     }
 
     fn request_change(&mut self, changes: &[ConfChange]) -> &mut Self {
-        let (changes, transition) = (changes.to_vec(), ConfTransition::Auto);
+        let changes = changes.to_vec();
+        let transition = ConfTransition::Auto;
         self.request_admin(1, AdminRequest::Reconfigure { changes, transition })
     }
 
@@ -145,7 +146,8 @@ fn old_configuration_does_not_satisfy_request() {
 #[test]
 fn response_is_matched_to_its_own_request() {
     let change = |change| {
-        let (changes, transition) = (vec![change], ConfTransition::Auto);
+        let changes = vec![change];
+        let transition = ConfTransition::Auto;
         AdminRequest::Reconfigure { changes, transition }
     };
     let mut run = configured();

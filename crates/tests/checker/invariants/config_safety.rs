@@ -117,7 +117,8 @@ fn leader_has_at_most_one_uncommitted_change() {
 
 #[test]
 fn uncommitted_configuration_may_be_replaced() {
-    let (four, five) = ([1, 2, 3, 4], [1, 2, 3, 5]);
+    let four = [1, 2, 3, 4];
+    let five = [1, 2, 3, 5];
     let mut run = cluster();
     run.change(1, 1, 1).conf(1, 1, &four, &[]);
     run.change(2, 1, 2).conf(2, 1, &five, &[]).commit(2, 1);
@@ -135,7 +136,8 @@ fn uncommitted_configuration_may_be_replaced() {
 
 #[test]
 fn snapshot_discards_uncommitted_configuration() {
-    let (four, five) = ([1, 2, 3, 4], [1, 2, 3, 5]);
+    let four = [1, 2, 3, 4];
+    let five = [1, 2, 3, 5];
     let mut run = cluster();
     run.change(1, 1, 1).conf(1, 1, &four, &[]);
     run.change(2, 1, 2).conf(2, 1, &five, &[]).commit(2, 1);

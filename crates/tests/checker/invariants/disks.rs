@@ -168,7 +168,8 @@ fn verdict_includes_linearizability() {
     let mut read = history.operations[0].clone();
     read.id = OpId { client: 2, number: 1 };
     read.op = Op::Get { key: "x".into() };
-    (read.invoked_seq, read.returned_seq) = (3, 4);
+    read.invoked_seq = 3;
+    read.returned_seq = 4;
     read.outcome = Outcome::Ok { output: Output::Value(None), path: ReadPath::Log, index: 0 };
     history.operations.push(read);
     let Verdict::Fail(found) = Run::new().checker.finish(&history, SearchLimits::new(1000)) else {

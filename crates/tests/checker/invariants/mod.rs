@@ -348,7 +348,8 @@ fn halt_needs_an_event_that_supports_its_reason() {
         EventKind::FaultStart { fault: 1, kind, detail }
     };
     let remove = |node| {
-        let (changes, transition) = (vec![ConfChange::Remove(node)], ConfTransition::Auto);
+        let changes = vec![ConfChange::Remove(node)];
+        let transition = ConfTransition::Auto;
         let admin = Box::new(AdminRequest::Reconfigure { changes, transition });
         EventKind::AdminInvoke { id: squall_history::OpId { client: 0, number: 1 }, admin }
     };

@@ -117,7 +117,8 @@ impl Run {
         to: &[NodeId],
         from: &[NodeId],
     ) -> &mut Self {
-        let (voters, outgoing) = (set(to), set(from));
+        let voters = set(to);
+        let outgoing = set(from);
         self.report(node, RaftEvent::Conf { index, voters, outgoing, learners: NodeSet::EMPTY })
     }
 

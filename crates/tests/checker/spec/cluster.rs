@@ -186,7 +186,8 @@ impl Cluster {
         new: &[NodeId],
         old: &[NodeId],
     ) -> &mut Self {
-        let (voters, outgoing) = (set(new), set(old));
+        let voters = set(new);
+        let outgoing = set(old);
         let learners = set(&[4]).difference(voters);
         self.report(node, RaftEvent::Conf { index, voters, outgoing, learners })
     }
@@ -194,13 +195,16 @@ impl Cluster {
     /// Reports the node's current state as durable.
     pub(super) fn claim_durable(&mut self, node: NodeId) -> &mut Self {
         let status = self.checker.node_status(node);
-        let (term, vote, last_index) = (status.term, status.vote, status.last_index);
+        let term = status.term;
+        let vote = status.vote;
+        let last_index = status.last_index;
         self.report(node, RaftEvent::Persisted { term, vote, commit: 0, last_index })
     }
 
     /// Syncs a file, and reports the node's current state as durable.
     pub(super) fn sync(&mut self, node: NodeId) -> &mut Self {
-        let (act, path) = (EffectKind::Sync, "wal".into());
+        let act = EffectKind::Sync;
+        let path = "wal".into();
         self.event(node, EventKind::Disk { node, act, path, source: None, bytes: 0, error: None });
         self.claim_durable(node)
     }

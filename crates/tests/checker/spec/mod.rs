@@ -340,7 +340,8 @@ fn first_append_after_recovery_verifies_nothing_if_it_is_rejected() {
 
 #[test]
 fn follower_keeps_the_entries_that_it_has_acknowledged() {
-    let (truncate, response) = (RaftEvent::Truncate { from: 3 }, message(HeartbeatResponse, 1));
+    let truncate = RaftEvent::Truncate { from: 3 };
+    let response = message(HeartbeatResponse, 1);
     let mut cluster = led();
     cluster.replicate(2, 2).replicate(2, 3).report(2, truncate);
     cluster.send(2, 1, response).breaks("ack-revoked");
@@ -435,7 +436,8 @@ fn new_leader_commits_before_it_changes_the_voters() {
 
 #[test]
 fn transfer_target_has_caught_up() {
-    let (transfer, timeout) = (|to| RaftEvent::Transfer { to }, message(TimeoutNow, 1));
+    let transfer = |to| RaftEvent::Transfer { to };
+    let timeout = message(TimeoutNow, 1);
     led().report(1, transfer(3)).send(1, 3, timeout).breaks("transfer-premature");
     led().report(1, transfer(2)).send(1, 2, timeout).conforms();
     led().send(1, 2, timeout).breaks("transfer-unrequested");
@@ -462,7 +464,8 @@ fn read_covers_the_inherited_entries() {
 
 #[test]
 fn read_is_confirmed_by_a_round_that_began_after_it() {
-    let (path, response) = (ReadPath::ReadIndex, message(HeartbeatResponse, 1));
+    let path = ReadPath::ReadIndex;
+    let response = message(HeartbeatResponse, 1);
     led().request_read(1).ping(2).serve_read(1, path, 1).conforms();
     led().request_read(1).serve_read(1, ReadPath::Local, 1).conforms();
     led().request_read(1).ping(4).serve_read(1, path, 1).breaks("read-unconfirmed");
@@ -705,7 +708,8 @@ fn read_request_may_be_forwarded_by_a_third_node() {
 
 #[test]
 fn forwarded_read_request_may_be_opaque_on_either_hop() {
-    let (read, opaque) = (MessageSummary::new(ReadIndex), MessageSummary::new(Other));
+    let read = MessageSummary::new(ReadIndex);
+    let opaque = MessageSummary::new(Other);
     for (first, second) in [(read, opaque), (opaque, read)] {
         let mut cluster = led_with(&allowing(&[RaftVariation::UnclassifiedMessages]));
         cluster.request_read(2).deliver(2, 3, first).deliver(3, 1, second).ping(3);
@@ -716,7 +720,8 @@ fn forwarded_read_request_may_be_opaque_on_either_hop() {
 
 #[test]
 fn proposed_write_is_refused_only_once_its_entry_cannot_commit() {
-    let (write, read) = (Op::Delete { key: "k".into() }, Op::Get { key: "k".into() });
+    let write = Op::Delete { key: "k".into() };
+    let read = Op::Get { key: "k".into() };
     let failed = || Outcome::Failed("dropped".into());
     let proposed = |op: &Op, attempt| {
         let mut cluster = led();

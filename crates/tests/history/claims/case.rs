@@ -219,7 +219,8 @@ impl Case<'_> {
     }
 
     fn both_swapped(&self, other: &Operation, observer: Option<&Operation>) {
-        let (seen, last) = (self.seen(), self.last);
+        let seen = self.seen();
+        let last = self.last;
         for one in [other, last] {
             assert_eq!(output(one), Some(&Output::Swapped(true)));
             assert!(
@@ -238,13 +239,15 @@ impl Case<'_> {
     }
 
     fn replaced(&self, by: &Operation, observer: Option<&Operation>, kind: AnomalyKind) {
-        let (seen, last) = (self.seen(), self.last);
+        let seen = self.seen();
+        let last = self.last;
         assert!(
             by.returned_seq < last.invoked_seq,
             "the witness did not return before the failing operation started"
         );
         assert!(rules_out(by, &seen), "the witness does not rule out the value");
-        let (from, until) = (by.invoked_seq, last.returned_seq);
+        let from = by.invoked_seq;
+        let until = last.returned_seq;
         let part = Case { initial: self.initial.clone(), all: self.part, ..*self };
         let holds = |case: &Case<'_>| {
             rules_out(by, &seen) && case.cannot_be_written(&seen, from, until, observer)
@@ -315,14 +318,15 @@ impl Case<'_> {
     }
 
     fn conflicting_reads(&self, other: &Operation, observers: &[Operation]) {
-        let (same_key, theirs) =
-            (self.seen(), saw(other).expect("the other operation observed a value"));
+        let same_key = self.seen();
+        let theirs = saw(other).expect("the other operation observed a value");
         assert!(same_key != theirs && other.returned_seq < self.last.returned_seq);
         let not_after = |held: &Held, first: &Operation, second: &Operation| {
             let case = Case { last: second, initial: self.initial.clone(), ..*self };
             let mut observers: Vec<Option<&Operation>> = observers.iter().map(Some).collect();
             observers.push(None);
-            let (from, until) = (first.invoked_seq, second.returned_seq);
+            let from = first.invoked_seq;
+            let until = second.returned_seq;
             observers
                 .into_iter()
                 .any(|observer| case.cannot_be_written(held, from, until, observer))

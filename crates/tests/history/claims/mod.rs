@@ -66,7 +66,8 @@ fn has_no_order(part: &[Operation], initial: Option<&Value>) -> bool {
                 |o: &Operation| o.op.is_read() || output(o) == Some(&Output::Swapped(false));
             window.retain(|o| o.invoked_seq > start || !is_quiet(o));
             for o in window.iter_mut().filter(|o| o.invoked_seq <= start) {
-                (o.returned_seq, o.outcome) = (u64::MAX, Outcome::Unknown("in flight".into()));
+                o.returned_seq = u64::MAX;
+                o.outcome = Outcome::Unknown("in flight".into());
             }
             initial_values
                 .iter()
@@ -157,8 +158,8 @@ fn verify_all(
         let mut history = draw_one(&mut SplitMix64::new(seed));
         if number % 2 == 0 {
             for o in &mut history.operations {
-                (o.invoked_at, o.returned_at) =
-                    (o.invoked_at | UNTIMED_FLAG, o.returned_at | UNTIMED_FLAG);
+                o.invoked_at |= UNTIMED_FLAG;
+                o.returned_at |= UNTIMED_FLAG;
             }
         }
         if let Some(kind) = verify(&history, &format!("seed {seed}")) {
@@ -282,7 +283,8 @@ fn locks(draw: &mut SplitMix64) -> History {
             is_held = lock::is_acquire(&op);
         }
         // Operations take effect in loop order, but their intervals may overlap.
-        let (early, late) = (draw.below(15), draw.below(15));
+        let early = draw.below(15);
+        let late = draw.below(15);
         let at = 20 + number * 10;
         let swapped = Outcome::Ok {
             output: Output::Swapped(true),
@@ -294,7 +296,8 @@ fn locks(draw: &mut SplitMix64) -> History {
             true => swapped,
             false => Outcome::Failed("fail".into()),
         };
-        let (invoked, returned) = ((at - early) * 40 + number, (at + late) * 40 + number);
+        let invoked = (at - early) * 40 + number;
+        let returned = (at + late) * 40 + number;
         operations.push(Operation {
             id: OpId { client, number },
             op,

@@ -247,7 +247,8 @@ fn kv(line: &Line<'_>) -> String {
         End::Refused => ("fail", value),
         End::GaveUp | End::Open => ("info", value),
     };
-    let (process, key) = (record.process, KEYS[record.key]);
+    let process = record.process;
+    let key = KEYS[record.key];
     format!("{{:process {process}, :type :{kind}, :f :{f}, :key \"{key}\", :value {value}}}\n")
 }
 
@@ -274,7 +275,9 @@ fn json(record: &Record, rng: &mut Rng) -> String {
         End::Answered(Answer::Done) => ("{}".to_owned(), record.ended),
         _ => ("null".to_owned(), record.invoked + rng.below(20)),
     };
-    let (process, key, call) = (record.process, KEYS[record.key], record.invoked);
+    let process = record.process;
+    let key = KEYS[record.key];
+    let call = record.invoked;
     format!(
         "{{\"ClientId\":{process},\"Input\":{{{op},\"Key\":\"{key}\"}},\"Call\":{call},\
          \"Output\":{output},\"Return\":{end}}}"

@@ -233,7 +233,8 @@ fn stores(rng: &mut Rng) -> TestCase {
 }
 
 fn locks(rng: &mut Rng) -> TestCase {
-    let (model, initial) = (HistoryModel::Mutex, State::Free);
+    let model = HistoryModel::Mutex;
+    let initial = State::Free;
     let keys = rng.pick(&[Keys::None, Keys::None, Keys::Field]);
     let count = if keys == Keys::None { 1 } else { 2 };
     TestCase { model, dialect: edn(rng, keys), initial, known: None, keys: count }
@@ -265,7 +266,8 @@ fn lock_matches_definition() {
 /// its verdict.
 #[test]
 fn optimized_reference_matches_plain_reference() {
-    let (mut right, mut wrong) = (0, 0);
+    let mut right = 0;
+    let mut wrong = 0;
     for seed in 0..400 * scale() {
         let mut rng = Rng::new(seed ^ 0xaaaa);
         let test_case = if rng.once_in(2) {

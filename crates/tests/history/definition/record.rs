@@ -103,7 +103,8 @@ pub(crate) fn draw(wanted: &Params<'_>, mut rng: Rng) -> Vec<Record> {
     let errors_left = [0, 3, 6, 12][rng.below(4)];
     let states = vec![wanted.initial.clone(); wanted.keys];
     let old = states.iter().map(|state| vec![state.clone()]).collect();
-    let (records, pending) = (Vec::new(), Vec::new());
+    let records = Vec::new();
+    let pending = Vec::new();
     let mut generator = Generator {
         wanted,
         rng,
@@ -158,7 +159,9 @@ impl Generator<'_> {
         let process = process.unwrap_or(self.processes);
         self.processes = self.processes.max(process + 1);
         let pos = self.records.len();
-        let (invoked, ended, end) = (self.lines, usize::MAX, End::Open);
+        let invoked = self.lines;
+        let ended = usize::MAX;
+        let end = End::Open;
         self.lines += 1;
         self.records.push(Record { process, key, call, invoked, ended, end });
         self.pending.push(Pending { pos, answer: None, is_unknown, is_ended: false });
@@ -192,7 +195,8 @@ impl Generator<'_> {
         if !pending.is_ended && self.rng.once_in(2) {
             pending.is_ended = true;
             let record = &mut self.records[pending.pos];
-            (record.end, record.ended) = (End::GaveUp, self.lines);
+            record.end = End::GaveUp;
+            record.ended = self.lines;
             self.lines += 1;
         }
         if is_over {
@@ -231,7 +235,8 @@ impl Generator<'_> {
     /// it.
     fn perform(&mut self, pos: usize) -> Option<Answer> {
         let misbehaves = self.misbehaves();
-        let (key, call) = (self.records[pos].key, self.records[pos].call.clone());
+        let key = self.records[pos].key;
+        let call = self.records[pos].call.clone();
         if call == Call::Read {
             let state =
                 if misbehaves { self.rng.pick(&self.old[key]) } else { self.states[key].clone() };

@@ -203,7 +203,8 @@ fn dirty_read(operations: &mut [Operation]) -> bool {
     let Some(write) = operations.iter().rposition(puts) else { return false };
     let failed = Outcome::Failed("refused".into());
     let value = Bytes::from_static(b"refused");
-    let (key, at) = (operations[write].op.key().clone(), operations[write].invoked_seq);
+    let key = operations[write].op.key().clone();
+    let at = operations[write].invoked_seq;
     let pos = reads(operations)
         .find(|&pos| operations[pos].op.key() == &key && operations[pos].invoked_seq > at);
     let saw = made(&operations[write]).cloned();

@@ -119,7 +119,8 @@ impl TestCluster {
             }),
         };
         host.incarnation += 1;
-        let (now, start) = (self.now, host.start);
+        let now = self.now;
+        let start = host.start;
         let boot =
             BootContext { id, incarnation, now, start, has_prior_state: incarnation > 0, random };
         match RaftNode::boot(&self.config, boot, &host.effects) {

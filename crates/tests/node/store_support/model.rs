@@ -155,7 +155,8 @@ impl Run {
     }
 
     fn install(&mut self, state: &mut State, ahead: u64, count: u64) {
-        let (index, term) = (state.last() + ahead, state.hard_state.term + 1);
+        let index = state.last() + ahead;
+        let term = state.hard_state.term + 1;
         let hard = hard_state(term, 0, index);
         let entries: Vec<_> = (1..=count).map(|i| entry(index + i, term, vec![9; 40])).collect();
         self.store.install_snapshot(&snapshot_message(index, term), entries.clone(), Some(&hard));

@@ -117,7 +117,8 @@ fn restart_applies_new_settings() {
 
 /// Returns the maximum number of nodes that were down or paused at the same time.
 fn max_unavailable(events: &[Event]) -> usize {
-    let (mut away, mut max) = (BTreeSet::new(), 0);
+    let mut away = BTreeSet::new();
+    let mut max = 0;
     for event in events {
         match &event.kind {
             EventKind::Phase { name: Phase::Settle } => break,
@@ -168,7 +169,8 @@ fn each_seed_samples_its_own_knobs() {
          loss = [0.1, 0.3] }\n[[swarm]]\nlinks = { every = '1s', for = '100ms', reorder = 0.1 }\n\
          [[swarm]]\ncrash = { on = 0.5, every = '1s', for = '100ms' }\n",
     );
-    let (mut losses, mut on) = (BTreeSet::new(), 0);
+    let mut losses = BTreeSet::new();
+    let mut on = 0;
     for seed in 0..40 {
         let plan = squall_simulator::build_plan(&chaos, seed);
         let knob = |name: &str| plan.knobs.iter().find(|(n, _)| n == name).map(|(_, value)| *value);

@@ -18,7 +18,8 @@ impl System for ClockProbe {
     type Message = u64;
 
     fn contract((): &()) -> Contract {
-        let (link, restart) = (LinkContract::DATAGRAMS, RestartContract::Durable);
+        let link = LinkContract::DATAGRAMS;
+        let restart = RestartContract::Durable;
         Contract { link, restart, ..Contract::MINIMAL }
     }
 

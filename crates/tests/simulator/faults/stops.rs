@@ -228,7 +228,9 @@ fn random_stops_respect_budget() {
 /// Returns the maximum number of nodes that were down at once during the fault phase, and the
 /// number of leaders terminated.
 fn max_unavailable(events: &[Event]) -> (usize, u64) {
-    let (mut away, mut max, mut leaders) = (BTreeSet::new(), 0, 0);
+    let mut away = BTreeSet::new();
+    let mut max = 0;
+    let mut leaders = 0;
     let mut leads = BTreeSet::new();
     for event in events.iter().take_while(|e| e.kind != EventKind::Phase { name: Phase::Settle }) {
         match &event.kind {

@@ -107,7 +107,8 @@ fn gradual_backlog_interleaves_senders_but_keeps_their_order() {
         assert_eq!(report.verdict, squall_trace::Verdict::Pass);
         requests
     };
-    let (mut at_once, mut gradual) = (requests(false), requests(true));
+    let mut at_once = requests(false);
+    let mut gradual = requests(true);
     at_once.retain(|(at, _)| *at == 1_300 * MS);
     gradual.retain(|(_, id)| at_once.iter().any(|(_, queued)| queued == id));
     assert!(at_once.len() > 12 && gradual.len() == at_once.len(), "{gradual:?}");
@@ -128,7 +129,8 @@ fn gradual_backlog_is_traced_in_the_order_in_which_it_is_handled() {
                 pause = { at = '700ms', for = '800ms', target = 'leader', gradual = true }";
     let scenario = squall_scenario::parse_scenario("x.toml", text, &[]).unwrap();
     for seed in 0..5 {
-        let (mut backlog, mut handled) = (Vec::new(), Vec::new());
+        let mut backlog = Vec::new();
+        let mut handled = Vec::new();
         let plan = squall_simulator::build_plan(&scenario, seed);
         let report = squall_bugs::run(&plan, &mut |event| match event.kind {
             EventKind::Receive { .. } if event.at == 1_500 * MS => backlog.push(event.seq),

@@ -66,7 +66,9 @@ pub(crate) fn build_document(input: &ReportInput) -> String {
 /// Returns the system's log records as JSON, skipping those that follow an omitted event. Each
 /// record's `after` field is the position of the preceding event in the report.
 fn log_records(input: &ReportInput, keep: &[bool]) -> Value {
-    let (mut keep, mut is_kept, mut count) = (keep.iter(), true, 0_usize);
+    let mut keep = keep.iter();
+    let mut is_kept = true;
+    let mut count = 0_usize;
     let records = interleave(&input.events, &input.logs).filter_map(|line| match line {
         EventOrLog::Event(_) => {
             is_kept = keep.next() == Some(&true);

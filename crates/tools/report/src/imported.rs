@@ -63,7 +63,8 @@ pub(crate) fn reconstruct_faults(events: &[NemesisEvent]) -> Vec<ImportedFault<'
     while let [first, tail @ ..] = rest {
         let completion = tail.first().filter(|next| next.name == first.name);
         rest = &tail[usize::from(completion.is_some())..];
-        let (name, last) = (first.name.as_str(), completion.unwrap_or(first));
+        let name = first.name.as_str();
+        let last = completion.unwrap_or(first);
         if names.iter().any(|start| ends(name, start)) {
             let open = faults.iter_mut().filter(|f| f.end.is_none() && ends(name, f.name));
             open.for_each(|fault| fault.end = Some(display_time(last.at)));
@@ -93,7 +94,8 @@ pub(crate) fn history_to_events(
     /// A placeholder for an event that has no sequence number in the imported history.
     const NONE: u64 = u64::MAX;
     let event = |seq, at, kind| Event { seq, at: display_time(at), cause: Event::NO_CAUSE, kind };
-    let (mut events, mut unordered) = (Vec::new(), Vec::new());
+    let mut events = Vec::new();
+    let mut unordered = Vec::new();
     for (fault, ImportedFault { name, start, end, .. }) in (1..).zip(faults) {
         let kind = FaultKind::named(name).unwrap_or(FaultKind::External);
         let detail = Box::default();
@@ -101,7 +103,8 @@ pub(crate) fn history_to_events(
         unordered.extend(end.map(|at| event(NONE, at, EventKind::FaultEnd { fault, kind })));
     }
     for operation in &found.history.operations {
-        let (id, op) = (operation.id, Box::new(operation.op.clone()));
+        let id = operation.id;
+        let op = Box::new(operation.op.clone());
         events.push(event(
             operation.invoked_seq,
             operation.invoked_at,

@@ -37,7 +37,8 @@ pub fn render_lanes(events: &[Event], query: Option<&Query>, max_rows: usize) ->
     let core = evidence(events);
     let last = core.last().copied().unwrap_or(u64::MAX);
     let mut drawn = Lanes::new(events);
-    let (mut rows, mut until) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut until = 0;
     for event in events {
         drawn.observe(event);
         let is_evidence = core.contains(&event.seq);

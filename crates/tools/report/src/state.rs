@@ -135,7 +135,8 @@ impl StateTable {
             self.nodes.get(&id)?;
         // A recovery reveals values whose later changes the system may not report.
         let is_known = |kind| *has_reported && self.reported.contains(kind);
-        let (log, up) = (&replica.log, replica.live);
+        let log = &replica.log;
+        let up = replica.live;
         let role = self.reported.contains(RaftEventKind::Role).then_some(replica.role);
         let last = (log.last_index(), log.term_at(log.last_index()).unwrap_or(0));
         Some(NodeState {
@@ -257,7 +258,8 @@ impl NodeState {
         let last =
             self.last.map_or("?".to_owned(), |(index, term)| format!("{index} (term {term})"));
         let [term, commit, applied] = [self.term, self.commit, self.applied].map(show);
-        let (id, restarts) = (format!("n{id}"), self.inc.to_string());
+        let id = format!("n{id}");
+        let restarts = self.inc.to_string();
         [id, self.condition(), term, commit, applied, last, disk, restarts, side.to_string()]
     }
 }
@@ -352,7 +354,8 @@ fault f1 (partition): {n1 n2}|{n3}
     #[test]
     fn node_that_missed_its_removal_is_marked_as_removed() {
         let conf = |node, index, voters| {
-            let (voters, none) = (NodeSet::first_n(voters), NodeSet::EMPTY);
+            let voters = NodeSet::first_n(voters);
+            let none = NodeSet::EMPTY;
             raft_event(node, RaftEvent::Conf { index, voters, outgoing: none, learners: none })
         };
         let commit = |node, index| raft_event(node, RaftEvent::Commit { index });

@@ -293,10 +293,12 @@ impl Selection {
             ));
         }
         let scenario = variable(SCENARIO_VARIABLE).filter(|name| !name.is_empty());
-        let (mut first, mut count) = (seeds.start, seeds.end - seeds.start);
+        let mut first = seeds.start;
+        let mut count = seeds.end - seeds.start;
         if let Some(text) = variable(SEED_VARIABLE) {
             let seed = seed::parse(&text).map_err(|error| format!("{SEED_VARIABLE}: {error}"))?;
-            (first, count) = (seed.value, 1);
+            first = seed.value;
+            count = 1;
         }
         if let Some(text) = variable(SEEDS_VARIABLE) {
             count = text.parse().ok().filter(|count| *count > 0).ok_or_else(|| {

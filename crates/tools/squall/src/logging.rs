@@ -92,14 +92,16 @@ impl Subscriber for Bridge {
     }
 
     fn event(&self, event: &tracing_core::Event<'_>) {
-        let (mut message, mut fields) = (String::new(), String::new());
+        let mut message = String::new();
+        let mut fields = String::new();
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
             let _ = match field.name() {
                 "message" => write!(message, "{value:?}"),
                 name => write!(fields, " {name}={value:?}"),
             };
         });
-        let (metadata, text) = (event.metadata(), message + &fields);
+        let metadata = event.metadata();
+        let text = message + &fields;
         let text = text.trim_start();
         diagnostics::log(tracing_level(metadata), metadata.target(), format_args!("{text}"));
     }

@@ -68,7 +68,8 @@ pub fn observe<S: Storage>(
 ) -> Result<Observer, BoxError> {
     let emitter = node.clone();
     let observer = Observer::new(raft, digest, move |event| emitter.emit(event))?;
-    let (for_status, for_entries) = (observer.status_handle(), observer.status_handle());
+    let for_status = observer.status_handle();
+    let for_entries = observer.status_handle();
     node.set_status_fn(move || for_status.status());
     node.set_entry_lookup(move |index| for_entries.entry(index));
     Ok(observer)

@@ -78,7 +78,8 @@ impl Recording {
             logs: Vec::new(),
             footer: None,
         };
-        let (mut counts, mut written) = (BTreeMap::new(), Ok(()));
+        let mut counts = BTreeMap::new();
+        let mut written = Ok(());
         let (session, records) = logging::collecting(logs);
         let mut write = |event: Option<&Event>| {
             for record in records.try_iter() {

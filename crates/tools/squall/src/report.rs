@@ -221,8 +221,8 @@ impl SimulationReport {
         create: impl Fn() -> io::Result<W>,
     ) -> io::Result<Option<Recording>> {
         let header = recording::trace_header(&self.sut, &self.plan, &self.overrides);
-        let (logs, signature) =
-            (logging::filter_from_env().ok().flatten(), self.report.verdict.signature());
+        let logs = logging::filter_from_env().ok().flatten();
+        let signature = self.report.verdict.signature();
         let expected = (self.report.hash, signature.as_deref().unwrap_or_default());
         let recorded =
             Recording::of_failure(&header, logs.as_ref(), expected, create, &|observer| {

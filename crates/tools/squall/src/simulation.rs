@@ -116,7 +116,8 @@ impl Simulation {
         &self,
         seeds: I,
     ) -> Result<impl Iterator<Item = SimulationReport> + use<I>, Error> {
-        let (simulation, scenario) = (self.clone(), self.load()?.0);
+        let simulation = self.clone();
+        let scenario = self.load()?.0;
         Ok(seeds.into_iter().map(move |seed| simulation.run_scenario(&scenario, seed)))
     }
 

@@ -56,7 +56,8 @@ impl Sut {
         S::Config: Debug,
     {
         let config = Arc::new(config);
-        let (for_text, for_contract) = (Arc::clone(&config), Arc::clone(&config));
+        let for_text = Arc::clone(&config);
+        let for_contract = Arc::clone(&config);
         Sut {
             name: name.to_owned(),
             version: version.to_owned(),
@@ -229,7 +230,8 @@ impl Sut {
         if self.workarounds.is_empty() {
             return Vec::new();
         }
-        let (declared, given) = (self.contract(scenario).settings, scenario.node_settings());
+        let declared = self.contract(scenario).settings;
+        let given = scenario.node_settings();
         let is_on = |key: &str| {
             let value = |default| given.options.get(key).unwrap_or(default);
             declared.option(key).map(|option| value(option.default))

@@ -43,7 +43,8 @@ impl Node {
             });
         }
         if let Some(boot) = line.get("boot") {
-            (self.is_primary, self.reads_stale) = (boot["id"] == PRIMARY, boot["bug"] == "stale");
+            self.is_primary = boot["id"] == PRIMARY;
+            self.reads_stale = boot["bug"] == "stale";
             let role = if self.is_primary { "leader" } else { "follower" };
             return json!({ "turn": 0, "status": { "role": role, "term": 1, "leader": PRIMARY } });
         }

@@ -149,7 +149,8 @@ impl ChildProcess {
     /// Writes the request and reads until a line is complete. Returns the line's length.
     fn transfer(&mut self) -> Result<usize, ExchangeError> {
         let started = Instant::now();
-        let (mut written, mut searched) = (0, 0);
+        let mut written = 0;
+        let mut searched = 0;
         loop {
             if written < self.request.len() {
                 written += match self.stdin.write(&self.request[written..]) {
@@ -198,7 +199,8 @@ impl ChildProcess {
             result => result?,
         };
         let [stdout, stderr, stdin] = pipes.map(|pipe| pipe.any() == Some(true));
-        let (stdout, stderr) = (stdout && self.stdout.is_some(), stderr && self.stderr.is_some());
+        let stdout = stdout && self.stdout.is_some();
+        let stderr = stderr && self.stderr.is_some();
         if stdout {
             read_once(&mut self.stdout, &mut self.buffer, &mut self.output)?;
         }
@@ -240,7 +242,8 @@ impl ChildProcess {
     /// On Linux, this first waits for the process to become idle. Other platforms don't expose that
     /// state.
     pub(crate) fn check_for_surplus_output(&mut self) -> Result<(), ExchangeError> {
-        let (started, stat) = (Instant::now(), format!("/proc/{}/stat", self.process.child.id()));
+        let started = Instant::now();
+        let stat = format!("/proc/{}/stat", self.process.child.id());
         let is_running = || {
             let stat = std::fs::read_to_string(&stat).unwrap_or_default();
             stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['R', 'D']))

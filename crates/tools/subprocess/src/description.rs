@@ -447,7 +447,8 @@ mod tests {
     use super::*;
 
     fn describe(mut fields: Value) -> Result<SystemDescription, String> {
-        (fields["name"], fields["version"]) = ("x".into(), "1".into());
+        fields["name"] = "x".into();
+        fields["version"] = "1".into();
         parse(SubprocessCommand::new("x", Vec::new()), fields.to_string().as_bytes())
     }
 

@@ -89,7 +89,8 @@ impl SubprocessModel {
         let calls = calls
             .map(|call| CallKind { name: call.name.leak(), returns_value: call.returns_value });
         let calls = calls.collect::<Vec<_>>().leak();
-        let (name, about) = (model.name.leak(), model.about.leak());
+        let name = model.name.leak();
+        let about = model.about.leak();
         SubprocessModel { name, about, calls, program, state: Mutex::default() }
     }
 
@@ -138,7 +139,8 @@ impl Model for SubprocessModel {
     }
 
     fn step(&self, state: &str, call: &str, argument: &str) -> (String, String) {
-        let (mut model, key) = (self.lock(), [state, call, argument].map(str::to_owned));
+        let mut model = self.lock();
+        let key = [state, call, argument].map(str::to_owned);
         let step = model.steps.get(&key).cloned().or_else(|| {
             let request = HostRequest::Step { model: self.name, state, call, argument };
             let step: StepResponse = self.ask(&mut model, &request)?;
@@ -155,7 +157,8 @@ impl Model for SubprocessModel {
     }
 
     fn generate(&self, random: &mut dyn Random, client: u64, number: u64) -> String {
-        let (mut model, seed) = (self.lock(), random.next_u64().to_string());
+        let mut model = self.lock();
+        let seed = random.next_u64().to_string();
         let request = HostRequest::Generate { model: self.name, seed, client, number };
         if let Some(GenerateResponse { call }) = self.ask(&mut model, &request) {
             let name = call.split(' ').next();

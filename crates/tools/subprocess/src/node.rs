@@ -106,7 +106,8 @@ impl System for SubprocessNode {
     fn contract(config: &SubprocessConfig) -> Contract {
         // Tolerating partial partitions requires pre-vote and check-quorum, which a scenario may
         // turn off.
-        let (mut contract, requested) = (config.description.contract, config.settings.portable);
+        let mut contract = config.description.contract;
+        let requested = config.settings.portable;
         let is_off = |support: Support<bool>, is_on: bool| support == Support::Honored && !is_on;
         contract.capabilities.tolerates_partial_partitions &=
             !is_off(contract.settings.pre_vote, requested.pre_vote)
@@ -262,7 +263,8 @@ impl SubprocessNode {
             }
             JsonEffect::Send(send) => {
                 let sent = self.sent.entry(send.to).or_default();
-                let (summary, position) = (send.summary(), (self.incarnation, *sent));
+                let summary = send.summary();
+                let position = (self.incarnation, *sent);
                 *sent += 1;
                 let bytes =
                     send.body.as_str().map_or_else(|| send.body.to_string().len(), str::len);
@@ -422,7 +424,8 @@ impl ReportedState {
         let status = &mut self.status;
         match event {
             RaftEvent::Role { role, term, leader } => {
-                (status.role, status.term) = (Some(role), Some(term));
+                status.role = Some(role);
+                status.term = Some(term);
                 // A system that never names a leader may simply not report it.
                 status.leader = status.leader.or((leader != 0).then_some(0)).and(Some(leader));
             }
@@ -438,7 +441,8 @@ impl ReportedState {
     /// validated yet, so it may be inconsistent.
     fn observe_log(&mut self, event: RaftEvent) {
         let ReportedState { status, first_index: first, entries, .. } = self;
-        let (old_first, len) = (*first, entries.len());
+        let old_first = *first;
+        let len = entries.len();
         let offset = |index: u64| index.saturating_sub(old_first).min(len as u64) as usize;
         match event {
             RaftEvent::Recovered {
@@ -447,7 +451,8 @@ impl ReportedState {
                 entries.clear();
                 *first = first_index.max(1);
                 status.commit = Some(commit);
-                (status.applied, status.digest) = (Some(snapshot_index), snapshot_digest);
+                status.applied = Some(snapshot_index);
+                status.digest = snapshot_digest;
             }
             RaftEvent::Append { index, term, digest, .. } if index >= old_first => {
                 // After a gap, only the entries from here on are known.
@@ -463,13 +468,15 @@ impl ReportedState {
             }
             RaftEvent::Commit { index } => status.commit = Some(index),
             RaftEvent::Apply { index, digest, .. } => {
-                (status.applied, status.digest) = (Some(index), digest);
+                status.applied = Some(index);
+                status.digest = digest;
             }
             RaftEvent::SnapshotInstalled { index, digest, .. } => {
                 entries.clear();
                 *first = index.saturating_add(1);
                 status.commit = status.commit.max(Some(index));
-                (status.applied, status.digest) = (Some(index), digest);
+                status.applied = Some(index);
+                status.digest = digest;
             }
             _ => return,
         }
@@ -486,7 +493,8 @@ mod tests {
 
     #[test]
     fn only_undelivered_messages_count_toward_the_limit() {
-        let (total, half) = (Arc::default(), MAX_UNDELIVERED_BYTES / 2);
+        let total = Arc::default();
+        let half = MAX_UNDELIVERED_BYTES / 2;
         let [first, _second] = [(); 2].map(|()| Reservation::new(&total, half).unwrap());
         assert!(Reservation::new(&total, 1).unwrap_err().contains("undelivered"));
         drop(first);

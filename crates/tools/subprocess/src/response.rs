@@ -202,7 +202,8 @@ enum JsonRefusal {
 impl ReplyArgs {
     /// Converts the arguments to a reply. Returns `None` unless exactly one outcome field is set.
     pub(crate) fn into_reply(self) -> Option<Reply> {
-        let (index, path) = (self.index.unwrap_or(0), self.path.map_or(ReadPath::Log, |p| p.0));
+        let index = self.index.unwrap_or(0);
+        let path = self.path.map_or(ReadPath::Log, |p| p.0);
         let ok = |response| Reply::Ok { response, index, path };
         let output = |output| ok(Response::Output(output));
         let refusal = self.refused.map(|refusal| match refusal {

@@ -24,7 +24,9 @@ pub struct DetectedShard {
 
 impl fmt::Display for DetectedShard {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (engine, variable, shard) = (self.scheduler, self.variable, self.shard);
+        let engine = self.scheduler;
+        let variable = self.variable;
+        let shard = self.shard;
         write!(out, "shard {shard} ({engine}, from {variable})")
     }
 }
@@ -101,7 +103,8 @@ fn from_index_and_count(
     index: u64,
     shards: Option<u64>,
 ) -> Result<DetectedShard, String> {
-    let (name, variable) = (engine.name, engine.index);
+    let name = engine.name;
+    let variable = engine.index;
     let given = match engine.count {
         Some(count) => number(env, count)?,
         None => None,

@@ -45,7 +45,8 @@ pub fn truncate(text: &str, chars_max: usize) -> String {
 /// Words, paths and spans in backticks are never split, so a line can be longer than 80 columns.
 #[must_use]
 pub fn wrap_text(text: &str, from: usize, indent: usize) -> String {
-    let (first, rest) = (" ".repeat(from), " ".repeat(indent));
+    let first = " ".repeat(from);
+    let rest = " ".repeat(indent);
     let options = textwrap::Options::new(COLUMNS)
         .initial_indent(&first)
         .subsequent_indent(&rest)

@@ -60,7 +60,8 @@ pub fn render_html(summary: &SweepSummary, pages: &BTreeMap<String, String>) -> 
 fn other_problems(summary: &SweepSummary) -> String {
     let others = problems(summary).into_iter().filter(|problem| !problem.is_failure);
     let paragraphs = others.map(|problem| {
-        let (title, message) = (escape(&problem.title), escape(&problem.message));
+        let title = escape(&problem.title);
+        let message = escape(&problem.message);
         let lines = problem.lines.iter().map(|line| format!("<pre>{}</pre>\n", escape(line)));
         format!("<p><strong>{title}:</strong> {message}</p>\n{}", lines.collect::<String>())
     });
@@ -166,8 +167,11 @@ fn failure_times(group: &FailureGroup) -> String {
     let peak: u64 = (0..columns).map(runs).max().unwrap_or(0);
     let start = |column: u64| format_duration(column * width * 1_000_000);
     let bars = (0..columns).map(|column| {
-        let (from, to, runs) = (start(column), start(column + 1), runs(column));
-        let (title, height) = (format_count(runs, "run", "runs"), percent(runs, peak));
+        let from = start(column);
+        let to = start(column + 1);
+        let runs = runs(column);
+        let title = format_count(runs, "run", "runs");
+        let height = percent(runs, peak);
         format!("<i title=\"{from} to {to}: {title}\" style=\"height:{height}\"></i>")
     });
     format!(
@@ -278,8 +282,8 @@ fn coverage(summary: &SweepSummary) -> String {
         None => format!("<li><code>{}</code>", escape(&point.name)),
     });
     if !never.is_empty() {
-        let (title, names) =
-            (format_count(never.len() as u64, "point", "points"), names.collect::<String>());
+        let title = format_count(never.len() as u64, "point", "points");
+        let names = names.collect::<String>();
         body += &format!(
             "<details><summary>{title} not reached</summary><ul class=\"wide\">{names}</ul></details>"
         );
@@ -297,7 +301,8 @@ fn coverage_growth(summary: &SweepSummary) -> String {
         let mut before = 0;
         let rows = steps.iter().map(|step| {
             let old = std::mem::replace(&mut before, step.combinations);
-            let (seeds, new) = (format_count(step.seeds, "seed", "seeds"), step.combinations - old);
+            let seeds = format_count(step.seeds, "seed", "seeds");
+            let new = step.combinations - old;
             let title = format!("{}: {} after {seeds}", scenario.name, step.combinations);
             let bar = bar([("p99", step.combinations)], total);
             row(&format!("{}, {seeds}", scenario.name), &title, &bar, &format!("+{new}"))
@@ -314,7 +319,8 @@ fn missed_coverage(summary: &SweepSummary) -> String {
     let missed = summary.missed_coverage();
     let scenarios = missed.chunk_by(|one, other| one.0.name == other.0.name).map(|points| {
         let names = points.iter().map(|(_, name)| format!("<code>{}</code>", escape(name)));
-        let (scenario, names) = (escape(&points[0].0.name), names.collect::<Vec<_>>().join(", "));
+        let scenario = escape(&points[0].0.name);
+        let names = names.collect::<Vec<_>>().join(", ");
         format!("<p><strong>Required coverage not reached in {scenario}:</strong> {names}</p>\n")
     });
     scenarios.collect()
@@ -367,7 +373,9 @@ fn chart(class: &str, rows: impl Iterator<Item = String>) -> String {
 
 /// Renders one row of a bar chart. `title` is its tooltip, and `bar` is HTML.
 fn row(label: &str, title: &str, bar: &str, value: &str) -> String {
-    let (label, title, value) = (escape(label), escape(title), escape(value));
+    let label = escape(label);
+    let title = escape(title);
+    let value = escape(value);
     format!("<div title=\"{title}\"><span>{label}</span>{bar}<span>{value}</span></div>\n")
 }
 

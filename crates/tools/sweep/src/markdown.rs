@@ -40,6 +40,7 @@ fn details(problem: &Problem, is_expanded: bool) -> String {
     let message = crate::format::wrap_text(&problem.message, 0, 0);
     let content = [&[message][..], &problem.lines].concat().join("\n");
     // Untrusted text must not be able to close the code block.
-    let (title, content) = (escape(&problem.title), content.replace("```", "'''"));
+    let title = escape(&problem.title);
+    let content = content.replace("```", "'''");
     format!("\n<details{open}><summary>{title}</summary>\n\n```text\n{content}\n```\n</details>\n")
 }

@@ -226,7 +226,8 @@ fn missed_failure(name: &str, sum: &ChunkRecord, expect: &SweepExpectation) -> O
     let found = || sum.findings.iter().flat_map(SeedFinding::signatures);
     let is_missed = |pattern: &&str| !found().any(|sig| signature_matches(pattern, sig));
     let missed: Vec<&str> = signatures.iter().map(String::as_str).filter(is_missed).collect();
-    let (names, runs) = (missed.join(" and "), format_thousands(sum.footer.run));
+    let names = missed.join(" and ");
+    let runs = format_thousands(sum.footer.run);
     let hint = if sum.footer.run < *within { "; run more seeds" } else { "" };
     (!missed.is_empty()).then(|| {
         format!(
@@ -303,7 +304,9 @@ fn nondeterminism(
     let conflicting = set.conflicting_chunks().filter(|(chunk, _)| requested.contains(chunk));
     let conflicting = conflicting.map(|(chunk, texts)| {
         let footer = set.get(chunk).expect("a conflicting chunk has a record").footer;
-        let (records, seeds, first) = (texts.len(), footer.run, footer.first);
+        let records = texts.len();
+        let seeds = footer.run;
+        let first = footer.first;
         let message = format!(
             "found {records} conflicting records for chunk {chunk} ({seeds} seeds starting \
                  at {first})"

@@ -287,7 +287,8 @@ impl SweepPlan {
             .map_err(|error| SweepPlanError(format!("invalid sweep plan: {error}")))?;
         if plan.kind != "plan" || plan.v.split('.').next() != SWEEP_FORMAT_VERSION.split('.').next()
         {
-            let (kind, v) = (&plan.kind, &plan.v);
+            let kind = &plan.kind;
+            let v = &plan.v;
             return Err(SweepPlanError(format!(
                 "unsupported plan format: found type `{kind}`, version {v}; create a new plan \
                  with this build"

@@ -24,7 +24,8 @@ pub(crate) struct Problem {
 
 impl Problem {
     fn new(kind: &str, scenario: &str, message: &str) -> Self {
-        let (title, scenario) = (format!("{kind} in {scenario}"), scenario.to_owned());
+        let title = format!("{kind} in {scenario}");
+        let scenario = scenario.to_owned();
         Problem { title, scenario, message: message.to_owned(), ..Problem::default() }
     }
 
@@ -116,7 +117,8 @@ fn missing_chunks(summary: &SweepSummary) -> Option<Problem> {
 fn missed_coverage(summary: &SweepSummary) -> Vec<Problem> {
     let missed = summary.missed_coverage();
     let scenarios = missed.chunk_by(|one, other| one.0.name == other.0.name).map(|points| {
-        let (scenario, names) = (points[0].0, points.iter().map(|(_, name)| *name));
+        let scenario = points[0].0;
+        let names = points.iter().map(|(_, name)| *name);
         let message = format!(
             "{} didn't reach {}; run more seeds, or pass `--no-require-coverage`",
             format_count(scenario.run, "run", "runs"),

@@ -224,7 +224,8 @@ impl ChunkRecord {
 
     /// Adds the findings and totals of another record for the same scenario.
     pub fn append(&mut self, part: ChunkRecord) {
-        let (sum, footer) = (&mut self.footer, part.footer);
+        let sum = &mut self.footer;
+        let footer = part.footer;
         sum.run += footer.run;
         sum.pass += footer.pass;
         sum.fail += footer.fail;

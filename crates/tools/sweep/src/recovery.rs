@@ -112,19 +112,19 @@ pub fn check_recovery_bounds(
     bounds: RecoveryBounds,
     all: &Histogram,
 ) -> (Vec<String>, Vec<String>) {
-    let (mut broken, mut open) = (Vec::new(), Vec::new());
+    let mut broken = Vec::new();
+    let mut open = Vec::new();
     for (name, part, bound) in percentiles(bounds) {
-        let (count, needed) = (all.count(), min_samples(part));
+        let count = all.count();
+        let needed = min_samples(part);
         if count < needed {
             let reason = format!(
                 "this percentile requires at least {needed} recoveries, but only {count} were measured"
             );
             open.push(format!("{name} was not checked: {reason}; run more seeds"));
         } else if is_exceeded(all, part, bound) {
-            let (found, bound) = (
-                format_time(all.quantile_upper_bound(part).unwrap_or_default()),
-                format_time(bound),
-            );
+            let found = format_time(all.quantile_upper_bound(part).unwrap_or_default());
+            let bound = format_time(bound);
             broken.push(format!(
                 "{name} of {count} recoveries is {found}, above the limit of {bound}"
             ));

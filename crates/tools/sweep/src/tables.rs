@@ -49,7 +49,8 @@ pub fn unexercised_check_lists(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str,
     let idle = checks.into_iter().filter(|check| {
         scenarios().all(|scenario| scenario.checks.get(*check).is_none_or(|runs| *runs == 0))
     });
-    let (mut unexpected, mut exempted) = (Vec::new(), Vec::new());
+    let mut unexpected = Vec::new();
+    let mut exempted = Vec::new();
     for check in idle {
         match scenarios().find_map(|scenario| scenario.exempt.get(check)) {
             Some(reason) => exempted.push((check, &**reason)),

@@ -243,7 +243,8 @@ fn report_change_not_applied(
     seq: u64,
     findings: &mut ViolationLog,
 ) {
-    let (requested, done) = ((0, open.seq), (0, seq));
+    let requested = (0, open.seq);
+    let done = (0, seq);
     let prefix = "a membership change was reported as successful";
     let Some((configuration, adopted)) = newest else {
         let message =

@@ -21,7 +21,8 @@ invariant! {
 /// Checks an apply event against the state of `replica` before the event.
 pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, findings: &mut ViolationLog) {
     let RaftEvent::Apply { index, .. } = *event.raft_event else { return };
-    let (node, last) = (event.node, replica.applied);
+    let node = event.node;
+    let last = replica.applied;
     // A node that doesn't report its recovery may resume at any index.
     let knows_last = last > 0 || findings.available().contains(RaftEventKind::Recovered);
     let mut report = |kind, since, message| {

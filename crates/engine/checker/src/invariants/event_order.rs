@@ -245,7 +245,9 @@ mod tests {
     /// Returns a Raft event of every kind.
     fn samples() -> Vec<RaftEvent> {
         let voters = NodeSet::first_n(3);
-        let (outgoing, learners, kind) = (NodeSet::EMPTY, NodeSet::EMPTY, EntryKind::Command);
+        let outgoing = NodeSet::EMPTY;
+        let learners = NodeSet::EMPTY;
+        let kind = EntryKind::Command;
         vec![
             RaftEvent::Recovered {
                 term: Some(1),

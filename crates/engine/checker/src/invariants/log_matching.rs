@@ -111,7 +111,8 @@ impl LogMatching {
             let evidence = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];
             findings.report(Kind::TermDecreased, &evidence, message);
         }
-        let (node, seq) = (event.node, event.seq);
+        let node = event.node;
+        let seq = event.seq;
         let new = SeenEntry { term, digest, previous_term, node, seq, is_shared: false };
         self.compare(index, new, findings);
     }

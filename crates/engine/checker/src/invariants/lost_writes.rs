@@ -134,7 +134,8 @@ mod tests {
     }
 
     fn put(number: u64, value: &'static str, interval: (u64, u64)) -> Operation {
-        let (key, value) = (Bytes::from("x"), Bytes::from(value));
+        let key = Bytes::from("x");
+        let value = Bytes::from(value);
         operation(number, Op::Put { key, value }, interval)
     }
 

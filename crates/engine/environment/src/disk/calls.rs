@@ -68,7 +68,8 @@ impl Disk {
             None => Box::new(Disk { calls: Calls::default(), ..self.clone() }),
         };
         lookahead.faults.clone_from(&self.faults);
-        (lookahead.rates, lookahead.limit) = (self.rates, self.limit);
+        lookahead.rates = self.rates;
+        lookahead.limit = self.limit;
         lookahead.injected.clear();
         lookahead.written_back.clear();
         let outcome =
@@ -77,7 +78,8 @@ impl Disk {
         let injected = lookahead.take_injected_faults();
         self.calls.lookahead = Some(lookahead);
         self.calls.count += 1;
-        let (number, limit) = (self.calls.count, self.limit);
+        let number = self.calls.count;
+        let limit = self.limit;
         self.calls.pending.push_back(PendingCall { number, randomness, outcome, limit, injected });
         DiskOutcome { ticket: number, result }
     }
@@ -134,8 +136,8 @@ impl Disk {
             outcome = OpOutcome::Interrupted(randomness.interruption);
             self.calls.lookahead = None;
         }
-        let (now, injected_before) =
-            (std::mem::replace(&mut self.limit, limit), self.injected.len());
+        let now = std::mem::replace(&mut self.limit, limit);
+        let injected_before = self.injected.len();
         let result = self.execute(&called.effect, randomness, outcome);
         self.limit = now;
         if !crashes {

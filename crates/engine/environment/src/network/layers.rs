@@ -112,7 +112,8 @@ impl Layers {
                 self.overlay(|layer| is_kept(layer) && layer.applies_to(from, to, message));
             if from.max(to) >= FIRST_CLIENT_ADDRESS {
                 // Requests and replies are never duplicated or corrupted.
-                (options.duplicate, options.corrupt) = (0, 0);
+                options.duplicate = 0;
+                options.corrupt = 0;
             }
             if options.in_order {
                 options.reorder = 0;
@@ -352,7 +353,8 @@ impl Clogs {
     pub(super) fn remove(&mut self, fault: u32) {
         self.ends.retain(|&(other, _)| other != fault);
         self.links.remove(fault);
-        let (clogs, layers) = (self.ends.len(), self.links.len());
+        let clogs = self.ends.len();
+        let layers = self.links.len();
         assert!(clogs == layers, "{clogs} clogs have an end time, but {layers} have links");
     }
 }

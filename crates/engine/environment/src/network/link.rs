@@ -96,7 +96,8 @@ impl Link {
         let takes =
             Nanos::try_from(takes).expect("even 4 GiB at one byte per second fits in Nanos");
         self.free_at = now.max(self.free_at) + takes;
-        let (end, latest) = (self.free_at, now + MAX_BACKLOG_DELAY + takes);
+        let end = self.free_at;
+        let latest = now + MAX_BACKLOG_DELAY + takes;
         assert!(end <= latest, "a message departs at {end}, after the limit of {latest}");
         Some(self.free_at)
     }

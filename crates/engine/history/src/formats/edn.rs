@@ -160,7 +160,8 @@ impl<'a> EdnReader<'a> {
     }
 
     fn word(&mut self) -> &'a str {
-        let (start, bytes) = (self.pos, self.text.as_bytes());
+        let start = self.pos;
+        let bytes = self.text.as_bytes();
         while self.pos < bytes.len() {
             match bytes[self.pos] {
                 b' ' | b'\t'..=b'\r' | b',' | b';' | b'"' | b'\\' => break,
@@ -266,7 +267,8 @@ impl<'a> EdnReader<'a> {
 
     /// Consumes a string literal, and returns its source text including the quotes.
     fn string_source(&mut self) -> Result<&'a str, HistoryFileError> {
-        let (start, start_line) = (self.pos, self.line);
+        let start = self.pos;
+        let start_line = self.line;
         self.pos += 1;
         loop {
             match self.next_char() {
@@ -336,7 +338,8 @@ fn fraction(word: &str) -> Option<String> {
     if let Some((numerator, denominator)) = word.split_once('/') {
         let numerator: i128 = integer(numerator)?.parse().ok()?;
         let denominator: u128 = integer(denominator)?.parse().ok()?;
-        let (mut divisor, mut rest) = (denominator, numerator.unsigned_abs());
+        let mut divisor = denominator;
+        let mut rest = numerator.unsigned_abs();
         while rest != 0 {
             (divisor, rest) = (rest, divisor % rest);
         }

@@ -201,7 +201,8 @@ pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Resul
             }
         };
         let input = json_request(&operation.op, ["Op", "Key", "Expect", "Value"]);
-        let (client, call) = (operation.id.client, operation.invoked_seq);
+        let client = operation.id.client;
+        let call = operation.invoked_seq;
         writeln!(out, "{}", std::mem::replace(&mut separator, ","))?;
         write!(
             out,

@@ -113,7 +113,8 @@ impl Survey {
         let (Some(f), Some(Datum::Integer(_))) = (keyword(form, "f"), form.get("process")) else {
             return Ok(());
         };
-        let (kind, value) = (keyword(form, "type"), value_of(form));
+        let kind = keyword(form, "type");
+        let value = value_of(form);
         self.keys.observe(line, form);
         if !matches!(self.functions.get(f), Some(Some(_))) {
             let error = unsupported::operation(f, value).map(|e| HistoryFileError::new(line, e));

@@ -26,7 +26,8 @@ const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 /// Returns whether `line` starts with a process and an event type, as in `history.txt`.
 pub(super) fn is_operation(line: &str) -> bool {
     let mut words = line.split_whitespace();
-    let (process, kind) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let process = words.next().unwrap_or_default();
+    let kind = words.next().unwrap_or_default();
     (is_number(process) || process.starts_with(':')) && TYPES.contains(&kind)
 }
 
@@ -153,7 +154,9 @@ fn operation(fields: &str) -> Result<(Datum<'_>, bool), String> {
         Ok(None) => Err(format!("the `{name}` field is missing: {}", expected(fields.trim()))),
         Err(error) => Err(error.message),
     };
-    let (process, kind, f) = (next("process")?, next("type")?, next("f")?);
+    let process = next("process")?;
+    let kind = next("type")?;
+    let f = next("f")?;
     let Some(name) = kind.keyword() else { return Err(expected(fields.trim())) };
     let is_unsuccessful = matches!(name, "fail" | "info");
     let is_nemesis = process.keyword().is_some();

@@ -95,7 +95,9 @@ impl KeySurvey {
 }
 
 fn evidence(form: &Datum<'_>) -> Option<KeyEvidence> {
-    let (kind, f, value) = (keyword(form, "type")?, keyword(form, "f")?, value_of(form));
+    let kind = keyword(form, "type")?;
+    let f = keyword(form, "f")?;
+    let value = value_of(form);
     let is_read = matches!(f, "read" | "get" | "contains");
     if kind != "invoke" && !(kind == "ok" && is_read && *value != Datum::Nil) {
         return None;
@@ -127,7 +129,9 @@ mod tests {
         let maps = lines.iter().map(|line| {
             let mut words = line.splitn(3, ' ');
             let mut word = || words.next().expect("the line has three fields");
-            let (kind, f, value) = (word(), word(), word());
+            let kind = word();
+            let f = word();
+            let value = word();
             format!("{{:process 1 :type :{kind} :f :{f} :value {value}}}\n")
         });
         let mut survey = KeySurvey::default();

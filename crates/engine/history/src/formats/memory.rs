@@ -33,8 +33,12 @@ pub fn estimate_memory(bytes: &[u8], format: HistoryFormat) -> u64 {
         HistoryFormat::JepsenEdn | HistoryFormat::PorcupineKv => (false, 2),
         HistoryFormat::History | HistoryFormat::JepsenText | HistoryFormat::JepsenLog => (true, 2),
     };
-    let (mut events, mut largest, mut spaces) = (0, 0, 0);
-    let (mut current, mut depth, mut is_in_word) = (0, 0u64, false);
+    let mut events = 0;
+    let mut largest = 0;
+    let mut spaces = 0;
+    let mut current = 0;
+    let mut depth = 0u64;
+    let mut is_in_word = false;
     let mut rest = bytes.iter();
     while let Some(&byte) = rest.next() {
         let was_in_word = std::mem::replace(&mut is_in_word, false);
@@ -62,7 +66,9 @@ pub fn estimate_memory(bytes: &[u8], format: HistoryFormat) -> u64 {
             }
         }
         if ends_event {
-            (events, largest, current) = (events + 1, largest.max(current), 0);
+            events += 1;
+            largest = largest.max(current);
+            current = 0;
         }
     }
     let operations = events / events_per_operation;

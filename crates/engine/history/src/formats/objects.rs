@@ -99,7 +99,8 @@ impl Calls {
     pub(super) fn invoke(&mut self, f: &str, key: Key, value: &Datum<'_>) -> Result<Op, String> {
         let names = self.model.calls().iter().chain([&READ_CALL]).map(|kind| kind.name);
         if !names.clone().any(|name| name == f) {
-            let (model, names) = (self.model.name(), names.collect::<Vec<_>>().join(", "));
+            let model = self.model.name();
+            let names = names.collect::<Vec<_>>().join(", ");
             return Err(format!(
                 "model `{model}` does not support `:{f}`: expected one of {names}"
             ));
@@ -281,7 +282,8 @@ pub(super) fn check_argument(op: &Op) -> Result<(), String> {
         return Ok(());
     }
     let expected = if shape == Shape::Integer { shape.expected() } else { "a single word" };
-    let (name, found) = (call.kind.name, truncate(call.argument));
+    let name = call.kind.name;
+    let found = truncate(call.argument);
     Err(format!("the argument of `{name}` should be {expected}, found `{found}`"))
 }
 

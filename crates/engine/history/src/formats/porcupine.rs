@@ -68,7 +68,8 @@ fn for_each_object(
         let fields =
             fields.map_err(|e| malformed(line(rest) + e.line().saturating_sub(1) as u64))?;
         visit(fields).map_err(|message| HistoryFileError::new(line(rest), message))?;
-        (rest, separator) = (rest[objects.byte_offset()..].trim_start(), ',');
+        rest = rest[objects.byte_offset()..].trim_start();
+        separator = ',';
     }
     if rest.trim_end() == "]" { Ok(()) } else { Err(malformed(line(rest))) }
 }
@@ -167,9 +168,11 @@ fn order(mut operations: Vec<Operation>) -> Vec<Operation> {
     for (seq, (_, returns, pos)) in (0..).zip(endpoints) {
         let operation = &mut operations[pos];
         if returns {
-            (operation.returned_seq, operation.returned_at) = (seq, seq | UNTIMED_FLAG);
+            operation.returned_seq = seq;
+            operation.returned_at = seq | UNTIMED_FLAG;
         } else {
-            (operation.invoked_seq, operation.invoked_at) = (seq, seq | UNTIMED_FLAG);
+            operation.invoked_seq = seq;
+            operation.invoked_at = seq | UNTIMED_FLAG;
         }
     }
     operations

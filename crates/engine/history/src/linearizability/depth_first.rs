@@ -201,14 +201,16 @@ impl<'a> DepthFirstSearch<'a> {
     /// Returns the linearization as indexes in [`KeyModel::steps`]. The search must have succeeded.
     pub(super) fn order(&self) -> Vec<u32> {
         let mut used = vec![0; self.optional.groups.len()];
-        let (mut order, mut copied) = (Vec::new(), 0);
+        let mut order = Vec::new();
+        let mut copied = 0;
         for Frame { before, .. } in &self.frames {
             let Some(group) = before.group.map(|group| group as usize) else { continue };
             order.extend(&self.taken[copied..before.taken]);
             order.push(
                 self.model.endpoints[self.optional.groups[group].calls[used[group]] as usize].step,
             );
-            (copied, used[group]) = (before.taken, used[group] + 1);
+            copied = before.taken;
+            used[group] += 1;
         }
         order.extend(&self.taken[copied..]);
         order
@@ -544,8 +546,10 @@ impl PendingOps {
     /// Creates a list of all completed operations of `model`.
     fn new(model: &KeyModel) -> PendingOps {
         let nodes = model.endpoints.len() + 1;
-        let (mut next, mut previous) = (vec![HEAD; nodes], vec![HEAD; nodes]);
-        let (mut last, mut len) = (HEAD, 0);
+        let mut next = vec![HEAD; nodes];
+        let mut previous = vec![HEAD; nodes];
+        let mut last = HEAD;
+        let mut len = 0;
         for (pos, endpoint) in model.endpoints.iter().enumerate() {
             if model.steps[endpoint.step as usize].deadline == u32::MAX {
                 continue;

@@ -33,7 +33,8 @@ impl OperationTerminology {
     #[must_use]
     pub fn describe_request(self, operation: &Operation) -> String {
         let op = &operation.op;
-        let (name, key) = (op.name(), text(op.key()));
+        let name = op.name();
+        let key = text(op.key());
         if self == OperationTerminology::Lock {
             let verb = if lock::is_acquire(op) { "acquire" } else { "release" };
             return match op.key().as_ref() {

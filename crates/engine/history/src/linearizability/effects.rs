@@ -102,7 +102,8 @@ pub(super) fn write_bound<'a>(
 ) -> WriteBound<'a> {
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
     let mut writers = all.iter().filter(in_time).filter(|o| can_produce(o, seen));
-    let (first, more) = (writers.next(), writers.next());
+    let first = writers.next();
+    let more = writers.next();
     let is_once = more.is_none() && !(first.is_some() && initial == seen);
     let returns = [first, more].into_iter().flatten().chain(writers).map(|o| o.returned_seq);
     let until = returns.max().unwrap_or(0);

@@ -347,7 +347,8 @@ impl ViolationExplanation {
             }
             ViolationExplanation::LockNotHeld(None) => ", but no client held it".to_owned(),
             ViolationExplanation::LockNotHeld(Some(other)) => {
-                let (who, at) = (other.id, time(other.returned_at));
+                let who = other.id;
+                let at = time(other.returned_at);
                 format!(
                     ", but op {who} had released it at {at} and no client acquired it in between"
                 )
@@ -392,7 +393,8 @@ fn elements_ahead(
     unknown: usize,
 ) -> String {
     let identify = |operation| OperationTerminology::Store.identify(operation);
-    let (latest, next) = (identify(latest), behind.map_or("the dequeue".to_owned(), identify));
+    let latest = identify(latest);
+    let next = behind.map_or("the dequeue".to_owned(), identify);
     match unknown {
         0 => format!(
             ", but {latest} had completed before {next} was invoked, and its element was still in \
@@ -407,7 +409,8 @@ fn elements_ahead(
 }
 
 fn wrong_membership(value: &[u8], is_present: bool, by: &Operation) -> String {
-    let (value, at) = (element(value), time(by.returned_at));
+    let value = element(value);
+    let at = time(by.returned_at);
     let (now, earlier) = if is_present { ("present", "absent") } else { ("absent", "present") };
     let who = OperationTerminology::Store.identify(by);
     match by.outcome {

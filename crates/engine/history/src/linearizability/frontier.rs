@@ -731,7 +731,8 @@ impl FrontierSearch<'_> {
     fn droppable(&mut self) -> (Slots, Slots) {
         let all_done = self.frontier.list().iter().fold(Slots::MAX, |all, c| all & c.done);
         let is_tight = self.taken.count_ones() > SLOTS_TIGHT;
-        let (mut droppable, mut pooled) = (0, 0);
+        let mut droppable = 0;
+        let mut pooled = 0;
         for open in self.open.iter().filter(|open| open.is_optional()) {
             if all_done & open.bit() != 0 {
                 droppable |= open.bit();

@@ -193,7 +193,8 @@ impl KeyModel {
         let mut edges = trace_appends(&mut values);
         let mut model = KeyModel { initial: values.state(initial), ..KeyModel::default() };
         model.build_steps(&known, &values);
-        let (states, suffixes) = (values.states.len() + 1, values.suffixes.len());
+        let states = values.states.len() + 1;
+        let suffixes = values.suffixes.len();
         rewrite_appends(&mut model, &mut edges, states, suffixes);
         model.suffix_relevant_until = vec![0; suffixes];
         model.compute_lifetimes(states, &edges);

@@ -210,11 +210,13 @@ impl ObjectSearch<'_> {
                 let frame = frames.pop().expect("the stack is not empty");
                 if let Some(pos) = self.order.pop() {
                     self.remaining.insert(pos);
-                    (self.state, self.shared) = (frame.state, self.shared.min(self.order.len()));
+                    self.state = frame.state;
+                    self.shared = self.shared.min(self.order.len());
                 }
                 continue;
             };
-            let (linearized, below) = (frame.linearized ^ mix(next as u64), frame.bytes);
+            let linearized = frame.linearized ^ mix(next as u64);
+            let below = frame.bytes;
             meter.bytes = visited.bytes() + allocated(&frames) + below;
             meter.position = (self.order.len() as u64, self.operations.len() as u64);
             meter.tick()?;
@@ -254,7 +256,8 @@ impl ObjectSearch<'_> {
         if returns > self.longest.blocked_at {
             self.longest.order.truncate(self.shared);
             self.longest.order.extend(&self.order[self.shared..]);
-            (self.longest.blocked_at, self.shared) = (returns, self.order.len());
+            self.longest.blocked_at = returns;
+            self.shared = self.order.len();
         }
         if returns == u64::MAX {
             return None;

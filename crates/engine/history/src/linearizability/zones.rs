@@ -169,7 +169,9 @@ impl ValueGroups {
         let pos = group;
         let group = &mut self.list[group as usize];
         if group.call == NEVER {
-            (group.call, group.returned, group.from) = (call, returned, from);
+            group.call = call;
+            group.returned = returned;
+            group.from = from;
             return;
         }
         group.shared = true;
@@ -224,7 +226,8 @@ impl ValueGroups {
         }
         for group in &mut self.list {
             if !group.seen && group.call != NEVER && group.returned == NEVER {
-                (group.call, group.from) = (NEVER, NONE);
+                group.call = NEVER;
+                group.from = NONE;
             }
         }
     }
@@ -375,7 +378,9 @@ impl ValueGroups {
         let pos = group;
         let group = &mut self.list[pos as usize];
         let first = (group.call, group.returned, group.from);
-        (group.call, group.returned, group.from) = (0, 0, NONE);
+        group.call = 0;
+        group.returned = 0;
+        group.from = NONE;
         if first.0 == NEVER {
             return;
         }
@@ -402,7 +407,8 @@ pub(super) fn of_model(model: &KeyModel) -> KeyDecision {
         groups.write(model.initial, NONE, 0, 0);
     }
     for step in &model.steps {
-        let (call, returned) = (moment(step.call), moment(step.deadline));
+        let call = moment(step.call);
+        let returned = moment(step.deadline);
         match step.action {
             Action::Read(state) => groups.read(state, call, returned),
             Action::Mismatch(state) => groups.mismatch(state, call, returned),

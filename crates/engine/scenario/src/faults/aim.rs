@@ -108,7 +108,8 @@ impl Aim {
             UNTIL_PROBABILITY
         };
         if stream.with_probability(until) && fault.why_until_is_invalid().is_none() {
-            let (trigger, after) = (stream.choose(&TRANSITIONS).clone(), delay(stream));
+            let trigger = stream.choose(&TRANSITIONS).clone();
+            let after = delay(stream);
             planned.until =
                 Some(TriggerCondition { trigger, nth: 1, after, times: 1, cooldown: 0 });
         }

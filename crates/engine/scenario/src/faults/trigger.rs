@@ -102,7 +102,9 @@ impl TriggerCondition {
         let after = reader.optional(table, "after", Reader::duration);
         let times = reader.optional(table, "times", |r, n| r.int32(n, 1..=MAX_TIMES));
         let every = reader.optional(table, "every", Reader::duration).unwrap_or(0);
-        let (nth, after, times) = (nth.unwrap_or(1), after.unwrap_or(0), times.unwrap_or(1));
+        let nth = nth.unwrap_or(1);
+        let after = after.unwrap_or(0);
+        let times = times.unwrap_or(1);
         Some(TriggerCondition { trigger: trigger?, nth, after, times, cooldown: every })
     }
 

@@ -102,8 +102,8 @@ fn case(
     if let (Some(scenario), true) = (&mut scenario, reader.diagnostics.is_empty() && !pinned) {
         scenario.draws = draws(reader, &tree, stem, overrides);
     }
-    let (mut scenario, Expectations { verdict: expect, required_checks, recovery_max }) =
-        (scenario?, expect?);
+    let mut scenario = scenario?;
+    let Expectations { verdict: expect, required_checks, recovery_max } = expect?;
     if pinned {
         scenario.swarm = Vec::new();
     }

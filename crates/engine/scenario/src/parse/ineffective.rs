@@ -56,7 +56,8 @@ pub(crate) fn check_operations(
 ) {
     let entries = script.iter().zip(top.get("op").map_or(&[][..], Node::items));
     for (op, entry) in entries.filter(|(op, _)| !op.optional && op.at >= fault_phase) {
-        let (at, end) = (format_duration(op.at), format_duration(fault_phase));
+        let at = format_duration(op.at);
+        let end = format_duration(fault_phase);
         let message = format!("this operation starts at {at}, but the fault phase ends at {end}");
         let span = entry.get("at").unwrap_or(entry).span;
         reader.error("S032", message, span, "expected a time before `limits.duration`").help =
@@ -71,7 +72,8 @@ type FaultError = (&'static str, String, &'static str);
 /// faults.
 fn check_alone(fault: &ScriptedFault, context: &FaultContext<'_>) -> Option<FaultError> {
     if fault.at >= context.fault_phase {
-        let (at, fault_phase) = (format_duration(fault.at), format_duration(context.fault_phase));
+        let at = format_duration(fault.at);
+        let fault_phase = format_duration(context.fault_phase);
         let message =
             format!("this fault starts at {at}, but the fault phase ends at {fault_phase}");
         return Some(("at", message, "expected a time before `limits.duration`"));

@@ -344,7 +344,8 @@ impl SimNode {
     /// Schedules an event for the current incarnation, `after` nanoseconds from now.
     #[inline]
     fn schedule(&self, world: &mut World<'_>, after: Nanos, event: ScheduledNodeEvent) {
-        let (node, incarnation) = (self.id, self.incarnation);
+        let node = self.id;
+        let incarnation = self.incarnation;
         world.schedule(world.now() + after, ScheduledEvent::Node { node, incarnation, event });
     }
 
@@ -371,7 +372,8 @@ impl SimNode {
             && let Some(status) = self.status()
         {
             let previous = (self.role, self.term);
-            (self.role, self.term) = (status.role.unwrap_or_default(), status.term.unwrap_or(0));
+            self.role = status.role.unwrap_or_default();
+            self.term = status.term.unwrap_or(0);
             if let Some(role) = status.role.filter(|_| (self.role, self.term) != previous)
                 && !world.effective_plan.contract.raft_events.contains(RaftEventKind::Role)
             {
@@ -394,10 +396,12 @@ impl SimNode {
         let _ = catch_panic(|| self.system = None);
         self.effects.clear();
         self.mailbox.clear();
-        (self.backlog, self.defers_receipts) = (0, false);
+        self.backlog = 0;
+        self.defers_receipts = false;
         self.unanswered.clear();
         self.timers.clear();
-        (self.busy, self.busy_until) = (false, 0);
+        self.busy = false;
+        self.busy_until = 0;
         self.current = None;
         self.submissions = Submissions::default();
         self.pending_latency = 0;
@@ -544,7 +548,8 @@ impl SimNode {
     /// moment on. One sender can thus be far ahead of another, which a uniform shuffle makes unlikely.
     fn shuffle_backlog(&mut self, in_order: bool, stream: &mut RngStream) {
         const SPAN: u64 = 1 << 32;
-        let (mut senders, len) = (BTreeMap::new(), self.mailbox.len() as u64);
+        let mut senders = BTreeMap::new();
+        let len = self.mailbox.len() as u64;
         self.mailbox.make_contiguous().sort_by_cached_key(|queued| {
             let sender = match queued.input {
                 // This message arrived before the pause.
@@ -760,8 +765,10 @@ impl SimNode {
         }
         match raft_event {
             RaftEvent::Role { role, term, .. } => {
-                (self.role, self.term) = (role, term);
-                (self.reported.role_events, self.reported.role) = (true, true);
+                self.role = role;
+                self.term = term;
+                self.reported.role_events = true;
+                self.reported.role = true;
             }
             RaftEvent::Persisted { term: 1.., .. }
             | RaftEvent::Recovered { term: Some(1..), .. } => self.has_durable_term = true,
@@ -819,7 +826,9 @@ impl SimNode {
         let (until, fault) = self.stall;
         let stalled = until.saturating_sub(now + pending_latency).max(self.is_hung.into());
         if stalled > 0 {
-            let (cause, path, what) = (self.cause, effect.path().clone(), DiskFault::Stall);
+            let cause = self.cause;
+            let path = effect.path().clone();
+            let what = DiskFault::Stall;
             world
                 .record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes: 0 });
         }
@@ -845,8 +854,10 @@ impl SimNode {
         if self.disk.borrow().has_injected_faults() {
             self.record_disk_faults(world, 0);
         }
-        let (bytes, error) = (result.unwrap_or(0), result.err());
-        let (path, source) = (effect.path().clone(), source_path(effect));
+        let bytes = result.unwrap_or(0);
+        let error = result.err();
+        let path = effect.path().clone();
+        let source = source_path(effect);
         let seq = world.record(
             cause,
             EventKind::Disk { node: self.id, act: effect.kind(), path, source, bytes, error },
@@ -1303,7 +1314,8 @@ impl SimNode {
         if self.is_up() {
             self.terminate(world, CrashMode::Kill, fault, None, None);
         }
-        (self.lifecycle, self.is_destroyed) = (NodeLifecycle::Halted, true);
+        self.lifecycle = NodeLifecycle::Halted;
+        self.is_destroyed = true;
     }
 
     /// Schedules a restart after `downtime` nanoseconds.
@@ -1357,7 +1369,8 @@ impl SimNode {
         let stopping = self.stopping;
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
-        let (cause, incarnation) = (self.cause, self.incarnation);
+        let cause = self.cause;
+        let incarnation = self.incarnation;
         let detail = format_truncated(&halt.detail, MAX_DETAIL_BYTES).into_boxed_str();
         world.has_protocol_error |= halt.reason == HaltReason::ProtocolError;
         if halt.reason == HaltReason::Unsupported {
@@ -1615,7 +1628,8 @@ impl SimNode {
 
     /// Cancels the node's pending crashes, and makes its other faults last until they are cleared.
     pub(crate) fn freeze_faults(&mut self, now: Nanos) {
-        (self.crash, self.crash_loop) = (None, None);
+        self.crash = None;
+        self.crash_loop = None;
         self.is_hung = self.has_stalled_disk(now);
     }
 

@@ -128,7 +128,9 @@ impl Injector<'_, '_> {
         let op = &mut self.nemesis.admin.operations[index];
         if let Some(to) = to.filter(|&to| to <= self.cluster.len()) {
             op.attempt += 1;
-            let (attempt, admin, cause) = (op.attempt, op.admin.clone(), op.cause);
+            let attempt = op.attempt;
+            let admin = op.admin.clone();
+            let cause = op.cause;
             let number = index as u64 + 1;
             let id = OpId { client: 0, number };
             let cause = self.world.record(cause, EventKind::Attempt { id, to, attempt });
@@ -169,7 +171,9 @@ impl Injector<'_, '_> {
     fn end_admin(&mut self, index: usize, error: Option<&'static str>, cause: u64) {
         let op = &mut self.nemesis.admin.operations[index];
         op.done = true;
-        let (fault, deadline, repeated) = (op.fault, op.deadline, op.attempt > 1);
+        let fault = op.fault;
+        let deadline = op.deadline;
+        let repeated = op.attempt > 1;
         let last_refusal = op.last_refusal;
         let next = std::mem::take(&mut op.next);
         let id = OpId { client: 0, number: index as u64 + 1 };
@@ -223,8 +227,8 @@ impl Injector<'_, '_> {
         };
         let last_refusal =
             op.last_refusal.map_or(String::new(), |reason| format!(" (last response: {reason})"));
-        let (what, since) =
-            (describe_admin_request(&op.admin), squall_trace::text::format_time(op.started_at));
+        let what = describe_admin_request(&op.admin);
+        let since = squall_trace::text::format_time(op.started_at);
         let message =
             format!("the request \"{what}\" has been pending since {since}{last_refusal}");
         Some(Violation { ops: vec![OpId { client: 0, number }], ..Violation::new(kind, message) })
@@ -260,7 +264,8 @@ impl Injector<'_, '_> {
         if view.voters.is_empty() && self.cluster.leader().is_some() {
             // The system doesn't include its configuration in its status.
             let known = self.world.checker().membership();
-            (view.voters, view.learners) = (known.voters, known.learners);
+            view.voters = known.voters;
+            view.learners = known.learners;
             view.outgoing = known.outgoing.union(known.uncertain);
         }
         let members = view.voters.union(view.learners).union(view.outgoing);
@@ -305,7 +310,8 @@ fn joiners(admin: &AdminRequest) -> NodeSet {
 
 impl Inject for Reconfigure {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        let (changes, transition) = (self.changes.clone(), self.transition);
+        let changes = self.changes.clone();
+        let transition = self.transition;
         injector.request_changes(
             injection,
             vec![AdminRequest::Reconfigure { changes, transition }],

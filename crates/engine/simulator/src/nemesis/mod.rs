@@ -108,7 +108,8 @@ impl Injector<'_, '_> {
         let planned = plan::fault(self.world.plan, number);
         let name = StreamKey::Target(planned.rng_stream_id(number));
         let mut stream = self.world.rng.stream(name);
-        let (mut fault, duration) = (planned.fault.clone(), planned.duration);
+        let mut fault = planned.fault.clone();
+        let duration = planned.duration;
         self.name_targets(&mut fault, number, &mut stream);
         let fault = &fault;
         let mut injection =
@@ -157,7 +158,8 @@ impl Injector<'_, '_> {
         stream: &mut RngStream,
     ) -> (Option<NodeId>, Option<NodeId>) {
         let event = self.world.triggering_event(Action::StartFault(number));
-        let (up, leader) = (self.cluster.ids(SimNode::is_up), self.cluster.leader());
+        let up = self.cluster.ids(SimNode::is_up);
+        let leader = self.cluster.leader();
         let exists = |id: &NodeId| (1..=self.cluster.len()).contains(id);
         let subject = event.and_then(|event| event.subject).filter(exists);
         let subject = subject.or_else(|| pick_one(up, stream));
@@ -199,10 +201,8 @@ impl Injector<'_, '_> {
     /// Records the end of the faults that healing has undone. A probe leaves network faults in place
     /// unless it heals all nodes.
     pub(crate) fn record_healed_faults(&mut self) {
-        let (healed, down) = (
-            self.world.phases.healed,
-            self.cluster.ids(|node| node.lifecycle == NodeLifecycle::Down),
-        );
+        let healed = self.world.phases.healed;
+        let down = self.cluster.ids(|node| node.lifecycle == NodeLifecycle::Down);
         let is_partial =
             self.world.phases.phase() == Phase::Probe && healed.len() < self.cluster.iter().len();
         for active in self.world.active_faults.clone().into_iter().filter(|active| active.id > 0) {

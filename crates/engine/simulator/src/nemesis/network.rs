@@ -153,7 +153,8 @@ impl Inject for Hold {
 impl Inject for Flap {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, Some(self.period))?;
-        let (fault, period) = (injection.number, self.period);
+        let fault = injection.number;
+        let period = self.period;
         injector.nemesis.cuts.flapping.push(Flapping { fault, pairs, period, on: false });
         injector.flap(fault);
         Ok(())

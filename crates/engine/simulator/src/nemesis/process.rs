@@ -25,7 +25,9 @@ pub(super) struct Downtime {
 
 impl Inject for Crash {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        let (how, fault, downtime) = (self.how, injection.number, injection.duration);
+        let how = self.how;
+        let fault = injection.number;
+        let downtime = injection.duration;
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
         let detail = FaultDetail::for_nodes(crash_label(how), victims);
         let detail = match self.point {
@@ -94,7 +96,8 @@ impl Inject for Restart {
         };
         let detail =
             FaultDetail::for_nodes(crash_label(self.how), victims).with_overrides(&self.setup);
-        let (fault, downtime) = (injection.number, injection.duration);
+        let fault = injection.number;
+        let downtime = injection.duration;
         let cause = injector.fault_started(fault, detail);
         injector.track_downtime(injection, victims);
         for id in victims.iter() {
@@ -135,7 +138,9 @@ impl Inject for Pause {
 
 impl Inject for CrashLoop {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        let (how, fault, up) = (self.how, injection.number, self.up);
+        let how = self.how;
+        let fault = injection.number;
+        let up = self.up;
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
         injector.fault_started(fault, FaultDetail::for_nodes("", victims));
         let until = injector.world.now() + injection.duration;
@@ -162,7 +167,8 @@ impl Injector<'_, '_> {
     /// that they can be restarted when the condition is met.
     fn track_downtime(&mut self, injection: &Injection, victims: NodeSet) {
         for node in victims.iter().filter(|_| injection.may_end_early) {
-            let (fault, incarnation) = (injection.number, self.cluster[node].incarnation);
+            let fault = injection.number;
+            let incarnation = self.cluster[node].incarnation;
             self.nemesis.downtimes.push(Downtime { fault, node, incarnation });
         }
     }

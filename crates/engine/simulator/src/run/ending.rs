@@ -160,7 +160,8 @@ impl Simulator<'_> {
 
     /// Starts the idle period if the scenario has one. Returns `true` until that period is over.
     fn stay_idle(&mut self) -> bool {
-        let (now, scenario) = (self.world.now(), self.world.scenario());
+        let now = self.world.now();
+        let scenario = self.world.scenario();
         if scenario.limits.idle && self.world.phases.idle_until.is_none() {
             let timeout = self.longest_election_timeout();
             self.world.network_mut().set_baseline(ideal::idle_network(scenario, timeout));
@@ -197,7 +198,8 @@ impl Simulator<'_> {
         if self.world.phases.ideal_timeout.is_none() {
             return;
         }
-        let (healed, network) = (self.world.phases.healed, self.world.network());
+        let healed = self.world.phases.healed;
+        let network = self.world.network();
         let clients = (0..=self.clients.len() as u64).map(client_endpoint);
         let busy_until = healed.iter().flat_map(|id| {
             let links = healed.iter().chain(clients.clone());
@@ -239,7 +241,8 @@ impl Simulator<'_> {
 
     /// Keeps waiting for a goal, improves the conditions, or fails the run with `failure`.
     fn wait_for_goal(&mut self, failure: Violation) {
-        let (now, is_ideal) = (self.world.now(), self.world.phases.ideal_timeout.is_some());
+        let now = self.world.now();
+        let is_ideal = self.world.phases.ideal_timeout.is_some();
         if is_ideal && self.is_catching_up() {
             self.world.phases.progress_at = self.world.phases.progress_at.max(now);
         }
@@ -251,7 +254,8 @@ impl Simulator<'_> {
             self.skip_goal();
         } else if !is_ideal {
             // The meter sees no outage if the baseline conditions leave no quorum connected.
-            let (start, first_event) = (now - waited, self.world.phases.start_event);
+            let start = now - waited;
+            let first_event = self.world.phases.start_event;
             let unmeasured = Outage { start, duration: waited, first_event };
             let unmeasured = (self.world.phases.phase() == Phase::Settle).then_some(unmeasured);
             self.wait.outage = self.world.availability_mut().current_outage(now).or(unmeasured);
@@ -264,7 +268,8 @@ impl Simulator<'_> {
     }
 
     fn give_up(&mut self, mut failure: Violation, waited: Nanos) {
-        let (scenario, healed) = (self.world.scenario(), self.world.phases.healed);
+        let scenario = self.world.scenario();
+        let healed = self.world.phases.healed;
         let entry_bytes = u64::from(scenario.workload.value_bytes) + OVERHEAD_BYTES;
         if scenario.net.message_bytes_max.is_some_and(|max| max < entry_bytes) {
             let reason = "the cluster stalled, but a value of `workload.value-bytes` does not fit in \
@@ -273,7 +278,8 @@ impl Simulator<'_> {
             return;
         }
         let healthy: NodeSet = self.cluster.ids(SimNode::is_up).intersection(healed);
-        let (problem, waited) = (&failure.message, format_time(waited));
+        let problem = &failure.message;
+        let waited = format_time(waited);
         failure.message = format!("{problem}, after {waited} of ideal conditions for {healthy}");
         failure.core = vec![self.world.phases.start_event];
         if !self.isolate_suspects(&failure) {
@@ -306,8 +312,8 @@ impl Simulator<'_> {
     /// system that doesn't report roles shows its progress only by responding.
     fn unstable_leader(&self, leader: Option<NodeId>) -> Option<Violation> {
         let Some(leader) = leader else {
-            let (message, healed) =
-                ("the cluster has no leader".to_owned(), self.world.phases.healed);
+            let message = "the cluster has no leader".to_owned();
+            let healed = self.world.phases.healed;
             return self
                 .cluster
                 .reports_roles()
@@ -334,7 +340,8 @@ impl Simulator<'_> {
             return Some(stall(Liveness::NoCommit, message, [leader]));
         }
         let lagging = |id: NodeId| {
-            let (node, own) = (&self.cluster[id], self.cluster.status(id));
+            let node = &self.cluster[id];
+            let own = self.cluster.status(id);
             let follows = status.leader.is_none_or(|known| known == 0)
                 || own.leader.is_none_or(|known| known == leader);
             let message = match own.applied.zip(status.applied) {
@@ -365,7 +372,8 @@ impl Simulator<'_> {
         let pending =
             healed.flat_map(|node| node.unanswered.iter().map(|request| (node.id, *request)));
         let (node, request) = pending.min_by_key(|(_, request)| request.accepted_at)?;
-        let (id, at) = (OpId::from_request_id(request.id), format_time(request.accepted_at));
+        let id = OpId::from_request_id(request.id);
+        let at = format_time(request.accepted_at);
         let message = format!(
             "n{node} accepted an attempt of op {id} at {at} and is still running, but has not \
              responded to that attempt"

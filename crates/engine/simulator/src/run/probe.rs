@@ -179,7 +179,8 @@ impl Simulator<'_> {
     /// Fails the run if the outage that a loaded probe tests has lasted as long again, and ends the
     /// probe if the outage has ended or the clients have stopped trying.
     pub(super) fn check_loaded_probe(&mut self, tested: Outage) {
-        let (now, patience) = (self.world.now(), self.loaded_patience());
+        let now = self.world.now();
+        let patience = self.loaded_patience();
         let waited = now.saturating_sub(self.world.phases.progress_at);
         let meter = self.world.availability_mut();
         meter.current_outage(now);
@@ -187,7 +188,8 @@ impl Simulator<'_> {
             Some((kind, outage))
                 if waited.min(outage.duration.saturating_sub(tested.duration)) >= patience =>
             {
-                let (start, waited) = (format_time(outage.start), format_time(waited));
+                let start = format_time(outage.start);
+                let waited = format_time(waited);
                 let class = match kind {
                     Liveness::NoRead => "read",
                     Liveness::NoWrite => "write",
@@ -228,7 +230,8 @@ impl Simulator<'_> {
 
     /// Returns a large set of nodes that are free of faults and have healthy links to each other.
     fn healthy_nodes(&self) -> NodeSet {
-        let (now, network) = (self.world.now(), self.world.network());
+        let now = self.world.now();
+        let network = self.world.network();
         let works = |from, to| !network.is_blocked(now, from, to) && !network.is_degraded(from, to);
         let is_open = |a, b| a == b || works(a, b) && works(b, a);
         let nodes = self.cluster.ids(|node| {
@@ -279,7 +282,9 @@ impl Simulator<'_> {
 
     /// Heals the `probed` nodes, and makes the faults of all others permanent.
     fn begin_probe(&mut self, probed: NodeSet) {
-        let (now, nodes, network) = (self.world.now(), self.cluster.len(), self.world.network());
+        let now = self.world.now();
+        let nodes = self.cluster.len();
+        let network = self.world.network();
         let links = (1..=nodes).flat_map(|from| (1..=nodes).map(move |to| (from, to)));
         let blocked = links.filter(|&(from, to)| from != to && network.is_blocked(now, from, to));
         let fault = |(from, to)| network.partitioning_fault(from, to).unwrap_or(UNHEALED);
@@ -296,13 +301,15 @@ impl Simulator<'_> {
         self.world.phases.healed_at = self.world.now();
         self.world.network_mut().heal_all();
         self.injector().freeze_faults();
-        let (now, all) = (self.world.now(), NodeSet::first_n(self.cluster.len()));
+        let now = self.world.now();
+        let all = NodeSet::first_n(self.cluster.len());
         self.cluster.iter_mut().for_each(|node| node.clear_faults(now));
         let healed = match self.world.scenario().limits.heal {
             HealScope::All => all,
             HealScope::Quorum => self.completed_to_quorum(NodeSet::EMPTY),
         };
-        (self.probe.cuts, self.probe.isolated) = (Vec::new(), all.difference(healed));
+        self.probe.cuts = Vec::new();
+        self.probe.isolated = all.difference(healed);
         self.world.phases.healed = NodeSet::EMPTY;
         self.heal_nodes(healed);
     }
@@ -341,7 +348,8 @@ impl Simulator<'_> {
     /// Cuts the links of the isolated nodes, and those that the probe found blocked, except among
     /// the healed nodes.
     fn apply_partitions(&mut self) {
-        let (healed, isolated) = (self.world.phases.healed, self.probe.isolated);
+        let healed = self.world.phases.healed;
+        let isolated = self.probe.isolated;
         self.world.record_fault_end(Event::NO_CAUSE, UNHEALED);
         if !isolated.is_empty() {
             let detail = FaultDetail::for_nodes("", isolated);
@@ -366,7 +374,8 @@ impl Simulator<'_> {
 
     /// Records which nodes must make progress under ideal conditions, if there are any.
     pub(super) fn record_probe(&mut self) {
-        let (healthy, patience) = (self.world.phases.healed, self.patience());
+        let healthy = self.world.phases.healed;
+        let patience = self.patience();
         if self.world.phases.ideal_timeout.is_some() {
             self.world.phases.start_event =
                 self.world.record(Event::NO_CAUSE, EventKind::Probe { healthy, patience });
@@ -375,7 +384,8 @@ impl Simulator<'_> {
 
     /// Replaces the scenario's baseline conditions with ideal ones for the rest of the run.
     pub(super) fn make_ideal(&mut self) {
-        let (scenario, shortest) = (self.world.scenario(), self.election_timeouts().min());
+        let scenario = self.world.scenario();
+        let shortest = self.election_timeouts().min();
         let shortest = shortest.unwrap_or(0);
         self.world.phases.ideal_timeout = Some(self.longest_election_timeout());
         self.world.network_mut().set_baseline(ideal::network(scenario, shortest));
@@ -403,7 +413,8 @@ impl Simulator<'_> {
     }
 
     fn blocked_links(&self, id: NodeId) -> usize {
-        let (now, network) = (self.world.now(), self.world.network());
+        let now = self.world.now();
+        let network = self.world.network();
         self.links_to_healed(id).filter(|&(from, to)| network.is_blocked(now, from, to)).count()
     }
 
@@ -466,9 +477,11 @@ impl Simulator<'_> {
         } else if let Some((kind, nodes)) = groups.iter().find(|(_, nodes)| !nodes.is_empty()) {
             suspects = nodes.iter().map(|(id, _)| *id).collect();
             let causes: Vec<_> = nodes.iter().map(|(id, why)| format!("n{id} {why}")).collect();
-            let (causes, stall) = (causes.join("; "), &failure.message);
+            let causes = causes.join("; ");
+            let stall = &failure.message;
             let message = format!("{causes}: {stall}; isolating {suspects} ended the stall");
-            let (at, core) = (self.world.now(), failure.core.clone());
+            let at = self.world.now();
+            let core = failure.core.clone();
             let nodes = suspects.iter().collect();
             self.probe.diagnosis =
                 Some(Violation { at, core, nodes, ..Violation::new(*kind, message) });

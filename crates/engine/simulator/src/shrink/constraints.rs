@@ -141,7 +141,8 @@ mod tests {
     #[test]
     fn unusable_network_discredits_every_failure() {
         let mut scenario = Scenario::default();
-        (scenario.net.loss, scenario.net.corrupt) = (200_000, 100_000);
+        scenario.net.loss = 200_000;
+        scenario.net.corrupt = 100_000;
         assert!(could_stall_correct_system(&scenario, &Scenario::default(), "sut/panic"));
         assert!(!could_stall_correct_system(&scenario, &scenario, "sut/panic"));
     }

@@ -110,7 +110,8 @@ fn with_small_cluster(mut child: ShrinkCandidate, rng: &mut RngStream) -> Shrink
     let cluster = &mut child.scenario.cluster;
     // Starting with more voters replaces the membership changes that added them.
     let added = voters.saturating_sub(cluster.nodes).min(cluster.spares) * rng.uniform_below(2);
-    (cluster.nodes, cluster.spares) = (cluster.nodes + added, cluster.spares - added);
+    cluster.nodes += added;
+    cluster.spares -= added;
     let others = rng.uniform_between(0, cluster.learners + cluster.spares);
     for node in (1..=cluster.total_nodes()).rev() {
         let Scenario { cluster, faults, .. } = &child.scenario;
@@ -348,7 +349,8 @@ fn tick_less_often(scenario: &mut Scenario, rng: &mut RngStream) {
     if !scenario.faults.iter().any(|fault| counts_ticks(&fault.fault)) {
         let node = &mut scenario.node;
         node.tick = node.election_timeout().div_ceil(3).next_multiple_of(MILLISECOND);
-        (node.election_ticks, node.heartbeat_ticks) = (3, 1 + rng.uniform_below(2) as u32);
+        node.election_ticks = 3;
+        node.heartbeat_ticks = 1 + rng.uniform_below(2) as u32;
     }
 }
 

@@ -99,8 +99,10 @@ fn observed(search: &mut Search<'_>) -> BTreeMap<FaultId, ObservedFault> {
         EventKind::Raft { node, raft_event: RaftEvent::Role { role: Role::Leader, .. } }
         | EventKind::Role { node, role: Role::Leader, .. } => leader = *node,
         EventKind::FaultStart { fault, detail, .. } => {
-            let (nodes, links) = (detail.nodes, detail.links.clone());
-            let (seq, at) = (event.seq, event.at);
+            let nodes = detail.nodes;
+            let links = detail.links.clone();
+            let seq = event.seq;
+            let at = event.at;
             injected.insert(
                 *fault,
                 ObservedFault { seq, at, nodes, links, leader, ..ObservedFault::default() },
@@ -130,7 +132,8 @@ fn pins(fault: &ScriptedFault, injected: &ObservedFault) -> Vec<ScriptedFault> {
     if let (Fault::Membership(_), false) = (&fault.fault, injected.changes.is_empty()) {
         let change = |(at, admin): &(u64, AdminRequest)| match admin {
             AdminRequest::Reconfigure { changes, transition } => {
-                let (changes, transition) = (changes.clone(), *transition);
+                let changes = changes.clone();
+                let transition = *transition;
                 with(*at, Fault::Reconfigure(Reconfigure { changes, transition }))
             }
             AdminRequest::Transfer { to } => with(*at, Fault::Transfer(Transfer { to: *to })),
@@ -147,7 +150,8 @@ fn pins(fault: &ScriptedFault, injected: &ObservedFault) -> Vec<ScriptedFault> {
         match what.link_selector_mut() {
             Some(LinkSelector::Pairs(pairs)) => *pairs = vec![(from, to)],
             Some(LinkSelector::FromTo(senders, receivers)) => {
-                (*senders, *receivers) = (vec![from], vec![to]);
+                *senders = vec![from];
+                *receivers = vec![to];
             }
             _ => {}
         }

@@ -52,7 +52,8 @@ impl RandomSearch {
     pub(super) fn round(&mut self, search: &mut Search<'_>) {
         search.pass = "random search";
         let start = search.events;
-        (self.excerpt_events, self.variant_events) = (0, 0);
+        self.excerpt_events = 0;
+        self.variant_events = 0;
         let mut portable = search.best.clone();
         portable.candidate.scenario.faults = pin::portable_faults(search);
         while !search.is_stopped

@@ -257,7 +257,10 @@ fn fixed_vocabulary_examples() -> Vec<EventKind> {
 
 /// Returns Raft events that together produce every wording.
 fn examples() -> Vec<RaftEvent> {
-    let (index, term, digest, nodes) = (1, Some(1), None, NodeSet::first_n(1));
+    let index = 1;
+    let term = Some(1);
+    let digest = None;
+    let nodes = NodeSet::first_n(1);
     let mut all = vec![
         RaftEvent::TornTail { bytes: 2 },
         RaftEvent::Vote { term: 1, candidate: 1 },

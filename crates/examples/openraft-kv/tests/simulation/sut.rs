@@ -30,7 +30,8 @@ impl Application for Kv {
     }
 
     async fn write(&self, raft: &Raft, op: Op) -> Result<(Output, LogId<u64>), BoxError> {
-        let (key, value) = (text(op.key()), op.value().map(text).unwrap_or_default());
+        let key = text(op.key());
+        let value = op.value().map(text).unwrap_or_default();
         let command = match &op {
             Op::Put { .. } => Command::Put { key, value },
             Op::Append { .. } => Command::Append { key, value },

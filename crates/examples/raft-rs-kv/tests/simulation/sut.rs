@@ -24,8 +24,11 @@ impl<B: Backend + 'static> Application for Kv<B> {
     fn contract(_: &PortableSettings) -> Contract {
         let mut contract = raft_rs::CONTRACT;
         let supports = &mut contract.capabilities;
-        (supports.append, supports.delete) = (true, true);
-        (supports.membership, supports.learners, supports.transfer) = (true, true, true);
+        supports.append = true;
+        supports.delete = true;
+        supports.membership = true;
+        supports.learners = true;
+        supports.transfer = true;
         contract
     }
 
@@ -46,7 +49,8 @@ impl<B: Backend + 'static> Application for Kv<B> {
         let observer = raft_rs::observe(&node, &server.node, Some(Digest::of(&server.data)))?;
         let hooks = Hooks(node.clone(), observer);
         let (inputs, receiver) = mpsc::unbounded_channel();
-        let (mut messages, mut requests) = (node.messages::<RaftMessage>(), node.client_requests());
+        let mut messages = node.messages::<RaftMessage>();
+        let mut requests = node.client_requests();
         tokio::spawn(async move {
             loop {
                 tokio::select! {
@@ -72,12 +76,14 @@ fn open<B: Backend>(settings: &PortableSettings, node: &Node) -> Result<Server<B
     let PortableSettings { tick, snapshot_every, catch_up_entries, .. } = *settings;
     // The default allows only one entry per message.
     let raft = raft::Config { max_size_per_msg: 1 << 20, ..raft_rs::config(node.id(), settings) };
-    let (logger, tick) = (raft_rs::logger(), Duration::from_nanos(tick));
+    let logger = raft_rs::logger();
+    let tick = Duration::from_nanos(tick);
     Server::new(Config { raft, logger, tick, snapshot_every, catch_up_entries }, backend, log)
 }
 
 async fn serve(inputs: mpsc::UnboundedSender<Event>, id: RequestId, request: Request) {
-    let (node, (responder, result)) = (Node::current(), oneshot::channel());
+    let node = Node::current();
+    let (responder, result) = oneshot::channel();
     let _ = inputs.send(Event::Call(call(&request), responder));
     let reply = match tokio::time::timeout(Duration::from_secs(2), result).await {
         Ok(Ok(Ok(Outcome { index, value }))) => {

@@ -32,8 +32,9 @@ impl Model for Bank {
         let mut words = argument.split(' ');
         let mut next =
             || words.next().expect("a transfer has a source, a destination and an amount");
-        let (from, to, amount) =
-            (next(), next(), next().parse::<i64>().expect("the amount is an integer"));
+        let from = next();
+        let to = next();
+        let amount = next().parse::<i64>().expect("the amount is an integer");
         let is_enough = *accounts.entry(from).or_insert(OPENING_BALANCE) >= amount;
         if is_enough {
             *accounts.entry(from).or_insert(OPENING_BALANCE) -= amount;

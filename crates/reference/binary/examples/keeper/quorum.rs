@@ -150,7 +150,8 @@ impl Quorum {
     async fn majority(&self, request: Exchange) -> Versioned {
         let mut calls = JoinSet::new();
         for member in self.members.iter() {
-            let (node, request) = (self.node.clone(), request.clone());
+            let node = self.node.clone();
+            let request = request.clone();
             calls.spawn(async move {
                 loop {
                     tokio::select! {
@@ -196,9 +197,10 @@ fn decode(bytes: Vec<u8>) -> Option<Registers> {
     let mut data = Reader::new(bytes.into());
     let count = data.read_u64()?;
     let register = |_| {
-        let (key, timestamp) =
-            (data.read_bytes()?, (data.read_u64()?, data.read_u64()?, data.read_u64()?));
-        let (is_present, value) = (data.read_u64()? != 0, data.read_bytes()?);
+        let key = data.read_bytes()?;
+        let timestamp = (data.read_u64()?, data.read_u64()?, data.read_u64()?);
+        let is_present = data.read_u64()? != 0;
+        let value = data.read_bytes()?;
         Some((key, Versioned { timestamp, value: is_present.then_some(value) }))
     };
     (0..count).map(register).collect()

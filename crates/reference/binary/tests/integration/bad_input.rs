@@ -122,7 +122,8 @@ fn corrupt_trace_is_rejected_with_line_number() {
 
     let mut flipped = whole.clone();
     // Change the time of an event, because descriptive fields such as `contents` aren't hashed.
-    let (half, field) = (whole.len() / 2, br#","t":"#);
+    let half = whole.len() / 2;
+    let field = br#","t":"#;
     let offset = whole[half..].windows(field.len()).position(|bytes| bytes == field);
     let digit = half + offset.expect("the trace contains a time") + field.len() + 3;
     flipped[digit] ^= 1;

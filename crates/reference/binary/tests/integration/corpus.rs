@@ -69,7 +69,8 @@ fn added_case_is_self_contained() {
     assert!(replayed.stdout.contains("as expected, same hash"), "{replayed:?}");
     let run = tmp.run(&["run", &path, "--format", "json"]);
     assert_eq!(run.code, 100, "{run:?}");
-    let (text, run) = (fs::read_to_string(tmp.path(&path)).unwrap(), run.json());
+    let text = fs::read_to_string(tmp.path(&path)).unwrap();
+    let run = run.json();
     assert!(
         run["expected"] == true && text.contains(&format!("seed = {}\n", run["seed"])),
         "{run}"

@@ -74,7 +74,8 @@ impl RunGuard {
         let status = kill_command().args([signal, &self.child.id().to_string()]).status();
         assert!(status.expect("cannot run kill").success());
         let status = self.child.wait().expect("cannot wait for the child");
-        let (stdout, stderr) = (self.read("stdout"), self.read("stderr"));
+        let stdout = self.read("stdout");
+        let stderr = self.read("stderr");
         CompletedProcess {
             code: status.code().expect("the process should exit rather than be killed"),
             stdout,

@@ -73,7 +73,8 @@ impl Page {
     fn add_anchor(&mut self, heading: &str) {
         let mut base = heading.to_lowercase().replace(' ', "-");
         base.retain(|c| c.is_alphanumeric() || "-_".contains(c));
-        let (mut anchor, mut duplicates) = (base.clone(), 0);
+        let mut anchor = base.clone();
+        let mut duplicates = 0;
         while !self.anchors.insert(anchor) {
             duplicates += 1;
             anchor = format!("{base}-{duplicates}");
@@ -138,7 +139,8 @@ fn run_block(directory: &TestDir, block: &str, errors: &mut Vec<String>) -> Stri
     let lines: Vec<&str> = block.lines().collect();
     let mut updated = String::new();
     for example in lines.chunk_by(|_, next| !next.starts_with("$ ")) {
-        let (prompt, expected) = (example[0], &example[1..]);
+        let prompt = example[0];
+        let expected = &example[1..];
         let Some(command) = prompt.strip_prefix("$ ") else {
             errors.push("a console block must start with `$ `, without indentation".to_owned());
             return block.to_owned();
@@ -160,10 +162,12 @@ fn run_block(directory: &TestDir, block: &str, errors: &mut Vec<String>) -> Stri
 #[test]
 fn documented_output_matches_real_output() {
     let is_recording = std::env::var_os("SQUALL_RECORD").is_some();
-    let (mut blocks, mut failures) = (0, Vec::new());
+    let mut blocks = 0;
+    let mut failures = Vec::new();
     for page in pages() {
         let directory = TestDir::empty("page");
-        let (mut text, mut copied) = (String::new(), 0);
+        let mut text = String::new();
+        let mut copied = 0;
         for (range, block) in page.blocks("console") {
             blocks += 1;
             let mut errors = Vec::new();
@@ -211,7 +215,8 @@ fn scenario_files(block: &str) -> Vec<String> {
 #[test]
 fn documented_scenarios_are_valid() {
     let directory = TestDir::empty("page-scenarios");
-    let (mut files, mut failures) = (0, Vec::new());
+    let mut files = 0;
+    let mut failures = Vec::new();
     for page in pages() {
         for (range, block) in page.blocks("toml") {
             for file in scenario_files(block) {

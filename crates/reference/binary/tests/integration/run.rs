@@ -48,7 +48,8 @@ fn pass_fits_6_lines_and_failure_fits_25() {
         let count =
             |result: &CompletedProcess| (result.stderr.clone() + &result.stdout).lines().count();
         let arguments: Vec<&str> = line.split(' ').collect();
-        let (brief, verbose) = (tmp.run(&arguments), tmp.run(&[&arguments[..], &["-v"]].concat()));
+        let brief = tmp.run(&arguments);
+        let verbose = tmp.run(&[&arguments[..], &["-v"]].concat());
         assert!(brief.code == code && count(&brief) <= lines_max, "{brief:?}");
         assert!(count(&verbose) > count(&brief) + 3, "{verbose:?}");
         let mut lines = brief.stdout.lines();
@@ -284,7 +285,8 @@ fn stop_on_violation_gives_short_replayable_trace() {
     let line = ["run", "raftexample", "--seed", "3", "--format", "json", "--trace", "t.jsonl"];
     let stopped = tmp.run(&[&line[..], &["--stop-on-violation"]].concat());
     assert_eq!((whole.code, stopped.code), (100, 100), "{stopped:?}");
-    let (whole, stopped) = (whole.json(), stopped.json());
+    let whole = whole.json();
+    let stopped = stopped.json();
     assert_eq!(stopped["violations"][0]["sig"], whole["violations"][0]["sig"]);
     let number =
         |output: &serde_json::Value, field: &str| output[field].as_u64().expect("a number");

@@ -180,7 +180,8 @@ fn run_nightly(
     assert_eq!(plan.code, 0, "{plan:?}");
     let text = fs::read_to_string(tmp.path("plan.json")).expect("cannot read the plan");
     let plan: serde_json::Value = serde_json::from_str(&text).expect("JSON");
-    let (first, end) = (&plan["seeds"]["first"], &plan["seeds"]["end"]);
+    let first = &plan["seeds"]["first"];
+    let end = &plan["seeds"]["end"];
     assert_eq!((first.as_u64(), end.as_u64()), (Some(7 * SEEDS), Some(8 * SEEDS)));
     for shard in 0..8 {
         let result = sweep(shard);

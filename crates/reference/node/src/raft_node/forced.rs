@@ -76,7 +76,8 @@ impl RaftNode {
             return;
         }
         let Some(change) = self.next_forced_change() else { return };
-        let (voters, learners) = (self.conf.voters, self.conf.learners);
+        let voters = self.conf.voters;
+        let learners = self.conf.learners;
         let context = ChangeContext { id: self.proposals.next_id(), voters, learners };
         // Append directly: the library would validate a proposal against the forced members, and
         // so refuse to leave a joint configuration.

@@ -167,8 +167,10 @@ impl RaftNode {
     /// Asserts that the Raft library's current term, vote and log have been saved to the store,
     /// because outgoing messages may acknowledge them.
     fn assert_saved(&self) {
-        let (raft, store) = (&self.raw.raft, self.raw.store());
-        let (now, saved) = ((raft.term, raft.vote), store.hard_state());
+        let raft = &self.raw.raft;
+        let store = self.raw.store();
+        let now = (raft.term, raft.vote);
+        let saved = store.hard_state();
         let is_saved = now == (saved.term, saved.vote);
         assert!(
             is_saved,
@@ -243,7 +245,8 @@ impl RaftNode {
     /// Returns the event that reports the library's current state as durable.
     pub(super) fn persisted_event(&self) -> RaftEvent {
         let raft = &self.raw.raft;
-        let (commit, last_index) = (raft.raft_log.committed, raft.raft_log.last_index());
+        let commit = raft.raft_log.committed;
+        let last_index = raft.raft_log.last_index();
         RaftEvent::Persisted { term: raft.term, vote: raft.vote, commit, last_index }
     }
 
@@ -339,7 +342,8 @@ impl RaftNode {
         self.send(messages, effects);
         let committed = ready.take_committed_entries();
         self.deliver(committed, effects);
-        let (entries, hard_state) = (ready.take_entries(), ready.hs().cloned());
+        let entries = ready.take_entries();
+        let hard_state = ready.hs().cloned();
         let from = effects.len();
         if !entries.is_empty() || hard_state.is_some() {
             let store = self.raw.mut_store();
@@ -466,7 +470,8 @@ impl RaftNode {
             );
             self.applied = index;
             self.applied_bytes += entry_bytes(&entry);
-            let (now, term) = (self.raw.raft.term, entry.term);
+            let now = self.raw.raft.term;
+            let term = entry.term;
             assert!(term <= now, "applying entry {index} of term {term} in the earlier term {now}");
             let skip = self.config.semantics.skip_empty && entry.data.is_empty();
             let is_command = skip || entry.get_entry_type() == EntryType::EntryNormal;
@@ -529,7 +534,8 @@ impl RaftNode {
         self.raw.mut_store().set_applied_conf_state(self.conf.state.clone());
         self.force_members();
         if self.conf.is_joint() {
-            (self.joint_request, self.joint_deadline) = (request, self.proposal_deadline());
+            self.joint_deadline = self.proposal_deadline();
+            self.joint_request = request;
         } else if let Some(request) = request.or_else(|| self.joint_request.take()) {
             effects.reply(request, ok(Response::Changed, entry.index));
         }
@@ -594,7 +600,8 @@ impl RaftNode {
         if role != self.reported.role {
             self.reported.role = role;
             let (role, term, leader) = role;
-            let (is_leader, id) = (role == Role::Leader, self.id);
+            let is_leader = role == Role::Leader;
+            let id = self.id;
             assert!(
                 is_leader == (leader == id),
                 "n{id} is {role:?} in term {term}, but its leader is n{leader}"
@@ -640,11 +647,15 @@ impl RaftNode {
     /// Asserts that the Raft library, the store, the state machine and the emitted events agree.
     /// This must hold at the end of every flush.
     fn assert_consistent(&self) {
-        let (log, store) = (&self.raw.raft.raft_log, self.raw.store());
-        let (applied, committed, last) = (self.applied, log.committed, store.last_index());
+        let log = &self.raw.raft.raft_log;
+        let store = self.raw.store();
+        let applied = self.applied;
+        let committed = log.committed;
+        let last = store.last_index();
         assert!(applied <= committed, "applied index {applied} is past commit index {committed}");
         assert!(committed <= last, "commit index {committed} is past the last index {last}");
-        let (taken, durable) = (log.applied, log.persisted);
+        let taken = log.applied;
+        let durable = log.persisted;
         assert!(taken == applied, "applied index is {applied}, but the library has {taken}");
         let is_saved = durable == last || !self.pending_readies.is_empty();
         assert!(
@@ -659,8 +670,8 @@ impl RaftNode {
             applied + waiting <= committed,
             "{waiting} deferred entries after index {applied} extend past the commit index"
         );
-        let (recorded, now) =
-            ((self.reported.role.0, self.reported.vote), (self.role(), self.raw.raft.vote));
+        let recorded = (self.reported.role.0, self.reported.vote);
+        let now = (self.role(), self.raw.raft.vote);
         assert!(
             (recorded.0, recorded.1.1) == now,
             "role and vote are {now:?}, but {recorded:?} was reported"

@@ -49,7 +49,8 @@ impl RaftNode {
         effects: &Effects,
     ) -> Result<Option<TempSnapshot>, Halted> {
         let metadata = snapshot.get_metadata();
-        let (index, term) = (metadata.index, metadata.term);
+        let index = metadata.index;
+        let term = metadata.term;
         assert!(
             index > self.applied,
             "installing snapshot {index}, but the applied index is already {}",
@@ -77,7 +78,8 @@ impl RaftNode {
         };
         let commit = self.raw.raft.raft_log.committed;
         assert!(index <= commit, "installing snapshot {index}, but the commit index is {commit}");
-        (self.applied, self.reported.last_index) = (index, index);
+        self.applied = index;
+        self.reported.last_index = index;
         self.applied_bytes = 0;
         self.deferred_entries.clear();
         effects.emit(RaftEvent::SnapshotInstalled {
@@ -108,7 +110,8 @@ impl RaftNode {
         let term =
             self.raw.raft.raft_log.term(self.applied).expect("the applied entry has a known term");
         let metadata = snapshot.mut_metadata();
-        (metadata.index, metadata.term) = (self.applied, term);
+        metadata.index = self.applied;
+        metadata.term = term;
         metadata.set_conf_state(self.conf.state.clone());
         self.raw.mut_store().set_outgoing_snapshot(Some(snapshot));
         let first_index = self.raw.raft.raft_log.first_index();
@@ -250,8 +253,8 @@ impl RaftNode {
     /// Starts writing a snapshot of the current state in chunks.
     fn start_snapshot_write(&mut self, temp_file: TempSnapshot, effects: &Effects) {
         assert!(self.chunked.writer.is_none(), "a local snapshot is already being written");
-        let (state, digest) =
-            (self.machine.snapshot_writer(self.conf.index), self.machine.digest());
+        let state = self.machine.snapshot_writer(self.conf.index);
+        let digest = self.machine.digest();
         self.write_next_chunk(
             SnapshotWriter { file: temp_file, state, is_sealed: false, digest, token: 0 },
             effects,
@@ -285,7 +288,8 @@ impl RaftNode {
             return self.write_next_chunk(writer, effects);
         }
         let SnapshotWriter { file: temp_file, digest, .. } = writer;
-        let (index, term) = (temp_file.position().index, temp_file.position().term);
+        let index = temp_file.position().index;
+        let term = temp_file.position().term;
         if index <= self.raw.store().snapshot_index() {
             // A newer snapshot from the leader was installed in the meantime.
             return effects.submit(self.next_background_token(), temp_file.discard());
@@ -307,7 +311,8 @@ impl RaftNode {
         writer: StateWriter,
         effects: &Effects,
     ) {
-        let (to, index) = (message.to, message.get_snapshot().get_metadata().index);
+        let to = message.to;
+        let index = message.get_snapshot().get_metadata().index;
         assert!(
             index <= self.applied,
             "sending snapshot {index}, but the applied index is {}",
@@ -328,7 +333,8 @@ impl RaftNode {
         progress: ChunkAck,
         effects: &Effects,
     ) {
-        let (now, chunk_bytes) = (self.ticks, self.chunk_bytes());
+        let now = self.ticks;
+        let chunk_bytes = self.chunk_bytes();
         let Some(sender) = self.chunked.senders.get_mut(&from).filter(|s| s.position() == position)
         else {
             return;
@@ -351,7 +357,8 @@ impl RaftNode {
     }
 
     fn fill_window(&mut self, to: NodeId, effects: &Effects) {
-        let (now, chunk_bytes) = (self.ticks, self.chunk_bytes());
+        let now = self.ticks;
+        let chunk_bytes = self.chunk_bytes();
         let Some(sender) = self.chunked.senders.get_mut(&to) else { return };
         sender.last_send_tick = now;
         let messages = sender.fill_window(chunk_bytes);
@@ -370,7 +377,8 @@ impl RaftNode {
         if self.chunked.senders.is_empty() {
             return;
         }
-        let (now, timeout) = (self.ticks, u64::from(self.config.election_ticks));
+        let now = self.ticks;
+        let timeout = u64::from(self.config.election_ticks);
         let stall_ticks = timeout * u64::from(self.config.snapshot_patience.max(1));
         let raft = &self.raw.raft;
         let is_leader = self.is_leader();
@@ -380,7 +388,8 @@ impl RaftNode {
                 && progress == Some(ProgressState::Snapshot)
                 && sender.message.term == raft.term
         });
-        let (mut stalled, mut resend) = (Vec::new(), Vec::new());
+        let mut stalled = Vec::new();
+        let mut resend = Vec::new();
         for (to, sender) in &mut self.chunked.senders {
             if now >= sender.last_progress_tick + stall_ticks {
                 stalled.push(*to);
@@ -484,7 +493,8 @@ impl RaftNode {
     fn on_chunk_saved(&mut self, token: u64, effects: &Effects) {
         let Some(receiver) = &mut self.chunked.receiver else { return };
         let Some(durable) = receiver.on_write_completed(token) else { return };
-        let (position, leader) = (receiver.position(), self.raw.raft.leader_id);
+        let position = receiver.position();
+        let leader = self.raw.raft.leader_id;
         if leader != 0 {
             self.report_progress(leader, position, ChunkAck::Durable(durable), effects);
         }
@@ -508,7 +518,9 @@ impl RaftNode {
         self.chunked.received = Some(received);
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgSnapshot);
-        (message.from, message.to, message.term) = (leader, self.id, self.raw.raft.term);
+        message.from = leader;
+        message.to = self.id;
+        message.term = self.raw.raft.term;
         message.set_snapshot(snapshot);
         // The library ignores the snapshot if this node is the leader or is not in its
         // configuration.
@@ -535,7 +547,9 @@ impl RaftNode {
         effects: &Effects,
     ) {
         let mut message = progress.message(position);
-        (message.from, message.to, message.term) = (self.id, to, self.raw.raft.term);
+        message.from = self.id;
+        message.to = to;
+        message.term = self.raw.raft.term;
         effects.send(to, Box::new(message));
     }
 }

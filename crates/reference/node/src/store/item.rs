@@ -97,7 +97,8 @@ pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
         put_bytes(out, &entry.data);
         put_bytes(out, &entry.context);
     }
-    let (bytes, bound) = (out.len() - start, entries_bytes_max(entries));
+    let bytes = out.len() - start;
+    let bound = entries_bytes_max(entries);
     debug_assert!(bytes <= bound, "encoded entries take {bytes} bytes, above the bound of {bound}");
 }
 

@@ -130,7 +130,8 @@ impl MemLog {
             assert!(entry.index == first + offset, "entry {} is out of order", entry.index);
         }
         self.entries.extend(entries);
-        let (last, end) = (self.last().index, self.last_index());
+        let last = self.last().index;
+        let end = self.last_index();
         assert!(last == end, "the last entry has index {last}, expected {end}");
     }
 

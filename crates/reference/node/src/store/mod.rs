@@ -176,7 +176,8 @@ impl Store {
     /// Panics if the snapshot's index and term don't match the log.
     pub fn set_outgoing_snapshot(&mut self, snapshot: Option<Snapshot>) {
         if let Some(metadata) = snapshot.as_ref().map(Snapshot::get_metadata) {
-            let (index, term) = (metadata.index, Some(metadata.term));
+            let index = metadata.index;
+            let term = Some(metadata.term);
             let own = self.log.term(index);
             assert!(
                 own == term,
@@ -248,7 +249,8 @@ impl Store {
                 self.assert_follows(state);
                 self.hard_state = state.clone();
             }
-            let (commit, last) = (self.hard_state.commit, self.log.last_index());
+            let commit = self.hard_state.commit;
+            let last = self.log.last_index();
             let is_refused = commit > last && !self.config.semantics.hard_state_first;
             assert!(!is_refused, "saved commit index {commit} is past the last index {last}");
         }
@@ -360,7 +362,8 @@ impl Store {
         self.append_mark(record, |effects| match temp_file {
             Some(temp_file) => temp_file.publish(effects),
             None => {
-                let (conf_state, data) = (conf_state.clone(), snapshot.data.clone());
+                let conf_state = conf_state.clone();
+                let data = snapshot.data.clone();
                 let LogPosition { index, term } = position;
                 snapshot::write(effects, &SnapshotFile { index, term, conf_state, data });
             }

@@ -182,7 +182,8 @@ fn choose_snapshot(
             format!("the log begins after index {base}, but no snapshot covers that index"),
         ));
     }
-    let (newest, used) = (positions.last().copied(), chosen.as_ref().map(SnapshotFile::position));
+    let newest = positions.last().copied();
+    let used = chosen.as_ref().map(SnapshotFile::position);
     assert!(newest == used, "the newest retained snapshot is {newest:?}, but {used:?} was chosen");
     positions.drain(..positions.len().saturating_sub(SNAPSHOTS_KEPT));
     let kept: Vec<_> = positions.iter().map(|&position| snapshot::path(position)).collect();
@@ -303,7 +304,8 @@ impl WalReplay {
             applied.map_err(|reason| corrupt(&location(sequence, offset), reason))?;
             offset = frame.end;
             if !self.has_next {
-                (self.chain, watermark) = (frame.crc, frame.watermark);
+                self.chain = frame.crc;
+                watermark = frame.watermark;
                 self.position = offset as u64;
             }
         }

@@ -118,7 +118,8 @@ impl SegmentedWal {
     /// appends the record to the active segment.
     pub(super) fn append(&mut self, effects: &Effects, mut data: Vec<u8>) {
         let sequence = self.segments.back().expect("there is an active segment").sequence;
-        let (offset, watermark) = (self.position, self.synced);
+        let offset = self.position;
+        let watermark = self.synced;
         let at = FramePosition { sequence, offset, watermark, chain: self.chain };
         self.chain = frame::finish_frame(&mut data, at);
         self.position += data.len() as u64;
@@ -141,9 +142,11 @@ impl SegmentedWal {
             position: self.position,
             chain: self.chain,
         });
-        let (synced, end) = (self.synced, self.position);
+        let synced = self.synced;
+        let end = self.position;
         assert!(synced == end, "closing a segment of {end} bytes with only {synced} synced");
-        let (mark, last) = (content.mark.unwrap_or_default().index, content.last.index);
+        let mark = content.mark.unwrap_or_default().index;
+        let last = content.last.index;
         assert!(mark <= last, "snapshot index {mark} is past the last index {last}");
         let sequence = self.segments.back().map_or(1, |segment| segment.sequence + 1);
         self.segments.push_back(WalSegment { sequence, last: content.last });
@@ -166,7 +169,8 @@ impl SegmentedWal {
         if let Some(closed) = closed {
             closed.write_next(effects);
         }
-        let (synced, end) = (self.synced, self.position);
+        let synced = self.synced;
+        let end = self.position;
         assert!(synced == end, "only {synced} of the new segment's {end} bytes are synced");
         self.assert_chained();
     }

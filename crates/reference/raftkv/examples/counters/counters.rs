@@ -71,7 +71,8 @@ impl StateMachine for Counters {
     }
 
     fn write_snapshot(&self) -> SnapshotRecords {
-        let (counts, mut after) = (Arc::clone(&self.counts), Unbounded::<Key>);
+        let counts = Arc::clone(&self.counts);
+        let mut after = Unbounded::<Key>;
         let next = move || {
             let (name, count) = counts.range((after.clone(), Unbounded)).next()?;
             after = Excluded(name.clone());

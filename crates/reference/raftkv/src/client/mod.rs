@@ -174,7 +174,8 @@ fn write(
         }
         Err(outcome) => return Err(outcome.into()),
     };
-    let (body, session) = (body.unwrap_or_default(), Some((session, 1)));
+    let body = body.unwrap_or_default();
+    let session = Some((session, 1));
     match client.call(&ClientRequest { method, target, body, session }) {
         RequestOutcome::Answered { status: 200..=299, .. } => Ok(()),
         RequestOutcome::Answered { status: 412, .. } => {

@@ -217,7 +217,8 @@ impl HttpClient {
             Err(error) => return Attempt::Unknown(describe_error(&error)),
         };
         let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
-        let (outcome, leader) = (header("Raftkv-Outcome"), header("Raftkv-Leader"));
+        let outcome = header("Raftkv-Outcome");
+        let leader = header("Raftkv-Leader");
         let status = response.status();
         let body = match response.body_mut().read_to_vec() {
             Ok(body) => body,

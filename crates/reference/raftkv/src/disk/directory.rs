@@ -105,7 +105,8 @@ impl DataDir {
             None => {
                 sync_parent(path)
                     .map_err(|error| failed("failed to sync the parent directory", error))?;
-                let (cluster, disk) = (cluster.to_owned(), OsRandom.next_u64());
+                let cluster = cluster.to_owned();
+                let disk = OsRandom.next_u64();
                 DirMetadata { format: FORMAT, id, cluster, disk, ..DirMetadata::default() }
             }
         };

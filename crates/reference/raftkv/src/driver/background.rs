@@ -51,7 +51,8 @@ fn run(shared: &SharedState, submissions: &Receiver<Submission>) {
         // open.
         let root = &shared.settings.data_dir;
         let disk = RealDisk::new(root, Arc::clone(&shared.log_syncs), shared.log.clone());
-        let (start, log_syncs) = (Instant::now(), shared.log_syncs.load(Relaxed));
+        let start = Instant::now();
+        let log_syncs = shared.log_syncs.load(Relaxed);
         let mut remaining = effects.iter();
         let failure = remaining.find_map(|effect| disk.perform(effect).err());
         let failure = failure.map(|failure| DiskFailure { dropped: remaining.len(), ..failure });

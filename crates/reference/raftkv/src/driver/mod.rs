@@ -463,7 +463,8 @@ impl Driver {
             // This clears the `leaving` mark of a node that had been removed. As one more entry, it also
             // makes the commit index of the other records durable.
             self.wrote_final_record = true;
-            let (id, url) = (self.shared.settings.id, self.shared.settings.own_url().clone());
+            let id = self.shared.settings.id;
+            let url = self.shared.settings.own_url().clone();
             let value = MemberRecord { url, leaving: false }.encode();
             self.submit_local(
                 Op::Put { key: address_book::member_key(id), value },
@@ -581,7 +582,8 @@ impl Driver {
         }
         self.checked_cluster_list = true;
         let shared = Arc::clone(&self.shared);
-        let (settings, voters) = (&shared.settings, view.voters.union(view.outgoing));
+        let settings = &shared.settings;
+        let voters = view.voters.union(view.outgoing);
         if !voters.iter().eq([settings.id]) || !settings.config.forced_members.is_empty() {
             return None;
         }
@@ -613,7 +615,8 @@ impl Driver {
     /// Nodes at the address of a current or removed member are not counted. If such a node has a
     /// different cluster ID, it is the one that is misconfigured.
     fn halt_if_in_wrong_cluster(&mut self) {
-        let (settings, members) = (&self.shared.settings, self.members());
+        let settings = &self.shared.settings;
+        let members = self.members();
         let is_removed = |id| self.shared.address_book(|book| book.is_removed(id));
         let foreign = self.foreign_peers.difference(members).iter().filter(|&id| !is_removed(id));
         let foreign: NodeSet = foreign.collect();

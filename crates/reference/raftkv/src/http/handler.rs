@@ -140,7 +140,8 @@ fn check_head(request: &HttpRequest<Incoming>) -> Result<(), HttpError> {
 
 /// Rejects a write if the store has reached its size limit.
 fn check_store_size(shared: &SharedState) -> Result<(), HttpError> {
-    let (bytes, max) = (shared.state_bytes.load(Relaxed), shared.settings.state_bytes_max);
+    let bytes = shared.state_bytes.load(Relaxed);
+    let max = shared.settings.state_bytes_max;
     if bytes < max {
         return Ok(());
     }
@@ -262,7 +263,8 @@ async fn propose_change(
     if is_already_applied(&shared.raft_status(), change) {
         return response::empty(StatusCode::NO_CONTENT);
     }
-    let (changes, transition) = (vec![change], ConfTransition::Auto);
+    let changes = vec![change];
+    let transition = ConfTransition::Auto;
     respond(shared, Request::Admin(AdminRequest::Reconfigure { changes, transition })).await
 }
 
@@ -421,7 +423,8 @@ fn quorum_loss(voters: NodeSet, connected: NodeSet, change: ConfChange) -> Optio
     if after == voters || after.is_empty() || is_safe {
         return None;
     }
-    let (remaining, all) = (after.intersection(connected).len(), after.len());
+    let remaining = after.intersection(connected).len();
+    let all = after.len();
     Some(format!(
         "only {remaining} of {all} voters would be connected, so the cluster would lose its \
              quorum; to proceed anyway, pass --force or add ?force to the URL"

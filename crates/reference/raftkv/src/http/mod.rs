@@ -100,7 +100,8 @@ pub(crate) async fn serve(
     mut stop: watch::Receiver<bool>,
 ) {
     let limit = shared.settings.connections_max;
-    let (mut regular, mut overflow) = (Vec::<Connection>::new(), Vec::<Connection>::new());
+    let mut regular = Vec::<Connection>::new();
+    let mut overflow = Vec::<Connection>::new();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -194,7 +195,8 @@ async fn serve_connection(
     is_overflow: bool,
 ) {
     let service = service_fn(|request| {
-        let (shared, busy) = (Arc::clone(&shared), BusyGuard::new(&state));
+        let shared = Arc::clone(&shared);
+        let busy = BusyGuard::new(&state);
         async move {
             let response = handler::handle(&shared, request, from, is_overflow).await;
             // The body owns the guard, so that a listing counts as busy while it is streamed.

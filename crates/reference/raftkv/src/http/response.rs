@@ -192,7 +192,8 @@ impl KeyListing {
             let next = self.copy.pairs.next().filter(|(key, _)| key.starts_with(&self.prefix));
             let Some((key, value)) = next else {
                 self.finished = true;
-                let (count, index) = (self.count, self.copy.index);
+                let count = self.count;
+                let index = self.copy.index;
                 part.push_str(&format!("# {count} keys at entry {index}\n"));
                 break;
             };

@@ -96,7 +96,8 @@ pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
             } else if let Some(key) = path.strip_prefix("/v1/kv/") {
                 pair(method, key, &mut query)?
             } else if let Some(key) = path.strip_prefix("/v1/call/") {
-                let (kind, key) = (OpKind::Call, checked(decode(key)?)?);
+                let kind = OpKind::Call;
+                let key = checked(decode(key)?)?;
                 only(method, &Method::POST, Route::Op { kind, key, expect: None, read: None })?
             } else if path == "/v1" || path.starts_with("/v1/") {
                 return Err(HttpError::new(StatusCode::NOT_FOUND, "no such endpoint under /v1"));

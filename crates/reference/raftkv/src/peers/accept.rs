@@ -43,7 +43,9 @@ pub(crate) async fn listen(shared: Arc<SharedState>, tls: Option<PeerTls>, liste
             connections.remove(oldest).0.abort();
         }
         let authenticated = Arc::new(AtomicBool::new(false));
-        let (shared, tls, flag) = (Arc::clone(&shared), tls.clone(), Arc::clone(&authenticated));
+        let shared = Arc::clone(&shared);
+        let tls = tls.clone();
+        let flag = Arc::clone(&authenticated);
         let task = tokio::spawn(async move { serve(&shared, tls, stream, &flag).await });
         connections.push((task, authenticated));
     }

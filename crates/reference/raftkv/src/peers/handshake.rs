@@ -199,7 +199,8 @@ pub(super) async fn accept(
         }
     };
     let admission = admit(shared, &hello);
-    let (cluster_id, client) = (shared.cluster_id.get().copied(), settings.client_url.clone());
+    let cluster_id = shared.cluster_id.get().copied();
+    let client = settings.client_url.clone();
     let response = HelloResponse { admission, disk: shared.disk, cluster_id, client };
     send(&mut writer, wire::RESPONSE, &proofs.sign(b"accept", &response)).await?;
     let from = hello.from;

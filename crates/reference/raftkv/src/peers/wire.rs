@@ -209,7 +209,8 @@ pub(super) struct FrameReader<R> {
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
     pub(super) fn new(stream: R) -> Self {
-        let (buffer, last_seen) = (BytesMut::new(), Instant::now());
+        let buffer = BytesMut::new();
+        let last_seen = Instant::now();
         FrameReader { stream, buffer, frame_bytes_max: MAX_HANDSHAKE_BYTES, last_seen }
     }
 
@@ -248,7 +249,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let word = |at: usize| {
             u32::from_le_bytes(head[at..at + 4].try_into().expect("the slice has 4 bytes"))
         };
-        let (length, crc) = (word(0), word(4));
+        let length = word(0);
+        let crc = word(4);
         let body_bytes = length as usize;
         if body_bytes > self.frame_bytes_max {
             return Err(ConnectionError::Bad(FrameError::Oversized));

@@ -10,7 +10,9 @@ const TOKEN: &str = "0123456789abcdef";
 
 #[test]
 fn clients_need_the_token_and_check_the_certificate() {
-    let (dir, ours, theirs) = (TempDir::new(), Authority::new("ours"), Authority::new("theirs"));
+    let dir = TempDir::new();
+    let ours = Authority::new("ours");
+    let theirs = Authority::new("theirs");
     let [_, cert, _, key, _, ca] = &ours.arguments(&dir, "127.0.0.1", &ours);
     let [.., other_ca] = &theirs.arguments(&dir, "127.0.0.1", &theirs);
     let token = &dir.file("token", TOKEN);
@@ -49,7 +51,9 @@ fn clients_need_the_token_and_check_the_certificate() {
 
 #[test]
 fn clients_need_a_certificate_from_the_ca() {
-    let (dir, ours, theirs) = (TempDir::new(), Authority::new("ours"), Authority::new("theirs"));
+    let dir = TempDir::new();
+    let ours = Authority::new("ours");
+    let theirs = Authority::new("theirs");
     let [_, cert, _, key, _, ca] = &ours.arguments(&dir, "127.0.0.1", &ours);
     let flags = ["--client-tls-cert", cert, "--client-tls-key", key, "--client-tls-ca", ca];
     let mut cluster = Cluster::new(1, "http", &flags);
@@ -68,7 +72,8 @@ fn clients_need_a_certificate_from_the_ca() {
 #[test]
 fn unauthenticated_clients_cannot_flood_log_or_block_health() {
     let cluster = Cluster::started(1, &["--connections-max", "8"]);
-    let (node, start) = (cluster.node(1), Instant::now());
+    let node = cluster.node(1);
+    let start = Instant::now();
     curl(&[&node.url("/k[1-300]"), "-H", "Origin: http://evil.example"]);
     let lines = node.count_in_log("rejected a client");
     assert!((1..=10 * (start.elapsed().as_secs() + 1)).contains(&lines), "{lines} lines");

@@ -30,7 +30,8 @@ fn counters_survive_chunked_snapshot_and_full_restart() {
     let mut cluster = Cluster::new(3, "http", &flags);
     cluster.nodes.iter_mut().for_each(|node| node.program.clone_from(&example));
     cluster.nodes[..2].iter_mut().for_each(Node::start);
-    let (first, mut session) = (cluster.node(1), String::new());
+    let first = cluster.node(1);
+    let mut session = String::new();
     eventually("a session opens", || {
         let response = first.post("/v1/session", "");
         session = response.text().matches(char::is_numeric).collect();

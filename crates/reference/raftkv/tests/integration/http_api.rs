@@ -102,7 +102,8 @@ fn compat_mode_acknowledges_uncommitted_writes() {
 fn any_node_accepts_a_leadership_transfer() {
     let cluster = Cluster::started(3, &[]);
     let leader = cluster.node(1).wait_for_leader();
-    let (next, asked) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let next = leader % 3 + 1;
+    let asked = (leader + 1) % 3 + 1;
     cluster.node(asked).wait_for_leader();
     // On a busy machine the transfer may time out.
     eventually("leadership is transferred", || {

@@ -24,7 +24,8 @@ impl Writers {
     fn start(node: &Node) -> Writers {
         let stop = Arc::new(AtomicBool::new(false));
         let threads = (0..4).map(|number| {
-            let (stop, url) = (Arc::clone(&stop), node.url(&format!("/short-{number}")));
+            let stop = Arc::clone(&stop);
+            let url = node.url(&format!("/short-{number}"));
             thread::spawn(move || {
                 let agent = ureq::Agent::new_with_defaults();
                 let mut times = Vec::new();
@@ -69,7 +70,8 @@ fn span(what: &str, mut condition: impl FnMut() -> bool) -> (Instant, Instant) {
 
 /// Kills a follower and removes it from the cluster. Returns its peak memory use in bytes.
 fn lose_follower(leader: &Node, mut node: Node) -> u64 {
-    let (id, peak) = (node.status("id").unwrap(), node.memory_peak_bytes());
+    let id = node.status("id").unwrap();
+    let peak = node.memory_peak_bytes();
     node.kill();
     assert_eq!(leader.delete(&format!("/{id}")).status, 204);
     peak
@@ -100,7 +102,8 @@ fn large_snapshots_do_not_stall_writers() {
     let writers = Writers::start(leader);
     sleep(Duration::from_secs(8));
     let quiet = (Instant::now() - Duration::from_secs(5), Instant::now());
-    let (old_bytes, old_taken) = (snapshot_bytes(), taken());
+    let old_bytes = snapshot_bytes();
+    let old_taken = taken();
     let mut part = 0;
     while snapshot_bytes() == old_bytes {
         write(&format!("/large-{}-1", part % (VALUES / 16)));

@@ -167,7 +167,8 @@ fn wiped_members_stay_down_after_the_witness_is_gone() {
 fn member_restored_from_an_old_copy_stays_down() {
     let mut cluster = cluster_with_known_disks();
     let leader = cluster.node(1).wait_for_leader();
-    let (follower, term) = (leader % 3 + 1, cluster.node(leader).status("term"));
+    let follower = leader % 3 + 1;
+    let term = cluster.node(leader).status("term");
     let directory = cluster.node(follower).directory.clone();
     let copy = directory.with_extension("copy");
     cluster.node_mut(follower).kill();

@@ -92,7 +92,8 @@ impl Authority {
 #[test]
 fn peers_need_a_certificate_from_the_same_ca() {
     let dir = TempDir::new();
-    let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
+    let ours = Authority::new("ours");
+    let theirs = Authority::new("theirs");
     let right = ours.arguments(&dir, "127.0.0.1", &ours);
     // This node trusts the cluster's CA, but its own certificate comes from another CA.
     let wrong = theirs.arguments(&dir, "127.0.0.1", &ours);

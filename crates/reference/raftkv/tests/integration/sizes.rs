@@ -56,7 +56,8 @@ fn new_member_receives_chunked_snapshot_during_writes() {
 
     let address = format!("http://127.0.0.1:{}", free_port());
     let addresses = format!("{},{address}", cluster.addresses);
-    let (began, join) = (Instant::now(), ["--join", "--snapshot-receive-rate", "1500000"]);
+    let began = Instant::now();
+    let join = ["--join", "--snapshot-receive-rate", "1500000"];
     let mut fourth = Node::new(&cluster.dir, 4, &addresses, &[&options[..], &join].concat());
     fourth.start();
     assert_eq!(leader.post("/4", &address).status, 204);

@@ -38,7 +38,8 @@ pub(super) fn position<C: SupportedTypes>(id: Option<&LogId<C>>) -> Position {
 fn members<C: SupportedTypes>(membership: &Membership<NodeId, C::Node>) -> ClusterConfig {
     let mut halves = membership.get_joint_config().iter().rev();
     let mut half = || halves.next().into_iter().flatten().copied().collect();
-    let (voters, outgoing) = (half(), half());
+    let voters = half();
+    let outgoing = half();
     let nodes: NodeSet = membership.nodes().map(|(id, _)| *id).collect();
     ClusterConfig { voters, outgoing, learners: nodes.difference(voters).difference(outgoing) }
 }

@@ -108,7 +108,8 @@ async fn run<A: Application>(
     if let StartMode::Bootstrap { voters, .. } = node.start_mode()
         && voters.contains(node.id())
     {
-        let (raft, nodes) = (raft.clone(), Server::<A>::nodes(voters));
+        let raft = raft.clone();
+        let nodes = Server::<A>::nodes(voters);
         // This fails harmlessly if the node is already initialized.
         tokio::task::spawn_local(async move { drop(raft.initialize(nodes).await) });
     }

@@ -105,7 +105,8 @@ impl<A: Application> ObservedLog<A> {
         &mut self,
         committed: Option<LogId<A::Types>>,
     ) -> StorageResult<()> {
-        let (_call, index) = (self.tracker.begin_log_call(), committed.next_index());
+        let _call = self.tracker.begin_log_call();
+        let index = committed.next_index();
         // Let the replication tasks announce the commit first.
         tokio::task::yield_now().await;
         if buggify!("slow-commit") {
@@ -173,7 +174,8 @@ impl<A: Application> ObservedStateMachine<A> {
         self.tracker.begin_apply(meta.last_log_id.next_index());
         let result = self.inner.install_snapshot(meta, data).await;
         result.inspect_err(|_| self.tracker.install_failed())?;
-        let (last, digest) = (meta.last_log_id.as_ref(), self.application.digest().await);
+        let last = meta.last_log_id.as_ref();
+        let digest = self.application.digest().await;
         let state = machine_state::<A::Types>(last, &meta.last_membership, digest);
         self.tracker.snapshot_installed(state);
         let (applied, membership) = self.inner.applied_state().await?;

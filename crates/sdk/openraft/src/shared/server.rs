@@ -126,7 +126,8 @@ impl<A: Application> Server<A> {
         })?;
         // The exact index at which the application read its state is unknown. An upper bound can
         // hide a stale read from the index-based checks, but never makes a correct read fail them.
-        let (index, path) = (self.tracker.read(|state| state.applying), self.read_path);
+        let index = self.tracker.read(|state| state.applying);
+        let path = self.read_path;
         if !is_exempt {
             self.tracker.node.emit(RaftEvent::Read { request, path, index });
         }

@@ -92,7 +92,8 @@ impl<A: Application> RaftNetworkV2<A::Types> for Network<A> {
         request: VoteRequest<A::Types>,
         option: RPCOption,
     ) -> RpcResult<A, VoteResponse<A::Types>> {
-        let (kind, last) = (MessageKind::Vote, request.last_log_id.as_ref());
+        let kind = MessageKind::Vote;
+        let last = request.last_log_id.as_ref();
         let summary = summary::request::<A::Types>(kind, "VoteRequest", &request.vote, last);
         self.call(summary, request, &option).await
     }
@@ -102,7 +103,8 @@ impl<A: Application> RaftNetworkV2<A::Types> for Network<A> {
         request: VoteRequest<A::Types>,
         option: RPCOption,
     ) -> RpcResult<A, VoteResponse<A::Types>> {
-        let (kind, last) = (MessageKind::PreVote, request.last_log_id.as_ref());
+        let kind = MessageKind::PreVote;
+        let last = request.last_log_id.as_ref();
         let summary = summary::request::<A::Types>(kind, "PreVoteRequest", &request.vote, last);
         self.call(summary, PreVote(request), &option).await
     }
@@ -114,7 +116,8 @@ impl<A: Application> RaftNetworkV2<A::Types> for Network<A> {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<A::Types>, StreamingError<A::Types>> {
-        let (kind, last) = (MessageKind::Snapshot, snapshot.meta.last_log_id.as_ref());
+        let kind = MessageKind::Snapshot;
+        let last = snapshot.meta.last_log_id.as_ref();
         let index = position::<A::Types>(last).index;
         self.tracker.node.emit(RaftEvent::SnapshotSent { to: self.peer, index });
         let summary = summary::request::<A::Types>(kind, "FullSnapshot", &vote, last)
@@ -131,7 +134,8 @@ impl<A: Application> RaftNetworkV2<A::Types> for Network<A> {
         request: TransferLeaderRequest<A::Types>,
         option: RPCOption,
     ) -> RpcResult<A, TransferLeaderResponse<A::Types>> {
-        let (kind, name) = (MessageKind::TimeoutNow, "TransferLeaderRequest");
+        let kind = MessageKind::TimeoutNow;
+        let name = "TransferLeaderRequest";
         let summary = summary::message::<A::Types>(kind, name, request.from_leader());
         self.call(summary, request, &option).await
     }
@@ -146,7 +150,8 @@ fn size(data: &dyn Any) -> usize {
 
 /// Forwards incoming requests from other nodes to `raft`.
 pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
-    let (node, message) = (&tracker.node, summary::message::<A::Types>);
+    let node = &tracker.node;
+    let message = summary::message::<A::Types>;
     let [appends, votes, pre_votes, snapshots, transfers] = [(); 5].map(|()| raft.clone());
     envelope::serve(node, async move |request: AppendEntriesRequest<A::Types>| {
         let leader = request.vote.clone();

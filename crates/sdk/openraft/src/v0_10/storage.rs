@@ -46,7 +46,8 @@ pub(super) async fn start<A: Application>(
     log: ObservedLog<A>,
     machine: ObservedStateMachine<A>,
 ) -> Result<Raft<A>, BoxError> {
-    let (id, network) = (log.tracker.node.id(), Network::<A>::new(&log.tracker, 0));
+    let id = log.tracker.node.id();
+    let network = Network::<A>::new(&log.tracker, 0);
     Ok(openraft::Raft::new(id, config, network, log, machine).await?)
 }
 
@@ -133,7 +134,8 @@ impl<A: Application> RaftStateMachine<A::Types> for ObservedStateMachine<A> {
     where
         S: Stream<Item = io::Result<EntryResponder<A::Types>>> + Unpin + Send,
     {
-        let (mut batch, tracker) = (Vec::new(), &self.tracker);
+        let mut batch = Vec::new();
+        let tracker = &self.tracker;
         let entries = entries.inspect_ok(|(entry, _)| {
             let position = position::<A::Types>(Some(&entry.log_id));
             tracker.begin_apply(position.index);

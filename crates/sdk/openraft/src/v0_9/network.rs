@@ -95,7 +95,8 @@ impl<C: SupportedTypes> RaftNetwork<C> for Client {
         request: InstallSnapshotRequest<C>,
         _: RPCOption,
     ) -> RpcResult<C, InstallSnapshotResponse<NodeId>, InstallSnapshotError> {
-        let (name, last) = ("InstallSnapshotRequest", request.meta.last_log_id.as_ref());
+        let name = "InstallSnapshotRequest";
+        let last = request.meta.last_log_id.as_ref();
         if request.offset == 0 {
             let index = position::<C>(last).index;
             self.tracker.node.emit(RaftEvent::SnapshotSent { to: self.peer, index });
@@ -110,7 +111,8 @@ impl<C: SupportedTypes> RaftNetwork<C> for Client {
 /// Forwards incoming requests from other nodes to `raft`.
 pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
     let message = summary::message::<A::Types>;
-    let (node, [appends, votes, snapshots]) = (&tracker.node, [(); 3].map(|()| raft.clone()));
+    let node = &tracker.node;
+    let [appends, votes, snapshots] = [(); 3].map(|()| raft.clone());
     envelope::serve(node, async move |request: AppendEntriesRequest<A::Types>| {
         let leader = request.vote;
         let response = appends.append_entries(request).await.ok()?;
@@ -125,7 +127,9 @@ pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
         Some((summary.with_reject(!response.vote_granted), response))
     });
     envelope::serve(node, async move |request: InstallSnapshotRequest<A::Types>| {
-        let (kind, name, leader) = (MessageKind::Other, "InstallSnapshotResponse", request.vote);
+        let kind = MessageKind::Other;
+        let name = "InstallSnapshotResponse";
+        let leader = request.vote;
         let response: ChunkResponse = match snapshots.install_snapshot(request).await {
             Ok(response) => Ok(response),
             Err(error) => Err(error.into_api_error()?),

@@ -46,7 +46,8 @@ pub(super) async fn start<A: Application>(
     log: ObservedLog<A>,
     machine: ObservedStateMachine<A>,
 ) -> Result<Raft<A>, BoxError> {
-    let (id, network) = (log.tracker.node.id(), Network(log.tracker.clone()));
+    let id = log.tracker.node.id();
+    let network = Network(log.tracker.clone());
     #[cfg(not(feature = "storage-v2"))]
     let (log, machine) = v1::adapt(log, machine);
     Ok(openraft::Raft::new(id, config, network, log, machine).await?)

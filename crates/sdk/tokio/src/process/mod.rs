@@ -128,7 +128,8 @@ impl Process {
         });
         process.node.with_sockets(|sockets| sockets.network.choose_short_transfers(seed));
         let builder = process.runtime_builder(boot.random.next_u64());
-        let (config, node) = (config.clone(), process.node.clone());
+        let config = config.clone();
+        let node = process.node.clone();
         let main = move || {
             // Without the overrides, this would be an ordinary thread.
             if Node::try_current().is_some() {
@@ -341,14 +342,16 @@ impl Process {
     /// Wakes up to `count` threads that are waiting on a futex. Returns the number of threads
     /// woken, and whether one of them must run before the caller continues.
     fn wake_futex(&self, address: usize, count: usize) -> (usize, bool) {
-        let (mut woken, mut preempts) = (0, false);
+        let mut woken = 0;
+        let mut preempts = false;
         for thread in self.threads.borrow().iter() {
             if let Some(Wait::Futex(futex, runs_first)) = thread.wait.get()
                 && futex.address() == address
                 && woken < count
             {
                 self.make_runnable(thread, if runs_first { 0 } else { usize::MAX });
-                (woken, preempts) = (woken + 1, preempts || runs_first);
+                woken += 1;
+                preempts = preempts || runs_first;
             }
         }
         (woken, preempts)

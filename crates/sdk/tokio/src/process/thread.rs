@@ -166,7 +166,8 @@ impl Thread {
         let process = &self.process;
         let number = process.threads_started.replace(process.threads_started.get() + 1);
         let thread = Rc::new(Thread::new(process, number));
-        let (this, routine) = (Rc::clone(&thread), new.routine());
+        let this = Rc::clone(&thread);
+        let routine = new.routine();
         let id = thread.coroutine.start(new, Box::new(move || this.start(routine)))?;
         thread.id.set(id);
         process.add_thread(thread);

@@ -65,7 +65,8 @@ fn path_operation(dir: &Path, files: &mut Vec<File>, rng: &mut StdRng) -> io::Re
 /// Performs a random operation on an open file, and describes its result.
 fn file_operation(files: &mut Vec<File>, rng: &mut StdRng) -> io::Result<String> {
     let index = rng.gen_range(0..files.len());
-    let (mut file, at) = (&files[index], rng.gen_range(0..40));
+    let mut file = &files[index];
+    let at = rng.gen_range(0..40);
     let mut data: Vec<u8> = (0..rng.gen_range(1..12)).map(|_| rng.r#gen()).collect();
     let number = match rng.gen_range(0..12) {
         0 | 1 => file.write(&data)? as u64,
@@ -85,7 +86,8 @@ fn file_operation(files: &mut Vec<File>, rng: &mut StdRng) -> io::Result<String>
 
 /// Performs random operations in `dir`, and returns their results.
 fn random_operations(dir: &Path, seed: u64) -> Vec<String> {
-    let (mut rng, mut files) = (StdRng::seed_from_u64(seed), Vec::new());
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut files = Vec::new();
     let operation = |_| {
         files.truncate(6);
         let result = match files.is_empty() || rng.gen_bool(0.5) {
@@ -109,7 +111,8 @@ fn simulated_file_system_behaves_like_a_real_one() {
             Ok(())
         });
         fs::create_dir(&dir).unwrap();
-        let (simulated, real) = (operations.log(), random_operations(&dir, seed));
+        let simulated = operations.log();
+        let real = random_operations(&dir, seed);
         fs::remove_dir_all(&dir).unwrap();
         assert_eq!((simulated.len(), real.len()), (400, 400));
         for (step, (simulated, real)) in simulated.iter().zip(&real).enumerate() {
@@ -168,7 +171,8 @@ fn fsync_blocks_only_its_own_thread() {
         sleep(millis(1)).await;
         let file = tokio::fs::File::create(node.data_dir().join("a")).await?;
         file.sync_all().await?;
-        let (start, timer_log) = (Instant::now(), log.clone());
+        let start = Instant::now();
+        let timer_log = log.clone();
         tokio::spawn(async move {
             sleep(millis(10)).await;
             timer_log.push("timer");
@@ -223,7 +227,8 @@ struct Map(*mut u8);
 #[expect(unsafe_code)]
 impl Map {
     fn new(file: &File) -> Map {
-        let (protection, fd) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
+        let protection = libc::PROT_READ | libc::PROT_WRITE;
+        let fd = file.as_raw_fd();
         // SAFETY: The kernel chooses the address.
         let at =
             unsafe { libc::mmap(std::ptr::null_mut(), 4096, protection, libc::MAP_SHARED, fd, 0) };
@@ -257,7 +262,8 @@ fn memory_maps_and_descriptors_see_the_same_contents() {
     let maps = script(|node, log| async move {
         let [old, new] = ["old", "new"].map(|name| node.data_dir().join(name));
         let file = create_synced(&old, "abc")?;
-        let (map, other) = (Map::new(&file), Map::new(&file));
+        let map = Map::new(&file);
+        let other = Map::new(&file);
         map.store(0, b'A');
         log.push((other.load(0), fs::read_to_string(&old)?));
         map.store(1, b'B');

@@ -113,7 +113,8 @@ fn connections_are_refused_and_reset() {
         log.push(connect(7).await.unwrap().peer_addr()?);
         Ok(())
     });
-    let (refused, reset) = ("Some(ConnectionRefused)", "Err(ConnectionReset)");
+    let refused = "Some(ConnectionRefused)";
+    let reset = "Err(ConnectionReset)";
     assert_eq!(client.fault(CRASH).log(), [refused, reset, refused, reset, "127.0.0.11:7"]);
 }
 

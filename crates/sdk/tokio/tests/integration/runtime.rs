@@ -17,7 +17,8 @@ const CRASH: &str = "crash = { at = '500ms', for = '100ms', target = 'n1', how =
 /// Sleeps for a second, and logs how many milliseconds passed on the monotonic and wall clocks.
 fn sleeper() -> Script {
     script(|_, log| async move {
-        let (instant, wall) = (Instant::now(), SystemTime::now());
+        let instant = Instant::now();
+        let wall = SystemTime::now();
         sleep(millis(1000)).await;
         log.push((instant.elapsed().as_millis(), wall.elapsed().ok().map(|time| time.as_millis())));
         Ok(())
@@ -98,7 +99,8 @@ fn randomness_depends_only_on_the_seed() {
         Ok(())
     })
     .nodes(2);
-    let (first, other_seed) = (random.log(), random.clone().seed(1).log());
+    let first = random.log();
+    let other_seed = random.clone().seed(1).log();
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| assert_eq!(random.log(), first));

@@ -102,7 +102,8 @@ impl Script {
             "cluster = {{ nodes = {nodes}, clients = 0 }}\n\
              limits = {{ duration = '{seconds}s', settle = '100ms' }}\n{scenario}"
         );
-        let (config, mut exits) = (Script { log: Log::default(), ..self.clone() }, Vec::new());
+        let config = Script { log: Log::default(), ..self.clone() };
+        let mut exits = Vec::new();
         let plan = plan(&scenario, self.seed);
         let report =
             squall_simulator::run_system::<TokioNode<Script>>(&plan, &config, &mut |event| {

@@ -44,8 +44,10 @@ pub(super) fn explain_state_divergence(trace: Trace<'_>, step: u64) -> Option<Ve
     let is_applied = |event| matches!(raft(event), Some(RaftEvent::Apply { .. }));
     let mut groups: Vec<(&u64, &Vec<&Event>)> = groups.iter().collect();
     groups.sort_by_key(|(_, events)| (nodes(events).len(), is_applied(events[0]), !events[0].seq));
-    let ((digest, suspect), (_, reference)) = (*groups.first()?, *groups.last()?);
-    let (first, minority) = (suspect[0], nodes(suspect));
+    let (digest, suspect) = *groups.first()?;
+    let (_, reference) = *groups.last()?;
+    let first = suspect[0];
+    let minority = nodes(suspect);
     let node = node_of(first).filter(|_| first.seq <= step)?;
     let majority = nodes(reference).difference(minority);
     let own =

@@ -97,7 +97,8 @@ impl Explanation {
     #[must_use]
     pub fn to_json(&self) -> Value {
         let event = |seq: &u64| {
-            let (event, row) = (self.events.get(seq)?, self.event_row(*seq)?);
+            let event = self.events.get(seq)?;
+            let row = self.event_row(*seq)?;
             Some(json!({ "seq": seq, "t": event.at, "who": row.actor, "text": row.text }))
         };
         let fact = |fact: &Fact| {
@@ -159,7 +160,8 @@ impl Explanation {
         }
         // The sequence number already identifies a message, so its ID is left out.
         let id = event.kind.subject().message.map_or(String::new(), |id| format!(" [{id}]"));
-        let (time, actor) = (text::format_time(event.at), text::actor_name(&event.kind));
+        let time = text::format_time(event.at);
+        let actor = text::actor_name(&event.kind);
         Some(Row { seq: Some(seq), time, actor, text: abbreviate(&described.replacen(&id, "", 1)) })
     }
 

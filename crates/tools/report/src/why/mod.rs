@@ -106,7 +106,8 @@ struct Builder<'a> {
 impl<'a> Builder<'a> {
     /// Explains `violation`, which was reported in `event`.
     fn explain_violation(&mut self, event: &'a Event, violation: &Violation) {
-        let (trace, others) = (self.trace, [Liveness::CHECK, Resources::CHECK]);
+        let trace = self.trace;
+        let others = [Liveness::CHECK, Resources::CHECK];
         let check =
             squall_checker::checks().chain(others).find(|check| check.name == violation.check);
         self.explanation.about = text::describe_event(&event.kind);

@@ -77,7 +77,8 @@ fn answered_immediately(trace: Trace<'_>, write: &Completed<'_>) -> Option<Fact>
         == count(|kind| {
             matches!(kind, EventKind::Reply { result: ReplyKind::Ok | ReplyKind::Refused, .. })
         });
-    let (state, node) = (trace.state_before(write.replied.seq), node_of(write.replied)?);
+    let state = trace.state_before(write.replied.seq);
+    let node = node_of(write.replied)?;
     let is_replicated = match state.node(node)?.members {
         Some(used) => !used.has_quorum([node].into_iter().collect()),
         // Without reported configurations, only the initial one is known.

@@ -104,7 +104,8 @@ impl<'a> Stall<'a> {
                     .flat_map(|id| [id.from, id.to]),
             )
         };
-        let (before, now) = (StateTable::after(earlier), StateTable::after(events));
+        let before = StateTable::after(earlier);
+        let now = StateTable::after(events);
         let running = node_set(now.nodes().filter(|(_, state)| state.up).map(|(id, _)| id));
         let reachable = running.difference(endpoints("msg.send").difference(endpoints("msg.recv")));
         Stall { trace, window, since, before, now, groups, reachable, end: end.seq }
@@ -175,7 +176,9 @@ impl<'a> Stall<'a> {
     /// Returns a fact if a group of repeating events consists of snapshots, rejected appends, or
     /// messages that were dropped because of their size.
     fn message_loop(&self, events: &[&Event]) -> Option<Fact> {
-        let (last, count, since) = (*events.last()?, events.len(), self.since);
+        let last = *events.last()?;
+        let count = events.len();
+        let since = self.since;
         let link = last.kind.subject().message.filter(|link| self.reachable.contains(link.to))?;
         let is_stuck = |node| {
             self.states(node)
@@ -214,7 +217,8 @@ impl<'a> Stall<'a> {
     /// Returns a fact if a node is in a later term than the leader, is sent none of the entries that
     /// it lacks, or doesn't commit the entries that it has.
     fn stuck_follower(&self, node: NodeId, leader: NodeId) -> Option<Fact> {
-        let ((old, new, own), (led, _, theirs)) = (self.states(node)?, self.states(leader)?);
+        let (old, new, own) = self.states(node)?;
+        let (led, _, theirs) = self.states(leader)?;
         if old.term > Some(theirs.term) {
             let claim = Claim::InLaterTerm { term: own.term, leader, leader_term: theirs.term };
             return self.fact(own.since.role, claim, &[theirs.since.role]);
@@ -231,14 +235,16 @@ impl<'a> Stall<'a> {
         };
         let previous = self.trace.at(leader, 0..self.end).rfind(carries_entries);
         if led.last?.0 > last && previous.is_none_or(|event| event.at < self.since.0) {
-            let (end, since) = (theirs.log.last_index(), self.since);
+            let end = theirs.log.last_index();
+            let since = self.since;
             let step = previous.map_or(theirs.log.seq_at(end), |event| event.seq);
             let outcome =
                 self.trace.between(step..self.end).iter().find(|event| event.cause == step);
             let claim = Claim::NotReplicating { to: node, own: end, theirs: last, since };
             return Some(self.fact(step, claim, &[own.log.seq_at(last)])?.citing(outcome));
         }
-        let (index, commit) = (led.commit?.min(last), new.commit?);
+        let index = led.commit?.min(last);
+        let commit = new.commit?;
         let is_held =
             own.log.term_at(index).is_some_and(|term| theirs.log.term_at(index) == Some(term));
         let claim = Claim::CommitNotLearned { leader, index, commit };
@@ -250,7 +256,9 @@ impl<'a> Stall<'a> {
     /// entry that a quorum stores, or has not left a joint configuration.
     fn stuck_leader(&self, leader: NodeId) -> Option<Fact> {
         let (old, new, replica) = self.states(leader)?;
-        let (used, commit, (index, term)) = (new.members?, new.commit?, old.last?);
+        let used = new.members?;
+        let commit = new.commit?;
+        let (index, term) = old.last?;
         let is_voter = used.voters.union(used.outgoing).contains(leader);
         if !is_voter && old.members == new.members && old.commit >= Some(used.index) {
             let claim = Claim::LeadsAfterRemoval { index: used.index };
@@ -307,7 +315,8 @@ impl<'a> Stall<'a> {
     /// entries that it had not applied.
     fn not_applying(&self, node: NodeId) -> Option<Fact> {
         let (old, new, replica) = self.states(node)?;
-        let (commit, applied) = (old.commit?, new.applied?);
+        let commit = old.commit?;
+        let applied = new.applied?;
         let claim = Claim::NotApplying { commit, applied };
         let fact =
             self.fact(self.before.replica(node)?.since.commit, claim, &[replica.since.applied]);

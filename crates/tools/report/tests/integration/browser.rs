@@ -410,7 +410,8 @@ fn long_run(events: &[Event], count: usize) -> Vec<Event> {
         let shift = round * events.len() as u64;
         let cause =
             event.cause.saturating_add(if event.cause == Event::NO_CAUSE { 0 } else { shift });
-        let (seq, at) = (event.seq + shift, event.at + round * end);
+        let seq = event.seq + shift;
+        let at = event.at + round * end;
         long.push(Event { seq, at, cause, kind: event.kind.clone() });
     }
     long
@@ -454,8 +455,8 @@ fn report_opens_on_the_span_from_cause_to_symptom() {
         &input.events,
         &squall_report::why::ExplainTarget::Violation(None),
     );
-    let (cause, symptom) =
-        (why.unwrap().findings[0].step, input.violations[0].core.last().unwrap());
+    let cause = why.unwrap().findings[0].step;
+    let symptom = input.violations[0].core.last().unwrap();
     let script = format!(
         "[{cause}, {symptom}].map((seq) => squall.xOf(seq)).every((x) => x > 0 && x < innerWidth)"
     );

@@ -11,7 +11,8 @@ fn report_leads_with_the_violation_that_the_verdict_names() {
     let verdict = trace.footer.as_ref().unwrap().signature.clone().unwrap();
     let first = trace.events.iter().position(|event| event.kind.violation().is_some()).unwrap();
     let mut stall = trace.events[first].clone();
-    let (check, kind) = ("liveness".into(), "not-converged".into());
+    let check = "liveness".into();
+    let kind = "not-converged".into();
     let found = Box::new(Violation { check, kind, ..Violation::default() });
     stall.kind = EventKind::Violation { found };
     trace.events.insert(first, stall);

@@ -77,11 +77,25 @@ impl Args {
     /// Parses the process's arguments and `SQUALL_*` variables. Exits after printing a usage error,
     /// the help text or the version.
     pub(crate) fn from_process() -> Args {
-        let matches = with_variables(Args::command()).get_matches();
-        if is_quiet(&matches) {
-            progress::end();
-        }
-        Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+        let parsed = with_variables(Args::command()).try_get_matches().and_then(|matches| {
+            if is_quiet(&matches) {
+                progress::end();
+            }
+            Args::from_arg_matches(&matches)
+        });
+        parsed.unwrap_or_else(|error| {
+            // Clap wraps its help to the width of the terminal, but not its errors.
+            if !error.use_stderr() {
+                error.exit();
+            }
+            let message = error.render();
+            let message = match Color::Auto.on_stderr() {
+                true => message.ansi().to_string(),
+                false => message.to_string(),
+            };
+            output::eprint_line(message.trim_end());
+            std::process::exit(exit::BAD_INPUT.into())
+        })
     }
 }
 
@@ -211,7 +225,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
 /// Builds the top-level help by hand, because clap can't group subcommands under headings.
 fn help_template() -> String {
     let all = Command::augment_subcommands(clap::Command::new("squall"));
-    let (header, literal) = (all.get_styles().get_header(), all.get_styles().get_literal());
+    let header = all.get_styles().get_header();
+    let literal = all.get_styles().get_literal();
     let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
     for (title, names) in GROUPS {
         text.push_str(&format!("\n{header}{title}:{header:#}\n"));

@@ -95,7 +95,8 @@ impl WorkerPool {
         });
         let threads = (0..jobs)
             .map(|number| {
-                let (shared, sender) = (shared.clone(), sender.clone());
+                let shared = shared.clone();
+                let sender = sender.clone();
                 thread::spawn(move || shared.work(number, &sender))
             })
             .collect();
@@ -179,7 +180,8 @@ impl Shared {
 
     /// Runs one pool thread, which processes chunks until the queue is empty or the pool is closed.
     fn work(&self, number: usize, events: &Sender<PoolEvent>) -> Option<WorkerUsage> {
-        let (mut worker, mut used) = (None, None);
+        let mut worker = None;
+        let mut used = None;
         while let Some(chunk) = self.next() {
             let begin = |busy: &mut Vec<WorkerActivity>| {
                 busy[number] = WorkerActivity { chunk: Some(chunk), ..WorkerActivity::default() };

@@ -401,8 +401,9 @@ fn conflicting_records_are_nondeterminism_in_any_order() {
         let hash = Some(seed + 1);
         other.push_run(RunRecord { hash, ..run(&plan, 0, "a", seed) });
     }
-    let (one, other, canary) =
-        (record(&plan, 0).to_json_lines(), other.to_json_lines(), record(&plan, 1).to_json_lines());
+    let one = record(&plan, 0).to_json_lines();
+    let other = other.to_json_lines();
+    let canary = record(&plan, 1).to_json_lines();
     let there = summarize(&plan, &[one.clone(), other.clone(), canary.clone()]);
     let back = summarize(&plan, &[canary, other, one.clone(), one]);
     assert_eq!(there, back);
@@ -483,8 +484,8 @@ fn modified_or_invalid_plan_is_rejected() {
             version: BuildInfo::default(),
             build: String::new(),
         };
-        let (a, canary) =
-            (planned("a", SweepExpectation::Pass), planned("c", SweepExpectation::Pass));
+        let a = planned("a", SweepExpectation::Pass);
+        let canary = planned("c", SweepExpectation::Pass);
         let made =
             SweepPlan::new(&program, vec![a], &[], seeds, Some(chunk), VerifyPolicy::All, canary);
         assert!(made.as_ref().is_err_and(|found| found.0.contains(problem)), "{made:?}");

@@ -295,7 +295,8 @@ impl ElectionTimer {
         turn: u64,
         tick: Nanos,
     ) -> Option<(Moment, Nanos)> {
-        let (since, input) = (self.running_since?, self.last_input);
+        let since = self.running_since?;
+        let input = self.last_input;
         if turn != input.seq || now.at.saturating_sub(input.at) >= tick {
             self.forget();
             return None;
@@ -537,7 +538,8 @@ impl Knowledge {
         (settings, is_ordered): (&Settings, bool),
     ) {
         let Message { kind, term, .. } = *message;
-        let (from, round) = (id.from, self.leadership.rounds);
+        let from = id.from;
+        let round = self.leadership.rounds;
         let is_granted = message.reject != Some(true);
         self.has_received = true;
         // Granting a vote resets the timer too, but merely receiving the request doesn't.
@@ -555,7 +557,8 @@ impl Knowledge {
         peer.last_sent = peer.last_sent.max(message.sent);
         let is_new_round = std::mem::replace(&mut peer.last_heard, (round, now.seq)).0 < round;
         if message.is_opaque {
-            (peer.is_opaque, self.has_opaque) = (true, true);
+            peer.is_opaque = true;
+            self.has_opaque = true;
             peer.responded_to = peer.responded_to.max(message.responds_to);
             self.read_confirmed = self.read_confirmed.max(message.responds_to.seq);
             return;
@@ -695,8 +698,8 @@ impl Knowledge {
             || kind == Append && !(is_log_known && message.position().is_some_and(is_mismatch))
         {
             let end = Position { term, index: message.end().unwrap_or(u64::MAX) };
-            (peer.verified, self.received_end) =
-                (peer.verified.max(end), self.received_end.max(end));
+            peer.verified = peer.verified.max(end);
+            self.received_end = self.received_end.max(end);
         }
         if kind == Heartbeat {
             peer.last_heartbeat = peer.last_heartbeat.max(message.sent.seq);
@@ -760,7 +763,8 @@ impl Knowledge {
             let is_released = request.is_transfer
                 || self.timeout_now_term >= Some(contact.term)
                 || self.has_opaque;
-            let (age, uptime) = (now.at - contact.delivered.at, now.at - self.started.at);
+            let age = now.at - contact.delivered.at;
+            let uptime = now.at - self.started.at;
             if is_released || term <= contact.term {
                 None
             } else if age < settings.shortest_timeout() {
@@ -815,7 +819,8 @@ impl Knowledge {
         };
         let members = state.configuration.unwrap_or_default().members();
         if must_step_down && members.contains(id.from) && members.contains(id.to) {
-            let (from, term) = (id.from, message.term);
+            let from = id.from;
+            let term = message.term;
             self.pending_step_down.get_or_insert(PendingStepDown {
                 from,
                 term,

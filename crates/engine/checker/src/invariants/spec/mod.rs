@@ -367,7 +367,8 @@ pub(crate) struct Specification {
 
 impl Specification {
     pub(crate) fn new(contract: &SystemContract) -> Specification {
-        let (profile, contract) = (SystemProfile::new(contract), contract.clone());
+        let profile = SystemProfile::new(contract);
+        let contract = contract.clone();
         let is_disabled_by_contract =
             profile.disabled.count_ones() as usize == Kind::CHECK.kinds.len();
         Specification { profile, contract, is_disabled_by_contract, ..Specification::default() }
@@ -424,7 +425,8 @@ impl Specification {
                 }
             }
             EventKind::Receive { message: id, .. } => {
-                let (settings, now) = (&self.settings[id.to], Moment::of(event));
+                let settings = &self.settings[id.to];
+                let now = Moment::of(event);
                 let message = match in_flight(&mut self.links, *id) {
                     Some(message) => &*message,
                     None => &Message::opaque(Moment { seq: event.cause, ..now }),
@@ -444,7 +446,9 @@ impl Specification {
             }
             EventKind::Attempt { id, attempt, .. } => {
                 if let Some(write) = self.write(*id) {
-                    (write.attempt, write.sent, write.proposed) = (*attempt, event.seq, None);
+                    write.attempt = *attempt;
+                    write.sent = event.seq;
+                    write.proposed = None;
                 }
             }
             EventKind::Return { id, outcome, node } if matches!(**outcome, Outcome::Failed(_)) => {
@@ -458,7 +462,8 @@ impl Specification {
             EventKind::Start { node, .. } => self.start_node(*node, Moment::of(event)),
             EventKind::Timer { node, .. } => {
                 let knowledge = &mut self.knowledge[*node];
-                (knowledge.timer, knowledge.last_timer) = (Some(event.seq), Some(event.seq));
+                knowledge.timer = Some(event.seq);
+                knowledge.last_timer = Some(event.seq);
                 knowledge.election_timer.input(Moment::of(event), false);
             }
             EventKind::Request { node, id } => {
@@ -491,7 +496,8 @@ impl Specification {
             RaftEvent::Vote { term, candidate: candidate @ 1..=NodeSet::MAX } => {
                 let (latest, candidates) = &mut self.votes[node];
                 if term > *latest {
-                    (*latest, *candidates) = (term, NodeSet::EMPTY);
+                    *latest = term;
+                    *candidates = NodeSet::EMPTY;
                 }
                 if term == *latest {
                     candidates.insert(candidate);

@@ -78,7 +78,8 @@ impl Step<'_> {
     /// facts about its sender that later checks need.
     pub(super) fn send(&mut self, to: NodeId, message: &mut Message) {
         let peer = self.knowledge.peer(to);
-        (message.responds_to, message.last_heartbeat) = (peer.last_sent, peer.last_heartbeat);
+        message.responds_to = peer.last_sent;
+        message.last_heartbeat = peer.last_heartbeat;
         message.is_own_term = message.term <= self.state.term;
         self.knowledge.has_sent = true;
         if message.is_opaque {
@@ -93,7 +94,8 @@ impl Step<'_> {
         self.check_removed_entries();
         self.check_removed_change();
         self.check_declared_commit(to, message);
-        let (term, is_accepted) = (message.term, message.reject == Some(false));
+        let term = message.term;
+        let is_accepted = message.reject == Some(false);
         match message.kind {
             PreVote => self.check_eligibility(),
             Vote => self.request_vote(message),
@@ -153,8 +155,8 @@ impl Step<'_> {
             }
             RaftEvent::Transfer { to } => {
                 let at = self.knowledge.transfer_requested.take().unwrap_or(self.now.at);
-                let (leadership, began) =
-                    (&mut self.knowledge.leadership, Moment { at, ..self.now });
+                let leadership = &mut self.knowledge.leadership;
+                let began = Moment { at, ..self.now };
                 leadership.transfer = Some((to, self.state.log.last_index(), began));
                 leadership.transfer_targets.insert(to);
                 leadership.quorum_round = leadership.rounds;
@@ -255,7 +257,8 @@ impl Step<'_> {
         {
             return;
         }
-        let (pending_step_down, state) = (*pending_step_down, self.state);
+        let pending_step_down = *pending_step_down;
+        let state = self.state;
         self.knowledge.pending_step_down = None;
         violation!(
             self,
@@ -334,8 +337,10 @@ impl Step<'_> {
     /// Checks that a sync has completed since the node changed the log, term or vote that it now
     /// reports as durable, and that the node keeps its vote until the term ends.
     fn persist(&mut self, term: u64, vote: NodeId, last_index: u64) {
-        let (state, Knowledge { synced, vote_changed, .. }) = (self.state, &*self.knowledge);
-        let (synced, vote_changed) = (*synced, *vote_changed);
+        let state = self.state;
+        let Knowledge { synced, vote_changed, .. } = &*self.knowledge;
+        let synced = *synced;
+        let vote_changed = *vote_changed;
         let entry = state.log.entry(last_index).filter(|_| last_index > state.durable);
         if let Some(entry) = entry.filter(|entry| entry.seq > synced) {
             violation!(
@@ -480,7 +485,8 @@ impl Step<'_> {
     /// committed. A node may campaign until its removal commits, because it may be the only node
     /// that can win (thesis §4.2.2).
     fn ineligibility(&self) -> Option<Ineligible> {
-        let (state, configuration) = (self.state, self.state.configuration?);
+        let state = self.state;
+        let configuration = self.state.configuration?;
         if configuration.index <= state.commit && !configuration.all_voters().contains(self.node) {
             return Some(Ineligible::NotVoter);
         }
@@ -524,7 +530,8 @@ impl Step<'_> {
     /// vote for itself is durable.
     fn request_vote(&mut self, request: &mut Message) {
         self.check_eligibility();
-        let (term, state) = (request.term, self.state);
+        let term = request.term;
+        let state = self.state;
         request.is_known_transfer = self.knowledge.transfer_campaign == Some(term);
         request.is_transfer = self.knowledge.has_opaque
             || self.knowledge.timeout_now_term.is_some_and(|told| told.saturating_add(1) >= term);
@@ -649,7 +656,8 @@ impl Step<'_> {
     /// its own. Being a learner is not a reason, because the node may have missed its promotion
     /// (thesis §4.1).
     fn refuse_vote(&mut self, to: NodeId, term: u64) {
-        let (state, request) = (self.state, self.knowledge.peer(to).vote_request);
+        let state = self.state;
+        let request = self.knowledge.peer(to).vote_request;
         let could_vote = matches!(state.role, Role::Follower | Role::Learner)
             && (state.term, request.term) == (term, term)
             && [0, to].contains(&state.vote)
@@ -680,7 +688,8 @@ impl Step<'_> {
     /// The node may have made that change before it compared its log with a candidate's.
     fn forget_log_comparisons(&mut self) {
         for peer in &mut self.knowledge.peers {
-            (peer.pre_vote_request.objection, peer.vote_request.objection) = (None, None);
+            peer.pre_vote_request.objection = None;
+            peer.vote_request.objection = None;
         }
     }
 
@@ -701,7 +710,9 @@ impl Step<'_> {
     /// Checks that a new leader has received votes from a quorum, and records the start of its
     /// term.
     fn lead(&mut self, term: u64) {
-        let (state, node, votes) = (self.state, self.node, self.votes);
+        let state = self.state;
+        let node = self.node;
+        let votes = self.votes;
         let Leadership { term: led, rounds, .. } = self.knowledge.leadership;
         self.knowledge.leadership = Leadership {
             term,
@@ -712,7 +723,8 @@ impl Step<'_> {
             ..Leadership::default()
         };
         for peer in &mut self.knowledge.peers {
-            (peer.idle_rounds, peer.awaited_index) = (0, 0);
+            peer.idle_rounds = 0;
+            peer.awaited_index = 0;
             peer.unanswered_reads = UnansweredReads::default();
         }
         // If a peer's messages are opaque, fall back on the vote that it reported in its Raft
@@ -744,7 +756,8 @@ impl Step<'_> {
     /// Returns whether the node is still the leader of the message's term. If so, its log has only
     /// grown since it created the message, so the two can be compared.
     fn act_as_leader(&mut self, to: NodeId, message: &Message) -> bool {
-        let (term, state) = (message.term, self.state);
+        let term = message.term;
+        let state = self.state;
         if term >= state.term && self.knowledge.leadership.term != term {
             violation!(
                 self,
@@ -760,7 +773,8 @@ impl Step<'_> {
 
     /// Checks that an append or a snapshot matches the leader's own log.
     fn replicate(&mut self, to: NodeId, message: &Message) {
-        let (log, what) = (&self.state.log, describe(message.kind));
+        let log = &self.state.log;
+        let what = describe(message.kind);
         let peer = self.knowledge.peer(to);
         peer.idle_rounds = 0;
         if message.kind == Snapshot {
@@ -870,7 +884,9 @@ impl Step<'_> {
             self.reset_election_timer(to, term);
         }
         let Some(index @ 1..) = index else { return };
-        let (state, log, leader) = (self.state, &self.state.log, &self.replicas[to]);
+        let state = self.state;
+        let log = &self.state.log;
+        let leader = &self.replicas[to];
         if state.term > term || self.knowledge.leader_term > term {
             return;
         }
@@ -878,7 +894,8 @@ impl Step<'_> {
         self.knowledge.acknowledged = self.knowledge.acknowledged.max(acknowledged);
         self.knowledge.has_acknowledged_beyond_log |= index > log.last_index();
         let leads = (leader.role, leader.term) == (Role::Leader, term);
-        let (ours, theirs) = (log.term_at(index), leader.log.term_at(index).filter(|_| leads));
+        let ours = log.term_at(index);
+        let theirs = leader.log.term_at(index).filter(|_| leads);
         let Peer { verified, is_opaque, .. } = *self.knowledge.peer(to);
         // Committed entries always match the leader's. By the Log Matching Property, so does a
         // prefix that ends with an entry from the leader's term.
@@ -939,7 +956,8 @@ impl Step<'_> {
         }
         let Knowledge { leader_term, previous_leader_term, snapshot_end, has_opaque, .. } =
             *self.knowledge;
-        let (log, mut replicas) = (&self.state.log, self.replicas.iter());
+        let log = &self.state.log;
+        let mut replicas = self.replicas.iter();
         let leader =
             replicas.find(|(_, node)| (node.role, node.term) == (Role::Leader, leader_term));
         let Some((leader, Replica { log: theirs, .. })) = leader else { return };
@@ -966,8 +984,8 @@ impl Step<'_> {
     /// the node sends a message.
     fn check_removed_entries(&mut self) {
         let truncation = self.knowledge.truncation.take();
-        let ((acknowledged, seq), last) =
-            (self.knowledge.acknowledged, self.state.log.last_index());
+        let (acknowledged, seq) = self.knowledge.acknowledged;
+        let last = self.state.log.last_index();
         if last < acknowledged.index
             && !self.knowledge.has_acknowledged_beyond_log
             && self.state.term.max(self.knowledge.leader_term) == acknowledged.term
@@ -999,7 +1017,8 @@ impl Step<'_> {
     /// that covers only a proper prefix of its log.
     fn install_snapshot(&mut self, index: u64, term: Option<u64>) {
         self.forget_log_comparisons();
-        let (state, log) = (self.state, &self.state.log);
+        let state = self.state;
+        let log = &self.state.log;
         if index < state.commit {
             violation!(
                 self,
@@ -1036,7 +1055,8 @@ impl Step<'_> {
     /// node commits only entries that a leader has declared committed and that are known to match
     /// that leader's log.
     fn commit(&mut self, index: u64) {
-        let (state, knowledge) = (self.state, &mut *self.knowledge);
+        let state = self.state;
+        let knowledge = &mut *self.knowledge;
         if let Some(change) = state.log.first_change_after(0).filter(|change| change.0 <= index) {
             knowledge.committed_change = Some(change);
         }
@@ -1128,8 +1148,10 @@ impl Step<'_> {
     /// committed an entry in its own term. Otherwise, its quorums may be disjoint from those of an
     /// uncommitted change made by an earlier leader.
     fn reconfigure(&mut self, new: Configuration) {
-        let (state, knowledge) = (self.state, &mut *self.knowledge);
-        (knowledge.pending_step_down, knowledge.ineligible) = (None, None);
+        let state = self.state;
+        let knowledge = &mut *self.knowledge;
+        knowledge.pending_step_down = None;
+        knowledge.ineligible = None;
         knowledge.change_removed = None;
         knowledge.reconfigured_at = self.now.at;
         knowledge.leadership.quorum_round = knowledge.leadership.rounds;
@@ -1260,7 +1282,8 @@ impl Step<'_> {
                 continue;
             }
             let reads = &mut self.knowledge.peer(member).unanswered_reads;
-            (reads.waiting, reads.confirmed) = (None, reads.confirmed + 1);
+            reads.waiting = None;
+            reads.confirmed += 1;
             let UnansweredReads { first, confirmed, .. } = *reads;
             if confirmed > UNANSWERED_READS_MAX {
                 violation!(

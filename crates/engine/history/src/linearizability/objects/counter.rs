@@ -65,8 +65,10 @@ fn spending_limits(initial: i128, calls: &[Call<'_>], actions: &[Action]) -> Vec
     let mut returns: Vec<_> =
         calls.iter().zip(actions).map(|(c, a)| (c.returned, a.adds)).collect();
     returns.sort_unstable();
-    let (mut returns, mut completed) = (returns.into_iter().peekable(), initial);
-    let (mut limits, mut unmatched) = (Vec::<SpendingLimit>::new(), Vec::<usize>::new());
+    let mut returns = returns.into_iter().peekable();
+    let mut completed = initial;
+    let mut limits = Vec::<SpendingLimit>::new();
+    let mut unmatched = Vec::<usize>::new();
     for (&Call { invoked, returned, .. }, action) in calls.iter().zip(actions) {
         while let Some((_, amount)) = returns.next_if(|(at, _)| *at < invoked) {
             completed += amount;
@@ -297,10 +299,12 @@ fn combinations(
     // The smallest and the largest sum of the supplies from each index onward.
     let mut reach = vec![(0, 0); supplies.len() + 1];
     for (index, supply) in supplies.iter().enumerate().rev() {
-        let (total, rest) = (supply.amount * supply.count(), reach[index + 1]);
+        let total = supply.amount * supply.count();
+        let rest = reach[index + 1];
         reach[index] = (rest.0 + total.min(0), rest.1 + total.max(0));
     }
-    let (mut found, mut counts) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut counts = Vec::new();
     // Each entry has the number of supplies decided, the count for the last one, and the sum left.
     let mut stack = vec![(0usize, 0, sum)];
     while let Some((depth, count, left)) = stack.pop() {
@@ -314,7 +318,8 @@ fn combinations(
             }
             continue;
         };
-        let (rest, size) = (reach[depth + 1], supply.amount.abs());
+        let rest = reach[depth + 1];
+        let size = supply.amount.abs();
         let (low, high) = match supply.amount > 0 {
             true => (left - rest.1, left - rest.0),
             false => (rest.0 - left, rest.1 - left),

@@ -130,7 +130,8 @@ impl<R: Rules> Search<'_, R> {
             if now > self.best.1 {
                 self.best.0.truncate(self.shared);
                 self.best.0.extend(&self.order[self.shared..]);
-                (self.best.1, self.shared) = (now, self.order.len());
+                self.best.1 = now;
+                self.shared = self.order.len();
             }
             if now >= bound {
                 return Ok(if now == u64::MAX { SearchResult::Yes } else { SearchResult::No });
@@ -148,7 +149,8 @@ impl<R: Rules> Search<'_, R> {
                 let bytes = below
                     + self.rules.checkpoint_bytes()
                     + (16 * open.len() + 256 * moves.capacity()) as u64;
-                let (cursor, checkpoint) = (self.cursor.clone(), self.rules.checkpoint());
+                let cursor = self.cursor.clone();
+                let checkpoint = self.rules.checkpoint();
                 self.frames.push(Frame {
                     cursor,
                     checkpoint,

@@ -104,7 +104,9 @@ impl Queue<'_> {
             invoked: call.invoked,
             returned: if call.returned <= horizon { call.returned } else { NEVER },
         };
-        let (mut elements, mut empty, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+        let mut elements = Vec::new();
+        let mut empty = Vec::new();
+        let mut unknown = Vec::new();
         let mut is_dequeued = vec![false; self.calls.last().map_or(0, |call| call.index + 1)];
         for &(call, source) in self.dequeues.iter().filter(|(call, _)| call.invoked <= horizon) {
             if call.returned > horizon {
@@ -250,7 +252,8 @@ fn sort(elements: &[Element]) -> Option<Vec<Element>> {
 /// Turns an order of elements into an order of operations, by letting each operation take effect as
 /// early as possible.
 fn interleave(sorted: &[Element]) -> Vec<usize> {
-    let (mut enqueued, mut dequeued) = (0, 0);
+    let mut enqueued = 0;
+    let mut dequeued = 0;
     let mut points = Vec::with_capacity(2 * sorted.len());
     for Element { enqueue, dequeue } in sorted {
         enqueued = enqueue.invoked.max(enqueued);

@@ -138,7 +138,8 @@ impl<'a> SetHistory<'a> {
             });
         }
         initial.resize(names.len().div_ceil(64), 0);
-        let (mut updates, mut tests) = (vec![vec![]; names.len()], vec![vec![]; names.len()]);
+        let mut updates = vec![vec![]; names.len()];
+        let mut tests = vec![vec![]; names.len()];
         let mut reads = Vec::new();
         let mut by_return: Vec<usize> = (0..calls.len()).collect();
         by_return.sort_by_key(|pos| calls[*pos].returned);
@@ -176,7 +177,8 @@ impl<'a> SetHistory<'a> {
     ) -> Option<ViolationExplanation> {
         /// The maximum number of recent reads to search for one that contradicts the failing call.
         const MAX_READS: usize = 16;
-        let (seen, calls) = (self.presence(failing, element)?, self.calls);
+        let seen = self.presence(failing, element)?;
+        let calls = self.calls;
         let operation = |pos: usize| operations[calls[pos].index].clone();
         let name = self.names.get(element as u32)?;
         let is_same = |pos: &&usize| self.presence(**pos, element) == Some(seen);
@@ -303,7 +305,8 @@ impl Set<'_> {
     /// `None` if the next observation doesn't determine that. If there is no later observation,
     /// either value works, and this returns `Some(true)`.
     fn required_presence(&self, element: usize, open: &[usize]) -> Option<bool> {
-        let (history, calls) = (self.history, self.history.calls);
+        let history = self.history;
+        let calls = self.history.calls;
         let now = calls[open[0]].returned;
         let next = [&history.reads, &history.tests[element]].into_iter().filter_map(|observers| {
             let left = &observers[observers.partition_point(|pos| calls[*pos].returned < now)..];
@@ -353,7 +356,8 @@ impl Rules for Set<'_> {
         open: &[usize],
         _: &mut Meter<'_, '_>,
     ) -> Result<Vec<(SetMove, u64)>, SearchResult> {
-        let (urgent, actions) = (open[0], &self.history.actions);
+        let urgent = open[0];
+        let actions = &self.history.actions;
         let now = self.history.calls[urgent].returned;
         let mut moves = Vec::new();
         let mut choices: Vec<Vec<usize>> = Vec::new();

@@ -167,7 +167,8 @@ pub(super) struct NewThread {
 impl NewThread {
     /// Returns a function that runs the thread's code.
     pub(super) fn routine(&self) -> impl FnOnce() -> *mut c_void + use<> {
-        let (start, argument) = (self.start, self.argument);
+        let start = self.start;
+        let argument = self.argument;
         move || start(argument)
     }
 

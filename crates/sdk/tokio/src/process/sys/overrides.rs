@@ -91,7 +91,8 @@ overrides! {
         |thread| sleep_until(thread, thread.process().clock.after(nanos(time)?));
     fn clock_nanosleep(clock: c_int, flags: c_int, time: *const timespec, rest: *mut timespec)
         -> c_int = |thread| {
-        let (time, clocks) = (nanos(time)?, &thread.process().clock);
+        let time = nanos(time)?;
+        let clocks = &thread.process().clock;
         let is_absolute = flags & libc::TIMER_ABSTIME != 0;
         sleep_until(thread, if is_absolute { clocks.at(clock, time) } else { clocks.after(time) })
     };
@@ -361,7 +362,8 @@ fn refuse_call(thread: &Thread, call: &str, alternative: &str) -> Outcome {
 
 unsafe fn futex(thread: &Thread, [word, operation, value, time, ..]: [usize; 6]) -> Outcome {
     let futex = Futex { word: word as _, expected: value as u32 };
-    let (operation, clock) = (operation as c_int, &thread.process().clock);
+    let operation = operation as c_int;
+    let clock = &thread.process().clock;
     let is_realtime = operation & libc::FUTEX_CLOCK_REALTIME != 0;
     let id = if is_realtime { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
     // SAFETY: For a wait, the fourth argument is null or points to a timeout.

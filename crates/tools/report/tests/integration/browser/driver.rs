@@ -58,7 +58,8 @@ impl Browser {
             .expect("failed to start `sh`");
         let input = process.stdin.take().expect("stdin is piped");
         let output = BufReader::new(process.stdout.take().expect("stdout is piped"));
-        let (errors, requests) = (Vec::new(), Vec::new());
+        let errors = Vec::new();
+        let requests = Vec::new();
         let mut browser =
             Browser { process, input, output, profile, session: None, calls: 0, errors, requests };
         browser.attach();

@@ -26,7 +26,8 @@ impl TraceBuilder {
         for node in 1..=count {
             trace.start(node, 0);
             trace.recovered(node, 0, 0);
-            let (voters, none) = (NodeSet::first_n(count), NodeSet::EMPTY);
+            let voters = NodeSet::first_n(count);
+            let none = NodeSet::EMPTY;
             trace.raft_event(
                 node,
                 RaftEvent::Conf { index: 0, voters, outgoing: none, learners: none },
@@ -195,8 +196,10 @@ impl TraceBuilder {
 
     /// Appends a violation that cites the events `core`.
     pub(crate) fn violation(&mut self, check: &str, kind: &str, core: &[u64], ops: &[OpId]) {
-        let (check, kind) = (check.to_owned().into(), kind.to_owned());
-        let (message, at) = ("a check failed".into(), self.events.len() as u64 * 1_000_000);
+        let check = check.to_owned().into();
+        let kind = kind.to_owned();
+        let message = "a check failed".into();
+        let at = self.events.len() as u64 * 1_000_000;
         let found = Violation {
             check,
             kind,
@@ -213,8 +216,11 @@ impl TraceBuilder {
     /// the violation's explanation.
     pub(crate) fn explain(&mut self, ops: &[OpId]) -> Explanation {
         let last = self.events.last().expect("the trace is not empty");
-        let (at, core) = (last.at, vec![last.seq]);
-        let (check, kind, message) = ("custom".into(), "broken".into(), "a check failed".into());
+        let at = last.at;
+        let core = vec![last.seq];
+        let check = "custom".into();
+        let kind = "broken".into();
+        let message = "a check failed".into();
         let found =
             Violation { check, kind, message, at, core, ops: ops.into(), ..Violation::default() };
         self.add(EventKind::Violation { found: Box::new(found) });

@@ -30,7 +30,8 @@ fn diverged_node_is_the_minority_even_if_it_applied_first() {
 
 #[test]
 fn system_without_raft_events_gets_only_observable_facts() {
-    let (write, read) = (OpId { client: 1, number: 1 }, OpId { client: 1, number: 2 });
+    let write = OpId { client: 1, number: 1 };
+    let read = OpId { client: 1, number: 2 };
     let mut trace = TraceBuilder::default();
     trace.start(1, 0);
     trace.invoke(write, Op::Put { key: "x".into(), value: "1".into() }, 1);
@@ -156,14 +157,18 @@ fn harmless_or_unrelated_unsynced_changes_are_not_blamed() {
 fn unsynced_data_is_followed_through_renames() {
     for choices in 0..6_usize.pow(4) {
         // Whether each of the files `a` and `b` has unsynced data, if it exists.
-        let (mut is_dirty, mut script) = ([None; 2], String::new());
+        let mut is_dirty = [None; 2];
+        let mut script = String::new();
         for choice in (0..4).map(|step| choices / 6_usize.pow(step) % 6) {
-            let (own, other) = (choice % 2, 1 - choice % 2);
+            let own = choice % 2;
+            let other = 1 - choice % 2;
             let [name, other_name] = [own, other].map(|file| ["a", "b"][file]);
             if choice < 2 || is_dirty[own].is_none() {
-                (is_dirty[own], script) = (Some(true), format!("{script}append {name}; "));
+                is_dirty[own] = Some(true);
+                script = format!("{script}append {name}; ");
             } else if choice < 4 {
-                (is_dirty[own], script) = (Some(false), format!("{script}sync {name}; "));
+                is_dirty[own] = Some(false);
+                script = format!("{script}sync {name}; ");
             } else {
                 is_dirty[other] = is_dirty[own].take();
                 script += &format!("rename {name}>{other_name}; ");
@@ -346,7 +351,8 @@ fn entries_read_from_disk_are_not_described_as_new() {
     let start = trace.start(1, 1);
     trace.because(start);
     trace.recovered(1, 1, 0);
-    let (_, recovered) = (trace.append(1, 1), trace.append(1, 2));
+    let _ = trace.append(1, 1);
+    let recovered = trace.append(1, 2);
     trace.role(1, Role::Leader, 2);
     let new = trace.append(1, 3);
     let text = explain_as(trace, ("log-matching", "gap"), &[recovered, new]).render(Some(8));
@@ -489,7 +495,8 @@ fn stall_is_blamed_on_the_stage_that_produces_no_output() {
     use MessageKind::{Append, AppendResponse, Heartbeat, HeartbeatResponse, Snapshot};
     let alive = Some(MessageSummary::new(HeartbeatResponse));
     let rejection = Some(MessageSummary::new(AppendResponse).with_reject(true));
-    let (done, behind) = ([2, 2, 2], [1, 1, 1]);
+    let done = [2, 2, 2];
+    let behind = [1, 1, 1];
     for (progress, request, response, expected) in [
         ([done, done], Heartbeat, alive, &[][..]),
         ([done, done], Heartbeat, None, &["Ignored"]),
@@ -529,7 +536,8 @@ fn missing_election_is_reported_only_if_the_system_labels_its_vote_requests() {
 
 #[test]
 fn oversized_messages_explain_a_stall() {
-    let (mut trace, kind) = (pair([[2, 2, 2], [1, 1, 1]]), MessageKind::Append);
+    let mut trace = pair([[2, 2, 2], [1, 1, 1]]);
+    let kind = MessageKind::Append;
     for _ in 0..30 {
         trace.deliver((2, 1), MessageKind::HeartbeatResponse, 1, 0);
         let message = trace.send((1, 2), kind, 1, 1);
@@ -545,7 +553,8 @@ fn oversized_messages_explain_a_stall() {
 fn removed_leader_must_step_down_once_its_removal_is_committed() {
     for (commit, expected) in [(2, &["LeadsAfterRemoval"][..]), (1, &[])] {
         let mut trace = pair([[2, commit, commit], [commit; 3]]);
-        let (voters, none) = ([2].into_iter().collect(), NodeSet::EMPTY);
+        let voters = [2].into_iter().collect();
+        let none = NodeSet::EMPTY;
         trace.raft_event(1, RaftEvent::Conf { index: 2, voters, outgoing: none, learners: none });
         let response = MessageSummary::new(MessageKind::AppendResponse);
         assert_eq!(stall(trace, MessageKind::Append, Some(response)), expected);

@@ -105,12 +105,14 @@ impl Node {
             RaftEvent::Recovered {
                 term, commit, first_index, base_term, snapshot_index, ..
             } => {
-                (self.term, self.commit) = (term, Some(commit));
+                self.term = term;
+                self.commit = Some(commit);
                 self.applied = Some(snapshot_index);
                 self.log = BTreeMap::from([(first_index.saturating_sub(1), base_term)]);
             }
             RaftEvent::Role { role, term, .. } => {
-                (self.role, self.term) = (Some(role), self.term.max(Some(term)));
+                self.role = Some(role);
+                self.term = self.term.max(Some(term));
             }
             RaftEvent::Vote { term, .. } => self.term = self.term.max(Some(term)),
             RaftEvent::Append { index, term, .. } => {
@@ -128,7 +130,8 @@ impl Node {
             RaftEvent::Apply { index, .. } => self.applied = Some(index),
             RaftEvent::SnapshotInstalled { index, term, .. } => {
                 self.log = term.map(|term| (index, term)).into_iter().collect();
-                (self.commit, self.applied) = (self.commit.max(Some(index)), Some(index));
+                self.commit = self.commit.max(Some(index));
+                self.applied = Some(index);
             }
             RaftEvent::Conf { index, voters, outgoing, learners } => {
                 self.configuration = Some((index, [voters, outgoing, learners]));
@@ -206,7 +209,8 @@ impl<'a> Check<'a> {
             match event.kind {
                 EventKind::Raft { node: at, raft_event } if at == node => model.observe(raft_event),
                 EventKind::Role { node: at, role, term } if at == node => {
-                    (model.role, model.term) = (Some(role), term)
+                    model.role = Some(role);
+                    model.term = term;
                 }
                 EventKind::Start { node: at, .. } if at == node => {
                     model = Node { is_up: true, ..Node::default() };
@@ -346,7 +350,8 @@ impl<'a> Check<'a> {
             }
             _ => None,
         };
-        let (change, stop) = (self.evidence().next()?, self.evidence().last()?);
+        let change = self.evidence().next()?;
+        let stop = self.evidence().last()?;
         let (act, file) = disk(change)?;
         let since = || self.before(stop.seq).skip(change.seq as usize).filter_map(disk);
         // Follow the file through its renames, until it is synced, removed or replaced.
@@ -389,7 +394,8 @@ impl<'a> Check<'a> {
     }
 
     fn storage(&self) -> Option<bool> {
-        let (node, seq) = (self.node, self.step.seq);
+        let node = self.node;
+        let seq = self.step.seq;
         let disk = |event: &'a Event| match &event.kind {
             EventKind::Disk { node: at, act, path, error, .. } if *at == node => {
                 Some((*act, &**path, error.is_none()))
@@ -459,7 +465,8 @@ impl<'a> Check<'a> {
 
     fn stalled_exchange(&self) -> Option<bool> {
         use MessageKind::{Append, AppendResponse, PreVote, Snapshot, Vote};
-        let (node, end) = (self.node, self.end);
+        let node = self.node;
+        let end = self.end;
         let sent = |to, DisplayTime(since)| {
             let sent =
                 self.sent(node, end).filter(move |message| message.to == to && message.at >= since);
@@ -512,7 +519,8 @@ impl<'a> Check<'a> {
     }
 
     fn stalled_node(&self) -> Option<bool> {
-        let (node, end) = (self.node, self.end);
+        let node = self.node;
+        let end = self.end;
         let own = || self.model(node, end);
         Some(match self.fact.claim {
             Claim::StayedDown {} => {
@@ -522,7 +530,8 @@ impl<'a> Check<'a> {
             }
             Claim::NotCommitting { index, commit, copies } => {
                 let own = own();
-                let (term, (_, [voters, outgoing, _])) = (own.log.get(&index)?, own.configuration?);
+                let term = own.log.get(&index)?;
+                let (_, [voters, outgoing, _]) = own.configuration?;
                 let is_majority =
                     |of: NodeSet| of.is_empty() || 2 * of.intersection(copies).len() > of.len();
                 let holds =
@@ -532,7 +541,8 @@ impl<'a> Check<'a> {
                     && copies.iter().all(|other| holds(self.model(other, end)))
             }
             Claim::CommitNotLearned { leader, index, commit } => {
-                let (own, theirs) = (own(), self.model(leader, end));
+                let own = own();
+                let theirs = self.model(leader, end);
                 (own.commit? == commit && commit < index && index <= theirs.commit?)
                     && own.log.get(&index)? == theirs.log.get(&index)?
             }
@@ -551,7 +561,8 @@ impl<'a> Check<'a> {
                 own().is_leader() && at == index && !outgoing.is_empty()
             }
             Claim::InLaterTerm { term, leader, leader_term } => {
-                let (own, theirs) = (own(), self.model(leader, end));
+                let own = own();
+                let theirs = self.model(leader, end);
                 (own.term?, theirs.term?, theirs.role?) == (term, leader_term, Role::Leader)
                     && term > leader_term
             }

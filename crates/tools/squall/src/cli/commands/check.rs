@@ -109,7 +109,8 @@ fn with_run_verdict(
 /// Returns the line printed before the check starts, with the detected format, model and size.
 fn banner(path: &Path, found: &ImportedHistory, color: bool) -> String {
     let label = output::label("check", Style::Plain, color);
-    let (format, model) = (found.format.name(), found.model.name());
+    let format = found.format.name();
+    let model = found.model.name();
     let keyed = match (found.format.keys_are_optional(), found.keyed) {
         (true, true) => "keyed, ",
         (true, false) => "plain, ",

@@ -225,7 +225,8 @@ fn corpus_command(subcommand: &str, directory: &Path) -> String {
 /// Builds a case from the trace at `path`.
 fn case_from_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
     let (_, plan, footer) = traces::read_metadata(path)?;
-    let (name, seed) = (&plan.scenario.name, plan.seed);
+    let name = &plan.scenario.name;
+    let seed = plan.seed;
     let expect = expectation(args, footer.signature.clone())?;
     let reason = case::title(&footer.reason);
     let title = match &args.title {
@@ -585,7 +586,8 @@ mod tests {
 
     #[test]
     fn origin_is_replaced_in_any_layout() {
-        let (squall, system) = ("2".to_owned(), "a \"b\"".to_owned());
+        let squall = "2".to_owned();
+        let system = "a \"b\"".to_owned();
         let origin = CaseOrigin { squall, system, hash: "new".to_owned(), events: 12 };
         let inline = "# Kept.\nrecorded = { hash = 'old', events = 3 } # Too.\nseed = 1\n";
         let expected = inline.replace("'old'", "\"new\"").replace('3', "12");

@@ -452,7 +452,8 @@ fn prompt(
             args.squall = Some(ask(source_question, &is_source)?);
         }
         choice @ ("4" | "5") => {
-            (args.openraft, args.raft_rs) = (choice == "4", choice == "5");
+            args.openraft = choice == "4";
+            args.raft_rs = choice == "5";
             args.squall = Some(ask(source_question, &is_source)?);
         }
         "6" => {

@@ -134,7 +134,8 @@ fn list<'a>(
     lines: impl Iterator<Item = EventOrLog<'a>>,
     args: &InspectArgs,
 ) -> Result<(), CommandError> {
-    let (mut text, is_paged) = (String::new(), output::can_page());
+    let mut text = String::new();
+    let is_paged = output::can_page();
     for line in lines {
         match (line, args.format) {
             (EventOrLog::Event(event), Format::Human) => {

@@ -88,7 +88,8 @@ pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError
         return replay_case(args, &path, color);
     }
     let recorded = traces::read(&path)?;
-    let (name, seed) = (&recorded.plan.scenario.name, recorded.plan.seed);
+    let name = &recorded.plan.scenario.name;
+    let seed = recorded.plan.seed;
     args.announce(
         name,
         seed,
@@ -119,7 +120,8 @@ impl ReplayResult<'_> {
             let hash = squall_trace::format_hash(report.hash);
             return format!("{label}  {name}same events, same hash {hash}\n");
         };
-        let (now, built) = (case::verdict_label(report), describe_build_change(recorded));
+        let now = case::verdict_label(report);
+        let built = describe_build_change(recorded);
         let TraceHeader { name, seed, overrides, .. } = &recorded.header;
         let again = detail("reproduce", &registry::reproduce_command(name, *seed, overrides));
         if *code == exit::FAIL {
@@ -230,7 +232,8 @@ fn replay_case(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, Comma
 }
 
 fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: bool) -> String {
-    let (expect, now) = (case::format_expectation(&case.expect), case::verdict_label(report));
+    let expect = case::format_expectation(&case.expect);
+    let now = case::verdict_label(report);
     let moved = case::hash_change_note(case, report);
     let hash = squall_trace::format_hash(report.hash);
     let same = match (&case.recorded, moved.is_empty()) {

@@ -125,7 +125,8 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
             failure = failures::save(&plan, &header, found, None, Some(&reproduce));
         } else if args.trace_path().is_none() {
             let (rerun, explanation) = run_and_explain(&|observer| registry::run(&plan, observer));
-            (failure.is_same, failure.explanation) = (rerun.hash == report.hash, explanation);
+            failure.is_same = rerun.hash == report.hash;
+            failure.explanation = explanation;
         }
         if !failure.is_same || !args.no_verify && rerun::hash_in_child(&header)? != report.hash {
             let difference = rerun::first_difference_from_child(&plan, &header)?;

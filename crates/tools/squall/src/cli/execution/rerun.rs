@@ -78,7 +78,8 @@ pub(crate) fn serve(job: Job) -> Result<u8, CommandError> {
         Job::Locate(seq) => json!(Breakpoint::locate(&plan, seq)),
         Job::Explain => {
             let (report, explanation) = run_and_explain(&|observer| registry::run(&plan, observer));
-            let (at, violations) = (failure_time(&report), violations(&report));
+            let at = failure_time(&report);
+            let violations = violations(&report);
             json!(Rerun { hash: report.hash, at, explanation, violations })
         }
         Job::Events => {

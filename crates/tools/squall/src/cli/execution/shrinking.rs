@@ -120,7 +120,8 @@ pub(crate) fn shrink_and_save(
     let mut write_error = None;
     if !quiet {
         let label = output::label("shrink", Style::Plain, color.on_stderr());
-        let (name, seed) = (&failure.plan.scenario.name, failure.plan.seed);
+        let name = &failure.plan.scenario.name;
+        let seed = failure.plan.seed;
         output::eprint_line(&format!("{label}  {name}  seed {seed}  {}", failure.signature));
     }
     let mut shown = started;

@@ -191,7 +191,8 @@ fn start_watchdog(status: &'static File, hang_limit: Duration) {
     let supervisor = parent_id();
     thread::spawn(move || {
         // Counting intervals instead of reading the clock ignores time spent suspended.
-        let (mut previous, mut stuck_for) = (0, Duration::ZERO);
+        let mut previous = 0;
+        let mut stuck_for = Duration::ZERO;
         while parent_id() == supervisor {
             thread::sleep(POLL_INTERVAL);
             let calls = CALLS.load(Ordering::Relaxed);

@@ -69,7 +69,8 @@ pub(crate) fn read(path: &Path) -> Result<RecordedRun, CommandError> {
     let (LoadedTrace { header, events, footer, .. }, lines) = load(open(path)?, path)?;
     let plan = record::plan(path, &header)?;
     let footer = footer.ok_or_else(|| {
-        let (name, line) = (path.display(), lines + 1);
+        let name = path.display();
+        let line = lines + 1;
         CommandError::bad_input(format!(
             "{name}: line {line}: the trace is truncated (its footer is missing)"
         ))
@@ -90,7 +91,8 @@ pub(crate) fn load(
     let read = squall_trace::open_trace(input).and_then(|reader| reader.read_all());
     let trace =
         read.map_err(|error| CommandError::bad_input(format!("{}: {error}", path.display())))?;
-    let (events, logs) = (trace.events.len() as u64, trace.logs.len() as u64);
+    let events = trace.events.len() as u64;
+    let logs = trace.logs.len() as u64;
     Ok((trace, 1 + events + events / squall_trace::CHECKPOINT_INTERVAL + logs))
 }
 
@@ -131,7 +133,8 @@ pub(crate) fn has_panic_moved(recorded: Option<&str>, events: u64, report: &RunR
         Some(signature.strip_prefix("sut/panic#")?.rsplit_once(':')?.0)
     }
     let now = report.verdict.signature();
-    let (was, now) = (recorded.unwrap_or_default(), now.as_deref().unwrap_or_default());
+    let was = recorded.unwrap_or_default();
+    let now = now.as_deref().unwrap_or_default();
     was != now && events == report.events && file(was).is_some() && file(was) == file(now)
 }
 

@@ -37,7 +37,8 @@ fn render_text(plan: &Plan) -> String {
     let scope = EffectivePlan::new(plan, registry::contract(&plan.scenario));
     let plan = &*scope.plan;
     let faults = format::format_count(plan.faults.len() as u64, "fault", "faults");
-    let (name, seed) = (&plan.scenario.name, plan.seed);
+    let name = &plan.scenario.name;
+    let seed = plan.seed;
     let mut text = format!("    plan  {name}  seed {seed}  {faults} (dry run)");
     for line in format::format_sampled_settings(plan) {
         text.push_str(&format!("\n  {line}"));
@@ -76,8 +77,8 @@ fn format_operation(planned: &PlannedOp) -> String {
     let when = if planned.scripted { format!("at {when}") } else { format!("after {when}") };
     let op = match &planned.op {
         squall_system::Op::Cas { key, value, .. } if !planned.scripted => {
-            let (key, value) =
-                (squall_trace::text::format_bytes(key), squall_trace::text::format_bytes(value));
+            let key = squall_trace::text::format_bytes(key);
+            let value = squall_trace::text::format_bytes(value);
             format!("cas {key} (last value seen) -> {value}")
         }
         op => squall_trace::text::format_operation(op),

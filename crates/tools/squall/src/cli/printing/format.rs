@@ -71,7 +71,8 @@ fn wrap_line(line: &str) -> String {
     let code = line.find('m').filter(|_| line.starts_with('\x1b')).map_or(0, |end| end + 1);
     let (head, words) = line.split_at(line.len() - line[code..].trim_start().len());
     let text = words.split_once("  ").map_or(words, |(_, text)| text.trim_start());
-    let (from, column) = (width(head), width(line) - width(text));
+    let from = width(head);
+    let column = width(line) - width(text);
     let is_named =
         words.split(' ').next().is_some_and(|word| width(word) > 1 && word.ends_with(':'));
     let (text, indent) = match column {
@@ -93,7 +94,8 @@ pub(crate) fn one_line(text: &str) -> String {
 /// Formats a scripted fault or client operation from a scenario on one line, such as `f1 partition at
 /// 1s, for 600ms, shape halves` or `c2 get at 1s, key k0`.
 pub(crate) fn fault_or_operation(entry: &Value) -> String {
-    let (mut names, mut fields) = (Vec::new(), serde_json::Map::new());
+    let mut names = Vec::new();
+    let mut fields = serde_json::Map::new();
     for (key, value) in entry.as_object().into_iter().flatten() {
         match (key.as_str(), value) {
             ("optional", _) => {}

@@ -53,7 +53,8 @@ pub(crate) fn prepare_output_path(
 /// Returns `true` if two paths refer to the same regular file, or would once it is created. Symbolic
 /// links are followed, and hard links count as the same file.
 pub(crate) fn is_same_file(a: &Path, b: &Path) -> bool {
-    let (resolved_a, resolved_b) = (resolve(a), resolve(b));
+    let resolved_a = resolve(a);
+    let resolved_b = resolve(b);
     match (fs::metadata(&resolved_a), fs::metadata(&resolved_b)) {
         // Writing to a device such as /dev/null destroys nothing.
         (Ok(a), _) if !a.is_file() => false,

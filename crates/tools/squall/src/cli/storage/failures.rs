@@ -37,8 +37,10 @@ pub(crate) fn save(
         &|observer| registry::run(plan, observer),
     );
     let Ok(Some((recording, encoder))) = recorded else { return SavedFailure::default() };
-    let (is_same, explanation) = (!recording.has_diverged, recording.explanation());
-    let (directory, is_run) = (saved_runs::directory(hash), paths.is_none());
+    let is_same = !recording.has_diverged;
+    let explanation = recording.explanation();
+    let directory = saved_runs::directory(hash);
+    let is_run = paths.is_none();
     let default =
         || (directory.join(format!("{}.zst", saved_runs::TRACE)), directory.join(html::PAGE));
     let (trace, page) = paths.unwrap_or_else(default);

@@ -97,7 +97,8 @@ fn html_report_leads_with_new_failures_and_then_known_ones() {
     let mut summary = failing();
     summary.signatures.truncate(1);
     let mut known = summary.signatures[0].clone();
-    (known.sig, known.expected) = ("old/bug".to_owned(), true);
+    known.sig = "old/bug".to_owned();
+    known.expected = true;
     summary.signatures.insert(0, known);
     let page = render_html(&summary, &BTreeMap::new());
     let order = [
@@ -180,7 +181,8 @@ fn github_annotations_are_limited_to_ten() {
 #[test]
 fn slow_recovery_appears_in_every_report() {
     let mut summary = passing();
-    let (message, rerun) = ("p99 of 500 recoveries is 0.9s", "squall run chaos --seed 7");
+    let message = "p99 of 500 recoveries is 0.9s";
+    let rerun = "squall run chaos --seed 7";
     summary.scenarios[0].bounded = true;
     summary.scenarios[0].slow = vec![message.to_owned()];
     summary.scenarios[0].rerun = Some(rerun.to_owned());

@@ -335,7 +335,8 @@ impl RunResult<'_> {
     fn format_next_steps(&self) -> String {
         let mut text = String::new();
         if let Some(path) = &self.trace {
-            let (path, program) = (format::quote_path(path), registry::command_name());
+            let path = format::quote_path(path);
+            let program = registry::command_name();
             let has_failed = !self.report.verdict.violations().is_empty();
             if !has_failed {
                 text += &detail("trace", &path);
@@ -353,7 +354,8 @@ impl RunResult<'_> {
 
     /// Returns the result as a JSON object.
     pub(crate) fn to_json(&self) -> Value {
-        let (report, scenario) = (self.report, &self.plan.scenario);
+        let report = self.report;
+        let scenario = &self.plan.scenario;
         let violations = report.verdict.violations();
         let reason = if let Verdict::Unknown(why) = &report.verdict {
             Some(why.reason.clone())

@@ -41,7 +41,8 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
         result::write_html(&args.from[0], &summary, &BTreeMap::new(), args.detail);
     }
     args.reports.write(&summary, true);
-    let (format, color) = (args.result.format, color.on_stdout());
+    let format = args.result.format;
+    let color = color.on_stdout();
     output::print_result(&result::format_sweep_summary(&summary, format, args.detail, color))?;
     Ok(result::exit_code(&summary, false))
 }

@@ -57,7 +57,8 @@ pub(crate) fn write(args: &PlanArgs, color: Color) -> Result<u8, CommandError> {
         None => output::print_result(&text)?,
         Some(path) => {
             saved_runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;
-            let (name, chunks) = (&asked.plan.plan, asked.plan.chunk_count());
+            let name = &asked.plan.plan;
+            let chunks = asked.plan.chunk_count();
             output::eprint_line(&format!(
                 "    plan  {name}  {}  {chunks} chunks of {} seeds  {}",
                 asked.describe(),
@@ -143,7 +144,8 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
     };
     let (first, end) = text.split_once("..").ok_or_else(refusal)?;
     let number = |text: &str| text.trim().parse::<u64>().map_err(|_| refusal());
-    let (first, end) = (number(first)?, number(end)?);
+    let first = number(first)?;
+    let end = number(end)?;
     let description = format!("{} seeds starting at {first}", end.saturating_sub(first));
     Ok((Seeds { first, end }, description))
 }
@@ -169,7 +171,8 @@ fn program_hashes(scenario: &Scenario) -> Option<BTreeMap<String, String>> {
     let mut words = command.split_whitespace().map(PathBuf::from);
     let mut files: BTreeMap<String, String> = words.clone().filter_map(hashed).collect();
     if files.is_empty() {
-        let (name, search) = (words.next()?, std::env::var_os("PATH").unwrap_or_default());
+        let name = words.next()?;
+        let search = std::env::var_os("PATH").unwrap_or_default();
         files.extend(std::env::split_paths(&search).find_map(|path| hashed(path.join(&name))));
     }
     Some(files)
@@ -194,7 +197,8 @@ pub(super) fn check_same_programs(plan: &SweepPlan) -> Result<(), CommandError> 
 
 fn hash_file(path: &Path) -> io::Result<String> {
     let mut file = std::fs::File::open(path)?;
-    let (mut digest, mut block) = (Digest::new(), Vec::with_capacity(BUILD_BLOCK));
+    let mut digest = Digest::new();
+    let mut block = Vec::with_capacity(BUILD_BLOCK);
     while file.by_ref().take(BUILD_BLOCK as u64).read_to_end(&mut block)? > 0 {
         digest = digest.add_bytes(&block);
         block.clear();

@@ -149,8 +149,10 @@ impl SweepProgress {
                 {
                     return;
                 }
-                (*at, *share) = (Instant::now(), tenth);
-                let (total, elapsed) = (self.total, FormattedDuration(elapsed));
+                *at = Instant::now();
+                *share = tenth;
+                let total = self.total;
+                let elapsed = FormattedDuration(elapsed);
                 let rate = format::format_rate(rate);
                 output::eprint_line(&format!(
                     "progress: {now}/{total} seeds, {rate}/s, {failing}, elapsed {elapsed}"

@@ -62,7 +62,8 @@ pub(crate) fn print_speed(runs: u64, wall: Duration, used: &[WorkerUsage]) {
     }
     let seconds = wall.as_secs_f64().max(0.001);
     let rate = format::format_rate(runs as f64 / seconds);
-    let (runs, wall) = (format::format_count(runs, "run", "runs"), format::format_wall_time(wall));
+    let runs = format::format_count(runs, "run", "runs");
+    let wall = format::format_wall_time(wall);
     let mut text = format!("   speed  {runs} in {wall} ({rate} per second)");
     let largest = |of: fn(&WorkerUsage) -> u64| used.iter().map(of).max();
     if let (Some(first), Some(last)) = (largest(|u| u.first_kib), largest(|u| u.last_kib)) {

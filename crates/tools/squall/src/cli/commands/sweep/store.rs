@@ -109,7 +109,8 @@ impl ResultsDir {
     fn write_atomically(&self, name: &str, text: &str) -> Result<(), CommandError> {
         let nonce = RandomState::new().build_hasher().finish();
         let partial = format!("{PARTIAL}{name}-{}-{nonce:016x}", std::process::id());
-        let (partial, path) = (self.directory.join(partial), self.directory.join(name));
+        let partial = self.directory.join(partial);
+        let path = self.directory.join(name);
         let written = saved_runs::replace(&path, &partial, |out| out.write_all(text.as_bytes()));
         // Fsync the directory to make the rename durable. Not every platform supports this, so
         // ignore errors other than a full disk.

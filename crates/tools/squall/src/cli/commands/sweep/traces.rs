@@ -69,7 +69,8 @@ pub(crate) fn save(
     }
     let mut saved = SavedTraces::default();
     for signature in summary.failures().take(MAX_TRACES) {
-        let (name, seed) = (&signature.earliest.scenario, signature.earliest.seed);
+        let name = &signature.earliest.scenario;
+        let seed = signature.earliest.seed;
         let Some(hash) = hash(set, name, seed) else { continue };
         let path = path(store, name, seed);
         let page = format!("{name}-{seed}.html");

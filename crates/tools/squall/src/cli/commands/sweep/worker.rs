@@ -187,7 +187,8 @@ impl Worker<'_> {
             if let Some(found) = &mut run.finding {
                 found.verified = Some(is_same);
                 if is_same {
-                    (found.t, found.explanation) = (Some(again.at), again.explanation);
+                    found.t = Some(again.at);
+                    found.explanation = again.explanation;
                 } else {
                     found.diverged =
                         rerun::first_difference_from_child(&plan, &header)?.map(divergence);
