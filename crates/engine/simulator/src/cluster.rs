@@ -2,6 +2,7 @@
 //! message delivery and the final durability check.
 
 mod clock;
+mod mailbox;
 mod node;
 mod timers;
 
@@ -338,7 +339,7 @@ impl Cluster {
         if may_lose && self[to].is_full(world) {
             return self.drop_message(world, &arrival, DropReason::Queue, 0);
         }
-        let is_deferred = self[to].defers_receipts;
+        let is_deferred = self[to].mailbox.defers_receipts();
         let cause = match is_deferred {
             true => arrival.cause,
             false => world.receive(arrival.receipt(), arrival.cause),

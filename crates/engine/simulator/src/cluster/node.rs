@@ -15,11 +15,6 @@
 //! faults and crash points. A disk operation in the node's own queue waits until they have
 //! completed.
 //!
-//! After a pause, the backlog can arrive *gradually*, as it does from real sockets: one input at a
-//! time, in order for each sender but interleaved at random, with a turn in between. The checks rely
-//! on a node handling messages in the order of their receive events, so those are recorded only once
-//! the order is known.
-//!
 //! # Termination
 //!
 //! * A **crash** destroys the process immediately, or at an effect that was armed in advance. A
@@ -32,7 +27,7 @@
 //! so events for an earlier incarnation are ignored.
 
 use std::cell::{OnceCell, Ref, RefCell, RefMut};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
@@ -52,12 +47,12 @@ use squall_trace::text::format_duration;
 use squall_trace::{CrashKind, Event, EventKind, FaultId, Violation};
 
 use crate::cluster::clock::Clock;
-use crate::cluster::timers::Timers;
-use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS};
+use crate::cluster::mailbox::{Mailbox, QueuedInput};
+use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS, Timers};
 use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::plan;
 use crate::protocol::{self, Bounds, ProtocolError, ResponseKind};
-use crate::world::{Arrival, Receipt, ScheduledEvent, ScheduledNodeEvent, World};
+use crate::world::{Arrival, ScheduledEvent, ScheduledNodeEvent, World};
 
 /// The interval at which an expired one-shot timer or a disk operation is rescheduled while a fault
 /// holds it up.
@@ -118,15 +113,6 @@ pub(crate) enum NodeLifecycle {
     Removed,
     /// The node has exited permanently, refused to start or been destroyed.
     Halted,
-}
-
-/// An input in a node's mailbox.
-pub(crate) struct QueuedInput {
-    pub(crate) input: Input<Message>,
-    /// The sequence number of the event that caused the input.
-    pub(crate) cause: u64,
-    /// The receive event of a message, if it is yet to be recorded.
-    receipt: Option<Box<Receipt>>,
 }
 
 /// A pending crash that is triggered by one of the node's upcoming effects, such as its third sync.
@@ -198,11 +184,7 @@ pub(crate) struct SimNode {
     /// Whether the node may rejoin the cluster after silently losing durable data. Such nodes count
     /// toward `budget.silent-loss`.
     pub(super) allows_silent_loss: bool,
-    mailbox: VecDeque<QueuedInput>,
-    /// The number of inputs that are yet to be delivered one at a time.
-    backlog: usize,
-    /// Whether messages are queued without a receive event, because their order may change.
-    pub(crate) defers_receipts: bool,
+    pub(crate) mailbox: Mailbox,
     /// The requests that the node has accepted but not answered.
     pub(crate) unanswered: Vec<OpenRequest>,
     /// The first failure of a [read-only call](Self::query) into the system that has not been
@@ -269,9 +251,7 @@ impl SimNode {
             may_have_lost_data: false,
             is_destroyed: false,
             allows_silent_loss: false,
-            mailbox: VecDeque::new(),
-            backlog: 0,
-            defers_receipts: false,
+            mailbox: Mailbox::default(),
             unanswered: Vec::new(),
             query_failure: OnceCell::new(),
             bounds,
@@ -396,8 +376,6 @@ impl SimNode {
         let _ = catch_panic(|| self.system = None);
         self.effects.clear();
         self.mailbox.clear();
-        self.backlog = 0;
-        self.defers_receipts = false;
         self.unanswered.clear();
         self.timers.clear();
         self.busy = false;
@@ -411,11 +389,6 @@ impl SimNode {
         self.timers_stalled_by = 0;
         self.role = Role::Follower;
         self.reported.role_events = false;
-    }
-
-    #[inline(always)]
-    fn post(&mut self, input: Input<Message>, cause: u64) {
-        self.mailbox.push_back(QueuedInput { input, cause, receipt: None });
     }
 
     /// Handles an event that was scheduled for the node's current incarnation.
@@ -445,7 +418,7 @@ impl SimNode {
     /// Queues an input, and processes it immediately unless the node is blocked.
     #[inline(always)]
     fn handle_input(&mut self, world: &mut World<'_>, input: Input<Message>, cause: u64) {
-        self.post(input, cause);
+        self.mailbox.post(input, cause);
         self.run_until_blocked(world);
     }
 
@@ -467,9 +440,7 @@ impl SimNode {
 
     /// Queues a peer message whose receive event has not been recorded.
     pub(super) fn defer_message(&mut self, world: &mut World<'_>, arrival: Arrival) {
-        let receipt = Some(Box::new(arrival.receipt()));
-        let input = Input::Message { from: arrival.message.from, message: arrival.body };
-        self.mailbox.push_back(QueuedInput { input, cause: arrival.cause, receipt });
+        self.mailbox.post_deferred(arrival);
         self.run_until_blocked(world);
     }
 
@@ -525,15 +496,8 @@ impl SimNode {
             } else if turns > 1 && world.is_aborting() {
                 return;
             }
-            if std::mem::take(&mut self.defers_receipts) {
-                for queued in &mut self.mailbox {
-                    if let Some(receipt) = queued.receipt.take() {
-                        queued.cause = world.receive(*receipt, queued.cause);
-                    }
-                }
-            }
-            let is_gradual = self.backlog > 0;
-            self.backlog -= usize::from(is_gradual);
+            self.mailbox.record_receipts(world);
+            let is_gradual = self.mailbox.take_gradual_turn();
             self.drain_mailbox(world, is_gradual.then_some(1));
             if is_gradual && self.perform_effects(world) {
                 let _ = self.wait(world, BACKLOG_GAP);
@@ -542,31 +506,6 @@ impl SimNode {
         if self.paused_by != 0 {
             world.misses_mut().confirm(self.paused_by);
         }
-    }
-
-    /// Shuffles the mailbox as if each sender's inputs arrived at their own rate, from a random
-    /// moment on. One sender can thus be far ahead of another, which a uniform shuffle makes unlikely.
-    fn shuffle_backlog(&mut self, in_order: bool, stream: &mut RngStream) {
-        const SPAN: u64 = 1 << 32;
-        let mut senders = BTreeMap::new();
-        let len = self.mailbox.len() as u64;
-        self.mailbox.make_contiguous().sort_by_cached_key(|queued| {
-            let sender = match queued.input {
-                // This message arrived before the pause.
-                Input::Message { .. } if queued.receipt.is_none() => return 0,
-                Input::Message { from, .. } => (from, 0),
-                Input::Request { id, .. } if in_order => (0, OpId::from_request_id(id).client + 1),
-                Input::Request { id, .. } => (0, id + 1),
-                // A disk failure must remain the node's next input.
-                Input::DiskFailed(_) => return 0,
-                _ => (0, 0),
-            };
-            let (next, gap) = senders.entry(sender).or_insert_with(|| {
-                (stream.uniform_below(SPAN), stream.uniform_below(4 * SPAN / len))
-            });
-            *next += *gap;
-            *next
-        });
     }
 
     /// Delivers up to `limit` queued inputs as one batch, followed by a single `flush`. See
@@ -579,8 +518,8 @@ impl SimNode {
             self.submissions.failure.as_ref()?;
             Input::batch_limit(self.mailbox.iter().map(|queued| &queued.input))
         });
-        let postponed = limit.map(|limit| self.mailbox.split_off(limit));
-        for QueuedInput { input, cause, .. } in &self.mailbox {
+        let postponed = limit.map(|limit| self.mailbox.postpone(limit));
+        for QueuedInput { input, cause, .. } in self.mailbox.iter() {
             only_timers &= matches!(input, Input::Timer(_));
             match input {
                 Input::Timer(timer) => last_timer = Some((*timer, *cause)),
@@ -602,14 +541,14 @@ impl SimNode {
         let system = self.system.as_mut().expect("a running node has a system instance");
         world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
-            while let Some(QueuedInput { input, cause, .. }) = self.mailbox.pop_front() {
+            while let Some(QueuedInput { input, cause, .. }) = self.mailbox.pop() {
                 self.cause = cause;
                 system.handle(now, input);
             }
             system.flush(now);
         });
         if let Some(postponed) = postponed {
-            self.mailbox = postponed;
+            self.mailbox.restore(postponed);
         }
         world.end_turn(self.cause);
         self.refresh_role(world);
@@ -908,14 +847,13 @@ impl SimNode {
         let dropped = self.effects.len();
         self.effects.clear();
         let input = Input::DiskFailed(DiskFailure { dropped, ..failure });
-        let cause = self.cause;
-        self.mailbox.push_front(QueuedInput { input, cause, receipt: None });
+        self.mailbox.post_first(input, self.cause);
     }
 
     /// Notifies the node, through its mailbox, that a batch of asynchronous disk operations has
     /// completed or failed.
     fn post_completion(&mut self, submission: &Submission, failure: Option<DiskFailure>) {
-        self.post(Input::Completed { token: submission.token, failure }, submission.cause);
+        self.mailbox.post(Input::Completed { token: submission.token, failure }, submission.cause);
     }
 
     /// Blocks the node until all of its asynchronous disk operations have completed.
@@ -1060,7 +998,7 @@ impl SimNode {
             next = next.or(Some(STALLED_RETRY));
             world.misses_mut().confirm(self.timers_stalled_by);
         } else if self.timers.fire(generation) {
-            self.post(Input::Timer(timer), Event::NO_CAUSE);
+            self.mailbox.post(Input::Timer(timer), Event::NO_CAUSE);
         }
         if let Some(after) = next {
             self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
@@ -1528,8 +1466,7 @@ impl SimNode {
             self.paused_by = 0;
             if is_gradual {
                 let mut stream = iteration_stream(world, fault, self.id, 0);
-                self.shuffle_backlog(world.scenario().net.in_order, &mut stream);
-                self.backlog = self.mailbox.len();
+                self.mailbox.make_gradual(world.scenario().net.in_order, &mut stream);
             }
             self.run_until_blocked(world);
         }

@@ -125,7 +125,9 @@ impl Inject for Pause {
         let victims = injector.victims(self.target, None, &mut injection.stream)?;
         for id in victims.iter() {
             injector.cluster[id].paused_by = injection.number;
-            injector.cluster[id].defers_receipts |= self.gradual;
+            if self.gradual {
+                injector.cluster[id].mailbox.defer_receipts();
+            }
         }
         injector.fault_started(injection.number, FaultDetail::for_nodes("", victims));
         Ok(())
