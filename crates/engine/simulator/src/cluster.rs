@@ -4,6 +4,7 @@
 mod clock;
 mod mailbox;
 mod node;
+mod submissions;
 mod timers;
 
 use std::ops::{Index, IndexMut};

@@ -27,7 +27,6 @@
 //! so events for an earlier incarnation are ignored.
 
 use std::cell::{OnceCell, Ref, RefCell, RefMut};
-use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
@@ -48,6 +47,7 @@ use squall_trace::{CrashKind, Event, EventKind, FaultId, Violation};
 
 use crate::cluster::clock::Clock;
 use crate::cluster::mailbox::{Mailbox, QueuedInput};
+use crate::cluster::submissions::{SubmissionStep, Submissions};
 use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS, Timers};
 use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::plan;
@@ -399,7 +399,9 @@ impl SimNode {
             ScheduledNodeEvent::EffectDone if self.is_hung && self.current.is_some() => {
                 self.schedule(world, STALLED_RETRY, event);
             }
-            ScheduledNodeEvent::Submitted if self.is_hung && self.submissions.current.is_some() => {
+            ScheduledNodeEvent::Submitted
+                if self.is_hung && self.submissions.current().is_some() =>
+            {
                 self.schedule(world, STALLED_RETRY, event);
             }
             ScheduledNodeEvent::EffectDone => self.effect_done(world),
@@ -515,7 +517,7 @@ impl SimNode {
         let mut only_timers = true;
         let mut last_timer = None;
         let limit = limit.filter(|limit| *limit < self.mailbox.len()).or_else(|| {
-            self.submissions.failure.as_ref()?;
+            self.submissions.unreported_failure()?;
             Input::batch_limit(self.mailbox.iter().map(|queued| &queued.input))
         });
         let postponed = limit.map(|limit| self.mailbox.postpone(limit));
@@ -531,7 +533,9 @@ impl SimNode {
                     let needs = ResponseKind::needed_by(request);
                     self.unanswered.push(OpenRequest { id: *id, accepted_at: world.now(), needs });
                 }
-                Input::Completed { failure: Some(_), .. } => self.submissions.failure = None,
+                Input::Completed { failure: Some(_), .. } => {
+                    self.submissions.mark_failure_reported()
+                }
                 _ => {}
             }
         }
@@ -591,7 +595,8 @@ impl SimNode {
             };
             if self.submissions.is_busy() && effect.is_disk_effect() {
                 self.effects.push_front(effect);
-                self.await_submissions();
+                self.busy = true;
+                self.submissions.mark_awaited();
                 return false;
             }
             let checked = self.check_effect(world, &effect);
@@ -629,7 +634,7 @@ impl SimNode {
             Effect::SetTimer { timer, after, periodic } => {
                 protocol::check_timer(timer.0, *after, *periodic)
             }
-            Effect::Submit { .. } if self.submissions.waiting.len() > protocol::MAX_SUBMISSIONS => {
+            Effect::Submit { .. } if self.submissions.len() > protocol::MAX_SUBMISSIONS => {
                 Err(ProtocolError::TooManySubmissions)
             }
             // A synchronous call has already taken effect, so it cannot move to the background.
@@ -721,7 +726,7 @@ impl SimNode {
 
     fn perform_disk(&mut self, world: &mut World<'_>, effect: Effect<Message>) -> ControlFlow<()> {
         if !is_resolved(&effect)
-            && let Some(failure) = self.submissions.failure.clone()
+            && let Some(failure) = self.submissions.unreported_failure().cloned()
         {
             self.drop_effects(failure);
             return ControlFlow::Continue(());
@@ -850,35 +855,13 @@ impl SimNode {
         self.mailbox.post_first(input, self.cause);
     }
 
-    /// Notifies the node, through its mailbox, that a batch of asynchronous disk operations has
-    /// completed or failed.
-    fn post_completion(&mut self, submission: &Submission, failure: Option<DiskFailure>) {
-        self.mailbox.post(Input::Completed { token: submission.token, failure }, submission.cause);
-    }
-
-    /// Blocks the node until all of its asynchronous disk operations have completed.
-    fn await_submissions(&mut self) {
-        assert!(
-            self.submissions.is_busy() && !self.busy,
-            "n{} cannot wait for submissions in this state",
-            self.id
-        );
-        self.busy = true;
-        self.submissions.is_awaited = true;
-    }
-
     /// Queues a batch of asynchronous disk operations. The batch fails immediately if an earlier
     /// disk failure has not yet been reported to the node.
     fn submit(&mut self, world: &mut World<'_>, token: u64, effects: Vec<FileEffect>) {
-        let submission = Submission { token, effects: effects.into(), cause: self.cause };
-        if let Some(failure) = self.submissions.failure.clone() {
-            let dropped = submission.effects.len();
-            return self.post_completion(&submission, Some(DiskFailure { dropped, ..failure }));
-        }
-        let is_idle = !self.submissions.is_busy();
-        self.submissions.waiting.push_back(submission);
-        self.effects.set_batch_in_flight(true);
-        if is_idle {
+        let was_idle = !self.submissions.is_busy();
+        self.submissions.push(token, effects, self.cause, &mut self.mailbox);
+        if was_idle && self.submissions.is_busy() {
+            self.effects.set_batch_in_flight(true);
             self.drive_submissions(world);
         }
     }
@@ -886,7 +869,7 @@ impl SimNode {
     /// Resumes the queue of asynchronous disk operations once the current operation's latency has
     /// elapsed.
     fn submitted_done(&mut self, world: &mut World<'_>) {
-        if let Some(effect) = self.submissions.current.take() {
+        if let Some(effect) = self.submissions.take_current() {
             self.complete_submitted(world, &effect);
         }
         self.drive_submissions(world);
@@ -896,50 +879,42 @@ impl SimNode {
     /// Performs the queued asynchronous disk operations in order, until one of them has to wait for
     /// its latency.
     fn drive_submissions(&mut self, world: &mut World<'_>) {
-        while let Some(first) = self.submissions.waiting.front_mut() {
-            let next = first.effects.pop_front();
-            let pending_latency = self.submissions.pending_latency;
-            if let Some(effect) = next {
-                let crash = self.crash.and_then(|_| self.count_down(&effect));
-                // The exhaustive crash test chooses the outcome, and needs no random timing.
-                let is_delayed = |armed: &ArmedCrash| {
-                    armed.stage == EffectStage::Inside
-                        && effect.is_sync()
-                        && armed.outcome.is_none()
-                };
-                if let Some(armed) = crash.filter(|armed| !is_delayed(armed)) {
-                    return self.crash_at(world, armed, &effect);
-                }
-                let (latency, blocks) = self.disk_latency(world, &effect, pending_latency);
-                if let Some(armed) = crash {
-                    let mut stream =
-                        iteration_stream(world, armed.fault, self.id, self.incarnation);
-                    let after = stream.uniform_below((pending_latency + latency).max(1));
-                    self.schedule(world, after, ScheduledNodeEvent::CrashDue);
-                }
-                let submissions = &mut self.submissions;
-                submissions.pending_latency += latency;
-                if blocks && submissions.pending_latency > 0 {
-                    submissions.current = Some(effect);
-                    return self.wait_for_submission(world);
-                }
-                self.complete_submitted(world, &effect);
-            } else if pending_latency > 0 {
-                return self.wait_for_submission(world);
-            } else {
-                let ended =
-                    self.submissions.waiting.pop_front().expect("a submission is in flight");
-                self.post_completion(&ended, None);
+        loop {
+            let effect = match self.submissions.next_step(&mut self.mailbox) {
+                SubmissionStep::Perform(effect) => effect,
+                SubmissionStep::Wait => return self.wait_for_submission(world),
+                SubmissionStep::Idle => break,
+            };
+            let pending_latency = self.submissions.pending_latency();
+            let crash = self.crash.and_then(|_| self.count_down(&effect));
+            // The exhaustive crash test chooses the outcome, and needs no random timing.
+            let is_delayed = |armed: &ArmedCrash| {
+                armed.stage == EffectStage::Inside && effect.is_sync() && armed.outcome.is_none()
+            };
+            if let Some(armed) = crash.filter(|armed| !is_delayed(armed)) {
+                return self.crash_at(world, armed, &effect);
             }
+            let (latency, blocks) = self.disk_latency(world, &effect, pending_latency);
+            if let Some(armed) = crash {
+                let mut stream = iteration_stream(world, armed.fault, self.id, self.incarnation);
+                let after = stream.uniform_below((pending_latency + latency).max(1));
+                self.schedule(world, after, ScheduledNodeEvent::CrashDue);
+            }
+            self.submissions.add_latency(latency);
+            if blocks && self.submissions.pending_latency() > 0 {
+                self.submissions.block_on(effect);
+                return self.wait_for_submission(world);
+            }
+            self.complete_submitted(world, &effect);
         }
         self.effects.set_batch_in_flight(false);
-        if std::mem::take(&mut self.submissions.is_awaited) {
+        if self.submissions.take_awaited() {
             self.busy = false;
         }
     }
 
     fn wait_for_submission(&mut self, world: &mut World<'_>) {
-        let after = std::mem::take(&mut self.submissions.pending_latency);
+        let after = self.submissions.take_latency();
         self.busy_until = self.busy_until.max(world.now() + after);
         self.schedule(world, after, ScheduledNodeEvent::Submitted);
     }
@@ -947,14 +922,9 @@ impl SimNode {
     /// Applies an asynchronous operation to the disk. If the operation fails, all pending batches
     /// of asynchronous operations fail too.
     fn complete_submitted(&mut self, world: &mut World<'_>, effect: &FileEffect) {
-        let cause = self.submissions.waiting.front().expect("a submission is in flight").cause;
-        let Err(error) = self.apply_to_disk(world, effect, cause) else { return };
-        let failure = DiskFailure::new(effect, error);
-        for submission in std::mem::take(&mut self.submissions.waiting) {
-            let dropped = submission.effects.len();
-            self.post_completion(&submission, Some(DiskFailure { dropped, ..failure.clone() }));
+        if let Err(error) = self.apply_to_disk(world, effect, self.submissions.cause()) {
+            self.submissions.fail(DiskFailure::new(effect, error), &mut self.mailbox);
         }
-        self.submissions.failure = Some(failure);
     }
 
     fn set_timer(&mut self, world: &mut World<'_>, timer: Timer, after: Nanos, is_periodic: bool) {
@@ -1238,7 +1208,7 @@ impl SimNode {
             if let Some(effect) = &self.current {
                 during = Some(effect.kind());
                 disk.perform_interrupted(effect);
-            } else if let Some(effect) = &self.submissions.current {
+            } else if let Some(effect) = self.submissions.current() {
                 during = Some(effect.kind());
                 disk.perform_interrupted(effect);
             }
@@ -1546,7 +1516,7 @@ impl SimNode {
     pub(crate) fn degradation(&self, now: Nanos) -> Option<String> {
         if self.has_stalled_disk(now) {
             let blocking = self.current.as_ref().map(|effect| (effect.name(), effect.path()));
-            let submitted = self.submissions.current.as_ref();
+            let submitted = self.submissions.current();
             let pending = blocking.or(submitted.map(|effect| (effect.name(), effect.path())));
             return Some(match pending {
                 Some((name, path)) => {
@@ -1636,38 +1606,6 @@ fn iteration_stream(world: &World<'_>, fault: FaultId, id: NodeId, iteration: u6
     let mut stream = world.rng.stream(StreamKey::Target(number));
     stream.seek((id * MAX_ITERATIONS + iteration % MAX_ITERATIONS) * WORDS_PER_ITERATION);
     stream
-}
-
-/// A node's queue of asynchronous disk operations.
-#[derive(Default)]
-struct Submissions {
-    waiting: VecDeque<Submission>,
-    /// The disk operation that is currently in flight.
-    current: Option<FileEffect>,
-    /// The accumulated latency of buffered writes, which must elapse before the batch completes.
-    pending_latency: Nanos,
-    /// A disk failure that has not been reported to the node yet. No further disk operation starts
-    /// until it has been reported.
-    failure: Option<DiskFailure>,
-    /// Whether the node is blocked until the queue is empty.
-    is_awaited: bool,
-}
-
-/// A batch of asynchronous disk operations. The node receives a single completion input for the
-/// whole batch.
-struct Submission {
-    token: u64,
-    effects: VecDeque<FileEffect>,
-    /// The sequence number of the event that caused the node to submit this batch.
-    cause: u64,
-}
-
-impl Submissions {
-    /// Returns `true` if any batch of asynchronous disk operations is in flight.
-    #[inline]
-    fn is_busy(&self) -> bool {
-        !self.waiting.is_empty()
-    }
 }
 
 /// Returns the previous path of the file that `effect` renames or links.
