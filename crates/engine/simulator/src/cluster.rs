@@ -2,6 +2,7 @@
 //! message delivery and the final durability check.
 
 mod clock;
+mod crashes;
 mod mailbox;
 mod node;
 mod submissions;
@@ -23,7 +24,8 @@ use crate::erased::{EffectQueue, Instance, Program};
 use crate::world::{Arrival, ScheduledEvent, World, initial_learners, initial_voters};
 use node::{RECALL_INTERVAL, new_effects};
 
-pub(crate) use node::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
+pub(crate) use crashes::{ArmedCrash, CrashLoopState};
+pub(crate) use node::{NodeLifecycle, SimNode};
 
 /// All nodes of a run, indexed by node id.
 pub(crate) struct Cluster {

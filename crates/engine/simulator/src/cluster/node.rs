@@ -33,7 +33,7 @@ use std::rc::Rc;
 use squall_checker::liveness::Liveness;
 use squall_environment::{Disk, NetworkOptions, PowerLossReport, RngStream, SharedDisk, StreamKey};
 use squall_history::OpId;
-use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage};
+use squall_scenario::{CrashMode, EffectClass, EffectStage};
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
 use squall_system::panics::{Panic, catch_panic};
@@ -46,6 +46,7 @@ use squall_trace::text::format_duration;
 use squall_trace::{CrashKind, Event, EventKind, FaultId, Violation};
 
 use crate::cluster::clock::Clock;
+use crate::cluster::crashes::{ArmedCrash, PendingCrashes, Stopping, is_in_class};
 use crate::cluster::mailbox::{Mailbox, QueuedInput};
 use crate::cluster::submissions::{SubmissionStep, Submissions};
 use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS, Timers};
@@ -115,45 +116,6 @@ pub(crate) enum NodeLifecycle {
     Halted,
 }
 
-/// A pending crash that is triggered by one of the node's upcoming effects, such as its third sync.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ArmedCrash {
-    /// The number of matching effects left until the crash, including the one that triggers it. If
-    /// this is 0, the crash has been triggered, and waits for its moment within a sync.
-    pub(crate) remaining: u32,
-    /// The class of effects, such as syncs, that count toward the crash.
-    pub(crate) class: EffectClass,
-    pub(crate) stage: EffectStage,
-    /// Selects which unsynced data survives a power failure, as an index into the possible disk
-    /// states. `None` selects a random state.
-    pub(crate) outcome: Option<u64>,
-    pub(crate) how: CrashMode,
-    pub(crate) fault: u32,
-    /// The time until the restart.
-    pub(crate) downtime: Nanos,
-}
-
-/// The state of a `crash-loop` fault on one node.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct CrashLoopState {
-    pub(crate) how: CrashMode,
-    pub(crate) fault: u32,
-    /// The range from which each uptime and downtime is sampled.
-    pub(crate) up: (Nanos, Nanos),
-    /// The time at which the fault ends.
-    pub(crate) until: Nanos,
-    /// The number of restarts so far.
-    pub(crate) iteration: u64,
-}
-
-/// A graceful stop in progress.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Stopping {
-    pub(crate) fault: u32,
-    /// The time between the exit and the restart.
-    pub(crate) downtime: Nanos,
-}
-
 /// A simulated machine: its disk, its clock and, while it is running, an instance of the system
 /// under test.
 pub(crate) struct SimNode {
@@ -203,9 +165,7 @@ pub(crate) struct SimNode {
     /// next send, reply or sync.
     pending_latency: Nanos,
     timers: Timers,
-    pub(crate) crash: Option<ArmedCrash>,
-    pub(crate) crash_loop: Option<CrashLoopState>,
-    stopping: Option<Stopping>,
+    pub(crate) crashes: PendingCrashes,
     /// The ID of the fault that has paused the process, or 0 if it isn't paused.
     pub(crate) paused_by: u32,
     /// The ID of the fault that keeps the node's timers from firing, or 0 if there is none.
@@ -260,9 +220,7 @@ impl SimNode {
             submissions: Submissions::default(),
             pending_latency: 0,
             timers: Timers::default(),
-            crash: None,
-            crash_loop: None,
-            stopping: None,
+            crashes: PendingCrashes::default(),
             paused_by: 0,
             timers_stalled_by: 0,
             clock: Clock::default(),
@@ -383,8 +341,7 @@ impl SimNode {
         self.current = None;
         self.submissions = Submissions::default();
         self.pending_latency = 0;
-        self.crash = None;
-        self.stopping = None;
+        self.crashes.process_ended();
         self.paused_by = 0;
         self.timers_stalled_by = 0;
         self.role = Role::Follower;
@@ -409,7 +366,7 @@ impl SimNode {
             ScheduledNodeEvent::Notice { input, cause } => self.handle_input(world, *input, cause),
             ScheduledNodeEvent::CrashAgain => self.crash_loop_expired(world),
             ScheduledNodeEvent::CrashDue => {
-                if let Some(armed) = self.crash.filter(|armed| armed.remaining == 0) {
+                if let Some(armed) = self.crashes.armed().filter(|armed| armed.remaining == 0) {
                     self.crash(world, armed.how, armed.fault, armed.downtime);
                 }
             }
@@ -581,12 +538,12 @@ impl SimNode {
             let effect = match self.effects.pop() {
                 None => return true,
                 // Most effects are Raft events, or messages that can be sent without delay.
-                Some(Effect::RaftEvent(raft_event)) if self.crash.is_none() => {
+                Some(Effect::RaftEvent(raft_event)) if !self.crashes.is_armed() => {
                     self.record_raft_event(world, raft_event);
                     continue;
                 }
                 Some(Effect::Send { to, message, report })
-                    if self.crash.is_none() && self.pending_latency == 0 =>
+                    if !self.crashes.is_armed() && self.pending_latency == 0 =>
                 {
                     self.send(world, to, message, report);
                     continue;
@@ -603,7 +560,7 @@ impl SimNode {
             if self.enforce(world, checked).is_break() {
                 return false;
             }
-            if self.crash.is_some() && self.crashes_at_queued_effect(world, &effect) {
+            if self.crashes.is_armed() && self.crashes_at_queued_effect(world, &effect) {
                 return false;
             }
             if self.perform_one(world, effect).is_break() {
@@ -886,7 +843,7 @@ impl SimNode {
                 SubmissionStep::Idle => break,
             };
             let pending_latency = self.submissions.pending_latency();
-            let crash = self.crash.and_then(|_| self.count_down(&effect));
+            let crash = self.crashes.count_down(&effect);
             // The exhaustive crash test chooses the outcome, and needs no random timing.
             let is_delayed = |armed: &ArmedCrash| {
                 armed.stage == EffectStage::Inside && effect.is_sync() && armed.outcome.is_none()
@@ -1005,7 +962,7 @@ impl SimNode {
         world: &mut World<'_>,
         effect: &Effect<Message>,
     ) -> bool {
-        let Some(armed) = self.count_down(effect) else { return false };
+        let Some(armed) = self.crashes.count_down(effect) else { return false };
         // With pending latency, the send would have happened at a later instant.
         let is_late = self.pending_latency > 0;
         match (armed.stage, effect) {
@@ -1021,17 +978,6 @@ impl SimNode {
             self.fire_crash(world, armed, effect, !is_late);
         }
         true
-    }
-
-    /// Decrements the pending crash's countdown if `effect` belongs to the class being counted.
-    /// Returns the crash when the countdown reaches zero.
-    fn count_down<M>(&mut self, effect: &Effect<M>) -> Option<ArmedCrash> {
-        let armed = self.crash.as_mut().expect("a crash is armed");
-        if armed.remaining == 0 || !is_in_class(armed.class, effect) {
-            return None;
-        }
-        armed.remaining -= 1;
-        (armed.remaining == 0).then_some(*armed)
     }
 
     /// Crashes the node at `effect` and schedules its restart.
@@ -1274,7 +1220,7 @@ impl SimNode {
         if !is_planned && !is_fatal && self.may_stop_on_disk_error(world) {
             halt.reason = HaltReason::DiskFailed;
         }
-        let stopping = self.stopping;
+        let stopping = self.crashes.stopping();
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
         let cause = self.cause;
@@ -1348,17 +1294,15 @@ impl SimNode {
     /// Requests a graceful stop, unless one is already in progress.
     fn request_stop(&mut self, world: &mut World<'_>, stopping: Stopping, cause: u64) {
         assert!(self.is_up(), "n{} is not up", self.id);
-        if self.stopping.is_some() {
-            return;
+        if self.crashes.begin_stop(stopping) {
+            self.schedule(world, STOP_TIMEOUT, ScheduledNodeEvent::StopOverdue);
+            self.handle_input(world, Input::Stop, cause);
         }
-        self.stopping = Some(stopping);
-        self.schedule(world, STOP_TIMEOUT, ScheduledNodeEvent::StopOverdue);
-        self.handle_input(world, Input::Stop, cause);
     }
 
     /// Kills the node if its graceful stop is still in progress.
     fn stop_overdue(&mut self, world: &mut World<'_>) {
-        if let Some(Stopping { fault, downtime }) = self.stopping {
+        if let Some(Stopping { fault, downtime }) = self.crashes.stopping() {
             self.crash(world, CrashMode::Kill, fault, downtime);
         }
     }
@@ -1368,52 +1312,21 @@ impl SimNode {
     /// If the fault has not taken the node down yet, its pending crash is cancelled. If a graceful
     /// stop is in progress, the node restarts as soon as it exits.
     pub(crate) fn end_downtime(&mut self, fault: FaultId, cause: u64) {
-        self.crash.take_if(|armed| armed.fault == fault);
-        if let Some(stopping) = self.stopping.as_mut().filter(|stopping| stopping.fault == fault) {
-            stopping.downtime = 0;
-        }
+        self.crashes.cancel(fault);
         if self.lifecycle == NodeLifecycle::Down {
             self.cause = cause;
-        }
-    }
-
-    /// Ends the node's crash loop and cancels its pending crash, if `fault` started the loop.
-    pub(crate) fn end_crash_loop(&mut self, fault: FaultId) {
-        if self.crash_loop.take_if(|state| state.fault == fault).is_some() {
-            self.crash.take_if(|armed| armed.fault == fault);
         }
     }
 
     /// Sets up the next crash of a node in a crash loop, just before the node restarts. The node
     /// will crash at one of its first effects or after a random uptime, whichever comes first.
     pub(super) fn prepare_crash_loop(&mut self, world: &mut World<'_>) {
-        let now = world.now();
-        let Some(mut state) = self.crash_loop.filter(|state| now < state.until) else {
-            return;
-        };
-        state.iteration += 1;
-        let CrashLoopState { how, fault, up, iteration, .. } = state;
-        let mut stream = iteration_stream(world, fault, self.id, iteration);
-        let next = now + stream.uniform_between(up.0, up.1);
-        let downtime = stream.uniform_between(up.0, up.1);
-        let remaining = 1 + stream.uniform_below(CRASH_POINT_CANDIDATES) as u32;
-        // A graceful stop is only triggered by the uptime, never by an effect.
-        let remaining = if how == CrashMode::Stop { u32::MAX } else { remaining };
-        let stage = *stream.choose(&[EffectStage::Before, EffectStage::Inside, EffectStage::After]);
-        self.crash_loop = Some(state);
-        self.crash = Some(ArmedCrash {
-            remaining,
-            class: EffectClass::Any,
-            stage,
-            outcome: None,
-            how,
-            fault,
-            downtime,
-        });
+        let stream = |fault, iteration| iteration_stream(world, fault, self.id, iteration);
+        let Some(uptime) = self.crashes.next_iteration(world.now(), stream) else { return };
         // The upcoming start increments the incarnation.
         let incarnation = self.incarnation + 1;
         world.schedule(
-            next,
+            world.now() + uptime,
             ScheduledEvent::Node {
                 node: self.id,
                 incarnation,
@@ -1424,9 +1337,8 @@ impl SimNode {
 
     /// Takes down a node in a crash loop whose uptime has expired.
     fn crash_loop_expired(&mut self, world: &mut World<'_>) {
-        let (Some(state), Some(armed)) = (self.crash_loop, self.crash) else { return };
-        if armed.fault == state.fault {
-            self.take_down(world, state.how, state.fault, armed.downtime, Event::NO_CAUSE);
+        if let Some(armed) = self.crashes.armed_by_loop() {
+            self.take_down(world, armed.how, armed.fault, armed.downtime, Event::NO_CAUSE);
         }
     }
 
@@ -1484,7 +1396,7 @@ impl SimNode {
 
     /// Returns `true` if a graceful stop is in progress.
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stopping.is_some()
+        self.crashes.stopping().is_some()
     }
 
     /// Returns `true` if the node is running on a healthy disk and is not paused, stopping or about
@@ -1492,8 +1404,7 @@ impl SimNode {
     pub(crate) fn is_available(&self, now: Nanos) -> bool {
         let is_healthy =
             !self.may_have_lost_data && self.stall.0 <= now && !self.disk().is_faulty();
-        let is_awake = self.paused_by == 0 && !self.is_stopping();
-        self.is_up() && is_healthy && is_awake && self.crash.is_none() && self.crash_loop.is_none()
+        self.is_up() && is_healthy && self.paused_by == 0 && self.crashes.is_empty()
     }
 
     /// Returns `true` if the node can run and has all its durable data. A node with a damaged disk
@@ -1535,17 +1446,14 @@ impl SimNode {
 
     /// Cancels the node's pending crashes, and makes its other faults last until they are cleared.
     pub(crate) fn freeze_faults(&mut self, now: Nanos) {
-        self.crash = None;
-        self.crash_loop = None;
+        self.crashes.cancel_all();
         self.is_hung = self.has_stalled_disk(now);
     }
 
     /// Ends the faults that are frozen on this node. Damage that they have already caused remains.
     pub(crate) fn clear_faults(&mut self, now: Nanos) {
         self.is_hung = false;
-        if let Some(stopping) = &mut self.stopping {
-            stopping.downtime = 0;
-        }
+        self.crashes.skip_downtime();
         self.stall = (0, 0);
         self.disk_mut().clear_all_faults();
         self.paused_by = 0;
@@ -1577,28 +1485,6 @@ impl Drop for SimNode {
 /// result to the node.
 fn is_resolved<M>(effect: &Effect<M>) -> bool {
     matches!(effect, Effect::Resolved(called) if called.is_result_returned)
-}
-
-/// Returns `true` if `effect` belongs to `class`.
-fn is_in_class<M>(class: EffectClass, effect: &Effect<M>) -> bool {
-    match (class, effect) {
-        (_, Effect::Resolved(called)) => is_in_class(class, &called.effect),
-        (EffectClass::Any, effect) => {
-            !matches!(effect, Effect::RaftEvent(_) | Effect::Submit { .. })
-        }
-        (EffectClass::Write, effect) => {
-            matches!(effect, Effect::Append { .. } | Effect::Write { .. })
-        }
-        (EffectClass::Sync, effect) => effect.is_sync(),
-        (EffectClass::Name, effect) => {
-            matches!(effect, Effect::Rename { .. } | Effect::Remove { .. })
-                || matches!(effect, Effect::Create { .. } | Effect::Link { .. })
-        }
-        (EffectClass::Send, effect) => {
-            matches!(effect, Effect::Send { .. } | Effect::Reply { .. })
-        }
-        (EffectClass::Reply, effect) => matches!(effect, Effect::Reply { .. }),
-    }
 }
 
 fn iteration_stream(world: &World<'_>, fault: FaultId, id: NodeId, iteration: u64) -> RngStream {

@@ -185,7 +185,7 @@ impl Injector<'_, '_> {
         let going_down = self.cluster.ids(|node| {
             node.lifecycle == NodeLifecycle::Down
                 || node.is_stopping()
-                || node.crash.is_some_and(|armed| armed.fault == number)
+                || node.crashes.armed().is_some_and(|armed| armed.fault == number)
         });
         let mut faults = self.world.active_faults.iter_mut();
         if let Some(fault) =

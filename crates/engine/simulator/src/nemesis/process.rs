@@ -49,7 +49,7 @@ impl Inject for Crash {
                     let remaining = n.max(1);
                     let armed =
                         ArmedCrash { remaining, class, stage, outcome, how, fault, downtime };
-                    injector.cluster[id].crash = Some(armed);
+                    injector.cluster[id].crashes.arm(armed);
                 }
             }
         }
@@ -147,8 +147,13 @@ impl Inject for CrashLoop {
         injector.fault_started(fault, FaultDetail::for_nodes("", victims));
         let until = injector.world.now() + injection.duration;
         for id in victims.iter() {
-            injector.cluster[id].crash_loop =
-                Some(CrashLoopState { how, fault, up, until, iteration: 0 });
+            injector.cluster[id].crashes.begin_loop(CrashLoopState {
+                how,
+                fault,
+                up,
+                until,
+                iteration: 0,
+            });
             let downtime = injection.stream.uniform_between(up.0, up.1);
             injector.cluster[id].take_down(injector.world, how, fault, downtime, Event::NO_CAUSE);
         }
@@ -156,7 +161,7 @@ impl Inject for CrashLoop {
     }
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
-        injector.cluster.iter_mut().for_each(|node| node.end_crash_loop(number));
+        injector.cluster.iter_mut().for_each(|node| node.crashes.end_loop(number));
     }
 
     fn initial_miss_reason(&self) -> Option<MissReason> {
