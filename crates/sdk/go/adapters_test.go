@@ -47,6 +47,14 @@ func TestHashicorp(t *testing.T) {
 	}
 }
 
+func TestHashicorpHandlesDiskErrorsItself(t *testing.T) {
+	build(t, "./examples/kv").Check(t, "testdata/failed-append.toml", 1)
+}
+
+func TestHashicorpPreVoteIsNoCandidacy(t *testing.T) {
+	build(t, "./examples/kv").Check(t, "testdata/stale-pre-voter.toml", 1)
+}
+
 func TestCustomModel(t *testing.T) {
 	program := build(t, "./examples/max")
 	program.Check(t, "steady", 1, slowClients, "--set=limits.duration=1s")

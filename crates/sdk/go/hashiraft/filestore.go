@@ -49,13 +49,21 @@ func decode(data []byte, value any) error {
 }
 
 // A fileStore is the default [raft.LogStore] and [raft.StableStore], and behaves like raft-boltdb. Each call
-// is one transaction, which blocks its caller until it is durable and only then becomes visible. The log may
-// have gaps.
+// is one transaction, which blocks its caller until it is durable and only then becomes visible. A call that
+// fails has no visible effect. The log may have gaps.
+//
+// With the option separate-stable-store, the stable store has a file of its own, so a node whose log has
+// failed can still take part in elections.
 type fileStore struct {
 	contents
-	node   *squall.Node
-	file   *wal.File
+	node *squall.Node
+	// file holds the log, and the values as of the node's start.
+	file *wal.File
+	// stable holds all values once one of them has changed, if the stable store is separate.
+	stable *wal.File
 	writer sync.Mutex
+	// hasFailed is set if the latest write to file failed, which leaves the end of the file unknown.
+	hasFailed bool
 }
 
 func openFileStore(node *squall.Node) (raft.LogStore, raft.StableStore, error) {
@@ -63,8 +71,13 @@ func openFileStore(node *squall.Node) (raft.LogStore, raft.StableStore, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	s := &fileStore{contents: newContents(), node: node, file: file}
-	for _, record := range records {
+	stable, values, err := wal.Open(node, "stable")
+	if err != nil {
+		return nil, nil, err
+	}
+	stable.Background = true
+	s := &fileStore{contents: newContents(), node: node, file: file, stable: stable}
+	for _, record := range slices.Concat(records, values) {
 		var tx transaction
 		if err := decode(record, &tx); err != nil {
 			return nil, nil, err
@@ -94,26 +107,48 @@ func (s *fileStore) after(deleted uint64) *transaction {
 			tx.Entries = append(tx.Entries, s.entries[index])
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(s.values)) {
-		tx.Values = append(tx.Values, keyValue{key, s.values[key]})
-	}
+	tx.Values = s.valuesExcept("")
 	return tx
+}
+
+func (s *fileStore) valuesExcept(omitted string) (values []keyValue) {
+	for _, key := range slices.Sorted(maps.Keys(s.values)) {
+		if key != omitted {
+			values = append(values, keyValue{key, s.values[key]})
+		}
+	}
+	return values
 }
 
 func (s *fileStore) update(tx *transaction) error {
 	s.writer.Lock()
 	defer s.writer.Unlock()
+	var err error
 	switch {
 	case !s.file.Background:
 		// finishRecovery saves the change.
+	case len(tx.Values) > 0 && (s.node.Bool("separate-stable-store") || s.node.Files["stable"] != nil):
+		values := &transaction{Values: append(s.valuesExcept(tx.Values[0].Key), tx.Values...)}
+		if err = s.stable.TryReplace(encode(values)); err == nil {
+			s.apply(tx)
+		}
+		return err
+	case s.hasFailed:
+		next := fileStore{contents: newContents()}
+		next.apply(s.after(0))
+		next.apply(tx)
+		err = s.file.TryReplace(encode(next.after(0)))
 	case tx.DeleteThrough > 0 && tx.DeleteFrom <= s.first:
 		// Reclaim the space of a deleted prefix.
-		s.file.Replace(encode(s.after(tx.DeleteThrough)))
+		err = s.file.TryReplace(encode(s.after(tx.DeleteThrough)))
 	default:
-		s.file.Append(encode(tx))
+		err = s.file.TryAppend(encode(tx))
 	}
-	s.apply(tx)
-	return nil
+	s.hasFailed = err != nil
+	if err == nil {
+		s.apply(tx)
+	}
+	return err
 }
 
 func (s *fileStore) IsMonotonic() bool           { return s.node.Bool("monotonic-log") }
@@ -258,7 +293,9 @@ func (s *snapshotSink) Close() error {
 	store.writer.Lock()
 	defer store.writer.Unlock()
 	if latest := store.latestMeta(); cmp.Or(cmp.Compare(meta.Term, latest.Term), cmp.Compare(meta.Index, latest.Index)) >= 0 {
-		store.file.Replace(encode(&s.snapshot))
+		if err := store.file.TryReplace(encode(&s.snapshot)); err != nil {
+			return err
+		}
 		store.latest = &s.snapshot
 	}
 	if s.isLocal {

@@ -83,7 +83,8 @@ func (app App[F]) System() squall.System {
 	if app.OpenStores == nil {
 		system.Bugs = slices.Concat(wal.Bugs, storeBugs)
 		system.Options = append(system.Options,
-			squall.BoolOption("monotonic-log", false, "Whether the log store is a MonotonicLogStore, like raft-wal and unlike raft-boltdb."))
+			squall.BoolOption("monotonic-log", false, "Whether the log store is a MonotonicLogStore, like raft-wal and unlike raft-boltdb."),
+			squall.BoolOption("separate-stable-store", false, "Whether the term and the vote have a file of their own, as with raft-wal and unlike with raft-boltdb."))
 	}
 	return system
 }

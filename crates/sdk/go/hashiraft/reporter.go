@@ -26,6 +26,11 @@ type reporter struct {
 	digest    func() uint64
 	// raft is nil during recovery, when nothing is reported.
 	raft *raft.Raft
+	// campaign is the stage that the library has reached in its state Candidate, which covers both the
+	// pre-vote and the election. It is empty until the library has begun either.
+	campaign squall.Role
+	// unstored is the index of the first reported entry that the store has failed to write, or 0.
+	unstored uint64
 
 	// The remaining fields are the state that has been reported so far.
 	role            squall.RoleChanged
@@ -64,12 +69,16 @@ func (r *reporter) attach(library *raft.Raft) {
 // poll reports changes of the role, term, leader and commit index.
 func (r *reporter) poll() {
 	role := squall.RoleChanged{Role: squall.Follower, Term: r.logs.term(), Leader: r.leader()}
-	switch state := r.raft.State(); {
+	state := r.raft.State()
+	if state != raft.Candidate {
+		r.campaign = ""
+	}
+	switch {
 	case state == raft.Leader:
 		// The library clears the leader just before it steps down, which is not a new election.
 		role.Role, role.Leader = squall.Leader, r.node.ID
-	case state == raft.Candidate:
-		role.Role = squall.Candidate
+	case r.campaign != "":
+		role.Role = r.campaign
 	case slices.Contains(r.members.Learners, r.node.ID):
 		role.Role = squall.Learner
 	}
@@ -78,6 +87,11 @@ func (r *reporter) poll() {
 	if role != r.role {
 		r.role = role
 		r.node.Emit(role)
+	}
+	// A leader drops the entries that it failed to store by stepping down.
+	if r.unstored > 0 && state != raft.Leader {
+		r.truncated(r.unstored)
+		r.unstored = 0
 	}
 	// The library doesn't pass no-ops, barriers and configurations to the state machine.
 	for r.applied < r.commit {
@@ -150,6 +164,14 @@ func (r *reporter) compacted(through uint64) {
 		r.base, r.last = through, max(r.last, through)
 		r.node.Emit(squall.Compacted{FirstIndex: through + 1})
 	}
+}
+
+// storedTerm reports that a new term is durable. A candidate only stores one to start an election.
+func (r *reporter) storedTerm() {
+	if r.raft.State() == raft.Candidate {
+		r.campaign = squall.Candidate
+	}
+	r.persisted()
 }
 
 // persisted reports that the store's state is durable.

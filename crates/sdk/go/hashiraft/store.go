@@ -159,27 +159,41 @@ func (s *logStore) read(key string) (value []byte, err error) {
 	return value, nil
 }
 
-// update calls write, which performs tx with the given method. Unless the node is still recovering, it calls
-// before when the write starts and after once it is durable. If the write fails, the node halts, because
-// the contents of the store are then unknown.
-func (s *logStore) update(method string, tx *transaction, write func() error, before, after func()) error {
+// A writeEvents reports the stages of a write as Raft events. Each function may be nil.
+type writeEvents struct {
+	// started is called before the write, and durable after it has succeeded.
+	started, durable func()
+	// failed retracts the events of started. If it is nil, the node halts when the write fails.
+	failed func()
+}
+
+// update calls write, which performs tx with the given method, and reports events unless the node is still
+// recovering.
+//
+// If the disk fails, the library gets the error, provided that the store has rolled the write back.
+func (s *logStore) update(method string, tx *transaction, write func() error, events writeEvents) error {
 	r := s.reporter
-	if r.raft != nil {
-		r.poll()
-		before()
+	report := func(stage func()) {
+		if r.raft != nil && stage != nil {
+			stage()
+		}
 	}
+	report(r.poll)
+	report(events.started)
 	s.started, s.progressed = s.started+1, time.Now()
-	if err := write(); err != nil {
-		s.halt(fmt.Sprintf("%s failed: %v", method, err))
-	}
+	err := write()
 	s.finished, s.progressed = s.finished+1, time.Now()
-	if r.raft != nil {
-		r.poll()
+	if err != nil {
+		if events.failed == nil || !r.node.HasDiskFailed() || s.verify(&transaction{}) != nil {
+			s.halt(fmt.Sprintf("%s failed: %v", method, err))
+		}
+		report(events.failed)
+		report(r.poll)
+		return err
 	}
+	report(r.poll)
 	s.apply(tx)
-	if r.raft != nil {
-		after()
-	}
+	report(events.durable)
 	// A concurrent write may or may not be visible, so a difference only counts if there is none.
 	s.unverified = append(s.unverified, method)
 	if started := s.started; started == s.finished {
@@ -255,53 +269,69 @@ func (s *logStore) StoreLogs(entries []*raft.Log) error {
 	}
 	r := s.reporter
 	write := func() error { return s.LogStore.StoreLogs(entries) }
-	return s.update("LogStore.StoreLogs", storing(entries), write, func() {
-		for _, entry := range entries {
-			r.appended(entry)
-		}
-	}, func() {
-		r.persisted()
-		for _, entry := range entries {
-			if entry.Type == raft.LogConfiguration {
-				r.adopted(entry)
+	return s.update("LogStore.StoreLogs", storing(entries), write, writeEvents{
+		started: func() {
+			for _, entry := range entries {
+				r.appended(entry)
 			}
-		}
+		},
+		durable: func() {
+			r.persisted()
+			for _, entry := range entries {
+				if entry.Type == raft.LogConfiguration {
+					r.adopted(entry)
+				}
+			}
+		},
+		failed: func() { r.unstored = entries[0].Index },
 	})
 }
 
 func (s *logStore) DeleteRange(from, through uint64) error {
 	r := s.reporter
+	events := writeEvents{durable: func() { r.compacted(through) }, failed: func() {}}
 	// The library uses this one method both to truncate a conflicting suffix and to compact a prefix.
-	isSuffix := through > r.snapshots.latestMeta().Index
+	if through > r.snapshots.latestMeta().Index {
+		events = writeEvents{
+			started: func() { r.truncated(from) },
+			durable: func() {
+				if r.members.Index >= from {
+					r.reportMembers(r.snapshots.latestMeta())
+				}
+			},
+		}
+	} else if through >= s.last {
+		// The reported log already depends on this deletion, which follows the installation of a snapshot.
+		events.failed = nil
+	}
 	method := fmt.Sprintf("LogStore.DeleteRange(%d, %d)", from, through)
 	write := func() error { return s.LogStore.DeleteRange(from, through) }
-	return s.update(method, &transaction{DeleteFrom: from, DeleteThrough: through}, write, func() {
-		if isSuffix {
-			r.truncated(from)
-		}
-	}, func() {
-		if !isSuffix {
-			r.compacted(through)
-		} else if r.members.Index >= from {
-			r.reportMembers(r.snapshots.latestMeta())
-		}
-	})
+	return s.update(method, &transaction{DeleteFrom: from, DeleteThrough: through}, write, events)
 }
 
 func (s *logStore) SetUint64(key []byte, value uint64) error {
+	r := s.reporter
+	events := writeEvents{durable: r.persisted, failed: func() {}}
+	if string(key) == termKey {
+		// The library panics if it can't store its term, which ends the process just as halting does.
+		events = writeEvents{durable: r.storedTerm}
+	}
 	tx := setting(key, binary.BigEndian.AppendUint64(nil, value))
 	write := func() error { return s.StableStore.SetUint64(key, value) }
-	return s.update("StableStore.SetUint64", tx, write, func() {}, s.reporter.persisted)
+	return s.update("StableStore.SetUint64", tx, write, events)
 }
 
 // Set stores the candidate of a vote, which is the library's only value that is not a number.
 func (s *logStore) Set(key, value []byte) error {
 	write := func() error { return s.StableStore.Set(key, value) }
-	return s.update("StableStore.Set", setting(key, value), write, func() {
-		s.reporter.voted(squall.Voted{Term: s.number(voteTermKey), Candidate: nodeID(value)})
-	}, func() {
-		s.loadVote()
-		s.reporter.persisted()
+	return s.update("StableStore.Set", setting(key, value), write, writeEvents{
+		started: func() {
+			s.reporter.voted(squall.Voted{Term: s.number(voteTermKey), Candidate: nodeID(value)})
+		},
+		durable: func() {
+			s.loadVote()
+			s.reporter.persisted()
+		},
 	})
 }
 

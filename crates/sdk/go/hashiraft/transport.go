@@ -116,6 +116,9 @@ func (t *transport) RequestVote(to raft.ServerID, _ raft.ServerAddress, args *ra
 }
 
 func (t *transport) RequestPreVote(to raft.ServerID, _ raft.ServerAddress, args *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse) error {
+	if args.Term > t.reporter.logs.term() {
+		t.reporter.campaign = squall.PreCandidate
+	}
 	response, err := t.roundTrip(to, &packet{PreVote: args})
 	return store(out, response.PreVoteResponse, err)
 }

@@ -30,7 +30,8 @@ const sectorSize = 512
 
 // A File is a sequence of records. Only one goroutine may write to it at a time.
 //
-// If the disk fails, the node halts, because it can no longer tell which records are durable.
+// If the disk fails, [File.Append] and [File.Replace] halt the node. An application that handles disk errors
+// uses [File.TryAppend] and [File.TryReplace] instead.
 type File struct {
 	// Background selects how writes wait for the disk. If it is set, they block only the calling goroutine,
 	// like [squall.Node.Submit]. Otherwise they pause the whole node, like [squall.Node.Write].
@@ -58,18 +59,26 @@ func Open(node *squall.Node, name string) (*File, [][]byte, error) {
 }
 
 // Append durably adds a record.
-func (f *File) Append(record []byte) {
+func (f *File) Append(record []byte) { f.haltOn(f.TryAppend(record)) }
+
+// Replace durably and atomically replaces the file with one that holds a single record.
+func (f *File) Replace(record []byte) { f.haltOn(f.TryReplace(record)) }
+
+// TryAppend is like [File.Append], but returns the error of a background write. The record may then be
+// durable or not, and the next write must replace the file.
+func (f *File) TryAppend(record []byte) error {
 	data := frame(f.size, record)
 	f.size += len(data)
 	ops := []squall.FileOp{squall.AppendFile(f.name, data)}
 	if !f.node.HasBug("no-fsync") {
 		ops = append(ops, squall.SyncFile(f.name))
 	}
-	f.perform(ops)
+	return f.perform(ops)
 }
 
-// Replace durably and atomically replaces the file with one that holds a single record.
-func (f *File) Replace(record []byte) {
+// TryReplace is like [File.Replace], but returns the error of a background write. The file may then have
+// its old or its new contents, and the next write must replace it again.
+func (f *File) TryReplace(record []byte) error {
 	data, temporary := frame(0, record), f.name+".tmp"
 	f.size = len(data)
 	ops := []squall.FileOp{
@@ -81,13 +90,19 @@ func (f *File) Replace(record []byte) {
 	if !f.node.HasBug("no-dir-sync") {
 		ops = append(ops, squall.SyncDir(""))
 	}
-	f.perform(ops)
+	return f.perform(ops)
 }
 
-func (f *File) perform(ops []squall.FileOp) {
-	if !f.Background {
-		f.node.Write(ops...)
-	} else if err := f.node.Submit(ops...); err != nil {
+func (f *File) perform(ops []squall.FileOp) error {
+	if f.Background {
+		return f.node.Submit(ops...)
+	}
+	f.node.Write(ops...)
+	return nil
+}
+
+func (f *File) haltOn(err error) {
+	if err != nil {
 		f.node.Halt(squall.DiskFailed, err.Error())
 		select {}
 	}
