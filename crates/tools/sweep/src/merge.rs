@@ -74,7 +74,7 @@ pub fn merge_records(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> Sw
         system: plan.system.clone(),
         system_version: plan.system_version.clone(),
         set: plan.set.clone(),
-        seeds: plan.seeds,
+        seeds: plan.seeds.clone(),
         conclusion: SweepVerdict::Nothing,
         stopped: None,
         planned: plan.run_count(),
@@ -204,8 +204,13 @@ fn coverage_growth(
 ) -> Vec<CoverageStep> {
     let points = footer.coverage.values().filter(|totals| totals.seeds > 0);
     let with_faults = footer.first_seeds.values().flat_map(BTreeMap::values).copied();
-    let count_up_to = |seed: u64, indexes: &Range<u64>| {
-        (seed.saturating_sub(seeds.first) + 1).clamp(indexes.start, indexes.end) - indexes.start
+    let count_up_to = |seed: u64, indexes: &Range<u64>| match seeds {
+        Seeds::Range { first, .. } => {
+            (seed.saturating_sub(*first) + 1).clamp(indexes.start, indexes.end) - indexes.start
+        }
+        Seeds::List(_) => {
+            indexes.clone().filter(|index| seeds.seed_at(*index) <= seed).count() as u64
+        }
     };
     let position = |seed| completed.iter().map(|indexes| count_up_to(seed, indexes)).sum();
     let positions: Vec<u64> =

@@ -321,8 +321,17 @@ impl SweepPlan {
 
     fn validate(&self) -> Result<(), SweepPlanError> {
         let problem = |text: String| Err(SweepPlanError(text));
-        if self.seeds.end < self.seeds.first {
-            return problem(format!("invalid seed range {}: it ends before it starts", self.seeds));
+        if let Seeds::Range { first, end } = self.seeds
+            && end < first
+        {
+            return problem(format!("invalid seed range {first}..{end}: it ends before it starts"));
+        }
+        if let Seeds::List(seeds) = &self.seeds {
+            let mut sorted = seeds.clone();
+            sorted.sort_unstable();
+            if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
+                return problem(format!("seed {} is listed twice", pair[0]));
+            }
         }
         if self.chunk == 0 {
             return problem("the chunk size must be at least 1".to_owned());
@@ -413,7 +422,11 @@ impl SweepPlan {
     #[must_use]
     pub fn chunk_containing(&self, scenario: &str, seed: u64) -> Option<u64> {
         let scenario = self.scenarios.iter().position(|planned| planned.name == scenario)?;
-        let index = seed.checked_sub(self.seeds.first).filter(|_| seed < self.seeds.end)?;
+        let index = match &self.seeds {
+            Seeds::Range { first, end } if seed < *end => seed.checked_sub(*first)?,
+            Seeds::Range { .. } => return None,
+            Seeds::List(seeds) => seeds.iter().position(|listed| *listed == seed)? as u64,
+        };
         Some(scenario as u64 * self.chunks_per_scenario() + index / self.chunk)
     }
 
@@ -439,7 +452,7 @@ impl SweepPlan {
     #[must_use]
     pub fn seed_at(&self, work: ChunkSpec, index: u64) -> u64 {
         match work {
-            ChunkSpec::Seeds { .. } => self.seeds.first + index,
+            ChunkSpec::Seeds { .. } => self.seeds.seed_at(index),
             ChunkSpec::Canary => index,
         }
     }
@@ -486,18 +499,27 @@ pub enum ChunkSpec {
     Canary,
 }
 
-/// The half-open range of seeds that a sweep runs for each scenario.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Seeds {
-    /// The first seed.
-    pub first: u64,
-    /// The end of the range (exclusive).
-    pub end: u64,
+/// The seeds that a sweep runs for each scenario.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged)]
+pub enum Seeds {
+    /// A half-open range of seeds.
+    Range {
+        /// The first seed.
+        first: u64,
+        /// The end of the range (exclusive).
+        end: u64,
+    },
+    /// An explicit list of seeds, which are run in order.
+    List(Vec<u64>),
 }
 
 impl fmt::Display for Seeds {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}..{}", self.first, self.end)
+        match self {
+            Seeds::Range { first, end } => write!(out, "{first}..{end}"),
+            Seeds::List(seeds) => write!(out, "{} listed", seeds.len()),
+        }
     }
 }
 
@@ -517,7 +539,23 @@ impl Seeds {
     /// Returns the number of seeds.
     #[must_use]
     pub fn count(&self) -> u64 {
-        self.end.saturating_sub(self.first)
+        match self {
+            Seeds::Range { first, end } => end.saturating_sub(*first),
+            Seeds::List(seeds) => seeds.len() as u64,
+        }
+    }
+
+    /// Returns the seed at a zero-based index.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the index is past the end of an explicit list.
+    #[must_use]
+    pub fn seed_at(&self, index: u64) -> u64 {
+        match self {
+            Seeds::Range { first, .. } => first + index,
+            Seeds::List(seeds) => seeds[usize::try_from(index).expect("the index fits in usize")],
+        }
     }
 
     /// Returns the default chunk size for these seeds.

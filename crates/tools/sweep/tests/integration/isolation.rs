@@ -50,7 +50,7 @@ fn plan() -> SweepPlan {
     let word = || "test".to_owned();
     let version = BuildInfo { squall: word(), system: word(), ..BuildInfo::default() };
     let program = squall_sweep::BinaryInfo { command: word(), version, build: word() };
-    let seeds = Seeds { first: 0, end: 3 };
+    let seeds = Seeds::Range { first: 0, end: 3 };
     SweepPlan::new(
         &program,
         vec![planned.clone()],

@@ -134,7 +134,7 @@ fn summarize(plan: &SweepPlan, texts: &[String]) -> SweepSummary {
 fn coverage_growth_counts_situations_by_first_seed() {
     // Seed 3 is the first to reach a coverage point, and it does so during a crash.
     for chunk_size in [1, 3] {
-        let plan = plan(&["a"], Seeds { first: 1, end: 9 }, chunk_size);
+        let plan = plan(&["a"], Seeds::Range { first: 1, end: 9 }, chunk_size);
         let texts = (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines());
         let summary = summarize(&plan, &texts.collect::<Vec<_>>());
         let steps = summary.scenarios[0].coverage_growth.iter();
@@ -146,18 +146,20 @@ fn coverage_growth_counts_situations_by_first_seed() {
 #[test]
 fn coverage_growth_ignores_seeds_that_did_not_run() {
     // Only seeds 3 and 4 run.
-    let plan = plan(&["a"], Seeds { first: 1, end: 9 }, 2);
-    let chunk = plan.chunk_containing("a", 3).unwrap();
-    let summary = summarize(&plan, &[record(&plan, chunk).to_json_lines()]);
-    let steps = summary.scenarios[0].coverage_growth.iter();
-    let steps: Vec<_> = steps.map(|step| (step.seeds, step.combinations)).collect();
-    assert_eq!(steps, [(1, 2), (2, 2)]);
+    for seeds in [Seeds::Range { first: 1, end: 9 }, Seeds::List((1..9).collect())] {
+        let plan = plan(&["a"], seeds, 2);
+        let chunk = plan.chunk_containing("a", 3).unwrap();
+        let summary = summarize(&plan, &[record(&plan, chunk).to_json_lines()]);
+        let steps = summary.scenarios[0].coverage_growth.iter();
+        let steps: Vec<_> = steps.map(|step| (step.seeds, step.combinations)).collect();
+        assert_eq!(steps, [(1, 2), (2, 2)]);
+    }
 }
 
 #[test]
 fn reports_show_coverage_growth_from_100_seeds() {
     for seeds in [99, 100] {
-        let plan = plan(&["a"], Seeds { first: 0, end: seeds }, seeds);
+        let plan = plan(&["a"], Seeds::Range { first: 0, end: seeds }, seeds);
         let texts = (0..plan.chunk_count()).map(|chunk| record(&plan, chunk).to_json_lines());
         let summary = summarize(&plan, &texts.collect::<Vec<_>>());
         let report = render_summary(&summary, "", true);
@@ -191,7 +193,7 @@ proptest! {
         first in 0..1000_u64, count in 1..400_u64, chunk in 1..50_u64, shards in 1..20_u64,
         scenarios in 1..4_usize,
     ) {
-        let seeds = Seeds { first, end: first + count };
+        let seeds = Seeds::Range { first, end: first + count };
         let plan = plan(&["a", "b", "c"][..scenarios], seeds, chunk);
         let mut owned: Vec<u64> = Vec::new();
         for index in 0..shards {
@@ -204,7 +206,7 @@ proptest! {
         for chunk in owned {
             match plan.chunk_spec(chunk).expect("the chunk is in the plan") {
                 ChunkSpec::Seeds { scenario, from, to } => {
-                    runs.extend((from..to).map(|place| (scenario, plan.seeds.first + place)));
+                    runs.extend((from..to).map(|place| (scenario, plan.seeds.seed_at(place))));
                 }
                 ChunkSpec::Canary => {}
             }
@@ -222,7 +224,7 @@ proptest! {
         count in 1..200_u64, chunk in 1..40_u64, shards in 1..7_u64, cut in 0..40_u64,
         twice in 0..50_u64, order in any::<u64>(),
     ) {
-        let plan = plan(&["a", "b"], Seeds { first: 5, end: 5 + count }, chunk);
+        let plan = plan(&["a", "b"], Seeds::Range { first: 5, end: 5 + count }, chunk);
         let one: String = plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
         let mut texts: Vec<String> = Vec::new();
         for index in 0..shards {
@@ -242,7 +244,7 @@ proptest! {
     /// Changing any single byte of a record causes it to be rejected.
     #[test]
     fn corrupt_record_is_rejected(at in any::<prop::sample::Index>(), to in any::<u8>()) {
-        let plan = plan(&["b"], Seeds { first: 0, end: 20 }, 20);
+        let plan = plan(&["b"], Seeds::Range { first: 0, end: 20 }, 20);
         let whole = record(&plan, 0);
         let mut bytes = whole.to_json_lines().into_bytes();
         let at = at.index(bytes.len());
@@ -257,7 +259,7 @@ proptest! {
     /// Truncating a record at any point causes it to be rejected.
     #[test]
     fn truncated_record_is_rejected(at in any::<prop::sample::Index>()) {
-        let plan = plan(&["b"], Seeds { first: 0, end: 20 }, 20);
+        let plan = plan(&["b"], Seeds::Range { first: 0, end: 20 }, 20);
         let text = record(&plan, 0).to_json_lines();
         let torn = &text[..at.index(text.len())];
         let mut set = RecordSet::new(&plan);
@@ -269,9 +271,9 @@ proptest! {
 
 #[test]
 fn totals_are_independent_of_chunk_size() {
-    let seeds = Seeds { first: 0, end: 100 };
+    let seeds = Seeds::Range { first: 0, end: 100 };
     let [small, large] = [7, 100].map(|chunk| {
-        let plan = plan(&["a", "b"], seeds, chunk);
+        let plan = plan(&["a", "b"], seeds.clone(), chunk);
         let texts: Vec<String> =
             plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
         summarize(&plan, &texts)
@@ -284,7 +286,7 @@ fn totals_are_independent_of_chunk_size() {
 
 #[test]
 fn failures_are_grouped_by_signature() {
-    let plan = plan(&["a", "b"], Seeds { first: 0, end: 110 }, 10);
+    let plan = plan(&["a", "b"], Seeds::Range { first: 0, end: 110 }, 10);
     let texts: Vec<String> =
         plan.execution_order().iter().map(|c| record(&plan, *c).to_json_lines()).collect();
     let summary = summarize(&plan, &texts);
@@ -325,7 +327,7 @@ fn failures_are_grouped_by_signature() {
 
 /// Summarizes a sweep of one scenario that expects the signature `expected` within `within` seeds.
 fn summarize_expecting(expected: &str, within: u64) -> SweepSummary {
-    let whole = plan(&["b"], Seeds { first: 0, end: 22 }, 5);
+    let whole = plan(&["b"], Seeds::Range { first: 0, end: 22 }, 5);
     let signatures = vec![expected.to_owned()];
     let scenario = planned("b", SweepExpectation::Fail { signatures, also: Vec::new(), within });
     let program = BinaryInfo {
@@ -337,7 +339,7 @@ fn summarize_expecting(expected: &str, within: u64) -> SweepSummary {
         &program,
         vec![scenario],
         &[],
-        whole.seeds,
+        whole.seeds.clone(),
         Some(5),
         VerifyPolicy::Sample,
         whole.canary.clone(),
@@ -381,7 +383,7 @@ fn missing_expected_failure_is_reported() {
 
 #[test]
 fn missing_chunks_are_listed_with_resume_command() {
-    let plan = plan(&["a"], Seeds { first: 0, end: 3 }, 1);
+    let plan = plan(&["a"], Seeds::Range { first: 0, end: 3 }, 1);
     let texts = [record(&plan, 1).to_json_lines(), record(&plan, 3).to_json_lines()];
     let summary = summarize(&plan, &texts);
     assert_eq!(summary.conclusion, SweepVerdict::Incomplete);
@@ -395,7 +397,7 @@ fn missing_chunks_are_listed_with_resume_command() {
 
 #[test]
 fn conflicting_records_are_nondeterminism_in_any_order() {
-    let plan = plan(&["a"], Seeds { first: 0, end: 2 }, 2);
+    let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
     let mut other = ChunkRecord::new(&plan.plan, 0, "a", 0);
     for seed in 0..2 {
         let hash = Some(seed + 1);
@@ -414,7 +416,7 @@ fn conflicting_records_are_nondeterminism_in_any_order() {
 
 #[test]
 fn passing_canary_makes_the_sweep_vacuous() {
-    let plan = plan(&["a"], Seeds { first: 0, end: 2 }, 2);
+    let plan = plan(&["a"], Seeds::Range { first: 0, end: 2 }, 2);
     let mut alive = ChunkRecord::new(&plan.plan, 1, "canary", 0);
     for seed in 0..9 {
         alive.push_run(RunRecord { finding: None, ..run(&plan, 1, "canary", seed) });
@@ -426,7 +428,7 @@ fn passing_canary_makes_the_sweep_vacuous() {
 
 #[test]
 fn mismatched_records_are_rejected() {
-    let seeds = || Seeds { first: 0, end: 4 };
+    let seeds = || Seeds::Range { first: 0, end: 4 };
     let ours = plan(&["a"], seeds(), 2);
     let theirs = plan(&["b"], seeds(), 2);
     let mut set = RecordSet::new(&ours);
@@ -446,7 +448,7 @@ fn mismatched_records_are_rejected() {
 
 #[test]
 fn interleaved_records_are_reassembled() {
-    let plan = plan(&["b"], Seeds { first: 0, end: 40 }, 20);
+    let plan = plan(&["b"], Seeds::Range { first: 0, end: 40 }, 20);
     let [one, two] = [0, 1].map(|chunk| record(&plan, chunk).to_json_lines());
     let (mut left, mut right) = (one.lines(), two.lines());
     let mut mixed = String::from("starting up\n{\"type\":\"else\"}\n");
@@ -467,17 +469,18 @@ fn interleaved_records_are_reassembled() {
 
 #[test]
 fn modified_or_invalid_plan_is_rejected() {
-    let plan = plan(&["a"], Seeds { first: 4, end: 7 }, 2);
+    let plan = plan(&["a"], Seeds::List(vec![4, 9, 2]), 2);
     let text = plan.to_json();
     assert_eq!(SweepPlan::from_json(&text), Ok(plan.clone()));
-    let changed = text.replace(r#""end":7"#, r#""end":8"#);
+    let changed = text.replace("[4,9,2]", "[4,9,3]");
     assert!(SweepPlan::from_json(&changed).is_err_and(|p| p.0.contains("has been modified")));
     assert!(SweepPlan::from_json("{}").is_err_and(|p| p.0.contains("invalid sweep plan")));
-    let backwards = Seeds { first: 9, end: 3 };
+    let backwards = Seeds::Range { first: 9, end: 3 };
     for (seeds, chunk, problem) in [
         (backwards, 2, "ends before it starts"),
-        (Seeds { first: 0, end: 9 }, 0, "at least 1"),
-        (Seeds { first: 0, end: u64::MAX }, 1, "chunks"),
+        (Seeds::List(vec![1, 1]), 2, "twice"),
+        (Seeds::Range { first: 0, end: 9 }, 0, "at least 1"),
+        (Seeds::Range { first: 0, end: u64::MAX }, 1, "chunks"),
     ] {
         let program = BinaryInfo {
             command: "squall".to_owned(),

@@ -18,8 +18,9 @@ pub(crate) struct PlanContentArgs {
     /// every option and fault.
     #[arg(value_name = "SCENARIO", default_value = "swarm")]
     pub(crate) scenarios: Vec<String>,
-    /// The seeds to run: a count N starting at --seed, or a half-open range A..B. Defaults to 1000.
-    #[arg(long, value_name = "N|A..B")]
+    /// The seeds to run: a count N starting at --seed, a half-open range A..B, or @FILE with one
+    /// seed per line. Defaults to 1000.
+    #[arg(long, value_name = "N|A..B|@FILE")]
     pub(crate) seeds: Option<String>,
     /// The first seed: a decimal or 0x-prefixed number, a git hash, or `git` for the hash of HEAD.
     /// Defaults to a random seed, which is printed. A sharded sweep has no default.
@@ -46,9 +47,11 @@ pub(crate) struct PlanContentArgs {
 }
 
 impl PlanContentArgs {
-    /// Returns the scenario files that the arguments refer to.
+    /// Returns the scenario files and the seed file that the arguments refer to.
     pub(super) fn input_files(&self) -> Vec<PathBuf> {
-        self.scenarios.iter().filter_map(|name| lookup::path_of(name)).collect()
+        let seed_file = self.seeds.as_deref().and_then(|seeds| seeds.strip_prefix('@'));
+        let scenarios = self.scenarios.iter().filter_map(|name| lookup::path_of(name));
+        scenarios.chain(seed_file.map(PathBuf::from)).collect()
     }
 
     /// Returns `true` if the first seed will be chosen at random because the arguments don't
@@ -113,7 +116,7 @@ pub(crate) struct SweepArgs {
     pub(crate) max_fail: Option<u64>,
     /// Run only shard M of N, counting from 1. With `auto`, detect the shard from the environment
     /// variables of the job scheduler or CI system; `auto/N` also gives the number of shards.
-    /// Requires --plan, --seed, or a range of seeds.
+    /// Requires --plan, --seed, or a range or file of seeds.
     #[arg(long, value_name = "M/N", value_parser = shard)]
     pub(crate) shard: Option<ShardArg>,
     /// After the sweep, minimize one failure for each signature, as `squall shrink` does.

@@ -129,7 +129,7 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
             ))
         })?;
         let description = format!("{number} seeds starting at {base}");
-        return Ok((Seeds { first: base.value, end }, description));
+        return Ok((Seeds::Range { first: base.value, end }, description));
     }
     if let Some(seed) = what.seed {
         return Err(CommandError::bad_input(format!(
@@ -137,9 +137,14 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
                  a count"
         )));
     }
+    if let Some(path) = text.strip_prefix('@') {
+        let list = read_seed_file(Path::new(path))?;
+        let description = format!("{} seeds from {path}", list.len());
+        return Ok((Seeds::List(list), description));
+    }
     let refusal = || {
         CommandError::bad_input(format!(
-            "invalid --seeds value `{text}`: expected a count, or a range such as 0..1000"
+            "invalid --seeds value `{text}`: expected a count, a range such as 0..1000, or @FILE"
         ))
     };
     let (first, end) = text.split_once("..").ok_or_else(refusal)?;
@@ -147,7 +152,26 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
     let first = number(first)?;
     let end = number(end)?;
     let description = format!("{} seeds starting at {first}", end.saturating_sub(first));
-    Ok((Seeds { first, end }, description))
+    Ok((Seeds::Range { first, end }, description))
+}
+
+/// Reads a seed file: one seed per line, with `#` starting a comment.
+fn read_seed_file(path: &Path) -> Result<Vec<u64>, CommandError> {
+    let at = path.display();
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| CommandError::bad_input(format!("cannot read seed file {at}: {error}")))?;
+    let mut seeds = Vec::new();
+    for (number, line) in text.lines().enumerate() {
+        let line = line.split('#').next().unwrap_or_default().trim();
+        if line.is_empty() {
+            continue;
+        }
+        let seed = line.parse().map_err(|_| {
+            CommandError::bad_input(format!("{at}:{}: invalid seed `{line}`", number + 1))
+        })?;
+        seeds.push(seed);
+    }
+    Ok(seeds)
 }
 
 /// Returns the build ID, a hash of the running executable. The version number isn't enough, because
