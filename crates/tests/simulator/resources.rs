@@ -137,3 +137,31 @@ fn disk_growth_is_found_unless_it_stops() {
     assert_eq!(signatures(forever, ""), ["resources/disk"]);
     assert_eq!(signatures(InjectionPoint::Filter(|| Box::new(Journal(3 * SECOND))), ""), [""; 0]);
 }
+
+#[test]
+fn segments_that_are_never_deleted_are_found() {
+    let settings = "node.snapshot-every = 10\nnode.catch-up-entries = 0\nnode.segment-bytes = 512
+                    workload = { value-bytes = 500, mix = { put = 1 } }
+                    fault = [{ crash = { at = '300ms', for = '200ms', target = 'follower' } }]";
+    let bug = squall_bugs::find_by_id("segments-kept-after-install").unwrap().injection;
+    assert_eq!(signatures(bug, settings), ["resources/segments-kept"]);
+    assert_eq!(signatures(InjectionPoint::Effects(|_, _| {}), settings), [""; 0]);
+}
+
+#[test]
+fn restarted_snapshot_is_found_unless_its_messages_are_lost() {
+    let settings = |fault: &str| {
+        format!(
+            "node.snapshot-every = 5\nnode.catch-up-entries = 0
+             fault = [
+               {{ crash = {{ at = '300ms', for = '200ms', target = 'follower' }} }},
+               {{ links = {{ at = '500ms', for = '450ms', kind = ['Snapshot'], {fault} }} }},
+             ]"
+        )
+    };
+    let bug = squall_bugs::find_by_id("snapshot-restarts-at-heartbeat").unwrap().injection;
+    let slow = settings("delay = '400ms'");
+    assert_eq!(signatures(bug, &slow), ["resources/snapshot-restarted"]);
+    assert_eq!(signatures(InjectionPoint::Effects(|_, _| {}), &slow), [""; 0]);
+    assert_eq!(signatures(bug, &settings("loss = 1.0")), [""; 0]);
+}

@@ -50,7 +50,7 @@ use crate::prerequisite::Prerequisite;
 use crate::replica::LogEntry;
 use crate::replica::Replica;
 use crate::requests::Requests;
-use crate::resources::IdleUsage;
+use crate::resources::ResourceUsage;
 use crate::state_digests::{Source, StateDigests};
 use crate::violation_log::{NodeEvent, ViolationLog};
 
@@ -91,7 +91,7 @@ pub struct Checker {
     durability: Durability,
     event_order: EventOrder,
     sut: HaltCheck,
-    idle: IdleUsage,
+    resources: ResourceUsage,
     /// The nodes that have exited because they were removed from the cluster, and not restarted.
     removed: NodeSet,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
@@ -229,7 +229,7 @@ impl Checker {
             EventKind::DiskContents { node, found } => self.durability.observe(seq, *node, found),
             _ => {}
         }
-        self.idle.observe(event, &mut self.violation_log);
+        self.resources.observe(event, &mut self.violation_log);
         self.violation_log.annotate(event);
     }
 

@@ -8,7 +8,7 @@
 //!   invariants as each event arrives. When the run ends, it checks durability and linearizability
 //!   and returns a [`Verdict`](squall_trace::Verdict). [`checks`] lists all checks.
 //! * [`liveness`] measures the outages that clients observe, and the time to recover.
-//! * [`resources`] finds needless work in an idle cluster.
+//! * [`resources`] finds needless use of the network and the disk.
 //! * [`ExercisedChecks`] records which checks had anything to examine, so that a check that passed
 //!   only for lack of data is reported as such.
 //! * [`CoverageTracker`] counts the [coverage points](squall_trace::CoveragePoint) that the run

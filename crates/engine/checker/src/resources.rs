@@ -9,6 +9,13 @@
 //! The idle period is divided into five windows. A node fails the check only if it reaches
 //! the same limit in every one of them, so finite background work, such as a compaction, is allowed
 //! to be of any size.
+//!
+//! Two kinds of waste need load or faults to appear: log segments that are never deleted, and a
+//! snapshot transfer that keeps starting over. They are tracked throughout the run, and reported at
+//! the end of the idle period, so `limits.idle` enables the whole check.
+
+mod segments;
+mod transfers;
 
 use std::collections::BTreeMap;
 
@@ -17,16 +24,22 @@ use squall_trace::text::format_duration;
 use squall_trace::{Event, EventKind, Violation, check};
 
 use crate::violation_log::ViolationLog;
+use segments::LogSegments;
+use transfers::SnapshotTransfers;
 
 check! {
-    /// an idle, healthy cluster does little more than exchange heartbeats
+    /// nodes don't waste the network or the disk
     pub enum Resources: "resources" {
-        /// a node kept sending the same entries or snapshot to a peer
+        /// an idle node kept sending the same entries or snapshot to a peer
         Resent = "resent",
-        /// a node kept sending a peer 200 messages or 64 KiB per election timeout
+        /// an idle node kept sending a peer 200 messages or 64 KiB per election timeout
         Network = "network",
-        /// a node kept writing 1 KiB per election timeout
+        /// an idle node kept writing 1 KiB per election timeout
         Disk = "disk",
+        /// a node kept 16 log segments whose entries it had compacted long before
+        SegmentsKept = "segments-kept",
+        /// a leader kept starting a snapshot transfer over, although no message was lost
+        SnapshotRestarted = "snapshot-restarted",
     }
 }
 
@@ -80,10 +93,35 @@ impl Usage {
     }
 }
 
+/// The state of the `resources` check.
+#[derive(Debug, Default)]
+pub(crate) struct ResourceUsage {
+    idle: IdleUsage,
+    segments: LogSegments,
+    transfers: SnapshotTransfers,
+}
+
+impl ResourceUsage {
+    #[inline(always)]
+    pub(crate) fn observe(&mut self, event: &Event, findings: &mut ViolationLog) {
+        self.idle.observe(event, findings);
+        self.segments.observe(event);
+        self.transfers.observe(event);
+        // The next phase ends the idle period.
+        if matches!(event.kind, EventKind::Phase { .. }) && !self.idle.nodes.is_empty() {
+            let nodes = std::mem::take(&mut self.idle.nodes);
+            let kept = nodes.iter().find_map(|node| self.segments.violation(node));
+            for violation in kept.into_iter().chain(self.transfers.take_violation()) {
+                findings.add(violation);
+            }
+        }
+    }
+}
+
 /// The usage of resources during the idle period of a run.
 #[derive(Debug, Default)]
-pub(crate) struct IdleUsage {
-    /// The nodes to check, of which there are none before the idle period.
+struct IdleUsage {
+    /// The nodes to check, of which there are none outside the idle period.
     nodes: NodeSet,
     start: Nanos,
     window: Nanos,
@@ -93,7 +131,7 @@ pub(crate) struct IdleUsage {
 
 impl IdleUsage {
     #[inline(always)]
-    pub(crate) fn observe(&mut self, event: &Event, findings: &mut ViolationLog) {
+    fn observe(&mut self, event: &Event, findings: &mut ViolationLog) {
         match &event.kind {
             &EventKind::Idle { nodes, duration } => {
                 self.nodes = nodes;

@@ -12,8 +12,8 @@
 //! simulator and the checkers don't know that a bug is present.
 //!
 //! The bugs are grouped by area: persistence order, disk errors, reads, snapshots, leases,
-//! membership, clients, applying entries, crash recovery, transport, boundary values and slow
-//! recovery.
+//! membership, clients, applying entries, crash recovery, transport, boundary values, slow
+//! recovery and wasted resources.
 
 mod apply;
 mod client;
@@ -28,6 +28,7 @@ mod recovery;
 mod snapshots;
 mod transport;
 mod values;
+mod waste;
 
 use squall::{InjectedBug, Sut};
 use squall_node::{Config, RaftNode};
@@ -102,6 +103,7 @@ pub fn all() -> impl Iterator<Item = &'static InjectedBug<InjectionPoint>> {
         transport::BUGS,
         values::BUGS,
         delays::BUGS,
+        waste::BUGS,
     ];
     families.into_iter().flatten()
 }
