@@ -653,3 +653,33 @@ fn random_changes_keep_an_intact_majority() {
         assert!(last.0 == 0 || last.1.has_majority_in(fit), "seed {seed}: {}", last.1);
     }
 }
+
+/// Returns a scenario in which the leader of two nodes removes itself, and is switched off for
+/// `downtime` before the other node has heard of the commit.
+fn removed_leader_is_switched_off(downtime: &str) -> String {
+    format!(
+        "cluster = {{ nodes = 2, clients = 1 }}
+         limits = {{ duration = '7s', settle = '2s' }}
+         workload.pace = {{ closed = {{ think = '50ms' }} }}
+         fault = [
+           {{ transfer = {{ at = '600ms', to = 'n1' }}, optional = true }},
+           {{ reconfigure = {{ at = '1s', remove = 'n1' }} }},
+           {{ partition = {{ at = '1s', when = 'k:raft.conf node:n1', for = '100ms', from = 'n1', to = 'n2' }} }},
+           {{ crash = {{ at = '1100ms', for = '{downtime}', node = 'n1', how = 'stop' }} }},
+         ]"
+    )
+}
+
+#[test]
+fn cluster_that_needs_a_removed_node_has_stalled() {
+    let forever = scenario(&removed_leader_is_switched_off("60m"));
+    let (signature, message) = found(verdict(NOTHING, &forever, 1));
+    assert_eq!(signature, "liveness/needs-removed-node");
+    assert!(message.ends_with("restarting {n1} ended the stall"), "{message}");
+}
+
+#[test]
+fn slow_recovery_names_the_removed_node_that_ends_it() {
+    let note = notes(&removed_leader_is_switched_off("5s"));
+    assert!(note.contains("ends if {n1}, which had been removed, is restarted"), "{note}");
+}

@@ -25,7 +25,10 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use squall_history::{OpId, Outcome};
-use squall_system::{DiskFault, Nanos, NodeId, NodeSet, RaftEvent, ReadPath, Refusal, Role};
+use squall_system::options::SECOND;
+use squall_system::{
+    AdminRequest, ConfChange, DiskFault, Nanos, NodeId, NodeSet, RaftEvent, ReadPath, Refusal, Role,
+};
 use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind, Histogram, Phase, Violation, check};
 
@@ -56,6 +59,8 @@ check! {
         PartialPartition = "partial-partition",
         /// the cluster was stuck until a node with a faulty disk, clock or link was isolated
         DegradedNode = "degraded-node",
+        /// the cluster was stuck until a node that it had removed was restarted
+        NeedsRemovedNode = "needs-removed-node",
         /// a node's internal queue or table exceeded its declared limit
         Backlog = "backlog",
         /// the nodes kept working without virtual time advancing
@@ -92,7 +97,11 @@ pub enum LivenessNote {
         outage: Outage,
         /// The scenario keys whose values the probe replaced with ideal ones.
         relaxed: Vec<String>,
+        /// The nodes that the probe had to restart, although they had been removed.
+        restarted: NodeSet,
     },
+    /// The run's longest outage was far longer than a failover, and no other note describes it.
+    LongOutage(Outage),
     /// A probe isolated these nodes, because the system doesn't promise to tolerate their faults.
     Exempt(NodeSet),
     /// Too many nodes were lost permanently, so the cluster was not required to recover.
@@ -114,16 +123,26 @@ pub enum LivenessNote {
 impl fmt::Display for LivenessNote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            LivenessNote::SlowRecovery { outage, relaxed } => {
+            LivenessNote::SlowRecovery { outage, relaxed, restarted } => {
                 let start = format_time(outage.start);
                 let duration = format_time(outage.duration);
                 write!(f, "slow recovery: an outage that began at {start} lasted at least ")?;
-                write!(f, "{duration}, but ends if a quorum gets ideal conditions")?;
+                write!(f, "{duration}, but ends if ")?;
+                if !restarted.is_empty() {
+                    return write!(f, "{restarted}, which had been removed, is restarted");
+                }
+                f.write_str("a quorum gets ideal conditions")?;
                 match relaxed.is_empty() {
                     true => Ok(()),
                     false => write!(f, " instead of {}", relaxed.join(", ")),
                 }
             }
+            LivenessNote::LongOutage(outage) => write!(
+                f,
+                "long outage: clients waited {} from {}, although a quorum was running",
+                format_time(outage.duration),
+                format_time(outage.start)
+            ),
             LivenessNote::Exempt(nodes) => write!(
                 f,
                 "the probe isolated {nodes}, because the system does not promise to tolerate \
@@ -187,6 +206,14 @@ impl Wait {
     }
 }
 
+/// The length of an outage that is worth a note, in election timeouts. A failover takes up to two,
+/// and a split vote as many again.
+const LONG_OUTAGE_TIMEOUTS: u64 = 5;
+
+/// The least length of an outage that is worth a note. Slow disks and links cause shorter ones,
+/// whatever the election timeout is.
+const MIN_LONG_OUTAGE: Nanos = 3 * SECOND;
+
 /// The indexes into [`AvailabilityMeter::waits`].
 const READ: usize = 0;
 const WRITE: usize = 1;
@@ -203,6 +230,8 @@ const JOINT: usize = 4;
 #[derive(Debug, Default)]
 pub struct AvailabilityMeter {
     membership: Membership,
+    /// The former members that no request has tried to add again.
+    removed: NodeSet,
     up: NodeSet,
     peers: Vec<NodeSet>,
     /// Whether a quorum is running and connected. Waiting time only counts while this is true.
@@ -272,7 +301,11 @@ impl AvailabilityMeter {
                 self.last_event = event.seq;
                 self.set_probing(event.at, !self.is_probing);
             }
-            EventKind::AdminInvoke { id, .. } => {
+            EventKind::AdminInvoke { id, admin } => {
+                if let AdminRequest::Reconfigure { changes, .. } = &**admin {
+                    let added = changes.iter().filter(|one| !matches!(one, ConfChange::Remove(_)));
+                    added.for_each(|change| self.removed.remove(change.node()));
+                }
                 let wait = Outage { start: event.at, duration: 0, first_event: event.seq };
                 self.admin_requests.push((*id, wait));
             }
@@ -298,10 +331,19 @@ impl AvailabilityMeter {
             self.advance(event.at);
             self.end(JOINT, false);
             self.waits[JOINT].pending = u64::from(!membership.outgoing.is_empty());
+            let members = |of: Membership| of.possible_voters().union(of.learners);
+            self.removed =
+                self.removed.union(members(self.membership)).difference(members(membership));
             self.membership = membership;
             self.last_event = event.seq;
             self.update_quorum(event.at);
         }
+    }
+
+    /// Returns the nodes whose removal is committed, and which no request has tried to add again.
+    #[must_use]
+    pub fn removed_nodes(&self) -> NodeSet {
+        self.removed
     }
 
     /// Records the nodes that each node, starting with n1, can exchange messages with. A node that
@@ -354,10 +396,29 @@ impl AvailabilityMeter {
         self.advance(now);
         (0..self.waits.len()).for_each(|class| self.end(class, false));
         let longest = |class: usize| Some(longer(self.longest[class]?, self.longest[ANY]));
+        let longest_read_outage = longest(READ);
+        let longest_write_outage = longest(WRITE);
+        let outages = longest_read_outage.into_iter().chain(longest_write_outage);
+        if let Some(outage) = outages.max_by_key(|outage| outage.duration) {
+            self.note_if_long(outage);
+        }
         Availability {
-            longest_read_outage: longest(READ),
-            longest_write_outage: longest(WRITE),
+            longest_read_outage,
+            longest_write_outage,
             ..std::mem::take(&mut self.measured)
+        }
+    }
+
+    /// Adds a note about `outage` if it is long, unless a note about a slow recovery overlaps it.
+    fn note_if_long(&mut self, outage: Outage) {
+        let long = self.election_timeout.saturating_mul(LONG_OUTAGE_TIMEOUTS).max(MIN_LONG_OUTAGE);
+        let end = |outage: &Outage| outage.start.saturating_add(outage.duration);
+        let is_noted = self.measured.notes.iter().any(|note| {
+            matches!(note, LivenessNote::SlowRecovery { outage: noted, .. }
+                if noted.start < end(&outage) && outage.start < end(noted))
+        });
+        if outage.duration >= long && !is_noted {
+            self.note(LivenessNote::LongOutage(outage));
         }
     }
 
@@ -605,10 +666,22 @@ mod tests {
         let mut run = Run::new();
         run.invoke(0, 2);
         let outage = run.0.current_outage(3_000 * MILLISECOND).expect("a client is waiting");
-        run.0.note(LivenessNote::SlowRecovery { outage, relaxed: Vec::new() });
+        let restarted = NodeSet::EMPTY;
+        run.0.note(LivenessNote::SlowRecovery { outage, relaxed: Vec::new(), restarted });
         run.complete(29_000, 2, OK);
-        let note = run.0.finish(run.0.now).notes[0].to_string();
-        assert!(note.contains("lasted at least 29"), "{note}");
+        let notes = run.0.finish(run.0.now).notes;
+        assert!(notes.len() == 1 && notes[0].to_string().contains("at least 29"), "{notes:?}");
+    }
+
+    #[test]
+    fn long_outage_is_noted_without_a_probe() {
+        let notes = |millis: u64| {
+            let mut run = Run::new();
+            run.operation((1_000, 1_000 + millis), 2, OK);
+            run.0.finish(run.0.now).notes.iter().map(ToString::to_string).collect::<String>()
+        };
+        assert_eq!(notes(2_000), "");
+        assert!(notes(30_000).starts_with("long outage: clients waited 30.000s from 1.000s"));
     }
 
     #[test]

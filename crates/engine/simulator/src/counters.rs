@@ -132,7 +132,7 @@ counters! {
     session_responses = "session-responses",
     /// 1 if a quorum made progress in a probe while another member was down, cut off or degraded.
     probed = "probes-under-faults",
-    /// 1 if a long outage ended under ideal conditions.
+    /// 1 if clients waited far longer than a failover takes, although a quorum was running.
     slow_recoveries = "slow-recoveries",
     /// 1 if most of the workload's reads, or most of its writes, did not succeed.
     mostly_unsuccessful = "mostly-unsuccessful",

@@ -11,7 +11,7 @@ use std::backtrace::Backtrace;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use squall_checker::liveness::{Availability, AvailabilityMeter, Liveness};
+use squall_checker::liveness::{Availability, AvailabilityMeter, Liveness, LivenessNote};
 use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint};
 use squall_environment::network::MessageInfo;
 use squall_environment::{EventQueue, KeyedRng, Network, StreamKey};
@@ -786,6 +786,8 @@ impl<'a> World<'a> {
         let misses =
             std::mem::take(&mut self.recorder.misses).finish(self.effective_plan, is_complete);
         let mut counters = self.recorder.counters.clone();
+        let is_long = |note: &LivenessNote| matches!(note, LivenessNote::LongOutage(_));
+        counters.slow_recoveries |= u64::from(availability.notes.iter().any(is_long));
         counters.count_missed(&misses.faults);
         let mut exercised = self.recorder.exercised;
         exercised.finish(&history);

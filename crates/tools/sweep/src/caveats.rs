@@ -99,6 +99,7 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
     caveats.extend(Caveat::list("known failures", known.map(|group| &group.sig)));
 
     let weak_runs = [
+        ("slow-recoveries", "a healthy quorum had a long outage"),
         ("mostly-unsuccessful", "most reads or most writes did not succeed"),
         ("replicas-not-compared", "replicas could not be compared"),
     ];

@@ -121,6 +121,8 @@ pub(crate) enum NodeLifecycle {
 pub(crate) struct SimNode {
     pub(crate) id: NodeId,
     pub(crate) lifecycle: NodeLifecycle,
+    /// The time at which the node is due to restart, if it is down.
+    pub(crate) down_until: Nanos,
     /// The number of starts so far.
     pub(crate) incarnation: u64,
     pub(super) system: Option<Box<dyn Instance>>,
@@ -199,6 +201,7 @@ impl SimNode {
         SimNode {
             id,
             lifecycle: NodeLifecycle::New,
+            down_until: 0,
             incarnation: 0,
             system: None,
             effects: new_effects(program, &disk),
@@ -1175,10 +1178,8 @@ impl SimNode {
     /// Schedules a restart after `downtime` nanoseconds.
     pub(crate) fn restart_after(&mut self, world: &mut World<'_>, downtime: Nanos) {
         let incarnation = self.incarnation;
-        world.schedule(
-            world.now() + downtime,
-            ScheduledEvent::Restart { node: self.id, incarnation },
-        );
+        self.down_until = world.now() + downtime;
+        world.schedule(self.down_until, ScheduledEvent::Restart { node: self.id, incarnation });
     }
 
     /// Terminates the process and records the crash. A power failure also loses unsynced data:

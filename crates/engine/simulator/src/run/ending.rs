@@ -282,7 +282,7 @@ impl Simulator<'_> {
         let waited = format_time(waited);
         failure.message = format!("{problem}, after {waited} of ideal conditions for {healthy}");
         failure.core = vec![self.world.phases.start_event];
-        if !self.isolate_suspects(&failure) {
+        if !self.isolate_suspects(&failure) && !self.recall_retired_nodes(&failure) {
             self.world.fail_liveness(failure);
         }
     }

@@ -21,6 +21,9 @@
 //!
 //! If the probe runs out of patience while degraded or partially connected nodes are running, it
 //! isolates them and waits again. A recovery then proves that they were the cause.
+//!
+//! An operator switches a node off for good once its removal has succeeded. If a scenario does that,
+//! the probe restarts the node only as a last resort, and fails the run if that ends the stall.
 
 use squall_checker::Membership;
 use squall_checker::liveness::{Liveness, LivenessNote, Outage, largest_connected_set};
@@ -59,6 +62,8 @@ pub(super) struct Probe {
     isolated: NodeSet,
     /// The former members that were isolated because they may disrupt elections.
     evicted: NodeSet,
+    /// The removed nodes that the scenario has switched off, and that the probe leaves down.
+    retired: NodeSet,
     /// The violation to report if the cluster recovers now that its cause has been isolated.
     pub(super) diagnosis: Option<Violation>,
     /// The time at which the last of the faults that have started ends.
@@ -135,6 +140,7 @@ impl Simulator<'_> {
             return;
         }
         self.injector().suspend_requests();
+        self.probe.retired = self.retired_nodes();
         self.begin_probe(self.pick_probed_nodes());
         self.world.schedule(self.world.now(), ScheduledEvent::PhaseCheck);
     }
@@ -143,8 +149,48 @@ impl Simulator<'_> {
     pub(super) fn note_slow_recovery(&mut self, outage: Outage) {
         if std::mem::replace(&mut self.world.counters_mut().slow_recoveries, 1) == 0 {
             let relaxed = self.shortfalls();
-            self.world.availability_mut().note(LivenessNote::SlowRecovery { outage, relaxed });
+            let removed = self.world.availability_mut().removed_nodes();
+            let down = self.cluster.ids(|node| node.lifecycle == NodeLifecycle::Down);
+            let needed = self.pick_probed_nodes().difference(self.retired_nodes());
+            let restarted = needed.intersection(removed).intersection(down);
+            let note = LivenessNote::SlowRecovery { outage, relaxed, restarted };
+            self.world.availability_mut().note(note);
         }
+    }
+
+    /// Returns the removed nodes that stay down for longer than a cluster may be stuck.
+    fn retired_nodes(&mut self) -> NodeSet {
+        let horizon = self
+            .world
+            .now()
+            .saturating_add(ideal::default_patience(self.longest_election_timeout()));
+        let is_off =
+            |node: &SimNode| node.lifecycle == NodeLifecycle::Down && node.down_until > horizon;
+        self.cluster.ids(is_off).intersection(self.world.availability_mut().removed_nodes())
+    }
+
+    /// Restarts the retired nodes that a healed node still counts as voters, and waits again.
+    /// Returns `false` if there are none.
+    pub(super) fn recall_retired_nodes(&mut self, failure: &Violation) -> bool {
+        let retired = std::mem::take(&mut self.probe.retired);
+        let healed = self.world.phases.healed;
+        let needed = self.completed_to_quorum(healed).intersection(retired);
+        if needed.is_empty() {
+            return false;
+        }
+        let stall = &failure.message;
+        let message = format!(
+            "{needed} had been removed and switched off, but the cluster still needed it: \
+             {stall}; restarting {needed} ended the stall"
+        );
+        self.probe.diagnosis = Some(Violation {
+            at: self.world.now(),
+            core: failure.core.clone(),
+            nodes: healed.iter().collect(),
+            ..Violation::new(Liveness::NeedsRemovedNode, message)
+        });
+        self.heal_nodes(needed);
+        true
     }
 
     /// Returns the outage if the workload's reads or writes have been stuck for very long, although
@@ -249,7 +295,7 @@ impl Simulator<'_> {
     /// Adds random nodes to `nodes` until it contains an intact quorum of the committed
     /// configuration, and of the possibly different configuration of each of its nodes.
     pub(super) fn completed_to_quorum(&self, mut nodes: NodeSet) -> NodeSet {
-        let intact = self.cluster.ids(SimNode::is_intact);
+        let intact = self.cluster.ids(SimNode::is_intact).difference(self.probe.retired);
         let own = nodes.iter().map(|id| {
             let NodeStatus { voters, outgoing, .. } = self.cluster.status(id);
             Membership { voters, outgoing, ..Membership::default() }
@@ -298,6 +344,7 @@ impl Simulator<'_> {
     /// Ends all faults. With `heal = "quorum"`, all nodes but a random quorum are isolated instead.
     pub(super) fn heal(&mut self) {
         self.world.enter(Phase::Settle);
+        self.probe.retired = NodeSet::EMPTY;
         self.world.phases.healed_at = self.world.now();
         self.world.network_mut().heal_all();
         self.injector().freeze_faults();

@@ -196,9 +196,8 @@ impl RunResult<'_> {
         } else {
             let bug = self.plan.scenario.injected_bug.iter();
             let undetected = bug.map(|bug| format!("the injected bug `{bug}` was not detected"));
-            caveats.splice(..0, undetected.map(Caveat::sentence));
-            let notes = self.report.availability.notes.iter();
-            caveats.extend(notes.map(|note| Caveat::sentence(note.to_string())));
+            let notes = self.report.availability.notes.iter().map(ToString::to_string);
+            caveats.splice(..0, undetected.chain(notes).map(Caveat::sentence));
             caveats.extend(self.unreported_events());
             caveats.extend(self.unexercised_checks());
             caveats.extend(Caveat::list("evaluated only by a sweep", self.unevaluated_keys()));
