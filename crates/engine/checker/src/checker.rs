@@ -25,6 +25,7 @@ use squall_trace::{
 use crate::committed::Committed;
 use crate::configuration::{Configuration, InitialMembers};
 use crate::exercised::ExercisedChecks;
+use crate::formation::Formation;
 use crate::invariants::admin_responses::AdminAnswers;
 use crate::invariants::commit_monotonic::CommitMonotonic;
 use crate::invariants::commit_quorum::CommitQuorum;
@@ -36,6 +37,7 @@ use crate::invariants::leader_completeness::LeaderCompleteness;
 use crate::invariants::log_durability::LogKept;
 use crate::invariants::log_matching::LogMatching;
 use crate::invariants::spec::{self, Specification};
+use crate::invariants::stale_reads::StaleReads;
 use crate::invariants::sut::HaltCheck;
 use crate::invariants::term_monotonic::TermMonotonic;
 use crate::invariants::vote_durability::VoteKept;
@@ -92,6 +94,8 @@ pub struct Checker {
     event_order: EventOrder,
     sut: HaltCheck,
     resources: ResourceUsage,
+    stale_reads: StaleReads,
+    formation: Option<Formation>,
     /// The nodes that have exited because they were removed from the cluster, and not restarted.
     removed: NodeSet,
     /// Whether the run was stopped early, in which case the end-of-run checks are skipped.
@@ -118,10 +122,23 @@ impl Checker {
     fn adopt(&mut self, contract: &SystemContract) {
         self.has_late_events = contract.variations.contains(&RaftVariation::LateEvents);
         self.spec = Specification::new(contract);
+        self.formation = contract.has_operator.then(Formation::default);
 
         if contract.disk_errors {
             self.sut.allow_disk_errors(NodeSet::first_n(NodeSet::MAX));
         }
+    }
+
+    /// Returns the readiness of the nodes, if they are servers with an operator.
+    #[must_use]
+    pub fn formation(&self) -> Option<&Formation> {
+        self.formation.as_ref()
+    }
+
+    /// Returns the violation to report if the server on `node` never becomes ready.
+    #[must_use]
+    pub fn not_ready(&self, node: NodeId) -> Violation {
+        self.sut.not_ready(node)
     }
 
     /// Returns the committed membership of the cluster.
@@ -159,6 +176,9 @@ impl Checker {
         let reported = &mut self.violation_log.reported;
         *reported = reported.union(event.kind.reported_raft_events());
         self.sut.observe(&event.kind);
+        if let Some(formation) = &mut self.formation {
+            formation.observe(event);
+        }
         self.spec.observe(event, &self.replicas, &self.requests, &mut self.violation_log);
         match &event.kind {
             EventKind::Raft { node, raft_event } => {
@@ -191,7 +211,10 @@ impl Checker {
                 self.membership.prepare_restart(detail);
             }
             EventKind::Invoke { id, op } => self.durability.invoke(*id, op),
-            EventKind::Return { id, outcome, .. } => self.durability.complete(*id, outcome),
+            EventKind::Return { id, outcome, .. } => {
+                self.durability.complete(*id, outcome);
+                self.stale_reads.complete(*id, outcome);
+            }
             EventKind::AdminFailed { id, .. } => {
                 self.admin_responses.on_complete(seq, *id, false, &mut self.violation_log);
             }
@@ -363,11 +386,15 @@ impl Checker {
             }
             exactly_once::find(history, &mut self.violation_log);
         }
+        self.stale_reads.check(history, &mut self.violation_log);
         let clients_saw = explain(history, limits, &mut |_, _| true);
         if let DetailedVerdict::No(evidence) = &clients_saw {
             self.violation_log.add(Violation::from(&**evidence));
         }
-        let found = self.violation_log.into_sorted();
+        let mut found = self.violation_log.into_sorted();
+        if let Some(formation) = &self.formation {
+            found.iter_mut().for_each(|violation| formation.qualify(violation));
+        }
         if !found.is_empty() {
             return Verdict::Fail(found);
         }

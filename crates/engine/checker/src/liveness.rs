@@ -53,6 +53,8 @@ check! {
         NoCommit = "no-commit",
         /// a node stayed down, did not catch up or did not serve reads after healing
         NotConverged = "not-converged",
+        /// a server never became ready after healing; if it keeps exiting, the signature ends in `#` and its message
+        NotReady = "not-ready",
         /// a node accepted a request and never responded
         NoAnswer = "no-answer",
         /// the cluster was stuck until a partially connected node was isolated
@@ -459,7 +461,9 @@ impl AvailabilityMeter {
         classes.into_iter().for_each(|class| self.waits[class].pending -= 1);
         // If the cluster responded at all, whether that needed a quorum.
         let needed_quorum = match outcome {
-            Outcome::Ok { path, .. } => Some(!matches!(path, ReadPath::Local | ReadPath::Lease)),
+            Outcome::Ok { path, .. } => {
+                Some(!matches!(path, ReadPath::Local | ReadPath::Lease | ReadPath::Stale))
+            }
             Outcome::Failed(reason) if is_permanent_refusal(reason) => Some(false),
             Outcome::Failed(_) | Outcome::Unknown(_) => None,
         };

@@ -62,7 +62,7 @@ mod options;
 mod outcome;
 mod shared;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use squall_system::contents::PAGE_BYTES;
@@ -146,6 +146,8 @@ pub struct Disk {
     limit: u64,
     /// The faults that have fired since the last call to [`Disk::take_injected_faults`].
     injected: Vec<InjectedDiskFault>,
+    /// The files whose rotten bytes have been read since the last call of `take_damage_reads`.
+    damage_reads: BTreeSet<FilePath>,
     lost_silently: bool,
     has_returned_error: bool,
     /// The most recently used file, cached because consecutive operations usually share a path.
@@ -195,6 +197,7 @@ impl Disk {
             rates: options.rates(),
             limit: options.capacity.unwrap_or(u64::MAX),
             injected: Vec::new(),
+            damage_reads: BTreeSet::new(),
             lost_silently: false,
             has_returned_error: false,
             names: Namespace::default(),
@@ -660,7 +663,17 @@ impl Disk {
     ///
     /// Fails in the same cases as [`Disk::read_at`].
     pub fn check_read(&mut self, path: &str, range: Range<u64>) -> Result<(), DiskError> {
+        let visible = self.visible();
+        if visible.names.find_file(path).is_some_and(|id| visible.inode(id).is_rotten(&range)) {
+            self.damage_reads.insert(path.into());
+        }
         self.read_with(path, range, |_| ()).map(drop)
+    }
+
+    /// Returns the files in which [`check_read`](Self::check_read) has covered a flipped bit since
+    /// the last call.
+    pub fn take_damage_reads(&mut self) -> BTreeSet<FilePath> {
+        std::mem::take(&mut self.damage_reads)
     }
 
     /// Returns the contents of a file regardless of any faults, or `None` if it doesn't exist.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use squall_system::{Nanos, Op};
+use squall_system::{Nanos, Op, ReadPath};
 
 use crate::{History, OpId, Operation, Outcome};
 
@@ -39,11 +39,14 @@ impl HistoryBuilder {
     }
 
     /// Records that an operation returned or that its client gave up. Does nothing unless operation
-    /// `id` is in flight.
+    /// `id` is in flight. A read that is documented to be stale constrains nothing, like a failed one.
     pub fn complete(&mut self, id: OpId, outcome: &Outcome, seq: u64, at: Nanos) {
         let Some(pos) = self.open.remove(&id) else { return };
         let operation = &mut self.operations[pos];
-        operation.outcome = outcome.clone();
+        operation.outcome = match outcome {
+            Outcome::Ok { path: ReadPath::Stale, .. } => Outcome::Failed("may be stale".into()),
+            outcome => outcome.clone(),
+        };
         operation.returned_at = at;
         if !matches!(outcome, Outcome::Unknown(_)) {
             operation.returned_seq = seq;
@@ -76,7 +79,7 @@ impl HistoryBuilder {
 
 #[cfg(test)]
 mod tests {
-    use squall_system::{Output, ReadPath};
+    use squall_system::Output;
 
     use super::*;
     #[test]

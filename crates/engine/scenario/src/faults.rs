@@ -23,6 +23,7 @@ mod members;
 mod process;
 mod restart_settings;
 mod shape;
+mod task;
 mod trigger;
 
 use std::convert::Infallible;
@@ -199,6 +200,14 @@ faults! { $
     /// Prevents a node's timers from firing.
     TickStall, DurationSemantics::Lasting, {
         /// The node whose timers stall.
+        target: Vec<FaultTarget> => FaultTarget,
+    }
+
+    /// Runs one of a server's background tasks, such as a compaction, from the operator's machine.
+    Task, DurationSemantics::Instant, {
+        /// The name of the task.
+        name: String => String = task::TaskName,
+        /// The node that the task concerns.
         target: Vec<FaultTarget> => FaultTarget,
     }
 }

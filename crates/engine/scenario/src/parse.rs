@@ -213,6 +213,9 @@ impl Scenario {
         if !self.links.is_empty() {
             fields["net"]["link"] = self.links.iter().map(LinkOptions::document).collect();
         }
+        if let Some(theme) = &self.theme {
+            fields["theme"] = theme.as_str().into();
+        }
         if self.sample_options {
             fields["sample-options"] = true.into();
         }

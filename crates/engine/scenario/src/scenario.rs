@@ -27,6 +27,8 @@ pub struct Scenario {
     pub description: String,
     /// The name of one of the system's behavior profiles. `None` selects its normal behavior.
     pub profile: Option<String>,
+    /// The name that selects the [`swarm`](Self::swarm) entries that have `themes`.
+    pub theme: Option<String>,
     /// The ID of the bug to inject into the system under test, if any. The system validates the ID.
     pub injected_bug: Option<String>,
     /// The name of the system under test. `None` selects the default system.
@@ -122,6 +124,9 @@ options! {
         /// Whether clocks may drift and jump. Leases assume bounded clock error, so a scenario that
         /// samples the read mode turns this off together with lease reads.
         pub clock_errors: bool = true, OptionKind::Flag, if changed;
+        /// For server binaries: whether faults may start before the cluster has formed, and crash a
+        /// node that has never been ready.
+        pub first_start: bool = true, OptionKind::Flag, if changed;
         /// A factor that scales the `on` probability of every `[[swarm]]` entry. Vary it with
         /// `[[draw]]` to give some seeds only a few kinds of fault.
         pub swarm_share: Ppm = 1_000_000, OptionKind::Probability, if changed;

@@ -43,6 +43,9 @@ pub fn scenario_schema(options: &[OptionSpec]) -> Value {
         /// reference node has the profile `raftexample`, which imitates etcd's raftexample as of
         /// 2018 and loses acknowledged writes.
         "profile": text(),
+        /// Selects the `[[swarm]]` entries that list this name in `themes`. Vary it with `[[draw]]`,
+        /// together with the options that those faults need.
+        "theme": text(),
         /// The ID of a bug to inject into the system under test. See `squall list bugs`.
         "inject-bug": text(),
         /// The system under test. See `squall list systems`; the default is the first one listed.
@@ -111,7 +114,7 @@ fn draw() -> Value {
         "type": "object",
         "minProperties": 1,
         "patternProperties": {
-            format!("^({sections})\\.[a-z0-9.-]+$"): { "type": "array", "minItems": 1 },
+            format!("^(theme|({sections})\\.[a-z0-9.-]+)$"): { "type": "array", "minItems": 1 },
         },
         "additionalProperties": false,
     })
@@ -198,11 +201,11 @@ fn definitions() -> Value {
         /// other node that it involves.
         "target": matching(&format!("^({targets}|n[1-9][0-9]*)$")),
         /// A client name, a node name, or a target such as "leader" or "subject".
-        "endpoint": matching(&format!("^({targets}|[nc][1-9][0-9]*)$")),
+        "endpoint": matching(&format!("^({targets}|operator|[nc][1-9][0-9]*)$")),
         /// Groups of nodes, roles and clients; `rest` is all other nodes. Selects the links between
         /// different groups, and every link between a node that is in no group and another node.
         "groups": nonempty(one_or_more(matching(member))),
-        /// Pairs of nodes, or of a client and a node. Selects the links between the two ends of
+        /// Pairs of nodes, or of a node and a client or `operator`. Selects the links between the two ends of
         /// each pair, in both directions.
         "pairs": nonempty(pair(reference("endpoint"))),
         /// The affected links. halves: splits the nodes into two random groups. majority-ring:

@@ -20,7 +20,8 @@ use squall_environment::KeyedRng;
 use squall_history::{OpId, Outcome};
 use squall_scenario::{Pacing, PacingOverride, Scenario, ScriptedOp, Workload};
 use squall_system::{
-    ClientId, Nanos, NodeId, Op, ReadMode, Refusal, Reply, Request, RequestId, Response, SessionSeq,
+    ClientId, Nanos, NodeId, Op, Output, ReadMode, ReadPath, Refusal, Reply, Request, RequestId,
+    Response, SessionSeq,
 };
 use squall_trace::text::format_bytes;
 use squall_trace::{Event, EventKind, FaultId, Violation};
@@ -30,10 +31,7 @@ use crate::contract::OPERATION;
 use crate::missed::MissReason;
 use crate::phase::Phase;
 use crate::workload::{WorkloadGenerator, read_of};
-use crate::world::{ScheduledEvent, World, request_id, split_request_id};
-
-/// The delay before retrying a rejected attempt.
-const BACKOFF: Nanos = 10_000_000;
+use crate::world::{BACKOFF, ScheduledEvent, World, request_id, split_request_id};
 
 /// The pause after an operation that took no time, if the workload has none. Without it, a client
 /// on a network without latency would keep virtual time from advancing.
@@ -113,6 +111,8 @@ pub(crate) struct ReplicaResult {
     pub(crate) is_served: bool,
     /// Whether the node refused the read because it is not the leader.
     pub(crate) is_redirected: bool,
+    /// Whether the node returned an outdated value, which the system allows for a while.
+    pub(crate) is_stale: bool,
 }
 
 /// An operation in flight.
@@ -193,6 +193,7 @@ impl Client {
 
     pub(crate) fn begin(&mut self, world: &mut World<'_>) {
         self.preferred_node = 1 + (self.id - 1) % world.scenario().cluster.nodes;
+        self.pace_at = world.now();
         for (index, scripted) in self.script.iter().flatten() {
             if let Some(when) = &scripted.when {
                 world.wait_for(Action::StartOperation(*index), when, scripted.at);
@@ -273,9 +274,9 @@ impl Client {
             {
                 return;
             }
-            phase if phase == Phase::DurabilityCheck || self.last_failure.is_some() => {
-                now + Timeouts::of(world).backoff
-            }
+            _ if self.last_failure.is_some() => now + Timeouts::of(world).backoff,
+            Phase::DurabilityCheck if world.has_operator() => now + BACKOFF,
+            Phase::DurabilityCheck => now + Timeouts::of(world).backoff,
             _ => now,
         };
         self.sleep_until(world, at);
@@ -462,6 +463,10 @@ impl Client {
                     self.generator.observe_result(key, &operation.op, &output);
                 }
                 self.preferred_node = from;
+                let path = judge_path(world, operation, &output, path);
+                if path == ReadPath::Stale && operation.is_required {
+                    self.choose_next_node(world, 0);
+                }
                 self.end_operation(world, from, Outcome::Ok { output, path, index }, cause);
             }
             Reply::Ok { response: Response::Changed, .. } => {}
@@ -625,7 +630,8 @@ impl Client {
         }
         let redirect = Refusal::NotLeader { hint: 0 }.name();
         let is_redirected = matches!(outcome, Outcome::Failed(reason) if *reason == redirect);
-        self.replica_results.push(ReplicaResult { read, id, is_served, is_redirected });
+        let is_stale = matches!(outcome, Outcome::Ok { path: ReadPath::Stale, .. });
+        self.replica_results.push(ReplicaResult { read, id, is_served, is_redirected, is_stale });
     }
 
     /// Returns a violation if the client has an operation in flight, or has yet to complete a
@@ -741,10 +747,29 @@ impl Client {
     }
 }
 
+/// Returns the path under which a response is recorded.
+///
+/// A read that may be stale proves nothing about lost writes, so a required one is repeated until it
+/// is current, or until the replicas have had ample time. It is then checked like any other read.
+fn judge_path(
+    world: &World<'_>,
+    operation: &Operation,
+    output: &Output,
+    path: ReadPath,
+) -> ReadPath {
+    let is_final = path == ReadPath::Stale
+        && operation.is_required
+        && world.phases.phase() > Phase::Probe
+        && (world.phases.accepts_stale_reads || world.is_current(operation.id, output));
+    if is_final { ReadPath::Local } else { path }
+}
+
 /// Returns `true` if a required operation has succeeded, or is excused because it is too large.
 fn is_done(world: &World<'_>, op: &Op, outcome: &Outcome) -> bool {
     match outcome {
-        Outcome::Ok { .. } => true,
+        Outcome::Ok { path, .. } => {
+            *path != ReadPath::Stale || world.phases.phase() == Phase::Probe
+        }
         Outcome::Failed(reason) => world.outcomes.is_justified(op, reason),
         Outcome::Unknown(_) => false,
     }
@@ -774,12 +799,14 @@ impl Timeouts {
     fn of(world: &World<'_>) -> Self {
         let Some(least) = world.phases.ideal_timeout else {
             let Workload { attempt_timeout, op_timeout, .. } = world.scenario().workload;
-            return Timeouts { attempt: attempt_timeout, operation: op_timeout, backoff: BACKOFF };
+            let backoff = world.backoff();
+            return Timeouts { attempt: attempt_timeout, operation: op_timeout, backoff };
         };
         let turns = world.nodes().max(8);
         let waited = world.now().saturating_sub(world.phases.progress_at);
         let attempt = least.max(waited / turns);
-        let backoff = BACKOFF.max(waited / turns / turns);
+        let growing = if world.has_operator() { waited / turns } else { waited / turns / turns };
+        let backoff = world.backoff().max(growing);
         Timeouts {
             attempt,
             operation: attempt.saturating_add(backoff * turns).saturating_mul(2),

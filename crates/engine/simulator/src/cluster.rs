@@ -20,26 +20,33 @@ use squall_system::{
 };
 use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId};
 
-use crate::erased::{EffectQueue, Instance, Program};
+use crate::erased::{EffectQueue, Instance, Message, Program};
+use crate::operator::Operator;
 use crate::world::{Arrival, ScheduledEvent, World, initial_learners, initial_voters};
 use node::{RECALL_INTERVAL, new_effects};
 
 pub(crate) use crashes::{ArmedCrash, CrashLoopState};
-pub(crate) use node::{NodeLifecycle, SimNode};
+pub(crate) use node::{Damage, NodeLifecycle, SimNode};
 
 /// All nodes of a run, indexed by node id.
 pub(crate) struct Cluster {
     program: Rc<dyn Program>,
     nodes: Vec<SimNode>,
+    /// The operator's machine, if the nodes are servers.
+    pub(crate) operator: Option<Box<dyn Operator<Message>>>,
 }
 
 impl Cluster {
     /// Creates the scenario's nodes with empty disks. None of them is started.
-    pub(crate) fn new(world: &World<'_>, program: Rc<dyn Program>) -> Self {
+    pub(crate) fn new(
+        world: &World<'_>,
+        program: Rc<dyn Program>,
+        operator: Option<Box<dyn Operator<Message>>>,
+    ) -> Self {
         let model = world.effective_plan.contract.crash_model;
         let disk = |id| Disk::new(world.scenario().disk, id, &world.rng).with_crash_model(model);
         let node = |id| SimNode::new(id, &*program, disk(id), world.bounds());
-        Cluster { nodes: (1..=world.nodes()).map(node).collect(), program }
+        Cluster { nodes: (1..=world.nodes()).map(node).collect(), program, operator }
     }
 
     /// Returns the number of nodes, which is also the highest node id.

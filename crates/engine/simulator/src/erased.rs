@@ -14,8 +14,10 @@ use std::rc::Rc;
 
 use squall_system::{
     BootContext, ConfigOverrides, Contract, Effect, Effects, EntryFingerprint, Halt, Input,
-    MemoryUsage, MessageSummary, Nanos, NodeStatus, SharedFiles, System,
+    MemoryUsage, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, SharedFiles, System,
 };
+
+use crate::operator::{Job, Obstacle, Operator, OperatorTurn};
 
 /// A system with its configuration, from which nodes are started.
 pub(crate) trait Program {
@@ -73,6 +75,47 @@ pub(crate) trait AnyMessage: Any + fmt::Display {
 /// Erases the type of the system `S`.
 pub(crate) fn erase<S: System + 'static>(config: &S::Config) -> Rc<dyn Program> {
     Rc::new(TypedProgram::<S>(config.clone()))
+}
+
+/// Erases the message type of an operator for the system `S`.
+pub(crate) fn erase_operator<S: System + 'static>(
+    operator: Box<dyn Operator<S::Message>>,
+) -> Box<dyn Operator<Message>> {
+    Box::new(TypedOperator::<S>(operator))
+}
+
+struct TypedOperator<S: System>(Box<dyn Operator<S::Message>>);
+
+impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
+    fn receive(&mut self, now: Nanos, from: NodeId, message: Message) {
+        self.0.receive(now, from, TypedMessage::<S>::unbox(message));
+    }
+
+    fn assign(&mut self, job: Job) -> bool {
+        self.0.assign(job)
+    }
+
+    fn run(&mut self, now: Nanos) -> OperatorTurn<Message> {
+        let OperatorTurn { messages, wake_after, setup_error } = self.0.run(now);
+        let boxed = |(to, message)| (to, TypedMessage::<S>::boxed(message));
+        OperatorTurn {
+            messages: messages.into_iter().map(boxed).collect(),
+            wake_after,
+            setup_error,
+        }
+    }
+
+    fn is_initialized(&self) -> bool {
+        self.0.is_initialized()
+    }
+
+    fn can_compare(&self) -> bool {
+        self.0.can_compare()
+    }
+
+    fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {
+        self.0.obstacle(members)
+    }
 }
 
 struct TypedProgram<S: System>(S::Config);

@@ -80,7 +80,7 @@ impl Instrumentation {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn push(&self, event: EventKind) {
+    pub(crate) fn push(&self, event: EventKind) {
         self.state().events.push(event);
         self.has_events.store(true, Relaxed);
     }

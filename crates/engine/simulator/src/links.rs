@@ -171,7 +171,7 @@ fn with_links(detail: FaultDetail, all_links: &[DirectedLink]) -> FaultDetail {
         return detail;
     }
     let name = |address: u64| match address.checked_sub(FIRST_CLIENT_ADDRESS) {
-        Some(client) => format!("c{client}"),
+        Some(client) => Endpoint::Client(client).to_string(),
         None => format!("n{address}"),
     };
     let names = client_links.iter().map(|&(from, to)| format!("{}>{}", name(from), name(to)));

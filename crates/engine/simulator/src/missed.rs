@@ -114,6 +114,12 @@ pub(crate) enum MissReason {
     NoEffect,
     /// No disk operation was affected while the fault was active.
     NoOperation,
+    /// No process read the bytes that bit rot had changed.
+    DamageNotRead,
+    /// `budget.first-start` rules out the fault.
+    FirstStart,
+    /// An earlier occurrence of the task was still running.
+    TaskRunning,
     /// The `when` condition did not match the required number of times.
     NotTriggered {
         /// The number of times the condition matched.
@@ -162,6 +168,12 @@ impl MissReason {
             }
             MissReason::NoEffect => "the node never reached the configured crash point".to_owned(),
             MissReason::NoOperation => "no disk operation was affected".to_owned(),
+            MissReason::DamageNotRead => "no process read the damaged bytes".to_owned(),
+            MissReason::TaskRunning => "the task was still running".to_owned(),
+            MissReason::FirstStart => {
+                "`budget.first-start` is false, and the cluster or node was still starting"
+                    .to_owned()
+            }
             MissReason::NotTriggered { seen: 0 } => "its `when` condition never matched".to_owned(),
             MissReason::NotTriggered { seen } => {
                 format!(
@@ -264,6 +276,13 @@ impl MissTracker {
     pub(crate) fn confirm(&mut self, fault: FaultId) {
         if let Some(Progress::Waiting(_)) = self.get(fault) {
             self.set(fault, Progress::Effective);
+        }
+    }
+
+    /// Records that bit rot has no effect until a process reads it.
+    pub(crate) fn await_damage_read(&mut self, fault: FaultId) {
+        if self.get(fault) == Some(Progress::Effective) {
+            self.set(fault, Progress::Waiting(MissReason::DamageNotRead));
         }
     }
 

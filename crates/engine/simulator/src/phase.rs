@@ -21,6 +21,8 @@ pub(crate) struct PhaseState {
     pub(crate) recovery: Option<Nanos>,
     /// The end of the idle period, once it has begun.
     pub(crate) idle_until: Option<Nanos>,
+    /// Whether the replicas have had so long to catch up that a stale read counts as final.
+    pub(crate) accepts_stale_reads: bool,
 }
 
 impl PhaseState {
@@ -34,6 +36,7 @@ impl PhaseState {
         ideal_timeout: None,
         recovery: None,
         idle_until: None,
+        accepts_stale_reads: false,
     };
 
     pub(crate) fn phase(&self) -> Phase {
@@ -49,6 +52,7 @@ impl PhaseState {
     pub(crate) fn enter(&mut self, phase: Phase) {
         assert!(phase >= self.phase, "cannot enter {phase:?} after {:?}", self.phase);
         self.phase = phase;
+        self.accepts_stale_reads = false;
     }
 
     /// Returns `true` if the node is expected to participate in the current phase. All nodes

@@ -155,6 +155,10 @@ pub(crate) fn sample_swarm(
     rng: &KeyedRng,
     scenario: &Scenario,
 ) -> Option<(KnobValues, Vec<ScriptedFault>)> {
+    let suits_theme = scenario.theme.as_ref().is_some_and(|theme| swarm.themes.contains(theme));
+    if !suits_theme && !swarm.themes.is_empty() {
+        return None;
+    }
     let mut stream = rng.stream(StreamKey::Nemesis(kind));
     let scaled = u64::from(swarm.probability) * u64::from(scenario.budget.swarm_share) / 1_000_000;
     if !stream.with_probability(scaled as u32) {
@@ -172,7 +176,7 @@ pub(crate) fn sample_swarm(
     loop {
         at += stream.uniform_between(every / 2, every + every / 2).max(1);
         let duration = stream.uniform_between(swarm.duration.0, swarm.duration.1);
-        if at >= scenario.limits.duration {
+        if at >= scenario.limits.duration || swarm.limit == Some(faults.len() as u64) {
             return Some((values, faults));
         }
         let fault = sample_occurrence(&fault, &mut stream);

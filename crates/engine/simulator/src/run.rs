@@ -38,21 +38,24 @@
 //! the last simulation.
 
 mod ending;
+mod operating;
 mod probe;
 mod replicas;
 
 use std::rc::Rc;
 
 use squall_checker::liveness::Liveness;
+use squall_environment::StreamKey;
 use squall_scenario::Plan;
-use squall_system::{ClientId, MemoryLimit, MemoryUsage, Nanos, NodeSet, System};
+use squall_system::{ClientId, Contract, MemoryLimit, MemoryUsage, Nanos, NodeSet, System};
 use squall_trace::{Event, RunHash, UnknownCause, Verdict, Violation};
 
 use crate::client::Client;
 use crate::cluster::Cluster;
 use crate::contract::EffectivePlan;
-use crate::erased::{Program, erase};
+use crate::erased::{Program, erase, erase_operator};
 use crate::nemesis::{Injector, Nemesis, backup_times};
+use crate::operator::{OPERATOR, Operator, OperatorContext, Reporter};
 use crate::phase::Phase;
 use crate::plan;
 use crate::recorder::Prefix;
@@ -72,12 +75,41 @@ pub fn run_system<S: System + 'static>(
     run_program(plan, &erase::<S>(config), observer)
 }
 
+/// Like [`run_system`], for servers that have an [operator](crate::operator).
+///
+/// Each simulation calls `deploy`, which returns a new operator and the configuration of the nodes
+/// that it looks after.
+pub fn run_with_operator<S: System + 'static>(
+    plan: &Plan,
+    contract: Contract,
+    deploy: impl Fn(OperatorContext) -> (S::Config, Box<dyn Operator<S::Message>>),
+    observer: &mut dyn FnMut(&Event),
+) -> RunReport {
+    let create_cluster = |world: &World<'_>| {
+        let random = Box::new(world.rng.stream(StreamKey::Node { id: OPERATOR, incarnation: 0 }));
+        let reporter = Reporter(world.instrumentation.clone());
+        let (config, operator) = deploy(OperatorContext { random, reporter });
+        Cluster::new(world, erase::<S>(&config), Some(erase_operator::<S>(operator)))
+    };
+    run_cluster(plan, contract, &create_cluster, observer)
+}
+
 fn run_program(
     plan: &Plan,
     program: &Rc<dyn Program>,
     observer: &mut dyn FnMut(&Event),
 ) -> RunReport {
-    let effective_plan = EffectivePlan::new(plan, program.contract());
+    let create_cluster = |world: &World<'_>| Cluster::new(world, Rc::clone(program), None);
+    run_cluster(plan, program.contract(), &create_cluster, observer)
+}
+
+fn run_cluster(
+    plan: &Plan,
+    contract: Contract,
+    create_cluster: &dyn Fn(&World<'_>) -> Cluster,
+    observer: &mut dyn FnMut(&Event),
+) -> RunReport {
+    let effective_plan = EffectivePlan::new(plan, contract);
     let mut hindsight = Hindsight::default();
     let mut earlier = None;
     loop {
@@ -91,7 +123,8 @@ fn run_program(
         };
         let mut world = World::new(&effective_plan, &mut rest);
         world.repeat(observed.map_or(0, |seen| seen.events));
-        let mut run = Simulator::new(world, Rc::clone(program), hindsight);
+        let cluster = create_cluster(&world);
+        let mut run = Simulator::new(world, cluster, hindsight);
         simulate(&mut run);
         if run.hindsight.dismissed > hindsight.dismissed {
             hindsight = Hindsight { observed: run.world.abandoned_at(), ..run.hindsight };
@@ -146,6 +179,7 @@ fn simulate(run: &mut Simulator<'_>) {
         }
     });
     run.cluster.report_query_failures(&mut run.world);
+    run.record_damage_reads();
 }
 
 /// The complete state of a running simulation.
@@ -157,21 +191,23 @@ struct Simulator<'a> {
     hindsight: Hindsight,
     probe: probe::Probe,
     wait: ending::Wait,
+    operating: operating::Operating,
     replica_reads: Option<replicas::ReplicaReads>,
 }
 
 impl<'a> Simulator<'a> {
-    fn new(world: World<'a>, program: Rc<dyn Program>, hindsight: Hindsight) -> Self {
+    fn new(world: World<'a>, cluster: Cluster, hindsight: Hindsight) -> Self {
         let scenario = world.scenario();
         let client = |id| Client::new(id, &scenario.workload, &world.rng);
         let clients = (1..=scenario.cluster.clients).map(client).collect();
         Simulator {
-            cluster: Cluster::new(&world, program),
+            cluster,
             clients,
             nemesis: Nemesis::default(),
             hindsight,
             probe: probe::Probe::default(),
             wait: ending::Wait::default(),
+            operating: operating::Operating::default(),
             replica_reads: None,
             world,
         }
@@ -181,13 +217,18 @@ impl<'a> Simulator<'a> {
     /// fault phase.
     fn begin(&mut self) {
         let world = &mut self.world;
-        world.begin();
+        world.begin(self.cluster.operator.is_some());
         world.update_health(NodeSet::EMPTY);
         let options = &world.scenario().cluster;
         for id in 1..=options.nodes + options.learners {
             self.cluster.start(world, id, Event::NO_CAUSE);
         }
-        self.clients.iter_mut().for_each(|client| client.begin(world));
+        if self.cluster.operator.is_some() {
+            world.schedule(0, ScheduledEvent::Operator);
+            self.update_health();
+        }
+        self.begin_clients();
+        let world = &mut self.world;
         for (at, fault) in backup_times(world.plan) {
             world.schedule(at, ScheduledEvent::Backup(fault));
         }
@@ -212,7 +253,10 @@ impl<'a> Simulator<'a> {
             }
             ScheduledEvent::Reply { id, from, reply, cause } => match split_request_id(id) {
                 (0, number, _) => self.injector().handle_admin_reply(number, *reply, cause),
-                (client, ..) => clients[index(client)].handle_reply(world, id, from, *reply, cause),
+                (client, ..) => {
+                    clients[index(client)].handle_reply(world, id, from, *reply, cause);
+                    self.notice_formation();
+                }
             },
             ScheduledEvent::Client { client } => clients[index(client)].wake(world),
             ScheduledEvent::OperationTriggered { index: operation } => {
@@ -246,6 +290,10 @@ impl<'a> Simulator<'a> {
             ScheduledEvent::Recall { node, incarnation } => {
                 cluster.restart_if_member(world, node, incarnation)
             }
+            ScheduledEvent::Operator => self.wake_operator(),
+            ScheduledEvent::OperatorMessage { from, to, message } => {
+                self.deliver_operator_message(from, to, message);
+            }
             ScheduledEvent::PhaseCheck => self.check_phase(),
             ScheduledEvent::LivenessCheck => self.check_liveness(),
         }
@@ -275,7 +323,8 @@ impl<'a> Simulator<'a> {
     /// Reports the effects of the active faults to the availability meter.
     fn update_health(&mut self) {
         let now = self.world.now();
-        self.world.update_health(self.cluster.ids(|node| node.is_suspended(now)));
+        let suspended = self.cluster.ids(|node| node.is_suspended(now));
+        self.world.update_health(suspended.union(self.unestablished_nodes()));
     }
 
     /// Returns a failure if one of a node's internal tables exceeds its declared bound, which

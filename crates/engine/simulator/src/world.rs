@@ -15,14 +15,14 @@ use squall_checker::liveness::{Availability, AvailabilityMeter, Liveness, Livene
 use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint};
 use squall_environment::network::MessageInfo;
 use squall_environment::{EventQueue, KeyedRng, Network, StreamKey};
-use squall_history::linearizability::SearchLimits;
-use squall_history::{History, OpId};
+use squall_history::linearizability::{SearchLimits, has_violation};
+use squall_history::{History, OpId, Operation, Outcome};
 use squall_scenario::{DiskOptions, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    ClientId, EffectKind, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, RaftEvent,
-    RaftEventKinds, Reply, Request, RequestId,
+    ClientId, EffectKind, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, Output,
+    RaftEvent, RaftEventKinds, ReadPath, Reply, Request, RequestId,
 };
 use squall_trace::{
     DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind, Inconclusive, MessageId,
@@ -38,6 +38,7 @@ use crate::ideal;
 use crate::instrumentation::Instrumentation;
 use crate::links::client_endpoint;
 use crate::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
+use crate::operator::OPERATOR;
 use crate::outcomes::Outcomes;
 use crate::phase::{Phase, PhaseState};
 use crate::protocol::Bounds;
@@ -45,6 +46,12 @@ use crate::recorder::{Prefix, Recorder};
 use transport::Transport;
 
 pub(crate) use transport::{Arrival, MessageHold, Receipt};
+
+/// The shortest delay before a rejected attempt is retried.
+pub(crate) const BACKOFF: Nanos = 10_000_000;
+
+/// The number of times that a server's client can retry within one election timeout.
+const BACKOFFS_PER_TIMEOUT: u64 = 10;
 
 /// The nominal size of a request or reply, for bandwidth accounting.
 const REQUEST_BYTES: u32 = 100;
@@ -174,17 +181,66 @@ impl<'a> World<'a> {
     }
 
     /// Records the assumptions that the checks may make, and starts the fault phase.
-    pub(crate) fn begin(&mut self) {
+    pub(crate) fn begin(&mut self, has_operator: bool) {
         let scenario = self.scenario();
         let disk @ DiskOptions { write, sync, sector_bytes, survive, tear, .. } = scenario.disk;
         let contract = Box::new(SystemContract {
             cpu_bandwidth: scenario.cluster.cpu_bandwidth,
             disk_errors: disk != DiskOptions::fault_free(write, sync, sector_bytes, survive, tear),
-
+            has_operator,
             ..SystemContract::new(&self.effective_plan.contract, &scenario.node)
         });
         self.record(Event::NO_CAUSE, EventKind::Contract { contract });
+        if self.tests_only_the_operator() {
+            self.recorder.checker.allow_zero_successful_ops();
+        }
         self.enter(Phase::Faults);
+    }
+
+    /// Returns whether the nodes are servers with an [operator](crate::operator).
+    pub(crate) fn has_operator(&self) -> bool {
+        self.checker().formation().is_some()
+    }
+
+    /// Returns whether the run has no clients, so that it only tests crashes, readiness and the
+    /// operator's programs.
+    fn tests_only_the_operator(&self) -> bool {
+        self.has_operator() && self.scenario().cluster.clients == 0
+    }
+
+    /// Returns the nodes that faults must spare, because they have never been ready.
+    pub(crate) fn protected_nodes(&self) -> NodeSet {
+        match self.checker().formation() {
+            Some(formation) if !self.scenario().budget.first_start => {
+                NodeSet::first_n(self.nodes()).difference(formation.ever_ready())
+            }
+            _ => NodeSet::EMPTY,
+        }
+    }
+
+    /// Returns the delay before a rejected attempt is retried. A server's requests are expensive, so
+    /// its clients wait for a part of its election timeout.
+    pub(crate) fn backoff(&self) -> Nanos {
+        match self.has_operator() {
+            true => BACKOFF.max(self.effective_plan.election_timeout() / BACKOFFS_PER_TIMEOUT),
+            false => BACKOFF,
+        }
+    }
+
+    /// Returns whether the read `id`, which is in flight, is linearizable if it returns `output` now.
+    pub(crate) fn is_current(&self, id: OpId, output: &Output) -> bool {
+        let history = &self.recorder.history;
+        let Some(open) = history.find_operation(id) else { return false };
+        let read = Operation {
+            outcome: Outcome::Ok { output: output.clone(), path: ReadPath::Local, index: 0 },
+            returned_seq: self.events(),
+            returned_at: self.now(),
+            ..open.clone()
+        };
+        let operations = history.operations_on_key(open.op.key());
+        let operations: Vec<_> =
+            operations.map(|own| if own.id == id { &read } else { own }).collect();
+        !has_violation(&operations, self.scenario().limits.check_max)
     }
 
     /// Removes the next scheduled event from the queue and advances the clock to its time.
@@ -594,6 +650,13 @@ impl<'a> World<'a> {
         }
     }
 
+    /// Sends a message between the operator and a node.
+    pub(crate) fn send_operator_message(&mut self, from: NodeId, to: NodeId, message: Message) {
+        if let Some(at) = self.send_client_message(machine_endpoint(from), machine_endpoint(to)) {
+            self.queue.push(at, ScheduledEvent::OperatorMessage { from, to, message });
+        }
+    }
+
     /// Sends a request or reply over the network. Returns its arrival time, or `None` if it is
     /// lost.
     fn send_client_message(&mut self, from: u64, to: u64) -> Option<Nanos> {
@@ -612,6 +675,9 @@ impl<'a> World<'a> {
         let (from, to) = match event {
             ScheduledEvent::Request { to, id, .. } => (requester_endpoint(id), to),
             ScheduledEvent::Reply { from, id, .. } => (from, requester_endpoint(id)),
+            ScheduledEvent::OperatorMessage { from, to, .. } => {
+                (machine_endpoint(from), machine_endpoint(to))
+            }
             _ => return Some(event),
         };
         self.confirm_network_faults(from, to, None);
@@ -691,6 +757,9 @@ impl<'a> World<'a> {
         }
         if violation.at == 0 {
             violation.at = self.now();
+        }
+        if let Some(formation) = self.checker().formation() {
+            formation.qualify(&mut violation);
         }
         self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
         self.liveness.get_or_insert(violation);
@@ -780,7 +849,8 @@ impl<'a> World<'a> {
         let unexplained = self.assess_outcomes();
         let availability = self.recorder.availability.finish(self.queue.now());
         self.check_recovery_time();
-        let may_test_nothing = self.scenario().exempt.contains_key("linearizable");
+        let may_test_nothing =
+            self.scenario().exempt.contains_key("linearizable") || self.tests_only_the_operator();
         let history = std::mem::take(&mut self.recorder.history).finish();
         let is_complete = self.phases.healed_at > 0;
         let misses =
@@ -899,6 +969,10 @@ pub(crate) enum ScheduledEvent {
     /// A node that was removed from the cluster restarts, provided that another node still
     /// considers it a member.
     Recall { node: NodeId, incarnation: u64 },
+    /// The operator takes a turn.
+    Operator,
+    /// A message between the operator and a node arrives.
+    OperatorMessage { from: NodeId, to: NodeId, message: Message },
     /// The simulation checks whether the current phase is complete.
     PhaseCheck,
     /// The periodic liveness check runs.
@@ -927,6 +1001,11 @@ pub(crate) enum ScheduledNodeEvent {
 /// Returns the network address of the client that made a request.
 fn requester_endpoint(id: RequestId) -> u64 {
     client_endpoint(OpId::from_request_id(id).client)
+}
+
+/// Returns the network address of a node or of the operator.
+fn machine_endpoint(machine: NodeId) -> u64 {
+    if machine == OPERATOR { client_endpoint(0) } else { machine }
 }
 
 /// Packs a client id, an operation number and an attempt number into a request id.

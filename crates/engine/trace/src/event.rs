@@ -16,11 +16,11 @@ use squall_system::{
 };
 
 use crate::codec::{
-    AdminFields, Annotation, ClientOp, Codec, DeclaredKinds, ErrorText, Fault, Flag, Flatten,
-    KindTable, LogEntries, MaybeErrorText, MaybeFlag, MaybeName, MaybeNumber, MaybePeer, MaybeText,
-    MessageType, Name, NativeName, Nested, Node, NonEmptyNodes, Number, OpFields, OpRef, Peer,
-    Received, ReportedHex, ReportedTerm, Request, Sent, SentTo, StableName, SummaryFields, Text,
-    Texts, Variations, ViolationFields, fields, first,
+    AdminFields, Annotation, ClientOp, Codec, DeclaredFlag, DeclaredKinds, ErrorText, Fault, Flag,
+    Flatten, KindTable, LogEntries, MaybeErrorText, MaybeFlag, MaybeName, MaybeNode, MaybeNumber,
+    MaybePeer, MaybeText, MessageType, Name, NativeName, Nested, Node, NonEmptyNodes, NonEmptyText,
+    Number, OpFields, OpRef, Peer, Received, ReportedHex, ReportedTerm, Request, Sent, SentTo,
+    StableName, SummaryFields, Text, Texts, Variations, ViolationFields, fields, first,
 };
 use crate::fault::{FaultDetail, FaultKind};
 use crate::kinds::events;
@@ -185,10 +185,67 @@ events! {
             /// The node's term. Absent if the node doesn't reveal it.
             term: Option<u64> = ReportedTerm,
         },
+        /// A server has become ready since its latest start.
+        Ready "node.ready" {
+            /// The node that is ready.
+            node: NodeId = Node,
+        },
+        /// A cluster of servers has formed: it is initialized, every initial member has been ready,
+        /// and an operation has succeeded.
+        Formed "cluster.formed" {},
+        /// A server or another program writes a line to its standard output or standard error.
+        Log "log.line" {
+            /// The node that runs the program. Absent for the operator's machine.
+            node: NodeId = MaybeNode,
+            /// The program, such as `client` or `init`, or `squall` for a remark of the simulated
+            /// kernel. Absent for the server.
+            program: CowStr = NonEmptyText,
+            /// The line, without its end.
+            text: Box<str> = ErrorText,
+        },
+        /// The operator starts a program or sends a request.
+        ProgramStart "program.start" {
+            /// The program, such as `init` or the name of a task.
+            program: CowStr = Text,
+            /// The node that the program concerns, if any.
+            about: NodeId = MaybePeer,
+        },
+        /// A server or a program of the operator exits, or a request of the operator ends.
+        ProgramExit "program.exit" {
+            /// The node that ran the program. Absent for the operator's machine.
+            node: NodeId = MaybeNode,
+            /// The program, as in `program.start`. Absent for the server.
+            program: CowStr = NonEmptyText,
+            /// Whether the program succeeded.
+            succeeded: bool = Flag,
+            /// The fatal message without its variable parts, for use in signatures.
+            summary: CowStr = NonEmptyText,
+            /// The exit status and the output that explains it, or the response.
+            detail: Box<str> = ErrorText,
+        },
+        /// An attempt of an operation is passed to a server, as an HTTP request or as a line for the
+        /// client program.
+        WireRequest "wire.request" {
+            /// The node that runs the server.
+            node: NodeId = Node,
+            /// The operation that the request belongs to.
+            id: OpId = OpRef("op"),
+            /// The request, possibly truncated.
+            text: Box<str> = ErrorText,
+        },
+        /// A server or its client program responds to an attempt of an operation.
+        WireResponse "wire.response" {
+            /// The node that runs the server.
+            node: NodeId = Node,
+            /// The operation that the response belongs to.
+            id: OpId = OpRef("op"),
+            /// The response, possibly truncated, or in parentheses the reason why there is none.
+            text: Box<str> = ErrorText,
+        },
         /// An `always!` assertion in application code fails, which fails the run.
         AssertionFailed "app.assertion-failed" {
-            /// The node that evaluated the condition.
-            node: NodeId = Node,
+            /// The node that evaluated the condition. Absent for the operator's machine.
+            node: NodeId = MaybeNode,
             /// The name of the assertion.
             name: CowStr = Text,
             /// The failure message.
@@ -197,8 +254,8 @@ events! {
         /// A `sometimes!` condition in application code is evaluated for the first time, or
         /// evaluates to true.
         Sometimes "app.sometimes" {
-            /// The node that evaluated the condition.
-            node: NodeId = Node,
+            /// The node that evaluated the condition. Absent for the operator's machine.
+            node: NodeId = MaybeNode,
             /// The name of the coverage point.
             name: CowStr = Text,
             /// The value of the condition.
@@ -318,6 +375,13 @@ events! {
             path: FilePath = Text("file"),
             /// The number of bytes affected.
             bytes: u64 = Number("len"),
+        },
+        /// A server reads or maps bytes that bit rot has changed.
+        DamageRead "disk.damage-read" {
+            /// The node that owns the disk.
+            node: NodeId = Node,
+            /// The path of the damaged file.
+            path: FilePath = Text("file"),
         },
         /// The nemesis injects a planned fault.
         FaultStart "fault.start" {
@@ -571,6 +635,8 @@ fields! {
         cpu_bandwidth: Option<u64> = MaybeNumber,
         /// Whether disks can fail outside of `disk` faults.
         disk_errors: bool = Flag,
+        /// Whether the nodes are server binaries, and the run has an operator's machine.
+        has_operator: bool = DeclaredFlag("operator"),
     }
 }
 

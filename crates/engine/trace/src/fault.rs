@@ -53,6 +53,8 @@ squall_system::named! {
         Load = "load",
         /// Keeps timers from firing.
         TickStall = "tick-stall",
+        /// Runs a background task of a server.
+        Task = "task",
         /// A `reconfigure`, `transfer` or `membership` fault, as events record it: a sequence of
         /// admin requests.
         Admin = "admin",

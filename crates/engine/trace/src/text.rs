@@ -87,7 +87,8 @@ pub fn escape_controls(text: &str) -> String {
 
 /// Returns the node or client at which an event occurs, such as `n1` or `c2`.
 ///
-/// The result is `--` for cluster-wide events and `!!` for violations.
+/// The result is `op` for the operator's machine, `--` for cluster-wide events and `!!` for
+/// violations.
 #[must_use]
 pub fn actor_name(kind: &EventKind) -> String {
     match (kind, kind.subject()) {
@@ -99,9 +100,22 @@ pub fn actor_name(kind: &EventKind) -> String {
             _,
         ) => "--".into(),
         (_, EventSubject { node: Some(node), .. }) => format!("n{node}"),
+        (
+            EventKind::Log { .. }
+            | EventKind::ProgramStart { .. }
+            | EventKind::ProgramExit { .. }
+            | EventKind::AssertionFailed { .. }
+            | EventKind::Sometimes { .. },
+            _,
+        ) => "op".into(),
         (_, EventSubject { op: Some(op), .. }) => format!("c{}", op.client),
         _ => "--".into(),
     }
+}
+
+/// Returns the name of a program followed by a space, or nothing for the server.
+fn subject_prefix(program: &str) -> String {
+    if program.is_empty() { String::new() } else { format!("{program} ") }
 }
 
 /// Returns a human-readable description of an event, without its time or the node or client at
@@ -124,6 +138,26 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Halt { reason, detail, .. } => format!("halts ({}): {detail}", reason.name()),
         EventKind::Panic { panic, .. } => {
             format!("panics{}: {}", panic.location_suffix(), panic.message)
+        }
+        EventKind::Ready { .. } => "is ready".into(),
+        EventKind::Formed {} => "the cluster has formed".into(),
+        EventKind::Log { program, text, .. } => {
+            format!("{}logs: {}", subject_prefix(program), escape_controls(text))
+        }
+        EventKind::ProgramStart { program, about: 0 } => format!("starts {program}"),
+        EventKind::ProgramStart { program, about } => format!("starts {program} for n{about}"),
+        EventKind::ProgramExit { program, succeeded, detail, .. } => {
+            let verb = if *succeeded { "succeeds" } else { "fails" };
+            format!("{}{verb}: {}", subject_prefix(program), escape_controls(detail))
+        }
+        EventKind::WireRequest { id, text, .. } => {
+            format!("request of op {id}: {}", escape_controls(text))
+        }
+        EventKind::WireResponse { id, text, .. } => {
+            format!("response to op {id}: {}", escape_controls(text))
+        }
+        EventKind::DamageRead { path, .. } => {
+            format!("reads the damaged part of {}", visible_path(path))
         }
         EventKind::AssertionFailed { name, message, .. } => {
             format!("fails the assertion {name}: {message}")

@@ -49,6 +49,8 @@ squall_system::named! {
         RunLimit = "run-limit",
         /// The scenario doesn't suit the system, for example because its values fit in no message.
         UnsuitableScenario = "unsuitable-scenario",
+        /// A script or another program in a server's description has not succeeded.
+        UnfinishedProgram = "unfinished-program",
         /// A required fault, operation or link setting had no effect.
         MissedStep = "missed-step",
         /// The linearizability search reached its limit of states, time or memory.

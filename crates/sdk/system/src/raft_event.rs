@@ -71,6 +71,9 @@ crate::named! {
         Lease = "lease",
         /// The node served the read from its local state, which may be stale.
         Local = "local",
+        /// The system documents that the read may be stale, so it is not checked for
+        /// linearizability.
+        Stale = "stale",
     }
 }
 

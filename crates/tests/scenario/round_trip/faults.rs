@@ -11,8 +11,8 @@ use squall_scenario::{
     FaultDistribution, FaultTarget, Flap, Jump, LinkConditionsDistribution, LinkFault, LinkGroup,
     LinkOptions, LinkSelector, Links, Load, LoadChange, MemberChange, MemberChangeDistribution,
     MemberChangeKind, Membership, MessageSelector, Pacing, PacingOverride, Partition, Pause,
-    RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices, ScriptedFault, TickStall,
-    Transfer, Trigger, TriggerCondition, VoterBounds,
+    RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices, ScriptedFault, Task,
+    TickStall, Transfer, Trigger, TriggerCondition, VoterBounds,
 };
 use squall_system::options::OptionValue;
 use squall_system::{
@@ -164,6 +164,8 @@ fn random_process_or_clock_fault() -> impl Strategy<Value = FaultDistribution> {
         (targets(), 0..=1_000_000_u32)
             .prop_map(|(target, gradual)| FaultDistribution::Pause { target, gradual }),
         targets().prop_map(|target| FaultDistribution::TickStall { target }),
+        ("[a-z]{1,4}", targets())
+            .prop_map(|(name, target)| FaultDistribution::Task { name, target }),
         (targets(), how(), up()).prop_map(|(target, how, up)| FaultDistribution::CrashLoop {
             target,
             how,
@@ -199,6 +201,7 @@ fn scripted_process_or_clock_fault() -> impl Strategy<Value = Fault> {
         (target(), any::<bool>())
             .prop_map(|(target, gradual)| Fault::Pause(Pause { target, gradual })),
         target().prop_map(|target| Fault::TickStall(TickStall { target })),
+        ("[a-z]{1,4}", target()).prop_map(|(name, target)| Fault::Task(Task { name, target })),
         (vec(1..=3_u64, 0..3), select(PACES.to_vec()), 1..=NODES).prop_map(
             |(clients, pace, to)| {
                 let to = (pace == PacingOverride::Unchanged || to > 2).then_some(to);
@@ -302,6 +305,8 @@ pub(crate) fn swarm() -> impl Strategy<Value = RandomFaultGenerator> {
             every,
             duration: (a.min(b), a.max(b)),
             when,
+            limit: on.is_multiple_of(3).then_some(u64::from(on / 3) + 1),
+            themes: (0..on % 3).map(|number| format!("theme-{number}")).collect(),
             aimed: on / 2,
             fault,
         })

@@ -294,6 +294,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 Scenario {
                     name,
                     description,
+                    theme: correct.then(|| "theme-1".to_owned()),
                     profile: (!correct).then(|| "raftexample".to_owned()),
                     injected_bug: (require.len() == 1).then(|| "no-fsync".to_owned()),
                     sut: (require.len() == 2).then(|| "exec:./node --id 'a b'".to_owned()),
@@ -380,6 +381,7 @@ proptest! {
 fn budget() -> impl Strategy<Value = FaultBudget> {
     (option::of(0..=63_u64), 0..=63_u64, 0..=63_u64).prop_map(
         |(unavailable, data_loss, silent_loss)| FaultBudget {
+            first_start: data_loss % 2 == 0,
             unavailable,
             data_loss,
             silent_loss,

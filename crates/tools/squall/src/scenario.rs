@@ -51,7 +51,7 @@ pub mod faults {
         LinkConditionsDistribution, LinkGroup, LinkSelector, Links, Load, LoadChange, MemberChange,
         MemberChangeDistribution, MemberChangeKind, Membership, MessageSelector, PacingOverride,
         Partition, Pause, RandomFaultGenerator, Reconfigure, Restart, RestartSettingChoices,
-        ScriptedFault, TickStall, Transfer, Trigger, TriggerCondition, VoterBounds,
+        ScriptedFault, Task, TickStall, Transfer, Trigger, TriggerCondition, VoterBounds,
     };
 }
 

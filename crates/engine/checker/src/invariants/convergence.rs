@@ -1,6 +1,7 @@
 //! After all faults are healed, nodes that have applied the same index have the same state.
 
 use squall_system::NodeSet;
+use squall_trace::Violation;
 
 use crate::per_node::PerNode;
 use crate::replica::Replica;
@@ -12,6 +13,12 @@ invariant! {
         /// two replicas had different states at the same index after healing
         Diverged = "diverged" from [APPLY],
     }
+}
+
+/// Returns the violation for servers whose digests keep differing.
+#[must_use]
+pub fn diverged(message: String) -> Violation {
+    Violation::new(Kind::Diverged, message)
 }
 
 /// Checks that running members with the same applied index have the same state digest. `seq` is the

@@ -101,7 +101,7 @@ fn written_value(op: &Op) -> Option<&Value> {
 
 /// Returns `true` if the key could have `value` immediately after `op`. For an append, that is the
 /// case if `value` ends with the appended bytes.
-fn may_produce(op: &Op, value: &Value) -> bool {
+pub(super) fn may_produce(op: &Op, value: &Value) -> bool {
     match op.value_change() {
         ValueChange::Append(end) => value.ends_with(end),
         _ => written_value(op) == Some(value),

@@ -54,6 +54,7 @@ pub(crate) mod lost_writes;
 pub(crate) mod read_freshness;
 pub(crate) mod snapshot_prefix;
 pub(crate) mod spec;
+pub(crate) mod stale_reads;
 pub(crate) mod state_machine_safety;
 pub(crate) mod sut;
 pub(crate) mod term_monotonic;

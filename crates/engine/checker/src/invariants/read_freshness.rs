@@ -26,7 +26,7 @@ pub(crate) fn observe(event: NodeEvent<'_>, request: ReceivedRequest, findings: 
     let RaftEvent::Read { path, index, .. } = *event.raft_event else { return };
     let promises = match path {
         ReadPath::Log | ReadPath::ReadIndex | ReadPath::FollowerReadIndex | ReadPath::Lease => true,
-        ReadPath::Session | ReadPath::Local => false,
+        ReadPath::Session | ReadPath::Local | ReadPath::Stale => false,
     };
     let committed = request.committed;
     if promises && index < committed.value {

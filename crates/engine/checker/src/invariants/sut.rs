@@ -1,8 +1,11 @@
 //! The system under test doesn't panic, fail its own assertions, or halt without a good reason.
 
+use std::collections::BTreeMap;
+
 use squall_system::{AdminRequest, ConfChange, HaltReason, NodeId, NodeSet};
 use squall_trace::{EventKind, FaultDetail, FaultKind, PanicInfo, Violation};
 
+use crate::liveness::Liveness;
 use crate::violation_log::ViolationLog;
 
 invariant! {
@@ -10,7 +13,7 @@ invariant! {
     "sut" needs Start {
         /// a node panicked; the signature ends in `#` and the source location
         Panic = "panic" from [],
-        /// a node halted or refused to start; the signature ends in `#` and the reason
+        /// a node halted or refused to start; the signature ends in `#` and the reason, or a server's fatal message
         Halt = "halt" from [],
         /// an `always!` condition was false; the signature ends in `#` and its name
         Assertion = "assertion" from [],
@@ -34,7 +37,8 @@ pub(crate) fn report_assertion(
     message: &str,
     findings: &mut ViolationLog,
 ) {
-    let message = format!("n{node} failed the assertion `{name}`: {message}");
+    let actor = if node == 0 { "a program of the operator".to_owned() } else { format!("n{node}") };
+    let message = format!("{actor} failed the assertion `{name}`: {message}");
     let found = Violation::new(Kind::Assertion, message).with_location(name);
     findings.add(found.with_events(&[(node, seq)]));
 }
@@ -53,6 +57,15 @@ pub(crate) struct HaltCheck {
     permanent_members: NodeSet,
     /// The nodes that may have received a disk error.
     faulty_disks: NodeSet,
+    /// The latest exit of each server since its node started.
+    exits: BTreeMap<NodeId, Exit>,
+}
+
+/// The exit of a server's process.
+#[derive(Debug)]
+struct Exit {
+    summary: String,
+    detail: String,
 }
 
 impl HaltCheck {
@@ -72,6 +85,11 @@ impl HaltCheck {
             EventKind::FaultStart { kind, detail, .. } => self.on_fault_start(*kind, detail),
             EventKind::AdminInvoke { admin, .. } => self.on_admin_request(admin),
             EventKind::Disk { node, error: Some(_), .. } => self.faulty_disks.insert(*node),
+            EventKind::Start { node, .. } => drop(self.exits.remove(node)),
+            EventKind::ProgramExit { node: node @ 1.., summary, detail, .. } => {
+                let exit = Exit { summary: summary.to_string(), detail: detail.to_string() };
+                self.exits.insert(*node, exit);
+            }
             _ => {}
         }
     }
@@ -94,6 +112,15 @@ impl HaltCheck {
                 self.permanent_members.remove(*node);
             }
         }
+    }
+
+    /// Returns the violation for a server that never becomes ready.
+    pub(crate) fn not_ready(&self, node: NodeId) -> Violation {
+        let Some(Exit { summary, detail }) = self.exits.get(&node) else {
+            return Violation::new(Liveness::NotReady, format!("n{node} has not become ready"));
+        };
+        let message = format!("n{node} exits whenever it tries to join ({detail})");
+        Violation::new(Liveness::NotReady, message).with_location(summary)
     }
 
     /// Records that a fault may have destroyed durable data on the node's disk.
@@ -132,7 +159,8 @@ impl HaltCheck {
         };
         if let Some(objection) = objection {
             let message = format!("n{node} halted ({}){objection}: {detail}", reason.name());
-            let found = Violation::new(Kind::Halt, message).with_location(reason.name());
+            let location = self.exits.get(&node).map_or(reason.name(), |exit| &exit.summary);
+            let found = Violation::new(Kind::Halt, message).with_location(location);
             findings.add(found.with_events(&[(node, seq)]));
         }
     }

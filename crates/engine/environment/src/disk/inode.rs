@@ -33,6 +33,8 @@ pub(super) struct Inode {
     dirty_bytes: u64,
     /// The indexes of the unreadable sectors.
     unreadable: BTreeSet<u64>,
+    /// The offsets of the bytes that bit rot has changed since they were written.
+    rotten: BTreeSet<u64>,
 }
 
 /// The way in which a file takes up disk space.
@@ -341,6 +343,12 @@ impl Inode {
         assert!(bit < 8, "bit index {bit} is out of range");
         let byte = self.data.read(offset..offset + 1)[0];
         self.data.write(offset, &[byte ^ 1 << bit]);
+        self.rotten.insert(offset);
+    }
+
+    /// Returns whether bit rot has changed one of the `bytes`.
+    pub(super) fn is_rotten(&self, bytes: &Range<u64>) -> bool {
+        self.rotten.iter().any(|offset| bytes.contains(offset) && *offset < self.len())
     }
 
     /// Makes a sector unreadable until it is overwritten.
@@ -357,6 +365,9 @@ impl Inode {
 
     /// Makes the sectors that a write touches readable again, as a drive does by remapping them.
     pub(super) fn remap(&mut self, written: Range<u64>, sector_bytes: u64) {
+        if !self.rotten.is_empty() {
+            self.rotten.retain(|offset| !written.contains(offset));
+        }
         if !self.unreadable.is_empty() && !written.is_empty() {
             let touched = written.start / sector_bytes..written.end.div_ceil(sector_bytes);
             self.unreadable.retain(|sector| !touched.contains(sector));

@@ -20,21 +20,28 @@ use crate::parse::quantity::{MAX_DURATION, format_duration, format_ppm};
 use crate::parse::reader::{Reader, Table};
 use crate::parse::source::Node;
 use crate::schema::build::{
-    described, flag, one_kind, one_or_more, properties, reference, table, text,
+    described, flag, int, one_kind, one_or_more, properties, reference, table, text,
 };
 
 const UNTIL: &str = "The condition that ends the fault or restarts a crashed node, given as an event filter or \
      a table. If `until` is set, the `for` key is optional and acts as a timeout.";
+
+const MAX_LIMIT: u64 = 1_000_000;
 
 /// A generator of random faults of one kind, as configured by a `[[swarm]]` table in a scenario.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RandomFaultGenerator {
     /// The probability that a given seed uses this fault generator at all.
     pub probability: Ppm,
+    /// The values of the scenario's `theme` with which this generator is used. If the list is empty,
+    /// it is used with any.
+    pub themes: Vec<String>,
     /// The range of the mean interval between generated faults, in nanoseconds. The interval runs
     /// from the end of one fault to the start of the next. Each seed samples its own mean from this
     /// range.
     pub every: (Nanos, Nanos),
+    /// The maximum number of faults to generate, or `None` to fill the fault phase.
+    pub limit: Option<u64>,
     /// The minimum and maximum duration of each generated fault, in nanoseconds.
     pub duration: (Nanos, Nanos),
     /// The conditions that can trigger a generated fault. Each fault picks one at random and waits
@@ -106,11 +113,13 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGener
         entry,
         spec,
         "this swarm entry",
-        &["on", "every", "when", "aimed", "for"],
+        &["on", "themes", "every", "limit", "when", "aimed", "for"],
     );
     let on = reader.optional(table, "on", Reader::ppm).unwrap_or(1_000_000);
+    let themes = reader.optional(table, "themes", |r, n| r.nonempty_list(n, Reader::nonempty));
     let every = |r: &mut Reader, n: &_| r.range(n, |r, n| r.duration_at_least(n, MILLISECOND));
     let every = reader.required(table, "every", every);
+    let limit = reader.optional(table, "limit", |r, n| r.int(n, 1..=MAX_LIMIT));
     let duration = |r: &mut Reader, n: &_| r.range(n, Reader::duration);
     let duration = match spec.timing.default_duration(true) {
         Some(default) => reader.optional(table, "for", duration).or(Some((default, default))),
@@ -144,7 +153,9 @@ pub(crate) fn swarm(reader: &mut Reader, node: &Node) -> Option<RandomFaultGener
     }
     Some(RandomFaultGenerator {
         probability: on,
+        themes: themes.unwrap_or_default(),
         every: every?,
+        limit,
         duration: duration?,
         when,
         aimed,
@@ -235,6 +246,12 @@ pub(crate) fn swarm_document(swarm: &RandomFaultGenerator) -> Json {
     fields["on"] = format_ppm(swarm.probability).into();
     fields["every"] = durations(swarm.every);
     fields["for"] = durations(swarm.duration);
+    if !swarm.themes.is_empty() {
+        fields["themes"] = json!(swarm.themes);
+    }
+    if let Some(limit) = swarm.limit {
+        fields["limit"] = limit.into();
+    }
     if !swarm.when.is_empty() {
         fields["when"] = swarm.when.iter().map(TriggerCondition::document).collect();
     }
@@ -252,9 +269,13 @@ pub(crate) fn swarm_schema() -> Json {
         "when": one_or_more(TriggerCondition::schema()),
         /// The probability that a given seed uses this fault generator at all.
         "on": reference("chance"),
+        /// The values of the top-level `theme` with which this generator is used. Default: any.
+        "themes": one_or_more(text()),
         /// The mean time between the end of one generated fault and the start of the next. If this
         /// is a range, each seed samples its own mean from it.
         "every": reference("durations"),
+        /// The maximum number of faults that this generator adds to a run. Default: unlimited.
+        "limit": int(1, MAX_LIMIT),
         /// The probability that a generated fault waits for a random protocol event. Such a fault
         /// ignores `when`, and usually targets a node involved in the event. Default: 0.
         "aimed": reference("chance"),

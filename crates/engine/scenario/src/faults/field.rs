@@ -134,6 +134,12 @@ impl Distribution<bool> for bool {
     }
 }
 
+impl Distribution<String> for String {
+    fn draw(&self, _: &mut RngStream) -> String {
+        self.clone()
+    }
+}
+
 impl Distribution<bool> for Ppm {
     fn draw(&self, stream: &mut RngStream) -> bool {
         *self > 0 && stream.with_probability(*self)

@@ -68,9 +68,12 @@ const REST: &str = "rest";
 pub enum Endpoint {
     /// One node or all nodes.
     Nodes(FaultTarget),
-    /// One client.
+    /// One client, or the operator's machine, which is client 0.
     Client(ClientId),
 }
+
+/// The name of client 0.
+const OPERATOR: &str = "operator";
 
 impl Endpoint {
     /// Returns `true` if the endpoint depends on the state of the cluster or on a random choice.
@@ -89,7 +92,9 @@ impl Endpoint {
     }
 
     fn read(reader: &mut Reader, node: &Node) -> Option<Endpoint> {
-        if is_client_name(node) {
+        if matches!(&node.value, Value::String(name) if name == OPERATOR) {
+            Some(Endpoint::Client(0))
+        } else if is_client_name(node) {
             reader.client(node).map(Endpoint::Client)
         } else {
             FaultTarget::read_one(reader, node).map(Endpoint::Nodes)
@@ -101,6 +106,7 @@ impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Endpoint::Nodes(target) => target.fmt(f),
+            Endpoint::Client(0) => f.write_str(OPERATOR),
             Endpoint::Client(id) => write!(f, "c{id}"),
         }
     }

@@ -16,7 +16,7 @@ use super::quantity::{format_duration, format_ppm, write_delay};
 use super::reader::{Reader, Table};
 use super::source::Node;
 use crate::schema::build::{
-    described, object, one_of, one_or_more, one_or_range, reference, table,
+    described, object, one_of, one_or_more, one_or_range, reference, table, text,
 };
 
 /// The parser, serializer and schema of one type of value. Serialized values must parse back
@@ -101,6 +101,23 @@ impl<T: Named> ValueCodec<T> for Choice<T> {
 
     fn schema(&self) -> Json {
         one_of(&T::VALUES.iter().map(|value| value.value_name()).collect::<Vec<_>>())
+    }
+}
+
+/// The codec for a non-empty string.
+pub(crate) struct Name;
+
+impl ValueCodec<String> for Name {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<String> {
+        reader.nonempty(node)
+    }
+
+    fn write(&self, name: &String) -> Option<Json> {
+        Some(name.as_str().into())
+    }
+
+    fn schema(&self) -> Json {
+        text()
     }
 }
 

@@ -129,13 +129,13 @@ fn value_lists<'a>(reader: &mut Reader, entry: &'a Node) -> Option<ValueLists<'a
     let mut lines = ValueLists::new();
     for field in fields {
         let section = field.name.split_once('.').map(|(section, _)| section);
-        if !section.is_some_and(|section| DRAW_SECTIONS.contains(&section))
+        if !section.map_or(field.name == "theme", |section| DRAW_SECTIONS.contains(&section))
             || field.name.ends_with('.')
             || key_paths_overlap(&field.name, "net.link")
         {
             let message = format!("`{}` cannot be used in [[draw]]", field.name);
             let help = format!(
-                "expected a quoted key path such as \"cluster.nodes\", in one of the \
+                "expected `theme`, or a quoted key path such as \"cluster.nodes\" in one of the \
                      sections {}",
                 quoted(DRAW_SECTIONS)
             );
@@ -331,6 +331,10 @@ impl Scenario {
 
     /// Sets the option at `path`, such as `net.loss`. Returns `None` if the value is invalid.
     fn set_option(&mut self, path: &str, value: &Json) -> Option<()> {
+        if path == "theme" {
+            self.theme = Some(value.as_str()?.to_owned());
+            return Some(());
+        }
         match path.split_once('.')? {
             ("cluster", key) => set_key(&mut self.cluster, key, value),
             ("workload", key) => set_key(&mut self.workload, key, value),

@@ -35,6 +35,7 @@ pub(crate) const TOP_KEYS: &[&str] = &[
     "budget",
     "sample-options",
     "draw",
+    "theme",
     "swarm",
     "fault",
     "assert",
@@ -59,6 +60,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
         None => stem.to_owned(),
     };
     let description = reader.required(top, "about", Reader::nonempty);
+    let theme = reader.optional(top, "theme", Reader::nonempty);
     let profile = reader.optional(top, "profile", Reader::nonempty);
     let injected_bug = reader.optional(top, "inject-bug", Reader::nonempty);
     let sut = reader.optional(top, "sut", Reader::nonempty);
@@ -88,6 +90,7 @@ pub(crate) fn scenario(reader: &mut Reader, root: &Node, stem: &str) -> Option<S
     let scenario = Scenario {
         name,
         description: description?,
+        theme,
         profile: profile.filter(|name| name != DEFAULT_PROFILE),
         injected_bug,
         sut,

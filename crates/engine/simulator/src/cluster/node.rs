@@ -51,6 +51,7 @@ use crate::cluster::mailbox::{Mailbox, QueuedInput};
 use crate::cluster::submissions::{SubmissionStep, Submissions};
 use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS, Timers};
 use crate::erased::{EffectQueue, Instance, Message, Program};
+use crate::operator::OPERATOR;
 use crate::plan;
 use crate::protocol::{self, Bounds, ProtocolError, ResponseKind};
 use crate::world::{Arrival, ScheduledEvent, ScheduledNodeEvent, World};
@@ -116,6 +117,13 @@ pub(crate) enum NodeLifecycle {
     Halted,
 }
 
+/// A `bit-rot` fault, with the incarnation of the node that it has hit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Damage {
+    pub(crate) fault: FaultId,
+    pub(crate) incarnation: u64,
+}
+
 /// A simulated machine: its disk, its clock and, while it is running, an instance of the system
 /// under test.
 pub(crate) struct SimNode {
@@ -148,6 +156,8 @@ pub(crate) struct SimNode {
     /// Whether the node may rejoin the cluster after silently losing durable data. Such nodes count
     /// toward `budget.silent-loss`.
     pub(super) allows_silent_loss: bool,
+    /// The bit rot that the node's server has not read yet.
+    pub(crate) unread_damage: Vec<Damage>,
     pub(crate) mailbox: Mailbox,
     /// The requests that the node has accepted but not answered.
     pub(crate) unanswered: Vec<OpenRequest>,
@@ -214,6 +224,7 @@ impl SimNode {
             may_have_lost_data: false,
             is_destroyed: false,
             allows_silent_loss: false,
+            unread_damage: Vec::new(),
             mailbox: Mailbox::default(),
             unanswered: Vec::new(),
             query_failure: OnceCell::new(),
@@ -398,6 +409,13 @@ impl SimNode {
             return self.handle_input(world, input(), cause);
         }
         self.handle_immediately(world, input, None, cause);
+    }
+
+    /// Delivers a message from the operator, unless the node is down or its mailbox is full.
+    pub(crate) fn handle_operator_message(&mut self, world: &mut World<'_>, message: Message) {
+        if self.is_up() && !self.is_full(world) {
+            self.handle_message(world, OPERATOR, message, Event::NO_CAUSE);
+        }
     }
 
     /// Queues a peer message whose receive event has not been recorded.
@@ -806,6 +824,19 @@ impl SimNode {
         }
     }
 
+    /// Records that a server has read damaged bytes. Until it restarts, it reads an intact copy from
+    /// its page cache instead.
+    pub(crate) fn record_damage_reads(&mut self, world: &mut World<'_>) {
+        for path in self.disk.borrow_mut().take_damage_reads() {
+            let is_exposed = |damage: &mut Damage| damage.incarnation < self.incarnation;
+            let exposed: Vec<_> = self.unread_damage.extract_if(.., is_exposed).collect();
+            if !exposed.is_empty() {
+                world.record(Event::NO_CAUSE, EventKind::DamageRead { node: self.id, path });
+            }
+            exposed.iter().for_each(|damage| world.misses_mut().confirm(damage.fault));
+        }
+    }
+
     /// Discards the effects queued behind a failed disk operation, and delivers the failure as the
     /// node's next input.
     fn drop_effects(&mut self, failure: DiskFailure) {
@@ -1031,6 +1062,9 @@ impl SimNode {
     fn send(&mut self, world: &mut World<'_>, to: NodeId, message: Message, report: Option<u64>) {
         self.has_prior_state = true;
         if let Err(error) = world.bounds().node("its message", to) {
+            if to == OPERATOR && world.has_operator() {
+                return world.send_operator_message(self.id, to, message);
+            }
             // Without checksums, the address may come from a corrupted message.
             if world.scenario().net.checksum {
                 self.halt(world, error.into());

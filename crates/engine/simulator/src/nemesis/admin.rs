@@ -24,6 +24,9 @@ use crate::world::{ScheduledEvent, request_id};
 /// The interval between attempts.
 const RETRY: Nanos = 100_000_000;
 
+/// The least that this interval can be, as a multiple of the clients' backoff.
+const ADMIN_BACKOFFS: u64 = 5;
+
 /// The treatment of unfinished requests during a probe.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum ProbeMode {
@@ -142,7 +145,8 @@ impl Injector<'_, '_> {
                 cause,
             );
         }
-        self.world.schedule(now + RETRY, ScheduledEvent::Admin { index });
+        let retry = RETRY.max(ADMIN_BACKOFFS * self.world.backoff());
+        self.world.schedule(now + retry, ScheduledEvent::Admin { index });
     }
 
     pub(crate) fn handle_admin_reply(&mut self, number: u64, reply: Reply, cause: u64) {

@@ -24,7 +24,7 @@ use squall_system::{FileTree, Nanos, NodeId, NodeSet};
 use squall_trace::{FaultDetail, FaultId};
 
 use super::{Inject, Injection, Injector, StartResult};
-use crate::cluster::NodeLifecycle;
+use crate::cluster::{Damage, NodeLifecycle};
 use crate::missed::MissReason;
 use crate::nemesis::pick_one;
 use crate::plan;
@@ -125,7 +125,14 @@ impl Injector<'_, '_> {
             }
             DiskFaultKind::BitRot => {
                 self.cluster[id].disk_mut().flip_bits(stream, fault.count, files);
-                return self.cluster[id].record_disk_faults(self.world, number);
+                self.cluster[id].record_disk_faults(self.world, number);
+                if self.world.has_operator() {
+                    let damage =
+                        Damage { fault: number, incarnation: self.cluster[id].incarnation };
+                    self.cluster[id].unread_damage.push(damage);
+                    self.world.misses_mut().await_damage_read(number);
+                }
+                return;
             }
             DiskFaultKind::Unreadable => {
                 self.cluster[id].disk_mut().lose_sectors(stream, fault.count, files);

@@ -14,6 +14,7 @@ mod disk;
 pub(crate) mod members;
 pub(crate) mod network;
 mod process;
+mod task;
 
 use squall_environment::partition::DirectedLink;
 use squall_environment::{RngStream, StreamKey};
@@ -103,6 +104,13 @@ impl Injector<'_, '_> {
         if self.world.effective_plan.skip_reason(number).is_some()
             || !self.world.phases.is_fault_phase()
         {
+            return false;
+        }
+        let formation = self.world.checker().formation();
+        if formation.is_some_and(|formation| !formation.is_formed())
+            && !self.world.scenario().budget.first_start
+        {
+            self.world.misses_mut().record(number, MissReason::FirstStart);
             return false;
         }
         let planned = plan::fault(self.world.plan, number);
@@ -278,6 +286,9 @@ impl Injector<'_, '_> {
     fn miss_reason(&self, target: FaultTarget) -> MissReason {
         let FaultTarget::Node(node) = target else { return MissReason::NoRunningTarget };
         match self.cluster[node].lifecycle {
+            NodeLifecycle::Up if self.world.protected_nodes().contains(node) => {
+                MissReason::FirstStart
+            }
             NodeLifecycle::Up | NodeLifecycle::Down => MissReason::Down(node),
             NodeLifecycle::Halted => MissReason::Halted(node),
             NodeLifecycle::New | NodeLifecycle::Removed => MissReason::NotMember(node),
@@ -286,7 +297,7 @@ impl Injector<'_, '_> {
 
     /// Resolves a fault target to the running nodes that it matches. The set may be empty.
     fn targets(&self, target: FaultTarget, stream: &mut RngStream) -> NodeSet {
-        let up = self.cluster.ids(SimNode::is_up);
+        let up = self.cluster.ids(SimNode::is_up).difference(self.world.protected_nodes());
         resolve_target(target, up, || self.cluster.leader(), stream)
     }
 

@@ -96,6 +96,7 @@ impl Simulator<'_> {
     fn unmet_goal(&mut self) -> Option<Violation> {
         let operations = self.clients.iter().find_map(Client::unfinished_operation);
         match self.world.phases.phase() {
+            _ if self.world.has_operator() => self.unmet_server_goal(operations),
             Phase::Probe => {
                 let healed = self.world.phases.healed;
                 let leader = self.cluster.leader_of(healed);
@@ -113,6 +114,27 @@ impl Simulator<'_> {
             }
             _ => self.continue_replica_reads().or(operations),
         }
+    }
+
+    /// Like [`unmet_goal`](Self::unmet_goal), for servers. Their roles come from patterns for log
+    /// lines, which may be wrong, so a missing leader only names a stall that the clients observe.
+    fn unmet_server_goal(&mut self, operations: Option<Violation>) -> Option<Violation> {
+        let is_probing = self.world.phases.phase() == Phase::Probe;
+        let leaders = self.world.phases.healed.union(self.interfering_nodes());
+        let unfinished = match is_probing {
+            true => operations.or_else(|| self.injector().unfinished_request()),
+            false => self.continue_replica_reads().or(operations),
+        };
+        let unfinished =
+            unfinished.map(|stalled| match self.unstable_leader(self.cluster.leader_of(leaders)) {
+                Some(leaderless) => Violation {
+                    message: format!("{}, and {}", leaderless.message, stalled.message),
+                    ops: stalled.ops,
+                    ..leaderless
+                },
+                None => stalled,
+            });
+        if is_probing { unfinished } else { self.unmet_operator_goal().or(unfinished) }
     }
 
     fn advance(&mut self) {
@@ -151,8 +173,10 @@ impl Simulator<'_> {
                 }
                 self.repeat_worst_failure();
             }
+            Phase::FinalWrites if self.assign_next_job() => {}
             Phase::FinalWrites => self.begin_durability_check(),
             Phase::DurabilityCheck if self.begin_replica_reads(Self::durability_reads) => {}
+            Phase::DurabilityCheck if self.assign_next_job() => {}
             _ => self.read_disks(),
         }
         self.restart_wait();
@@ -247,6 +271,7 @@ impl Simulator<'_> {
             self.world.phases.progress_at = self.world.phases.progress_at.max(now);
         }
         let waited = now.saturating_sub(self.world.phases.progress_at);
+        self.world.phases.accepts_stale_reads |= is_ideal && waited >= self.patience() / 2;
         if waited < self.suspicious_outage().min(self.patience()) {
             return;
         }
@@ -275,6 +300,10 @@ impl Simulator<'_> {
             let reason = "the cluster stalled, but a value of `workload.value-bytes` does not fit in \
                           `net.message-bytes-max`";
             self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnsuitableScenario, reason)));
+            return;
+        }
+        if let Some(problem) = self.unfinished_program() {
+            self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnfinishedProgram, problem)));
             return;
         }
         let healthy: NodeSet = self.cluster.ids(SimNode::is_up).intersection(healed);
@@ -436,7 +465,7 @@ impl Simulator<'_> {
     /// Cuts the power of all healed nodes. After they restart, the clients read every key again,
     /// including the keys used for the final writes, and one of them writes once more.
     fn read_back(&mut self) {
-        for id in self.world.phases.healed.iter() {
+        for id in self.world.phases.healed.difference(self.world.protected_nodes()).iter() {
             if self.cluster[id].is_up() {
                 self.cluster[id].crash(&mut self.world, CrashMode::Power, 0, BLACKOUT);
             }

@@ -295,7 +295,7 @@ impl Simulator<'_> {
     /// Adds random nodes to `nodes` until it contains an intact quorum of the committed
     /// configuration, and of the possibly different configuration of each of its nodes.
     pub(super) fn completed_to_quorum(&self, mut nodes: NodeSet) -> NodeSet {
-        let intact = self.cluster.ids(SimNode::is_intact).difference(self.probe.retired);
+        let intact = self.eligible_nodes().difference(self.probe.retired);
         let own = nodes.iter().map(|id| {
             let NodeStatus { voters, outgoing, .. } = self.cluster.status(id);
             Membership { voters, outgoing, ..Membership::default() }
@@ -318,7 +318,12 @@ impl Simulator<'_> {
     /// Returns `true` if the nodes that can run with all their data form a quorum. Otherwise, the
     /// cluster is not required to make progress.
     pub(super) fn has_intact_quorum(&self) -> bool {
-        self.world.checker().membership().is_quorum(self.cluster.ids(SimNode::is_intact))
+        self.world.checker().membership().is_quorum(self.eligible_nodes())
+    }
+
+    /// Returns the nodes that count toward a quorum if they are running.
+    fn eligible_nodes(&self) -> NodeSet {
+        self.cluster.ids(SimNode::is_intact).difference(self.unestablished_nodes())
     }
 
     pub(super) fn members(&self) -> NodeSet {

@@ -32,6 +32,10 @@ use crate::phase::Phase;
 /// The number of rounds in which followers get the chance to serve a read.
 const MAX_LONE_ROUNDS: u32 = 3;
 
+/// A server's requests are expensive, so the pause between rounds grows to this fraction of the time
+/// without progress.
+const PAUSES_PER_WAIT: u64 = 8;
+
 /// The state of one phase's reads at every replica.
 pub(super) struct ReplicaReads {
     phase: Phase,
@@ -53,6 +57,7 @@ pub(super) struct ReplicaReads {
 struct Round {
     serving: NodeSet,
     redirecting: NodeSet,
+    stale: NodeSet,
 }
 
 /// The members that didn't do what their peers did.
@@ -67,6 +72,10 @@ struct Outliers {
 impl Round {
     /// Returns those of the `lagging` members that the system's design can't account for.
     fn outliers(self, lagging: NodeSet) -> Option<Outliers> {
+        if !self.stale.intersection(lagging).is_empty() {
+            let nodes = self.stale.intersection(lagging);
+            return Some(Outliers { nodes, peers: NodeSet::EMPTY, verb: "catch up with" });
+        }
         let answering = self.serving.union(self.redirecting);
         let outliers = match self.serving.len() {
             0 => return None,
@@ -174,7 +183,10 @@ impl Simulator<'_> {
     }
 
     fn start_round(&mut self) {
-        let replicas = self.replicas();
+        // A server with damaged files need not respond, but must not return wrong data.
+        let damaged = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data);
+        let damaged = if self.world.has_operator() { damaged } else { NodeSet::EMPTY };
+        let replicas = self.replicas().union(damaged.intersection(self.members()));
         let Some(state) = &mut self.replica_reads else { return };
         state.step = Step::Reading;
         state.round = Round::default();
@@ -196,12 +208,20 @@ impl Simulator<'_> {
     fn collect_results(&mut self) {
         let now = self.world.now();
         let replicas = self.replicas();
-        let pause = self.longest_election_timeout();
+        let waited = now.saturating_sub(self.world.phases.progress_at);
+        let growing = if self.world.has_operator() { waited / PAUSES_PER_WAIT } else { 0 };
+        let pause = self.longest_election_timeout().max(growing);
         let Some(state) = &mut self.replica_reads else { return };
         for result in self.clients.iter_mut().flat_map(Client::take_replica_results) {
             let ReplicaRead { node, op } = result.read;
+            if self.cluster[node].may_have_lost_data {
+                continue;
+            }
             if result.is_redirected {
                 state.round.redirecting.insert(node);
+            }
+            if result.is_stale {
+                state.round.stale.insert(node);
             }
             if !result.is_served {
                 state.failed.insert(node, result.id);
@@ -230,8 +250,10 @@ impl Simulator<'_> {
         } else if state.lone_rounds >= MAX_LONE_ROUNDS {
             state.step = Step::Incomparable;
             meter.set_probing(now, false);
-            meter.note(LivenessNote::ReplicasNotCompared(lagging));
-            self.world.counters_mut().replicas_not_compared = 1;
+            if !self.cluster.operator.as_ref().is_some_and(|operator| operator.can_compare()) {
+                meter.note(LivenessNote::ReplicasNotCompared(lagging));
+                self.world.counters_mut().replicas_not_compared = 1;
+            }
         } else {
             state.step = Step::Waiting(now + pause);
         }

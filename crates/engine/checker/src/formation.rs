@@ -1,0 +1,104 @@
+//! The formation of a cluster of servers, and the circumstances that qualify its failures.
+//!
+//! A library's nodes are members from their first instruction. Servers must first find each other,
+//! join or be initialized, and a fault at that stage can leave a correct cluster without a quorum.
+//!
+//! Many servers also fail whenever their first start is interrupted or their files are damaged. Such
+//! a failure would hide the rarer ones with the same signature, so the signature names the
+//! circumstance, as in `liveness/no-leader#first-start`.
+
+use squall_system::{DiskFault, HaltReason, Nanos, NodeId, NodeSet, ReadPath};
+use squall_trace::{Event, EventKind, Violation};
+
+/// The readiness of the nodes of a run that has an operator.
+#[derive(Clone, Debug, Default)]
+pub struct Formation {
+    is_formed: bool,
+    has_served: bool,
+    ready: NodeSet,
+    ever_ready: NodeSet,
+    restarted: NodeSet,
+    /// The time at which a node's first start was first interrupted.
+    interrupted_at: Option<Nanos>,
+    /// The time at which a file was first damaged.
+    damaged_at: Option<Nanos>,
+    has_read_damage: bool,
+}
+
+impl Formation {
+    pub(crate) fn observe(&mut self, event: &Event) {
+        match &event.kind {
+            EventKind::Formed {} => self.is_formed = true,
+            EventKind::Ready { node } => {
+                self.ready.insert(*node);
+                self.ever_ready.insert(*node);
+            }
+            EventKind::Start { node, incarnation: 1.., .. } => self.restarted.insert(*node),
+            EventKind::Crash { node, .. }
+            | EventKind::Halt {
+                node, reason: HaltReason::Stopped | HaltReason::DiskFailed, ..
+            } => {
+                self.interrupt(*node, event.at);
+            }
+            EventKind::Halt { node, .. } => self.ready.remove(*node),
+            EventKind::Return { outcome, .. } => {
+                self.has_served |= matches!(
+                    **outcome,
+                    squall_history::Outcome::Ok { path, .. } if path != ReadPath::Stale
+                );
+            }
+            EventKind::DiskFault { what: DiskFault::BitRot, .. } => {
+                self.damaged_at.get_or_insert(event.at);
+            }
+            EventKind::DamageRead { .. } => self.has_read_damage = true,
+            _ => {}
+        }
+    }
+
+    fn interrupt(&mut self, node: NodeId, at: Nanos) {
+        self.ready.remove(node);
+        let is_established = self.is_formed && self.ever_ready.contains(node);
+        if !is_established && !self.restarted.contains(node) {
+            self.interrupted_at.get_or_insert(at);
+        }
+    }
+
+    /// Returns whether the cluster has formed.
+    #[must_use]
+    pub fn is_formed(&self) -> bool {
+        self.is_formed
+    }
+
+    /// Returns whether a client operation that needs a quorum has succeeded.
+    #[must_use]
+    pub fn has_served(&self) -> bool {
+        self.has_served
+    }
+
+    /// Returns the nodes that have become ready since their latest start.
+    #[must_use]
+    pub fn ready(&self) -> NodeSet {
+        self.ready
+    }
+
+    /// Returns the nodes that have been ready at some time.
+    #[must_use]
+    pub fn ever_ready(&self) -> NodeSet {
+        self.ever_ready
+    }
+
+    /// Adds an earlier interrupted first start, and earlier damage that a process has read, to the
+    /// signature of a violation.
+    pub fn qualify(&self, violation: &mut Violation) {
+        let circumstances = [
+            ("first-start", self.interrupted_at),
+            ("damage", self.damaged_at.filter(|_| self.has_read_damage)),
+        ];
+        for (name, since) in circumstances {
+            if since.is_some_and(|since| since <= violation.at) {
+                let separator = if violation.kind.contains('#') { '+' } else { '#' };
+                violation.kind = format!("{}{separator}{name}", violation.kind);
+            }
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! Background tasks, which the [operator](crate::operator) of a server performs.
+
+use squall_scenario::Task;
+use squall_trace::FaultDetail;
+
+use super::{Inject, Injection, Injector, StartResult, pick_one};
+use crate::missed::MissReason;
+use crate::operator::Job;
+
+impl Inject for Task {
+    fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
+        let targets = injector.require_targets(self.target, &mut injection.stream)?;
+        let node = pick_one(targets, &mut injection.stream).ok_or(MissReason::NoRunningTarget)?;
+        let Some(operator) = &mut injector.cluster.operator else {
+            return Err(MissReason::Unsupported("only a server binary has tasks"));
+        };
+        if !operator.assign(Job::Task { name: self.name.clone(), node }) {
+            return Err(MissReason::TaskRunning);
+        }
+        let detail = FaultDetail::for_nodes(self.name.clone(), [node].into_iter().collect());
+        injector.fault_started(injection.number, detail);
+        Ok(())
+    }
+
+    fn initial_miss_reason(&self) -> Option<MissReason> {
+        None
+    }
+}

@@ -1,0 +1,99 @@
+//! The operator's machine, which a cluster of server binaries needs in addition to its nodes.
+//!
+//! The operator initializes the cluster, decides when a node is ready, and runs tasks, workloads and
+//! checks. It never crashes and is never a member. Its packets cross the simulated network from the
+//! address of client 0, so only a partition that names it cuts it off. Like those of the clients,
+//! they are not recorded as events.
+
+use std::sync::Arc;
+
+use squall_system::{FileTree, Nanos, NodeId, NodeSet, Random};
+use squall_trace::EventKind;
+
+use crate::instrumentation::Instrumentation;
+
+/// The node ID with which messages are sent to the operator, and arrive from it.
+pub const OPERATOR: NodeId = 0;
+
+/// The operator of a system whose nodes exchange messages of type `M`.
+///
+/// It must report [`EventKind::Ready`] for each start of a node that succeeds.
+pub trait Operator<M> {
+    /// Accepts a message from a node.
+    fn receive(&mut self, now: Nanos, from: NodeId, message: M);
+
+    /// Accepts a job. Returns `false` if there is nothing to do for it.
+    fn assign(&mut self, job: Job) -> bool;
+
+    /// Works until everything waits.
+    fn run(&mut self, now: Nanos) -> OperatorTurn<M>;
+
+    /// Returns whether the one-time initialization of the cluster has succeeded.
+    fn is_initialized(&self) -> bool;
+
+    /// Returns whether [`Job::Compare`] does anything.
+    fn can_compare(&self) -> bool;
+
+    /// Returns the reason why the operator has not finished with the `members`, if there is one.
+    fn obstacle(&self, members: NodeSet) -> Option<Obstacle>;
+}
+
+/// A piece of work for the [`Operator`].
+#[derive(Debug)]
+pub enum Job {
+    /// Starts the user's workload.
+    StartWorkload,
+    /// Runs a background task once.
+    Task {
+        /// The task's name.
+        name: String,
+        /// The node that the task concerns.
+        node: NodeId,
+    },
+    /// Waits for the workload to exit.
+    AwaitWorkload,
+    /// Asks these nodes for a digest of their state, until they agree.
+    Compare(NodeSet),
+    /// Runs the user's final check, on a copy of each node's disk.
+    Check(Vec<(NodeId, FileTree)>),
+}
+
+/// The result of [`Operator::run`].
+pub struct OperatorTurn<M> {
+    /// The messages to send, each with its recipient.
+    pub messages: Vec<(NodeId, M)>,
+    /// The time until the operator must run again, in nanoseconds. It must be positive.
+    pub wake_after: Nanos,
+    /// A mistake in the setup, which ends the run.
+    pub setup_error: Option<String>,
+}
+
+/// Unfinished work of the [`Operator`]. The text describes it, in case it never finishes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// One of the user's programs has not succeeded. That is never the server's fault.
+    Program(String),
+    /// A node has not responded with a digest.
+    NoDigest(NodeId, String),
+    /// The digests of these nodes differ.
+    Diverged(NodeSet, String),
+}
+
+/// The means with which one simulation's operator and nodes are created.
+pub struct OperatorContext {
+    /// The operator's random stream.
+    pub random: Box<dyn Random>,
+    /// The destination of the events that the operator and the nodes observe.
+    pub reporter: Reporter,
+}
+
+/// Records events on behalf of the operator or a node, at the end of its turn.
+#[derive(Clone)]
+pub struct Reporter(pub(crate) Arc<Instrumentation>);
+
+impl Reporter {
+    /// Queues an event.
+    pub fn report(&self, event: EventKind) {
+        self.0.push(event);
+    }
+}

@@ -1,0 +1,193 @@
+//! The part of a run that concerns its [operator](crate::operator), if it has one.
+
+use squall_checker::liveness::Liveness;
+use squall_system::{Nanos, NodeId, NodeSet};
+use squall_trace::{Event, EventKind, Violation};
+
+use super::Simulator;
+use crate::cluster::NodeLifecycle;
+use crate::erased::Message;
+use crate::operator::{Job, OPERATOR, Obstacle};
+use crate::phase::Phase;
+use crate::world::{ScheduledEvent, initial_voters};
+
+/// The progress of a run with an operator.
+#[derive(Default)]
+pub(super) struct Operating {
+    /// The time for which the operator's next turn is scheduled.
+    wake_at: Option<Nanos>,
+    have_clients_begun: bool,
+    /// The latest phase that has assigned jobs, and the number of them.
+    assigned: Option<(Phase, usize)>,
+}
+
+impl Simulator<'_> {
+    /// Starts the clients, or leaves that until the operator has initialized the cluster.
+    pub(super) fn begin_clients(&mut self) {
+        let is_due = self
+            .cluster
+            .operator
+            .as_ref()
+            .is_none_or(|operator| operator.is_initialized() && !self.ready_nodes().is_empty());
+        if is_due && !std::mem::replace(&mut self.operating.have_clients_begun, true) {
+            self.clients.iter_mut().for_each(|client| client.begin(&mut self.world));
+        }
+    }
+
+    /// Delivers a message between the operator and a node.
+    pub(super) fn deliver_operator_message(&mut self, from: NodeId, to: NodeId, message: Message) {
+        if to != OPERATOR {
+            return self.cluster[to].handle_operator_message(&mut self.world, message);
+        }
+        if let Some(operator) = &mut self.cluster.operator {
+            operator.receive(self.world.now(), from, message);
+        }
+        self.run_operator();
+    }
+
+    /// Runs the operator if its turn is still due.
+    pub(super) fn wake_operator(&mut self) {
+        if self.operating.wake_at.is_none_or(|at| at <= self.world.now()) {
+            self.operating.wake_at = None;
+            self.run_operator();
+        }
+    }
+
+    /// Runs the operator ahead of its next turn if the cluster may just have formed. A fault that the
+    /// first success triggers would otherwise count as an interrupted first start.
+    pub(super) fn notice_formation(&mut self) {
+        let formation = self.world.checker().formation();
+        if formation.is_some_and(|formation| formation.has_served() && !formation.is_formed()) {
+            self.run_operator();
+        }
+    }
+
+    fn run_operator(&mut self) {
+        let now = self.world.now();
+        let Some(operator) = &mut self.cluster.operator else { return };
+        let turn = operator.run(now);
+        let events = self.world.events();
+        self.world.end_turn(Event::NO_CAUSE);
+        for (to, message) in turn.messages {
+            self.world.send_operator_message(OPERATOR, to, message);
+        }
+        if let Some(error) = turn.setup_error {
+            self.world.setup_error.get_or_insert(error);
+        }
+        let wake_at = now.saturating_add(turn.wake_after);
+        if self.operating.wake_at.is_none_or(|scheduled| wake_at < scheduled) {
+            self.operating.wake_at = Some(wake_at);
+            self.world.schedule(wake_at, ScheduledEvent::Operator);
+        }
+        self.record_damage_reads();
+        self.check_formation();
+        if self.world.phases.is_fault_phase() {
+            self.begin_clients();
+        }
+        if self.world.events() > events {
+            self.update_health();
+        }
+    }
+
+    pub(super) fn record_damage_reads(&mut self) {
+        if self.cluster.operator.is_some() {
+            self.cluster.iter_mut().for_each(|node| node.record_damage_reads(&mut self.world));
+        }
+    }
+
+    /// Records that the cluster has formed, and starts the user's workload, if that is due.
+    fn check_formation(&mut self) {
+        let Some(formation) = self.world.checker().formation() else { return };
+        let Some(operator) = &mut self.cluster.operator else { return };
+        let is_complete = operator.is_initialized()
+            && initial_voters(self.world.plan).difference(formation.ever_ready()).is_empty()
+            && (formation.has_served() || self.clients.is_empty());
+        if is_complete && !formation.is_formed() {
+            operator.assign(Job::StartWorkload);
+            self.world.record(Event::NO_CAUSE, EventKind::Formed {});
+        }
+    }
+
+    fn ready_nodes(&self) -> NodeSet {
+        self.world.checker().formation().map_or(NodeSet::EMPTY, |formation| formation.ready())
+    }
+
+    /// Returns the nodes that don't count toward a quorum yet. While faults last, that is every node
+    /// until the cluster has formed, and then those that have never been ready.
+    pub(super) fn unestablished_nodes(&self) -> NodeSet {
+        let all = NodeSet::first_n(self.cluster.len());
+        match self.world.checker().formation() {
+            _ if self.world.phases.phase() > Phase::Probe => NodeSet::EMPTY,
+            None => NodeSet::EMPTY,
+            Some(formation) if formation.is_formed() => all.difference(formation.ever_ready()),
+            Some(_) => all,
+        }
+    }
+
+    /// Returns the healed nodes that are certain to be members, and have all their data.
+    fn required_members(&self) -> NodeSet {
+        let membership = self.world.checker().membership();
+        let intact =
+            self.cluster.ids(|node| node.is_intact() && node.lifecycle != NodeLifecycle::Removed);
+        let members = membership.voters.difference(membership.uncertain);
+        members.intersection(intact).intersection(self.world.phases.healed)
+    }
+
+    fn obstacle(&self) -> Option<Obstacle> {
+        self.cluster.operator.as_ref()?.obstacle(self.required_members())
+    }
+
+    /// Describes the program of the user that has not succeeded, if there is one. A stall is then
+    /// not the server's fault.
+    pub(super) fn unfinished_program(&self) -> Option<String> {
+        match self.obstacle()? {
+            Obstacle::Program(problem) => Some(problem),
+            Obstacle::NoDigest(..) | Obstacle::Diverged(..) => None,
+        }
+    }
+
+    /// Returns a violation unless every member is ready and the operator has finished its jobs.
+    pub(super) fn unmet_operator_goal(&self) -> Option<Violation> {
+        self.cluster.operator.as_ref()?;
+        let unready = self.required_members().difference(self.ready_nodes());
+        if let Some(node) = unready.iter().next() {
+            let violation = self.world.checker().not_ready(node);
+            return Some(Violation { nodes: unready.iter().collect(), ..violation });
+        }
+        Some(match self.obstacle()? {
+            Obstacle::Program(problem) => Violation::new(Liveness::NoProgress, problem),
+            Obstacle::NoDigest(node, problem) => {
+                Violation { nodes: vec![node], ..Violation::new(Liveness::NotConverged, problem) }
+            }
+            Obstacle::Diverged(nodes, problem) => {
+                Violation { nodes: nodes.iter().collect(), ..squall_checker::diverged(problem) }
+            }
+        })
+    }
+
+    /// Assigns the next job of the current phase. Returns `false` if none is left.
+    pub(super) fn assign_next_job(&mut self) -> bool {
+        let phase = self.world.phases.phase();
+        while self.cluster.operator.is_some() {
+            let earlier = self.operating.assigned.filter(|(own, _)| *own == phase);
+            let count = earlier.map_or(0, |(_, count)| count);
+            self.operating.assigned = Some((phase, count + 1));
+            let job = match (phase, count) {
+                (Phase::FinalWrites, 0) => Job::AwaitWorkload,
+                (Phase::FinalWrites, 1) | (Phase::DurabilityCheck, 0) => {
+                    Job::Compare(self.required_members())
+                }
+                (Phase::DurabilityCheck, 1) => {
+                    let started =
+                        self.cluster.iter().filter(|node| node.lifecycle != NodeLifecycle::New);
+                    Job::Check(started.map(|node| (node.id, node.disk().capture_image())).collect())
+                }
+                _ => break,
+            };
+            if self.cluster.operator.as_mut().is_some_and(|operator| operator.assign(job)) {
+                return true;
+            }
+        }
+        false
+    }
+}
