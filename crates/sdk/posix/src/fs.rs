@@ -49,7 +49,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use squall_system::{
-    Digest, DiskError, DiskHandle, Effect, FileContents, FileEffect, FilePath, Nanos,
+    Digest, DiskError, DiskHandle, Effect, FileContents, FileEffect, FilePath, FileTree, Nanos,
 };
 
 pub use change::Change;
@@ -160,6 +160,12 @@ impl FileSystem {
     /// Panics if `disk` is not a simulated disk.
     pub fn load(&mut self, root: InodeId, disk: DiskHandle, now: Nanos) {
         let tree = disk.tree().expect("the simulated disk can list its files");
+        self.fill(root, &tree, now);
+        self.mount_mut(root).disk = Some(disk);
+    }
+
+    /// Fills the empty volume at `root` with a copy of `tree`.
+    pub fn fill(&mut self, root: InodeId, tree: &FileTree, now: Nanos) {
         self.inode_mut(root).permissions = tree.mode.unwrap_or(0o700);
         let mut directories = BTreeMap::from([("", root)]);
         let mut ids: Vec<InodeId> = Vec::new();
@@ -177,7 +183,6 @@ impl FileSystem {
             }
             ids.push(id);
         }
-        self.mount_mut(root).disk = Some(disk);
     }
 
     /// Makes the temporary volume at `root` durable, and returns the effects that replace the files
@@ -362,7 +367,8 @@ impl FileSystem {
 
     /// Returns the relative paths and inodes of everything below `directory`, in ascending order.
     /// Doesn't enter a directory whose path is too long for the disk.
-    fn walk(&self, directory: InodeId) -> Vec<(String, InodeId)> {
+    #[must_use]
+    pub fn walk(&self, directory: InodeId) -> Vec<(String, InodeId)> {
         let mut found = Vec::new();
         let mut unvisited = vec![(String::new(), directory)];
         while let Some((prefix, id)) = unvisited.pop() {

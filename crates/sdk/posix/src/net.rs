@@ -37,7 +37,7 @@ const MAX_RETRANSMIT: Nanos = 800 * MILLISECOND;
 
 const FIRST_EPHEMERAL_PORT: u16 = 49152;
 
-/// The last byte of node 0's address, if there were such a node.
+/// The last byte of the address of node 0, which is the operator's machine if there is one.
 const ADDRESS_BASE: u8 = 10;
 
 /// Returns a node's address. It is a loopback address, for which servers don't require TLS.
@@ -408,6 +408,11 @@ impl<T> Ports<T> {
         self.0.remove(&address).map(|queue| queue.items).unwrap_or_default()
     }
 
+    /// Returns the bound addresses.
+    pub fn addresses(&self) -> impl Iterator<Item = SocketAddrV4> {
+        self.0.keys().copied()
+    }
+
     /// Returns the queue for an address, which must be bound.
     pub fn get(&self, address: SocketAddrV4) -> &Queue<T> {
         &self.0[&address]
@@ -427,6 +432,7 @@ pub struct Network {
     pub nodes: NodeId,
     /// The time after which a connection with unacknowledged data is reset, or 0 for never.
     pub reset_after: Nanos,
+    has_operator: bool,
     incarnation: u64,
     now: Nanos,
     connections: BTreeMap<End, Connection>,
@@ -449,11 +455,11 @@ pub struct Network {
 impl Network {
     /// Creates the stack of a node that has just started. `incarnation` counts its earlier starts.
     pub fn new(node: NodeId, nodes: NodeId, incarnation: u64) -> Self {
-        let peers = (1..=nodes).filter(|peer| *peer != node && incarnation > 0);
-        Network {
+        let mut network = Network {
             node,
             nodes,
             reset_after: 0,
+            has_operator: false,
             incarnation,
             now: 0,
             connections: BTreeMap::new(),
@@ -464,10 +470,33 @@ impl Network {
             short_transfers: None,
             ports_assigned: 0,
             packets_received: 0,
-            outgoing: peers
-                .map(|peer| (peer, Packet { incarnation, body: Body::Restarted }))
-                .collect(),
-        }
+            outgoing: Vec::new(),
+        };
+        network.announce_restart();
+        network
+    }
+
+    /// Makes the address of node 0, the operator's machine, reachable.
+    #[must_use]
+    pub fn with_operator(self) -> Self {
+        Network { has_operator: true, ..self }
+    }
+
+    /// Turns this into the stack of a later incarnation, for a program that outlives the node's
+    /// crash. Its connections fail, and its bound addresses remain.
+    pub fn restart(&mut self, incarnation: u64) {
+        self.connections.values_mut().for_each(Connection::fail);
+        self.accepted.clear();
+        self.packets_received += 1;
+        self.incarnation = incarnation;
+        self.announce_restart();
+    }
+
+    fn announce_restart(&mut self) {
+        let incarnation = self.incarnation;
+        let peers = (1..=self.nodes).filter(|peer| *peer != self.node && incarnation > 0);
+        let packets = peers.map(|peer| (peer, Packet { incarnation, body: Body::Restarted }));
+        self.outgoing = packets.collect();
     }
 
     /// Lets `seed` choose whether, and where, reads and writes are [cut short](Self::shorten).
@@ -502,7 +531,11 @@ impl Network {
     /// Returns the node that has an address, or `None` if the address is unreachable.
     pub fn owner(&self, address: Ipv4Addr) -> Option<NodeId> {
         let is_own = address == Ipv4Addr::LOCALHOST || address.is_unspecified();
-        if is_own { Some(self.node) } else { node_at(address).filter(|node| *node <= self.nodes) }
+        match node_at(address) {
+            _ if is_own => Some(self.node),
+            None => (self.has_operator && address == address_of(0)).then_some(0),
+            node => node.filter(|node| *node <= self.nodes),
+        }
     }
 
     /// Returns the address from which this node sends to `destination`.
