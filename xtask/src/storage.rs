@@ -32,8 +32,9 @@ pub(crate) fn engines(sh: &Shell, seeds: u64) -> Result<()> {
         cmd!(sh, "cc -O2 -Wall -o {server} server.c {engine}.c -l{library}").run()?;
         for (mode, expected) in [("durable", 0), ("unsynced", repo::VIOLATION)] {
             let description = directory.join(format!("{engine}-{mode}.toml"));
-            let commands =
-                format!("setup = [{server:?}, 'create']\ncommand = [{server:?}, '{mode}']");
+            let commands = format!(
+                "single-node = true\nsetup = [{server:?}, 'create']\ncommand = [{server:?}, '{mode}']"
+            );
             sh.write_file(&description, commands + INTERFACE)?;
             let out = directory.join(format!("{engine}-{mode}"));
             let sweep = cmd!(sh, "{squall} sweep faults.toml --sut server:{description}");

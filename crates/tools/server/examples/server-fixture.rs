@@ -33,12 +33,9 @@ mod linux {
             "clocks" => drop(thread::spawn(watch_clocks)),
             "pieces" => drop(thread::spawn(exchange_pieces)),
             "network" => exchange(other.to_owned()),
-            // The nodes don't replicate, so a client must not see more than one of them.
-            "first-only" | "first-only-late" if other != "1" => {
-                thread::sleep(Duration::from_secs(3600))
-            }
-            "first-only" if args.get(3).is_some_and(|nodes| nodes == "1") => process::exit(1),
-            "first-only-late" => thread::sleep(Duration::from_secs(10)),
+            "proxy" if args.get(3).is_some_and(|nodes| nodes == "1") => process::exit(1),
+            "proxy" if other != "1" => return forward_to_first_node(),
+            "request" => return request(other, &args[3]),
             "print" => println!("{:?}", fs::read_to_string(other)),
             "client" => return perform_operations(),
             "chatter" => {
@@ -149,21 +146,33 @@ mod linux {
         println!("stopping gracefully");
     }
 
-    /// Serves `GET /KEY` and `PUT /KEY/VALUE`.
+    /// Serves `GET /KEY`, `PUT /KEY/VALUE` and `DELETE /KEY`. `VIEW /KEY` also returns a version, which
+    /// `SWAP /KEY/VERSION/VALUE` compares.
     fn respond(mut stream: &TcpStream, store: &Mutex<Store>) -> io::Result<()> {
         for line in BufReader::new(stream).lines() {
-            let (line, mut store) = (line?, store.lock().unwrap());
-            let (status, body) = match line.split([' ', '/']).collect::<Vec<_>>()[..] {
-                ["GET", _, key, ..] => store.get(key).map_or((404, ""), |value| (200, value)),
-                ["PUT", _, key, value, ..] => {
-                    if let Err(error) = store.put(key, value) {
-                        println!("fatal: {error}");
-                        process::exit(1);
-                    }
-                    (204, "")
+            let line = line?;
+            let mut store = store.lock().unwrap();
+            let version = |value: Option<&str>| format!("v{}", value.unwrap_or_default());
+            let found =
+                |body: Option<String>| Ok(body.map_or((404, String::new()), |body| (200, body)));
+            let changed = |()| (204, String::new());
+            let response = match line.split([' ', '/']).collect::<Vec<_>>()[..] {
+                ["GET", _, key, ..] => found(store.get(key).map(str::to_owned)),
+                ["VIEW", _, key, ..] => {
+                    found(store.get(key).map(|value| format!("{value} {}", version(Some(value)))))
                 }
+                ["PUT", _, key, value, ..] => store.set(key, Some(value)).map(changed),
+                ["DELETE", _, key, ..] => store.set(key, None).map(changed),
+                ["SWAP", _, key, expected, value, ..] if version(store.get(key)) == expected => {
+                    store.set(key, Some(value)).map(changed)
+                }
+                ["SWAP", ..] => Ok((409, String::new())),
                 _ => continue,
             };
+            let (status, body) = response.unwrap_or_else(|error| {
+                println!("fatal: {error}");
+                process::exit(1)
+            });
             let len = body.len();
             stream.write_all(
                 format!("HTTP/1.1 {status} \r\nContent-Length: {len}\r\n\r\n{body}").as_bytes(),
@@ -172,8 +181,36 @@ mod linux {
         Ok(())
     }
 
+    /// Passes every connection on to n1, so that the nodes act as one cluster without replicating.
+    fn forward_to_first_node() {
+        for stream in TcpListener::bind("0.0.0.0:80").unwrap().incoming() {
+            let stream = stream.unwrap();
+            let Ok(first) = TcpStream::connect("127.0.0.11:80") else { continue };
+            for (from, to) in [(&stream, &first), (&first, &stream)] {
+                let mut from = from.try_clone().unwrap();
+                let mut to = to.try_clone().unwrap();
+                thread::spawn(move || {
+                    let mut buffer = [0; 4096];
+                    while let Ok(len @ 1..) = from.read(&mut buffer) {
+                        let _ = to.write_all(&buffer[..len]);
+                    }
+                    to.shutdown(Shutdown::Both)
+                });
+            }
+        }
+    }
+
+    /// Sends a request line to a server, and prints the body of the response.
+    fn request(host: &str, line: &str) {
+        let mut stream = TcpStream::connect((host, 80)).unwrap();
+        writeln!(stream, "{line}").unwrap();
+        stream.shutdown(Shutdown::Write).unwrap();
+        println!("{}", io::read_to_string(stream).unwrap().split_once("\r\n\r\n").unwrap().1);
+    }
+
     /// Acts as a client program for the server on the same node.
     fn perform_operations() {
+        eprintln!("the client has started");
         for line in io::stdin().lines() {
             let op: serde_json::Value = serde_json::from_str(&line.unwrap()).unwrap();
             let (id, key) = (&op["id"], op["key"].as_str().unwrap());
@@ -181,16 +218,17 @@ mod linux {
                 println!(r#"{{"id": {id}, "type": "fail", "error": "not listening"}}"#);
                 continue;
             };
-            match op["value"].as_str() {
-                Some(value) => writeln!(stream, "PUT /{key}/{value}").unwrap(),
-                None => writeln!(stream, "GET /{key}").unwrap(),
-            }
-            stream.shutdown(Shutdown::Write).unwrap();
-            let response = io::read_to_string(stream).unwrap();
-            let value = response
-                .split_once("\r\n\r\n")
-                .map(|(_, body)| body)
-                .filter(|body| !body.is_empty());
+            let _ = match op["value"].as_str() {
+                Some(value) => writeln!(stream, "PUT /{key}/{value}"),
+                None => writeln!(stream, "GET /{key}"),
+            };
+            let _ = stream.shutdown(Shutdown::Write);
+            let response = io::read_to_string(stream).unwrap_or_default();
+            let Some((_, body)) = response.split_once("\r\n\r\n") else {
+                println!(r#"{{"id": {id}, "type": "info"}}"#);
+                continue;
+            };
+            let value = Some(body).filter(|body| !body.is_empty());
             println!("{}", serde_json::json!({ "id": id, "type": "ok", "value": value }));
         }
     }
@@ -242,12 +280,13 @@ mod linux {
             self.text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
         }
 
-        fn put(&mut self, key: &str, value: &str) -> io::Result<()> {
+        fn set(&mut self, key: &str, value: Option<&str>) -> io::Result<()> {
             let others = self
                 .text
                 .split_inclusive('\n')
                 .filter(|line| !line.starts_with(&format!("{key}=")));
-            self.text = format!("{}{key}={value}\n", others.collect::<String>());
+            let own = value.map(|value| format!("{key}={value}\n"));
+            self.text = others.chain(own.as_deref()).collect();
             self.save()
         }
 

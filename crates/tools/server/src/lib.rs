@@ -1,8 +1,8 @@
 //! Runs an unmodified server binary in the simulator, on x86-64 Linux.
 //!
 //! A [`Server`] is loaded from a short TOML description, which gives the command line and the HTTP
-//! requests or the client program that perform operations. [`ServerNode`] is the
-//! [`System`](squall_system::System) that runs it. Each node is a real process under ptrace and
+//! requests or the client program that perform operations. [`Server::try_out`] checks the
+//! description, and [`Server::run`] runs a plan. Each node is a real process under ptrace and
 //! seccomp, and Squall acts as its kernel: it runs one thread at a time, and implements clocks,
 //! randomness, sockets and files on top of the simulator. The same seed therefore gives the same
 //! run.
@@ -14,10 +14,12 @@
 #![cfg_attr(not(all(target_os = "linux", target_arch = "x86_64")), allow(dead_code))]
 
 mod description;
+mod findings;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod linux;
 mod operations;
 mod scenarios;
+mod server;
 mod template;
 #[cfg(all(test, target_os = "linux", target_arch = "x86_64"))]
 mod tests;
@@ -27,21 +29,19 @@ mod unavailable;
 
 use std::path::PathBuf;
 
-pub use description::{KernelOptions, Server, ServerConfig, description_schema};
+pub use description::{description_schema, is_description};
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
-pub use linux::ServerNode;
-pub use trial::Trial;
+use linux as platform;
+pub use server::{KernelOptions, Server};
+pub use trial::TrialRun;
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
-pub use unavailable::ServerNode;
+use unavailable as platform;
 
 /// A commented description of etcd, to be adapted to another server.
 pub const EXAMPLE: &str = include_str!("example.toml");
 
-/// The log target of the server's standard output and standard error.
-pub const LOG_TARGET: &str = "server";
-
-/// The log target of the HTTP client or client program that performs operations.
-pub const CLIENT_LOG_TARGET: &str = "client";
+/// The `program` of the `log.line` events that are remarks of the simulated kernel.
+pub const NOTE_PROGRAM: &str = "squall";
 
 /// An error indicating that a server cannot be tested.
 #[derive(Debug, thiserror::Error)]
@@ -59,11 +59,21 @@ pub enum Error {
     #[error("{}", .0.render(false))]
     Invalid(Box<squall_scenario::Diagnostics>),
     /// The server doesn't work even without faults.
-    #[error("{name} does not work in a trial run without faults: {problem}")]
+    #[error("{name} does not work as described: {problem}")]
     Trial {
         /// The server's name.
         name: String,
         /// The problem, and what to check.
+        problem: String,
+        /// The run that has shown the problem.
+        run: Box<TrialRun>,
+    },
+    /// A scenario needs something that the server doesn't have.
+    #[error("{name} cannot run this scenario: {problem}")]
+    Scenario {
+        /// The server's name.
+        name: String,
+        /// The problem.
         problem: String,
     },
 }

@@ -5,7 +5,6 @@
 //! anywhere, and the server only ever stores the escaped form.
 
 use std::fmt::Write as _;
-use std::net::SocketAddrV4;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -14,19 +13,101 @@ use squall_system::{
 };
 
 use crate::description::describe_node;
-use crate::template::{Captures, Pattern, Placeholder, Template};
+use crate::template::{Captures, MissingFile, Pattern, Placeholder, Template, Variables};
 
-/// The request for one kind of operation, and the meaning of its responses.
-#[derive(Debug)]
+/// The words with which servers report errors, sometimes with a status code for success.
+pub(crate) const ALARMS: [&str; 7] =
+    ["error", "fail", "timeout", "timed out", "exception", "unavailable", "deadline"];
+
+/// The meaning of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Meaning {
+    /// The key is absent, or a comparison has failed.
+    Negative,
+    /// The request had no effect and never will.
+    Refused,
+    Ok,
+}
+
+/// An HTTP request, and the meaning of its responses.
+#[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     /// The method and the path.
     pub(crate) request: Template,
     pub(crate) body: Template,
-    pub(crate) ok: Pattern,
-    /// The responses that mean that the key is absent, or that a comparison has failed.
-    pub(crate) negative: Vec<Pattern>,
-    /// The responses that mean that the request had no effect and never will.
-    pub(crate) refused: Vec<Pattern>,
+    pub(crate) patterns: Vec<(Meaning, Pattern)>,
+}
+
+/// An HTTP request without its headers.
+pub(crate) struct HttpRequest {
+    /// The method and the path.
+    pub(crate) line: String,
+    pub(crate) body: String,
+}
+
+impl Endpoint {
+    pub(crate) fn fill(
+        &self,
+        variables: Variables<'_>,
+        value: &dyn Fn(Placeholder) -> String,
+    ) -> Result<HttpRequest, MissingFile> {
+        let line = self.request.fill(variables, value)?;
+        Ok(HttpRequest { line, body: self.body.fill(variables, value)? })
+    }
+
+    /// Returns the request for an operation, which may compare the key's `version`.
+    pub(crate) fn fill_operation(
+        &self,
+        variables: Variables<'_>,
+        op: &Op,
+        version: &str,
+    ) -> Result<HttpRequest, MissingFile> {
+        use Placeholder::{Expect, ExpectBase64, Key, KeyBase64, ValueBase64, Version};
+        self.fill(variables, &|placeholder| {
+            let bytes = match placeholder {
+                Version => return version.to_owned(),
+                Key | KeyBase64 => Some(op.key()),
+                Expect | ExpectBase64 => op.expected_value().flatten(),
+                _ => op.value(),
+            };
+            let text = escape(bytes.map_or(&[], |bytes| bytes));
+            match placeholder {
+                KeyBase64 | ValueBase64 | ExpectBase64 => BASE64.encode(text),
+                _ => text,
+            }
+        })
+    }
+
+    /// Returns this endpoint with the values of a node for `{id}` and `{ip}` in its patterns.
+    pub(crate) fn about(&self, node: NodeId) -> Endpoint {
+        let value = |placeholder| describe_node(node, placeholder);
+        let patterns = self.patterns.iter().map(|(meaning, own)| (*meaning, own.bind(&value)));
+        Endpoint { patterns: patterns.collect(), ..self.clone() }
+    }
+
+    pub(crate) fn sends_version(&self) -> bool {
+        [&self.request, &self.body].iter().any(|text| text.contains(&[Placeholder::Version]))
+    }
+
+    /// Interprets a response, given as its status code, a space and its body.
+    ///
+    /// Of the patterns that match, the one with the most literal text applies. A response that has
+    /// one of the `alarms` is not a definite result, unless the pattern has that word too.
+    pub(crate) fn interpret<'a>(
+        &self,
+        response: &'a str,
+        alarms: &[&str],
+    ) -> Option<(Meaning, Captures<'a>)> {
+        let matches = self.patterns.iter().filter_map(|(meaning, pattern)| {
+            Some((pattern.literal_text(), *meaning, pattern.match_start(response)?))
+        });
+        let (literal, meaning, captures) =
+            matches.max_by_key(|(literal, meaning, _)| (literal.len(), *meaning))?;
+        let response = response.to_lowercase();
+        let is_alarming = |text: &str| alarms.iter().any(|word| text.contains(word));
+        let is_doubtful = is_alarming(&response) && !is_alarming(&literal.to_lowercase());
+        (meaning == Meaning::Refused || !is_doubtful).then_some((meaning, captures))
+    }
 }
 
 /// The addition or removal of one voter.
@@ -39,10 +120,9 @@ pub(crate) struct MemberChange {
 /// The request that lists the members of the cluster.
 #[derive(Debug)]
 pub(crate) struct MemberList {
-    pub(crate) request: String,
-    pub(crate) body: String,
+    pub(crate) endpoint: Endpoint,
     /// The text that lists one member.
-    pub(crate) entry: Template,
+    pub(crate) entry: Pattern,
 }
 
 impl MemberList {
@@ -58,12 +138,9 @@ impl MemberList {
     }
 }
 
-/// A server's HTTP interface.
+/// A server's key-value interface over HTTP.
 #[derive(Debug)]
 pub(crate) struct Operations {
-    pub(crate) port: u16,
-    /// The additional header lines of every request, each with its line ending.
-    pub(crate) headers: String,
     pub(crate) get: Endpoint,
     pub(crate) put: Endpoint,
     pub(crate) delete: Option<Endpoint>,
@@ -77,18 +154,17 @@ pub(crate) struct Operations {
 
 impl Operations {
     pub(crate) fn capabilities(&self) -> Capabilities {
-        let (delete, append, cas) =
-            (self.delete.is_some(), self.append.is_some(), self.cas.is_some());
         Capabilities {
-            delete,
-            append,
-            cas,
+            delete: self.delete.is_some(),
+            append: self.append.is_some(),
+            cas: self.cas.is_some(),
             membership: self.changes.is_some(),
             ..Capabilities::NONE
         }
     }
 
-    fn endpoint(&self, op: &Op) -> Option<&Endpoint> {
+    /// Returns the request for an operation, or `None` if the server doesn't support it.
+    pub(crate) fn endpoint(&self, op: &Op) -> Option<&Endpoint> {
         match op {
             Op::Get { .. } => Some(&self.get),
             Op::Put { .. } => Some(&self.put),
@@ -100,82 +176,29 @@ impl Operations {
         }
     }
 
-    /// Returns the HTTP request for an operation, or `None` if the server doesn't support it.
-    pub(crate) fn request(&self, op: &Op, host: SocketAddrV4) -> Option<String> {
-        use Placeholder::{Expect, ExpectBase64, Key, KeyBase64, ValueBase64};
-        let value = |placeholder| {
-            let bytes = match placeholder {
-                Key | KeyBase64 => Some(op.key()),
-                Expect | ExpectBase64 => op.expected_value().flatten(),
-                _ => op.value(),
-            };
-            let text = escape(bytes.map_or(&[], |bytes| bytes));
-            if matches!(placeholder, KeyBase64 | ValueBase64 | ExpectBase64) {
-                BASE64.encode(text)
-            } else {
-                text
-            }
-        };
-        let endpoint = self.endpoint(op)?;
-        Some(self.format(&endpoint.request.fill(&value), &endpoint.body.fill(&value), host))
-    }
-
-    /// Returns the text of an HTTP request, given its method and path, and its body.
-    pub(crate) fn format(&self, request: &str, body: &str, host: SocketAddrV4) -> String {
-        let (len, headers) = (body.len(), &self.headers);
-        format!(
-            "{request} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {len}\r\n{headers}\r\n{body}"
-        )
-    }
-
-    fn change_endpoint(&self, change: MemberChange) -> Option<&Endpoint> {
+    pub(crate) fn change_endpoint(&self, change: MemberChange) -> Option<&Endpoint> {
         self.changes.as_ref().map(|(add, remove)| if change.adds { add } else { remove })
     }
+}
 
-    /// Returns the HTTP request for a membership change. `name` is the server's name for the node.
-    pub(crate) fn change_request(
-        &self,
-        change: MemberChange,
-        name: &str,
-        host: SocketAddrV4,
-    ) -> Option<String> {
-        let value = |placeholder| {
-            describe_node(change.node, placeholder).unwrap_or_else(|| name.to_owned())
-        };
-        let endpoint = self.change_endpoint(change)?;
-        Some(self.format(&endpoint.request.fill(&value), &endpoint.body.fill(&value), host))
+/// Returns the name of the description's table for an operation.
+pub(crate) fn table_name(op: &Op) -> &'static str {
+    match op {
+        Op::Cas { expect: None, .. } => "create",
+        _ => op.kind().name(),
     }
+}
 
-    /// Interprets the response to a membership change. Returns `None` if no pattern matches.
-    pub(crate) fn change_reply(&self, change: MemberChange, response: &str) -> Option<Reply> {
-        let endpoint = self.change_endpoint(change)?;
-        let is_refused =
-            endpoint.refused.iter().any(|pattern| pattern.match_start(response).is_some());
-        let refusal = is_refused.then_some(Reply::Failed(Refusal::Overloaded));
-        endpoint.ok.match_start(response).map(|_| CHANGED).or(refusal)
-    }
-
-    /// Interprets a response, given as its status code, a space and its body. Returns `None` if no
-    /// pattern matches.
-    pub(crate) fn reply(&self, op: &Op, response: &str) -> Option<Reply> {
-        let endpoint = self.endpoint(op)?;
-        let first = |patterns: &[Pattern]| {
-            patterns.iter().find_map(|pattern| pattern.match_start(response))
-        };
-        let output = match (op, endpoint.ok.match_start(response)) {
-            (Op::Get { .. }, Some(captures)) => {
-                Output::Value(Some(captured_value(&captures).into()))
-            }
-            (Op::Cas { .. }, Some(_)) => Output::Swapped(true),
-            (_, Some(_)) => Output::Done,
-            _ if first(&endpoint.refused).is_some() => {
-                return Some(Reply::Failed(Refusal::NotLeader { hint: 0 }));
-            }
-            (Op::Get { .. }, None) => first(&endpoint.negative).and(Some(Output::Value(None)))?,
-            (_, None) => first(&endpoint.negative).and(Some(Output::Swapped(false)))?,
-        };
-        Some(success(output))
-    }
+/// Returns the reply to an operation whose response has this meaning, or `None` if the response
+/// holds no value after all.
+pub(crate) fn reply(op: &Op, meaning: Meaning, captures: &Captures<'_>) -> Option<Reply> {
+    Some(success(match (op, meaning) {
+        (_, Meaning::Refused) => return Some(Reply::Failed(Refusal::NotLeader { hint: 0 })),
+        (Op::Get { .. }, Meaning::Ok) => Output::Value(Some(captured_value(captures)?.into())),
+        (Op::Get { .. }, Meaning::Negative) => Output::Value(None),
+        (Op::Cas { .. }, _) => Output::Swapped(meaning == Meaning::Ok),
+        _ => Output::Done,
+    }))
 }
 
 /// The reply for a membership change that has taken effect.
@@ -193,12 +216,17 @@ pub(crate) fn unknown(op: &Op, reason: &'static str) -> Reply {
     if op.is_read() { Reply::Failed(Refusal::Dropped) } else { Reply::Unknown(reason) }
 }
 
-/// Decodes the value in a response. A malformed value is kept, so that the checker reports it.
-fn captured_value(captures: &Captures<'_>) -> Vec<u8> {
-    match captures.get(Placeholder::ValueBase64) {
-        Some(text) => unescape(&BASE64.decode(text).unwrap_or_else(|_| text.into())),
-        None => unescape(captures.get(Placeholder::Value).unwrap_or_default().as_bytes()),
-    }
+/// Decodes the value in a response. A malformed value is kept, so that the checker reports it, but
+/// one that reads like an error message is not a value.
+fn captured_value(captures: &Captures<'_>) -> Option<Vec<u8>> {
+    const WORD_LETTERS: usize = 4;
+    let text = match captures.get(Placeholder::ValueBase64) {
+        Some(text) => BASE64.decode(text).unwrap_or_else(|_| text.into()),
+        None => captures.get(Placeholder::Value).unwrap_or_default().into(),
+    };
+    let has_word = text.windows(WORD_LETTERS).any(|run| run.iter().all(u8::is_ascii_alphabetic));
+    let is_escaped = text.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-~".contains(byte));
+    (is_escaped || !has_word).then(|| unescape(&text))
 }
 
 /// Replaces each byte other than a letter, a digit, `.`, `_` or `-` with `~` and two hex digits.
@@ -234,6 +262,34 @@ pub(crate) fn unescape(mut text: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn endpoint(patterns: &[(Meaning, &str)]) -> Endpoint {
+        let parse = |text| Template::parse(text, Placeholder::ALL[..].into()).unwrap();
+        let patterns = patterns.iter().map(|(meaning, text)| (*meaning, parse(text).into()));
+        Endpoint { request: parse(""), body: parse(""), patterns: patterns.collect() }
+    }
+
+    #[test]
+    fn most_specific_pattern_determines_the_meaning() {
+        let get = endpoint(&[(Meaning::Ok, "200 {value}"), (Meaning::Negative, "200 no such key")]);
+        let meaning = |response| get.interpret(response, &[]).map(|(meaning, _)| meaning);
+        assert_eq!(meaning("200 no such key"), Some(Meaning::Negative));
+        assert_eq!(meaning("200 1.1"), Some(Meaning::Ok));
+        assert_eq!(meaning("500 1.1"), None);
+    }
+
+    #[test]
+    fn unexpected_error_is_never_a_definite_outcome() {
+        let put = endpoint(&[(Meaning::Ok, "200"), (Meaning::Refused, "503")]);
+        assert!(put.interpret("200 Error: no leader", &ALARMS).is_none());
+        assert!(put.interpret("200 {\"error\":null}", &ALARMS[1..]).is_some());
+        assert!(put.interpret("503 error", &ALARMS).is_some());
+        let get = endpoint(&[(Meaning::Ok, "200 {value}"), (Meaning::Negative, "200 error: none")]);
+        assert!(get.interpret("200 error: none", &ALARMS).is_some());
+        let value = |response| captured_value(&get.interpret(response, &[]).unwrap().1);
+        assert_eq!(value("200 try again later"), None);
+        assert_eq!(value("200 1.\u{1}"), Some(b"1.\x01".to_vec()));
+    }
 
     #[test]
     fn concatenated_escapes_decode_to_the_concatenation() {

@@ -1,5 +1,7 @@
 //! Adapts the built-in scenarios to a server's timeouts and to the cost of its operations.
 
+mod swarm;
+
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Scenario, format_duration};
 use squall_system::options::MILLISECOND;
@@ -12,28 +14,30 @@ use crate::Server;
 /// and the disk are properties of the hardware, so they stay as they are.
 const SCALED: [&str; 6] = ["assert", "fault", "limits", "op", "swarm", "workload"];
 
-/// The replacement for `swarm`, most of whose faults wait for Raft events that a server doesn't
-/// report.
-const SWARM: &str = include_str!("swarm.toml");
-
 /// The pause between a client's operations, unless the scenario specifies one.
 const THINK: Nanos = 100 * MILLISECOND;
 
 impl Server {
     /// Adapts the `text` of the built-in scenario `name` to this server.
     ///
-    /// The faults, workload and limits are stretched to `timescale`, which [`try_out`](Self::try_out)
-    /// returns, and clients are slower by default. `swarm` is replaced by a variant for servers.
+    /// The faults, workload and limits are stretched to the timescale that the
+    /// [trial](Self::try_out) has measured, and clients are slower by default. `swarm` is replaced
+    /// by a variant for servers.
     ///
     /// # Panics
     ///
     /// Panics if `text` is not valid TOML.
     #[must_use]
-    pub fn adapt_scenario(&self, name: &str, text: &str, timescale: Nanos) -> String {
-        let text = if name == "swarm" { SWARM } else { text };
-        let mut scenario = text.parse().expect("a built-in scenario is valid TOML");
+    pub fn adapt_scenario(&self, name: &str, text: &str) -> String {
+        if name == "swarm" {
+            return swarm::build(&self.description, &self.findings).to_string();
+        }
+        let mut scenario: Table = text.parse().expect("a built-in scenario is valid TOML");
         add_defaults(&mut scenario);
-        stretch_sections(&mut scenario, timescale);
+        stretch_sections(&mut scenario, self.findings.timescale);
+        if self.description.is_single_node {
+            set_default(&mut scenario, "cluster", "nodes", 1.into());
+        }
         scenario.to_string()
     }
 }
@@ -50,13 +54,24 @@ fn add_defaults(scenario: &mut Table) {
         ("workload", "pace", table("closed", table("think", duration(THINK)))),
     ];
     for (section, key, value) in defaults {
-        let mut draws = scenario.get("draw").and_then(Value::as_array).into_iter().flatten();
-        if !draws.any(|draw| draw.get(format!("{section}.{key}")).is_some())
-            && let Value::Table(section) = scenario.entry(section).or_insert(Table::new().into())
-        {
-            section.entry(key).or_insert(value);
-        }
+        set_default(scenario, section, key, value);
     }
+}
+
+/// Sets a key that the scenario neither sets nor draws.
+fn set_default(scenario: &mut Table, section: &str, key: &str, value: Value) {
+    let mut draws = scenario.get("draw").and_then(Value::as_array).into_iter().flatten();
+    if !draws.any(|draw| draw.get(format!("{section}.{key}")).is_some())
+        && let Value::Table(section) = scenario.entry(section).or_insert(Table::new().into())
+    {
+        section.entry(key).or_insert(value);
+    }
+}
+
+/// Converts a duration of a built-in scenario to one for a server with this timescale.
+fn stretched(duration: Nanos, timescale: Nanos) -> Nanos {
+    let default = PortableSettings::default().election_timeout();
+    (u128::from(duration) * u128::from(timescale.max(default)) / u128::from(default)) as Nanos
 }
 
 /// Stretches the values of a scenario, or of a `[[draw]]` entry, whose keys are paths.
@@ -78,11 +93,8 @@ fn stretch_sections(table: &mut Table, timeout: Nanos) {
 fn stretch(value: &mut Value, timeout: Nanos) {
     match value {
         Value::String(text) => {
-            let default = PortableSettings::default().election_timeout();
-            if let Some(duration) = parse_duration(text).filter(|_| timeout > default) {
-                *text = format_duration(
-                    (u128::from(duration) * u128::from(timeout) / u128::from(default)) as Nanos,
-                );
+            if let Some(duration) = parse_duration(text) {
+                *text = format_duration(stretched(duration, timeout));
             }
         }
         Value::Array(values) => values.iter_mut().for_each(|value| stretch(value, timeout)),

@@ -1,7 +1,10 @@
 //! Text with placeholders such as `{ip}`: templates that are filled in, and patterns that are
 //! matched.
 //!
-//! Braces that don't enclose a lowercase word are ordinary text, so JSON needs no escaping.
+//! Braces that don't enclose a lowercase word are ordinary text, so JSON needs no escaping. So is
+//! a shell's `${name}`.
+
+use std::fmt;
 
 squall_system::named! {
     /// A name that can appear in braces.
@@ -12,10 +15,12 @@ squall_system::named! {
         Ip = "ip",
         /// The number of initial members.
         Nodes = "nodes",
-        /// The `member` template for each initial member, separated by commas.
+        /// The `member` template for each initial member, joined with `separator`.
         Cluster = "cluster",
         /// The directory that contains the description.
         Here = "here",
+        /// The number of seconds for which faults will go on.
+        Seconds = "seconds",
         /// An operation's key.
         Key = "key",
         /// An operation's key, in base64.
@@ -28,6 +33,10 @@ squall_system::named! {
         Expect = "expect",
         /// The value that a compare-and-swap expects, in base64.
         ExpectBase64 = "expect:base64",
+        /// The version of a key, which a compare-and-swap sends instead of the expected value.
+        Version = "version",
+        /// A part of a replica's digest.
+        Digest = "digest",
         /// The server's own name for a member.
         Member = "member",
         /// A Raft term.
@@ -39,28 +48,81 @@ squall_system::named! {
 enum Part {
     Text(String),
     Placeholder(Placeholder),
+    /// The chosen alternative of the setting at this position.
+    Setting(usize),
+    /// The contents of a file in the operator's directory.
+    File(String),
+}
+
+/// The names that a template may contain.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Scope<'a> {
+    pub(crate) placeholders: &'a [Placeholder],
+    pub(crate) settings: &'a [String],
+    /// Whether `{file:NAME}` is allowed.
+    pub(crate) has_files: bool,
+}
+
+impl<'a> From<&'a [Placeholder]> for Scope<'a> {
+    fn from(placeholders: &'a [Placeholder]) -> Self {
+        Scope { placeholders, ..Scope::default() }
+    }
+}
+
+/// The values of settings and files in one run.
+#[derive(Clone, Copy)]
+pub(crate) struct Variables<'a> {
+    pub(crate) settings: &'a [String],
+    pub(crate) read_file: &'a dyn Fn(&str) -> Option<String>,
+}
+
+impl Variables<'_> {
+    pub(crate) const NONE: Variables<'static> = Variables { settings: &[], read_file: &|_| None };
+}
+
+/// The name of a file that a template needs, and that the operator's directory doesn't have yet.
+#[derive(Clone, Debug)]
+pub(crate) struct MissingFile(pub(crate) String);
+
+impl fmt::Display for MissingFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "no program of the operator has written the file `{}`", self.0)
+    }
 }
 
 /// Text in which placeholders are replaced by values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Template(Vec<Part>);
 
+/// Returns whether `text` has the form of a placeholder's or a setting's name.
+pub(crate) fn is_name(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_lowercase())
+        && text.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | ':' | '-'))
+}
+
+fn file_name(text: &str) -> Option<&str> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    text.strip_prefix("file:").filter(|name| !name.is_empty() && name.chars().all(is_allowed))
+}
+
 impl Template {
-    /// Parses a template. Returns the name of the first placeholder that is not `allowed`, if any.
-    pub(crate) fn parse<'a>(text: &'a str, allowed: &[Placeholder]) -> Result<Self, &'a str> {
-        let is_name = |name: &str| {
-            name.starts_with(|c: char| c.is_ascii_lowercase())
-                && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | ':' | '-'))
-        };
-        let (mut parts, mut start) = (Vec::new(), 0);
+    /// Parses a template. Returns the first name that is not in `scope`, if any.
+    pub(crate) fn parse<'a>(text: &'a str, scope: Scope<'_>) -> Result<Self, &'a str> {
+        let mut parts = Vec::new();
+        let mut start = 0;
         for (at, _) in text.match_indices('{') {
-            let Some((name, _)) = text[at + 1..].split_once('}').filter(|(name, _)| is_name(name))
-            else {
+            let Some((name, _)) = text[at + 1..].split_once('}') else { break };
+            if text[..at].ends_with('$') || !is_name(name) && file_name(name).is_none() {
                 continue;
-            };
+            }
             let placeholder =
-                Placeholder::named(name).filter(|known| allowed.contains(known)).ok_or(name)?;
-            parts.extend([Part::Text(text[start..at].to_owned()), Part::Placeholder(placeholder)]);
+                Placeholder::named(name).filter(|own| scope.placeholders.contains(own));
+            let setting = scope.settings.iter().position(|own| own == name);
+            let file = file_name(name).filter(|_| scope.has_files);
+            let part = (placeholder.map(Part::Placeholder))
+                .or(setting.map(Part::Setting))
+                .or(file.map(|name| Part::File(name.to_owned())));
+            parts.extend([Part::Text(text[start..at].to_owned()), part.ok_or(name)?]);
             start = at + name.len() + 2;
         }
         parts.push(Part::Text(text[start..].to_owned()));
@@ -73,18 +135,33 @@ impl Template {
             .any(|part| matches!(part, Part::Placeholder(own) if placeholders.contains(own)))
     }
 
-    pub(crate) fn fill(&self, value: &dyn Fn(Placeholder) -> String) -> String {
+    /// Returns the positions of the settings that the template contains.
+    pub(crate) fn settings(&self) -> impl Iterator<Item = usize> {
+        self.0.iter().filter_map(|part| match part {
+            Part::Setting(position) => Some(*position),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn fill(
+        &self,
+        variables: Variables<'_>,
+        value: &dyn Fn(Placeholder) -> String,
+    ) -> Result<String, MissingFile> {
         let fill = |part: &Part| match part {
-            Part::Text(text) => text.clone(),
-            Part::Placeholder(placeholder) => value(*placeholder),
+            Part::Text(text) => Ok(text.clone()),
+            Part::Placeholder(placeholder) => Ok(value(*placeholder)),
+            Part::Setting(position) => Ok(variables.settings[*position].clone()),
+            Part::File(name) => {
+                (variables.read_file)(name).ok_or_else(|| MissingFile(name.clone()))
+            }
         };
         self.0.iter().map(fill).collect()
     }
 
-    /// Returns a pattern in which the placeholders for which `value` has a result are literal text.
-    pub(crate) fn bind(&self, value: &dyn Fn(Placeholder) -> Option<String>) -> Pattern {
-        let text = self.fill(&|name| value(name).unwrap_or_else(|| format!("{{{}}}", name.name())));
-        Template::parse(&text, &Placeholder::ALL).expect("the template is valid").into()
+    /// Fills a template that can contain nothing but placeholders.
+    pub(crate) fn fill_placeholders(&self, value: &dyn Fn(Placeholder) -> String) -> String {
+        self.fill(Variables::NONE, value).expect("the template contains no file")
     }
 }
 
@@ -104,7 +181,11 @@ pub(crate) struct Captures<'a>(Vec<(Placeholder, &'a str)>);
 
 impl<'a> Captures<'a> {
     pub(crate) fn get(&self, placeholder: Placeholder) -> Option<&'a str> {
-        self.0.iter().find(|(own, _)| *own == placeholder).map(|(_, text)| *text)
+        self.all(placeholder).next()
+    }
+
+    pub(crate) fn all(&self, placeholder: Placeholder) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter(move |(own, _)| *own == placeholder).map(|(_, text)| *text)
     }
 }
 
@@ -117,6 +198,7 @@ impl From<Template> for Pattern {
                 Part::Text(text) => {
                     gaps.extend(text.split('*').map(|text| (capture.take(), text.to_owned())))
                 }
+                Part::Setting(_) | Part::File(_) => unreachable!("a pattern has no variables"),
             }
         }
         let prefix = if gaps.is_empty() { String::new() } else { gaps.remove(0).1 };
@@ -125,6 +207,27 @@ impl From<Template> for Pattern {
 }
 
 impl Pattern {
+    /// Returns a pattern in which the placeholders for which `value` has a result are literal text.
+    pub(crate) fn bind(&self, value: &dyn Fn(Placeholder) -> Option<String>) -> Pattern {
+        let mut bound = Pattern { prefix: self.prefix.clone(), gaps: Vec::new() };
+        for (placeholder, end) in &self.gaps {
+            match placeholder.and_then(value) {
+                Some(text) => {
+                    let literal = bound.gaps.last_mut().map_or(&mut bound.prefix, |(_, end)| end);
+                    literal.extend([text.as_str(), end]);
+                }
+                None => bound.gaps.push((*placeholder, end.clone())),
+            }
+        }
+        bound
+    }
+
+    /// Returns the text that the pattern requires, without its gaps.
+    pub(crate) fn literal_text(&self) -> String {
+        let ends = self.gaps.iter().map(|(_, end)| end.as_str());
+        [self.prefix.as_str()].into_iter().chain(ends).collect()
+    }
+
     /// Matches the pattern against the start of `text`. A final placeholder captures the rest.
     pub(crate) fn match_start<'a>(&self, text: &'a str) -> Option<Captures<'a>> {
         let (mut rest, mut captures) = (text.strip_prefix(&self.prefix)?, Vec::new());
@@ -154,14 +257,17 @@ mod tests {
 
     #[test]
     fn only_lowercase_words_in_braces_are_placeholders() {
-        let template = Template::parse(r#"{"a":{"key":"{key}"}} {} {x=1}"#, &[Key]).unwrap();
-        assert_eq!(template.fill(&|_| "k".into()), r#"{"a":{"key":"k"}} {} {x=1}"#);
-        assert_eq!(Template::parse("/{value}", &[Key]).unwrap_err(), "value");
+        let parse = |text| Template::parse(text, [Key][..].into());
+        let template = parse(r#"{"a":{"key":"{key}"}} {} {x=1} ${x}"#).unwrap();
+        let filled = template.fill_placeholders(&|_| "k".into());
+        assert_eq!(filled, r#"{"a":{"key":"k"}} {} {x=1} ${x}"#);
+        assert_eq!(parse("/{value}").unwrap_err(), "value");
+        assert_eq!(parse("{file:token}").unwrap_err(), "file:token");
     }
 
     #[test]
     fn placeholder_captures_up_to_the_next_literal_text() {
-        let pattern = |text| Pattern::from(Template::parse(text, &[Value]).unwrap());
+        let pattern = |text| Pattern::from(Template::parse(text, [Value][..].into()).unwrap());
         let value =
             |text, response| pattern(text).match_start(response).map(|found| found.get(Value));
         assert_eq!(
@@ -172,6 +278,8 @@ mod tests {
         assert_eq!(value("200", "200 x"), Some(None));
         assert_eq!(value("200", "500 200"), None);
         assert_eq!(value("200 *x*y", "200 yx"), None);
+        let bound = pattern("*<{value}>*!").bind(&|_| Some("a*".to_owned()));
+        assert!(bound.match_start("<b> <a*> !").is_some() && bound.match_start("<ab>!").is_none());
         assert!(pattern("is * leader").find("n1 is the leader now").is_some());
     }
 }

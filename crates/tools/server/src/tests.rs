@@ -1,21 +1,21 @@
 //! Runs the `server-fixture` example in the simulator.
 
 mod conformance;
+mod operator;
 mod storage;
+mod trial;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::mpsc;
 
-use squall_simulator::{RunReport, build_plan, run_system};
-use squall_system::diagnostics::DiagnosticsContext;
+use squall_simulator::{RunReport, build_plan};
 use squall_system::{DiskError, HaltReason, Nanos, Role};
 use squall_trace::{EventKind, Verdict};
 
-use crate::{Server, ServerNode};
+use crate::Server;
 
 const INTERFACE: &str = r#"
 election-timeout = "100ms"
@@ -89,6 +89,10 @@ impl Run {
     fn assert_logged(&self, line: &str) {
         assert!(self.log.iter().any(|logged| logged == line), "{line:?} is not in {:#?}", self.log);
     }
+
+    fn signature(&self) -> String {
+        self.report.verdict.signature().unwrap_or_else(|| format!("{:?}", self.report.verdict))
+    }
 }
 
 /// Runs one node with one client for 300 ms, unless `settings` override that.
@@ -102,23 +106,22 @@ fn run(server: &Server, seed: u64, faults: &str, settings: &[(&str, &str)]) -> R
         settings.iter().map(|&(key, value)| (key.into(), value.into())).collect();
     let scenario = squall_scenario::parse_scenario("test.toml", &text, &settings)
         .unwrap_or_else(|error| panic!("{}", error.render(false)));
-    let ((sender, log), mut events) = (mpsc::channel(), Vec::new());
-    let context =
-        DiagnosticsContext::default().with_log_sink("server".parse().unwrap(), move |record| {
-            sender.send(record.clone()).unwrap();
-        });
-    let (plan, config) = (build_plan(&scenario, seed), server.config(&scenario));
-    let report = context.scope(|| {
-        run_system::<ServerNode>(&plan, &config, &mut |event| events.push(event.kind.clone()))
+    let mut events = Vec::new();
+    let mut log = Vec::new();
+    let mut other_logs = Vec::new();
+    let report = server.run(&build_plan(&scenario, seed), None, &mut |event| {
+        match &event.kind {
+            EventKind::Log { node: 1, text, .. } => log.push(text.to_string()),
+            EventKind::Log { text, .. } => other_logs.push((event.at, text.to_string())),
+            _ => {}
+        }
+        events.push(event.kind.clone());
     });
-    let (log, others): (Vec<_>, Vec<_>) = log.try_iter().partition(|record| record.turn.node == 1);
-    let log = log.into_iter().map(|record| record.message).collect();
-    let other_logs = others.into_iter().map(|record| (record.turn.at, record.message)).collect();
     Run { report, events, log, other_logs }
 }
 
 fn trial_error(description: &str) -> String {
-    load(description).unwrap().try_out().unwrap_err().to_string()
+    load(description).unwrap().try_out(None).unwrap_err().to_string()
 }
 
 #[test]
@@ -331,7 +334,7 @@ fn client_program_performs_the_operations() {
     let description = |server: &str, client: &str| {
         let path = fixture_path();
         format!(
-            "command = ['{path}', '{server}']\nelection-timeout = '100ms'\n\
+            "command = ['{path}', '{server}']\nelection-timeout = '100ms'\nsingle-node = true\n\
              client.command = ['{path}', '{client}']"
         )
     };
@@ -344,6 +347,10 @@ fn client_program_performs_the_operations() {
         verdict("rename-unsynced").signature().as_deref(),
         Some("durability/acked-write-lost")
     );
+    let crash = "[[fault]]\ncrash = { at = '100ms', for = '10ms', node = 'n1' }";
+    let crashed = run(&load(&description("rename", "client")).unwrap(), 1, crash, &[]);
+    assert_eq!(crashed.report.verdict, Verdict::Pass);
+    assert_eq!(crashed.log.iter().filter(|line| *line == "the client has started").count(), 1);
     for (client, expected) in
         [("chatter", "the client program wrote `hello`"), ("watch", "the client program failed")]
     {
@@ -434,31 +441,16 @@ fn server_can_be_the_child_of_a_launch_script() {
 }
 
 #[test]
-fn trial_names_mistakes_in_the_description() {
-    let correct = description(&["first-only", "{id}"]);
-    load(&correct).unwrap().try_out().unwrap();
-    for (from, to, expected) in [
-        ("port = 80", "port = 8", "nothing is listening on 127.0.0.1"),
-        ("ok = \"204\"", "ok = \"200\"", "no pattern of [put] matches the response `204`"),
-        ("200 {value}", "200{value}", "does not capture exactly the value"),
-        (
-            "\"{id}\"",
-            "\"{id}\", \"{nodes}\"",
-            "not a cluster of 1; if that is expected, set `min-nodes",
-        ),
-        ("leading in", "led in", "no node logged a line that matches `leader`"),
-    ] {
-        let error = trial_error(&correct.replace(from, to));
-        assert!(error.contains(expected), "{error}");
-    }
-}
-
-#[test]
 fn invalid_description_is_reported_with_its_location() {
     for (from, to, expected, line) in [
         ("port =", "prot =", "unknown key `prot`", 3),
+        ("port =", "prot =", "did you mean `port`?", 3),
         ("port = 80", "", "missing key `port`", 1),
-        ("port = 80", "client.command = ['sh']", "replaces the HTTP interface", 3),
+        ("port = 80", "port = 80\nsettings.size = [1, 2]", "`size` has no effect", 4),
+        ("port = 80", "port = 80\ninit = { body = 'x' }", "neither a program nor a request", 1),
+        ("port = 80", "port = 80\ndigest.request = 'GET /'", "digest is not captured", 4),
+        ("\"204\"", "\"done\"", "the pattern has no status code", 7),
+        ("port = 80", "client.command = ['sh']", "replaces the HTTP interface", 6),
         ("port = 80", "port = 80\nmin-nodes = 0", "expected 1, 2 or 3", 4),
         ("= 80", "= 0", "invalid value", 3),
         ("100ms", "fast", "invalid election timeout `fast`", 2),
@@ -470,7 +462,7 @@ fn invalid_description_is_reported_with_its_location() {
         ("put =", "add =", "unknown placeholder `{key}`", 7),
         (
             "port = 80",
-            "port = 80\nadd = { request = 'PUT /{id}', ok = '' }",
+            "port = 80\nadd = { request = 'PUT /{id}', ok = '200' }",
             "require each other",
             4,
         ),
@@ -488,24 +480,6 @@ fn invalid_description_is_reported_with_its_location() {
             "{error}"
         );
     }
-}
-
-#[test]
-fn successful_trial_notes_the_missing_calls() {
-    let script = format!("{0} watch; exec {0} first-only $0", fixture_path());
-    let server = load(&format!("command = ['sh', '-c', '{script}', '{{id}}']{INTERFACE}")).unwrap();
-    assert_eq!(
-        Vec::from_iter(server.try_out().unwrap().notes),
-        ["note: Squall does not simulate `inotify_init1`, so it failed with ENOSYS"]
-    );
-}
-
-#[test]
-fn timescale_covers_a_slow_start() {
-    let timescale = |mode| fixture(&[mode, "{id}"]).try_out().unwrap().timescale;
-    assert!(
-        timescale("first-only") < 1_000_000_000 && timescale("first-only-late") >= 2_000_000_000
-    );
 }
 
 #[test]
@@ -532,7 +506,7 @@ fn every_built_in_scenario_stays_valid_when_it_is_adapted() {
             squall_scenario::parse_scenario(name, text, &[])
                 .unwrap_or_else(|error| panic!("{}", error.render(false)))
         };
-        let adapted = server.adapt_scenario(name, &text, 1_000_000_000);
+        let adapted = server.adapt_scenario(name, &text);
         assert!(parse(&adapted).limits.duration > parse(&text).limits.duration, "{name}");
     }
 }

@@ -1,180 +1,425 @@
-//! The trial run, which distinguishes a mistake in the setup from a bug in the server.
+//! The trial, which distinguishes a mistake in the description from a bug in the server.
 //!
-//! A server that cannot start, or whose responses match no pattern, would otherwise fail every seed
-//! with a liveness violation.
+//! A server that cannot start, or whose responses are misread, would otherwise fail every seed. The
+//! trial is a series of runs without random faults, which exercise everything that the description
+//! says. It also establishes the [`Findings`] on which later runs depend.
+//!
+//! The trial must not reject a server for a real bug, because that would keep a sweep from reporting
+//! it. So it accepts a lost write, a stale read and a failed failover, unless it can point to the
+//! mistake that explains them.
+
+mod certificates;
+mod run;
+mod script;
 
 use std::collections::BTreeSet;
-use std::sync::mpsc;
+use std::path::Path;
+use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use squall_history::Outcome;
-use squall_scenario::{format_duration, parse_scenario};
-use squall_simulator::{build_plan, run_system};
-use squall_system::diagnostics::{DiagnosticsContext, Level, LogRecord, format_truncated};
-use squall_system::options::SECOND;
-use squall_system::{Nanos, Op, Output, Value};
-use squall_trace::{Event, EventKind};
+use squall_scenario::{Scenario, format_duration, parse_scenario};
+use squall_simulator::build_plan;
+use squall_system::options::{MILLISECOND, OptionValue, SECOND};
+use squall_system::{Nanos, Op, Role};
+use squall_trace::{EventKind, Phase, UnknownCause};
 
-use crate::description::Interface;
-use crate::operations::escape;
-use crate::{CLIENT_LOG_TARGET, Error, LOG_TARGET, Server, ServerNode};
+use crate::description::Description;
+use crate::findings::{Cache, Findings, Survey};
+use crate::operations::{ALARMS, escape};
+use crate::{Error, Server};
+use run::Problem;
+pub use run::TrialRun;
+use script::Script;
 
-/// The number of lines of the server's log that an error shows.
-const SHOWN_LINES: usize = 15;
+/// The number of times that the first run is repeated with a better `PATH` or date.
+const MAX_ADJUSTMENTS: usize = 4;
 
-/// The result of a successful trial run.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Trial {
-    /// The smallest multiple of the server's election timeout in which it can complete a write, and
-    /// in five of which it can start.
-    pub timescale: Nanos,
-    /// Squall's remarks in the server's log, for example on system calls that it doesn't simulate.
-    pub notes: BTreeSet<String>,
-}
+/// The number of seeds with which the cluster may fail to restart before the trial fails.
+const RESTART_SEEDS: u64 = 2;
 
-/// The results of the trial's operations.
-#[derive(Default)]
-struct Observations {
-    pending: Option<Op>,
-    written: Option<Value>,
-    has_read_back: bool,
-    /// The time of the first successful operation.
-    ready_at: Option<Nanos>,
-    attempted_at: Nanos,
-    /// The time that the successful attempt of the first write took.
-    latency: Nanos,
-    /// The first exit before the write, after which the trial restarts all nodes.
-    halt: Option<String>,
-}
+/// The number of multiples of the timescale within which a server starts or fails over.
+const TIMEOUTS_PER_RECOVERY: u64 = 6;
 
-impl Observations {
-    fn observe(&mut self, event: &Event) {
-        match &event.kind {
-            EventKind::Invoke { op, .. } => self.pending = Some((**op).clone()),
-            EventKind::Attempt { .. } => self.attempted_at = event.at,
-            EventKind::Return { outcome, .. } => match (self.pending.take(), &**outcome) {
-                (Some(Op::Put { value, .. }), Outcome::Ok { .. }) if self.written.is_none() => {
-                    (self.written, self.latency) = (Some(value), event.at - self.attempted_at);
-                }
-                (_, Outcome::Ok { output: Output::Value(value), .. }) => {
-                    self.ready_at.get_or_insert(event.at);
-                    self.has_read_back |= value.is_some() && *value == self.written;
-                }
-                _ => {}
-            },
-            EventKind::Halt { node, detail, .. } if self.written.is_none() => {
-                self.halt.get_or_insert_with(|| format!("on n{node}, {detail}"));
-            }
-            _ => {}
-        }
-    }
-}
+/// The factor by which a run is lengthened if it has ended before its last step.
+const EXTENSION: u64 = 4;
+
+/// The time after which a cluster is assumed to have completed its formation.
+const MATURITY: Nanos = 30 * SECOND;
+
+/// The number of different file operations of a first start at which crashes are aimed.
+const MAX_FIRST_START_STEPS: usize = 64;
 
 impl Server {
-    /// Checks that three nodes, and the smallest cluster, can write and read a key without faults.
+    /// Checks that the server behaves as its description says, and returns it ready for testing.
+    ///
+    /// The result is stored in the directory `cache`, and is reused until the description, a program
+    /// or one of its files changes.
     ///
     /// # Errors
     ///
     /// Returns [`Error::Trial`] if the server cannot be traced, exits, doesn't respond, or doesn't
     /// behave as its description says.
-    pub fn try_out(&self) -> Result<Trial, Error> {
-        let error = |problem| Error::Trial { name: self.name().to_owned(), problem };
-        let trial = self.try_with(3).map_err(error)?;
-        let nodes = self.description().min_nodes;
-        if nodes < 3 {
-            self.try_with(nodes).map_err(|problem| {
-                error(format!(
-                    "three nodes work, but not a cluster of {nodes}; if that is expected, set \
-                     `min-nodes = 3`\n{problem}"
-                ))
-            })?;
-        }
-        Ok(trial)
-    }
-
-    fn try_with(&self, nodes: u64) -> Result<Trial, String> {
-        let timeout = self.description().election_timeout;
-        let [attempt, patience] =
-            [4 * timeout, (20 * timeout).max(15 * SECOND)].map(format_duration);
-        // The end of every run reads all keys, writes one, restarts all nodes and reads it back.
-        let text = format!(
-            "about = 'A trial run.'\n\
-             cluster = {{ nodes = {nodes}, clients = 1 }}\n\
-             workload = {{ keys = 1, pace = {{ closed = {{ think = '1m' }} }}, \
-             mix = {{ get = 1, put = 1 }}, \
-             attempt-timeout = '{attempt}', op-timeout = '{attempt}' }}\n\
-             disk = {{ survive = 1 }}\n\
-             limits = {{ duration = '1ms', probe = 0, settle = '{patience}' }}"
-        );
-        let scenario = parse_scenario("trial.toml", &text, &[]).expect("the scenario is valid");
-        let ((sender, records), mut seen) = (mpsc::channel(), Observations::default());
-        let filter =
-            format!("{LOG_TARGET},{CLIENT_LOG_TARGET}").parse().expect("the filter is valid");
-        let context = DiagnosticsContext::default()
-            .with_log_sink(filter, move |record| drop(sender.send(record.clone())));
-        context.scope(|| {
-            let (plan, config) = (build_plan(&scenario, 1), self.config(&scenario));
-            run_system::<ServerNode>(&plan, &config, &mut |event| seen.observe(event))
-        });
-        let timescale = seen.latency.max(seen.ready_at.unwrap_or(0) / 5).max(1);
-        let records: Vec<LogRecord> = records.try_iter().collect();
-        if let Some(problem) = self.find_problem(seen, &records) {
-            return Err(problem);
-        }
-        // The server's own lines have the level `Info`.
-        let is_note =
-            |record: &LogRecord| record.target == LOG_TARGET && record.level == Level::Warn;
-        let notes = records.into_iter().filter(is_note).map(|record| record.message).collect();
-        Ok(Trial { timescale: timescale.next_multiple_of(timeout), notes })
-    }
-
-    fn find_problem(&self, seen: Observations, records: &[LogRecord]) -> Option<String> {
-        let of =
-            |target: &'static str| records.iter().filter(move |record| record.target == target);
-        let is_http = matches!(self.description().interface, Interface::Http(_));
-        let Some(written) = seen.written.filter(|_| seen.halt.is_none()) else {
-            let mut problem = seen.halt.unwrap_or_else(|| {
-                let last = [Level::Warn, Level::Info]
-                    .into_iter()
-                    .find_map(|level| of(CLIENT_LOG_TARGET).rfind(|record| record.level == level));
-                let reason = last.map_or(String::new(), |record| {
-                    format!(" ({})", format_truncated(&record.message, 500))
-                });
-                let table = if seen.ready_at.is_some() { "put" } else { "get" };
-                let keys = if is_http {
-                    format!(", `port` and [{table}]")
-                } else {
-                    " and [client]".to_owned()
-                };
-                format!("no {table} succeeded{reason}; check `command`{keys}")
-            });
-            let lines: Vec<_> = of(LOG_TARGET).filter(|record| record.turn.node == 1).collect();
-            if !lines.is_empty() {
-                problem.push_str("\nthe log of n1 ends with:");
+    pub fn try_out(&self, cache: Option<&Path>) -> Result<Server, Error> {
+        let description = &self.description;
+        let cache = cache.map(|directory| Cache::new(directory, description));
+        let findings = match cache.as_ref().and_then(Cache::load) {
+            Some(findings) => findings,
+            None => {
+                let findings = Findings::assumed(description);
+                let mut trial =
+                    Trial { description, findings, survey: Survey::default(), latency: 0 };
+                trial
+                    .conduct()
+                    .map_err(|problem| problem.into_error(description, &trial.survey))?;
+                if let Some(cache) = cache {
+                    // The only cost of a cache that cannot be written is another trial.
+                    let _ = cache.store(&trial.findings, &trial.survey.borrow());
+                }
+                trial.findings
             }
-            for record in &lines[lines.len().saturating_sub(SHOWN_LINES)..] {
-                problem.push_str(&format!("\n  {}", format_truncated(&record.message, 400)));
-            }
-            return Some(problem);
         };
-        // If the value is in no response at all, the server has lost it, which is for a real run to
-        // report.
-        let forms = [escape(&written), BASE64.encode(escape(&written))];
-        let response = of(CLIENT_LOG_TARGET)
-            .find(|record| forms.iter().any(|form| record.message.contains(form)));
-        if let Some(response) = response.filter(|_| is_http && !seen.has_read_back) {
-            let response = format_truncated(&response.message, 500);
-            return Some(format!(
-                "`ok` in [get] does not capture exactly the value `{}` from: {response}",
-                forms[0]
-            ));
-        }
-        let (_, leader) = self.description().roles.first()?;
-        let problem = "no node logged a line that matches `leader` in [log]; correct the pattern, \
-                       or remove the table";
-        let has_leader = of(LOG_TARGET).any(|record| leader.find(&record.message).is_some());
-        (!has_leader).then(|| problem.to_owned())
+        Ok(Server { description: Arc::clone(description), findings: Arc::new(findings) })
     }
+}
+
+struct Trial<'a> {
+    description: &'a Arc<Description>,
+    findings: Findings,
+    survey: Survey,
+    /// The time that a write takes.
+    latency: Nanos,
+}
+
+impl Trial<'_> {
+    fn conduct(&mut self) -> Result<(), Problem> {
+        self.start_and_restart()?;
+        self.perform_operations()?;
+        self.fail_over()?;
+        self.change_members()?;
+        self.start_variants()?;
+        let usage = self.survey.borrow();
+        let alarms = ALARMS.into_iter().filter(|word| !usage.usual_words.contains(word));
+        self.findings.alarms = alarms.map(str::to_owned).collect();
+        self.findings.checksum = usage.checksum(self.description);
+        Ok(())
+    }
+
+    /// Returns a scenario for the usual cluster with these faults, and with one slow client.
+    ///
+    /// The end of every run reads all keys, writes one, restarts all nodes and reads it back.
+    fn scenario(&self, duration: Nanos, faults: &str) -> Scenario {
+        self.scenario_with_spares(duration, faults, 0)
+    }
+
+    fn scenario_with_spares(&self, duration: Nanos, faults: &str, spares: u64) -> Scenario {
+        let nodes = self.description.usual_nodes();
+        let timeout = self.description.election_timeout;
+        let attempt = format_duration((10 * timeout).max(5 * SECOND));
+        let patience = format_duration((20 * timeout).max(30 * SECOND));
+        let duration = format_duration(duration);
+        let think = format_duration(timeout);
+        let text = format!(
+            "about = 'A trial run, which checks the description of a server.'
+             cluster = {{ nodes = {nodes}, spares = {spares}, clients = 1 }}
+             disk = {{ survive = 1, tear = 0 }}
+             limits = {{ duration = '{duration}', probe = 0, settle = '{patience}' }}
+             fault = [{faults}]
+             [workload]
+             keys = 1
+             sessions = false
+             pace = {{ closed = {{ think = '{think}' }} }}
+             mix = {{ get = 1, put = 1 }}
+             attempt-timeout = '{attempt}'
+             op-timeout = '{attempt}'"
+        );
+        parse_scenario("trial.toml", &text, &[]).expect("the scenario is valid")
+    }
+
+    /// Returns a scenario in which the cluster only starts and restarts.
+    fn start_scenario(&self) -> Scenario {
+        self.scenario(MILLISECOND, "")
+    }
+
+    fn run(&mut self, scenario: &Scenario, seed: u64) -> TrialRun {
+        let findings = Arc::new(self.findings.clone());
+        let server = Server { description: Arc::clone(self.description), findings };
+        let plan = build_plan(scenario, seed);
+        let mut events = Vec::new();
+        self.survey.borrow_mut().temporary_files.clear();
+        let survey = Some(Survey::clone(&self.survey));
+        let report = server.run_with(&plan, None, survey, &mut |event| events.push(event.clone()));
+        let run = TrialRun { plan, events, report };
+        self.findings.notes.extend(run.kernel_notes().map(str::to_owned));
+        run
+    }
+
+    /// Runs a scenario whose steps take an unknown time, and lengthens it once if necessary.
+    fn run_steps(&mut self, mut scenario: Scenario) -> TrialRun {
+        let run = self.run(&scenario, 1);
+        let is_unfinished = run.report.missed.iter().any(|fault| !fault.optional)
+            || !run.report.missed_operations.is_empty();
+        if !is_unfinished || run.obstacle_before(Phase::FinalWrites).is_some() {
+            return run;
+        }
+        scenario.limits.duration *= EXTENSION;
+        self.run(&scenario, 1)
+    }
+
+    /// Raises the timescale to at least `duration`.
+    fn allow_for(&mut self, duration: Nanos) {
+        let timescale = duration.next_multiple_of(self.description.election_timeout);
+        self.findings.timescale = self.findings.timescale.max(timescale);
+    }
+
+    fn note(&mut self, remark: String) {
+        self.findings.notes.insert(remark);
+    }
+
+    /// Runs the cluster with the programs that the user would get, and at a date that suits it.
+    fn first_run(&mut self) -> TrialRun {
+        let scenario = self.start_scenario();
+        self.findings.epoch =
+            certificates::start_date(&self.description.text, &self.survey.borrow());
+        let mut run = self.run(&scenario, 1);
+        for _ in 0..MAX_ADJUSTMENTS {
+            let usage = self.survey.borrow();
+            let path = self.findings.needed_path(&usage);
+            let epoch = certificates::start_date(&self.description.text, &usage);
+            drop(usage);
+            if path == self.findings.path && epoch == self.findings.epoch {
+                break;
+            }
+            self.findings = Findings { path, epoch, ..Findings::assumed(self.description) };
+            run = self.run(&scenario, 1);
+        }
+        run
+    }
+
+    /// Checks that the cluster forms, serves its clients, and does so again after a restart.
+    fn start_and_restart(&mut self) -> Result<(), Problem> {
+        let mut run = self.first_run();
+        if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
+            return Err(obstacle.explain(self.description, run));
+        }
+        for seed in 2..=RESTART_SEEDS {
+            if run.obstacle_before(Phase::Finished).is_some() {
+                run = self.run(&self.start_scenario(), seed);
+            }
+        }
+        let run = self.check_data_directory(run)?;
+        if let Some(obstacle) = run.obstacle_before(Phase::Finished) {
+            let context = "the cluster works, but not after all nodes have restarted with their \
+                           files intact; check `restart` and [on-start]";
+            return Err(obstacle.explain(self.description, run).in_context(context));
+        }
+        let has_leader = run
+            .events
+            .iter()
+            .any(|event| matches!(event.kind, EventKind::Role { role: Role::Leader, .. }));
+        if !has_leader && self.description.reports_leader() {
+            let text = "no node logged a line that matches `leader` in [log]; correct the pattern, \
+                        or remove it";
+            return Err(Problem::new(text, run).with_log_of(1));
+        }
+        self.measure(&run);
+        for (name, message) in run.failed_programs() {
+            self.note(format!("`{name}` fails even in a run without faults: {message}"));
+        }
+        Ok(())
+    }
+
+    fn measure(&mut self, run: &TrialRun) {
+        let formed_at = run.start_of(Phase::FinalWrites).unwrap_or(run.report.end_time);
+        self.findings.formation = formed_at.next_multiple_of(self.description.election_timeout);
+        self.findings.serves_everywhere =
+            run.serving_nodes().len() as u64 == self.description.usual_nodes();
+        self.latency = run.write_latency();
+        self.allow_for(self.latency);
+        if let Some(restarted_at) = run.start_of(Phase::DurabilityCheck) {
+            let recovered_at = run.first_success_after(restarted_at).unwrap_or(restarted_at);
+            self.allow_for((recovered_at - restarted_at) / TIMEOUTS_PER_RECOVERY);
+        }
+        let early = run.events.iter().take_while(|event| event.at < formed_at);
+        let steps = early.filter_map(|event| match &event.kind {
+            EventKind::Disk { act, path, .. } => Some(file_operation_filter(act.name(), path)),
+            _ => None,
+        });
+        let mut seen = BTreeSet::new();
+        let steps = steps.filter(|step| seen.insert(step.clone()));
+        self.findings.first_start_steps = steps.take(MAX_FIRST_START_STEPS).collect();
+    }
+
+    /// Fails if the run has lost data that the server kept in its temporary directory.
+    fn check_data_directory(&self, run: TrialRun) -> Result<TrialRun, Problem> {
+        let Some(restarted_at) = run.start_of(Phase::DurabilityCheck) else { return Ok(run) };
+        if run.violations().iter().all(|violation| violation.at < restarted_at) {
+            return Ok(run);
+        }
+        let operations = &run.report.history.operations;
+        let values: Vec<String> =
+            operations.iter().filter_map(|own| own.op.value()).map(|value| escape(value)).collect();
+        let first_write = operations
+            .iter()
+            .find(|own| matches!((&own.op, &own.outcome), (Op::Put { .. }, Outcome::Ok { .. })));
+        let since = first_write.map_or(0, |write| write.invoked_at);
+        let uses_disk = run.events.iter().any(|event| {
+            matches!(event.kind, EventKind::Disk { .. })
+                && (since..restarted_at).contains(&event.at)
+        });
+        let holds_value = |bytes: &[u8]| {
+            values.iter().any(|value| bytes.windows(value.len()).any(|own| own == value.as_bytes()))
+        };
+        let usage = self.survey.borrow();
+        let files = usage.temporary_files.iter().filter(|(_, bytes)| !bytes.is_empty());
+        let suspects = files.filter(|(_, bytes)| !uses_disk || holds_value(bytes));
+        match suspects.max_by_key(|(_, bytes)| bytes.len()) {
+            None => Ok(run),
+            Some((path, _)) => Err(Problem::new(
+                format!(
+                    "the server keeps its data in {path}, and a restart empties the temporary \
+                     directory; use a relative path, or one in /squall/data"
+                ),
+                run,
+            )),
+        }
+    }
+
+    /// Checks every operation with each of its outcomes, and then runs every task.
+    fn perform_operations(&mut self) -> Result<(), Problem> {
+        let description = Arc::clone(self.description);
+        let script = Script::new(&description, self.findings.timescale);
+        if !description.has_clients() && description.actions.tasks.is_empty() {
+            return Ok(());
+        }
+        let duration = self.findings.formation + script.duration(self.latency);
+        let mut scenario = self.scenario(duration, &script.task_faults());
+        scenario.workload.script = script.operations();
+        scenario.workload.op_timeout += self.findings.formation;
+        let run = self.run_steps(scenario);
+        let run = script.judge(run)?;
+        if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
+            return Err(obstacle.explain(&description, run));
+        }
+        let run = self.check_data_directory(run)?;
+        for name in description.actions.tasks.keys() {
+            if let Some(failure) = run.persistent_failure(name) {
+                self.note(format!("the task `{name}` did not succeed at any node: {failure}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a cluster that counts as formed can lose a node, and measures its failover.
+    fn fail_over(&mut self) -> Result<(), Problem> {
+        if self.description.is_single_node || !self.description.has_clients() {
+            return Ok(());
+        }
+        let early = self.lose_leader(0);
+        if let Some(duration) = early.failover_time() {
+            self.allow_for(duration / TIMEOUTS_PER_RECOVERY);
+            let formed_at = early.formed_at().unwrap_or(0);
+            let formed_at = formed_at.next_multiple_of(self.description.election_timeout);
+            self.findings.formation = self.findings.formation.max(formed_at);
+            return Ok(());
+        }
+        if self.lose_leader(MATURITY.max(20 * self.findings.timescale)).failover_time().is_none() {
+            self.note(
+                "the cluster did not recover from the loss of one node, even without other faults; \
+                 if its nodes don't all become voters, that is a mistake in the description"
+                    .to_owned(),
+            );
+            return Ok(());
+        }
+        let text = "the cluster survives the loss of a node, but not as soon as all nodes count as \
+                    ready; set [ready] or `log.ready` to something that shows that a node has \
+                    become a voter";
+        Err(Problem::new(text, early))
+    }
+
+    fn lose_leader(&mut self, after: Nanos) -> TrialRun {
+        let duration = self.findings.formation + after + 2 * self.findings.timescale;
+        let after = format_duration(after);
+        let fault = format!(
+            "{{ destroy = {{ when = {{ event = 'k:cluster.formed', after = '{after}' }}, target = 'leader' }} }}"
+        );
+        self.run_steps(self.scenario(duration, &fault))
+    }
+
+    /// Checks that a node can be added and removed.
+    fn change_members(&mut self) -> Result<(), Problem> {
+        if !self.description.capabilities().membership || self.description.is_single_node {
+            return Ok(());
+        }
+        let timescale = self.findings.timescale;
+        let pause = format_duration(2 * timescale);
+        let faults = format!(
+            "{{ reconfigure = {{ when = 'k:cluster.formed', for = '60m', add = ['n4'] }} }},
+             {{ reconfigure = {{ when = {{ event = 'k:node.ready node:n4', after = '{pause}' }}, \
+                                 for = '60m', remove = ['n4'] }} }}"
+        );
+        // Some servers refuse changes until their members have been healthy for a few seconds.
+        let duration = 2 * self.findings.formation + 8 * timescale + 12 * SECOND;
+        let scenario = self.scenario_with_spares(duration, &faults, 1);
+        let run = self.run_steps(scenario);
+        if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
+            let context = "the cluster works, but not once n4 is added and removed; check `join`, \
+                           [add] and [remove], and set `log.removed` if a removed node exits";
+            return Err(obstacle.explain(self.description, run).in_context(context));
+        }
+        let Some(missed) = run.report.missed.first() else { return Ok(()) };
+        let text = match (missed.id.as_str(), run.has_been_ready(4)) {
+            ("f1", _) => "n4 could not be added; check [add] and [members]",
+            (_, false) => "n4 was added, but did not become ready; check `join`",
+            (_, true) => "n4 could not be removed; check [remove] and [members]",
+        };
+        let exchange = run.last_exchange(|id| id.client == 0);
+        Err(Problem::new(text, run).with_exchange(exchange).with_log_of(4))
+    }
+
+    /// Checks that the smallest cluster works, and the other alternatives of the settings.
+    fn start_variants(&mut self) -> Result<(), Problem> {
+        let description = Arc::clone(self.description);
+        let mut scenario = self.start_scenario();
+        let nodes = description.min_nodes;
+        // A workload is written for a particular cluster.
+        if nodes < description.usual_nodes() && description.actions.workload.is_none() {
+            scenario.cluster.nodes = nodes;
+            let context = format!(
+                "three nodes work, but not a cluster of {nodes}; if that is expected, set \
+                 `min-nodes = 3`"
+            );
+            self.start_variant(&scenario, &context)?;
+        }
+        let alternatives = description.settings.iter().map(|setting| setting.alternatives.len());
+        for position in 2..=alternatives.max().unwrap_or(0) {
+            let mut chosen = Vec::new();
+            for setting in &description.settings {
+                if let Some(alternative) = setting.alternatives.get(position - 1) {
+                    scenario.system_options.set(&setting.name, OptionValue::Int(position as u64));
+                    chosen.push(format!("{} = `{alternative}`", setting.name));
+                }
+            }
+            let context = format!("the server works, but not with {}", chosen.join(" and "));
+            self.start_variant(&scenario, &context)?;
+        }
+        Ok(())
+    }
+
+    fn start_variant(&mut self, scenario: &Scenario, context: &str) -> Result<(), Problem> {
+        let run = self.run(scenario, 1);
+        let is_setup_error = run.report.verdict.unknown_cause() == Some(UnknownCause::Unsupported);
+        let phase = if is_setup_error { Phase::Finished } else { Phase::DurabilityCheck };
+        match run.obstacle_before(phase) {
+            Some(obstacle) => Err(obstacle.explain(self.description, run).in_context(context)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns an event filter for one kind of operation on a file. It omits the rest of the path from
+/// the first digit or special character, which may differ between runs.
+fn file_operation_filter(act: &str, path: &str) -> String {
+    let is_stable = |c: char| c.is_ascii_alphabetic() || "/._-".contains(c);
+    let stable = path.split(|c| !is_stable(c)).next().unwrap_or_default();
+    format!("k:disk.{act} \"{act} {stable}\"").replace("\"rename ", "\"").replace("\"link ", "\"")
 }

@@ -1,21 +1,28 @@
 //! The stand-in for the runner on platforms other than x86-64 Linux.
 
+use squall_scenario::Plan;
+use squall_simulator::{RunReport, run_system};
 use squall_system::{BootContext, Contract, Effects, Halt, HaltReason, Input, Nanos, System};
+use squall_trace::Event;
 
-use crate::ServerConfig;
+use crate::server::Config;
 
-/// A node that runs an unmodified server binary. On this platform, it refuses to start.
-pub struct ServerNode(());
+/// Runs a plan on nodes that refuse to start.
+pub(crate) fn run(plan: &Plan, config: &Config, observer: &mut dyn FnMut(&Event)) -> RunReport {
+    run_system::<Unavailable>(plan, &config.contract, observer)
+}
 
-impl System for ServerNode {
-    type Config = ServerConfig;
+struct Unavailable;
+
+impl System for Unavailable {
+    type Config = Contract;
     type Message = ();
 
-    fn contract(config: &ServerConfig) -> Contract {
-        config.contract()
+    fn contract(contract: &Contract) -> Contract {
+        *contract
     }
 
-    fn boot(_: &ServerConfig, _: BootContext, _: &Effects<()>) -> Result<Self, Halt> {
+    fn boot(_: &Contract, _: BootContext, _: &Effects<()>) -> Result<Self, Halt> {
         let detail = "Squall can run servers only on x86-64 Linux; use a virtual machine or a CI \
                       runner of that kind";
         Err(Halt { reason: HaltReason::Unsupported, detail: detail.to_owned() })

@@ -58,6 +58,42 @@ impl Sut {
         let config = Arc::new(config);
         let for_text = Arc::clone(&config);
         let for_contract = Arc::clone(&config);
+        Sut::from_parts(
+            name,
+            version,
+            Arc::new(move |scenario| format!("{:?}", for_text(scenario))),
+            Arc::new(move |scenario| S::contract(&for_contract(scenario))),
+            Arc::new(move |plan, observer| {
+                squall_simulator::run_system::<S>(plan, &config(&plan.scenario), observer)
+            }),
+        )
+    }
+
+    /// Creates a system under test that runs its own plans, and whose version identifies its
+    /// configuration.
+    #[cfg(feature = "cli")]
+    pub(crate) fn with_runner(
+        name: &str,
+        version: &str,
+        contract: impl Fn(&Scenario) -> Contract + Send + Sync + 'static,
+        runner: impl Fn(&Plan, &mut dyn FnMut(&Event)) -> RunReport + Send + Sync + 'static,
+    ) -> Self {
+        Sut::from_parts(
+            name,
+            version,
+            Arc::new(|_| String::new()),
+            Arc::new(contract),
+            Arc::new(runner),
+        )
+    }
+
+    fn from_parts(
+        name: &str,
+        version: &str,
+        config_text: FromScenario<String>,
+        contract: FromScenario<Contract>,
+        runner: Runner,
+    ) -> Self {
         Sut {
             name: name.to_owned(),
             version: version.to_owned(),
@@ -66,11 +102,9 @@ impl Sut {
             models: Vec::new(),
             workarounds: Vec::new(),
             bugs: Vec::new(),
-            config_text: Arc::new(move |scenario| format!("{:?}", for_text(scenario))),
-            contract: Arc::new(move |scenario| S::contract(&for_contract(scenario))),
-            runner: Arc::new(move |plan, observer| {
-                squall_simulator::run_system::<S>(plan, &config(&plan.scenario), observer)
-            }),
+            config_text,
+            contract,
+            runner,
         }
     }
 

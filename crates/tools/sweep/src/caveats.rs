@@ -116,6 +116,10 @@ pub(crate) fn of_sweep(summary: &SweepSummary, is_verbose: bool) -> Vec<Caveat> 
         Caveat::list(&label, scenario.ineffective_faults())
     }));
 
+    let rows = tables::coverage_rows(summary).into_iter().filter(|row| row.seeds == 0);
+    let unreached = rows.filter_map(|row| Some(row.name.strip_prefix("app/")?.to_owned()));
+    caveats.extend(Caveat::list("never reached", unreached));
+
     let (unexercised, exempted) = tables::unexercised_check_lists(summary);
     caveats.extend(Caveat::list("not exercised", unexercised));
     if is_verbose {

@@ -51,7 +51,8 @@ fn built_in_scenarios_adapt_to_the_server_but_overrides_do_not() {
     let run = ["run", "swarm", "--sut", "server:raftkv.toml", "--seed", "1", "--dry-run"];
     let plan = tmp.run(&[&run[..], &["--format", "json", "--set", "limits.settle=7s"]].concat());
     let limits = &plan.json()["scenario"]["limits"];
-    assert_eq!([&limits["duration"], &limits["settle"]], ["10s", "7s"], "{plan:?}");
+    assert_eq!(limits["settle"], "7s", "{plan:?}");
+    assert!(plan.json()["scenario"]["theme"].is_string(), "{plan:?}");
 }
 
 #[test]
@@ -63,6 +64,25 @@ fn mistakes_in_the_setup_are_invalid_input() {
         let tmp = directory("server-mistake", |text| text.replace(from, to));
         let result = tmp.run(&["sweep", "--sut", "server:raftkv.toml"]);
         assert!(result.code == 2 && result.stderr.contains(expected), "{result:?}");
+    }
+}
+
+#[test]
+fn failed_trial_prints_its_log_and_saves_a_trace() {
+    let tmp = directory("server-trial", |text| text.replace("port = 9121", "port = 9122"));
+    let result = tmp.run(&["run", "swarm", "--sut", "server:raftkv.toml", "--log", "info"]);
+    assert!(result.code == 2 && result.stderr.contains(" n3  logs: "), "{result:?}");
+    assert!(result.stderr.contains("inspect .squall/trials/raftkv.jsonl"), "{result:?}");
+    let log = tmp.run(&["inspect", ".squall/trials/raftkv.jsonl", "k:log role"]);
+    assert!(log.stdout.contains("role changed"), "{log:?}");
+}
+
+#[test]
+fn misplaced_description_leads_to_the_right_command() {
+    let tmp = directory("server-misplaced", |text| text);
+    for args in [["sweep", "--sut=raftkv.toml"], ["run", "raftkv.toml"]] {
+        let result = tmp.run(&args);
+        assert!(result.code == 2 && result.stderr.contains("server:raftkv.toml"), "{result:?}");
     }
 }
 
@@ -88,11 +108,10 @@ fn no_server_survives_a_killed_squall() {
         panic!("timed out waiting until a server is running: {is_running}");
     };
     for command in ["run", "sweep"] {
+        // Only the long run is left once the trial has been cached.
+        assert_eq!(tmp.run(&["run", "s.toml", "--sut=server:raftkv.toml", "--dry-run"]).code, 0);
         let args = [command, "s.toml", "--sut=server:raftkv.toml", "--set=limits.duration=10m"];
         let mut squall = tmp.squall(&args).stderr(std::process::Stdio::null()).spawn().unwrap();
-        wait_until(true);
-        // Let the short trial run finish, so that the signal arrives during the long one.
-        std::thread::sleep(std::time::Duration::from_secs(3));
         wait_until(true);
         squall.kill().unwrap();
         squall.wait().unwrap();

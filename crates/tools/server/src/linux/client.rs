@@ -1,27 +1,26 @@
 //! The client program, which performs operations on a server that has no HTTP interface.
 //!
-//! Each node runs one on a second machine, which shares the node's network. It reads one
-//! line of JSON per operation from its standard input, and writes one per result to its standard
-//! output.
+//! Each node has one on a second machine, which shares the node's network and outlives its crashes.
+//! The program reads one line of JSON per operation from its standard input, and writes one per
+//! result to its standard output.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::json;
 use squall_posix::net::{Network, address_of};
-use squall_system::diagnostics::{self, Level, format_truncated};
+use squall_system::diagnostics::format_truncated;
 use squall_system::{Nanos, Op, Output, Random, Refusal, Reply, RequestId};
 
-use super::clock::EPOCH;
 use super::descriptor::Object;
 use super::fs;
 use super::kernel::{Kernel, SharedRandom};
 use super::log::Log;
 use super::pipe::PipeEnd;
 use super::process::Exit;
-use crate::CLIENT_LOG_TARGET;
-use crate::description::Launch;
+use super::requests::{Answer, Wire};
 use crate::operations::{CHANGED, MemberChange, escape, success, unescape, unknown};
+use crate::server::Launch;
 
 /// The length at which an unfinished line is an error.
 const MAX_LINE_BYTES: usize = 64 << 20;
@@ -36,7 +35,9 @@ struct ResultLine {
     /// The result of a get or a compare-and-swap. `None` if the field is missing.
     #[serde(default, deserialize_with = "present")]
     value: Option<serde_json::Value>,
-    error: Option<String>,
+    /// A description of a failure, which only appears in the trace.
+    #[serde(default, rename = "error")]
+    _error: serde::de::IgnoredAny,
 }
 
 #[derive(Deserialize)]
@@ -56,26 +57,31 @@ fn present<'de, D: serde::Deserializer<'de>>(
 pub(super) struct ClientProgram {
     /// The program's machine. It has an empty network, except while it borrows the node's.
     pub(super) kernel: Kernel,
+    wire: Wire,
     /// Squall's end of the program's standard input.
     input: PipeEnd,
     /// Squall's end of the program's standard output.
     output: PipeEnd,
     unfinished: Vec<u8>,
     last_id: u64,
+    /// The last ID before the node's latest crash. Nobody waits for these results.
+    last_abandoned: u64,
     /// The requests in flight, each with its operation unless it is a membership change.
     pending: BTreeMap<u64, (RequestId, Option<Op>)>,
 }
 
 impl ClientProgram {
     pub(super) fn start(
+        wire: Wire,
         launch: &Launch,
         now: Nanos,
         mut random: SharedRandom,
     ) -> Result<Self, Exit> {
-        let mut files = fs::create(random.next_u64(), EPOCH + now);
-        fs::add_config_files(&mut files, &launch.files, EPOCH + now);
-        let log = Log::new(CLIENT_LOG_TARGET);
-        let mut kernel = Kernel::new(now, files, Network::new(0, 0, 0), log, random)?;
+        let wall_time = wire.site.config.findings.epoch + now;
+        let mut files = fs::create(random.next_u64(), wall_time);
+        fs::add_config_files(&mut files, &launch.files, wall_time);
+        let log = Log::new(&wire.site, wire.node, "client");
+        let mut kernel = Kernel::new(&wire.site, now, files, Network::new(0, 0, 0), log, random)?;
         kernel.start(launch)?;
         let (standard_input, input) = PipeEnd::pair();
         let (output, standard_output) = PipeEnd::pair();
@@ -83,12 +89,19 @@ impl ClientProgram {
         kernel.redirect(libc::STDOUT_FILENO, Object::Pipe(standard_output), libc::O_WRONLY);
         Ok(ClientProgram {
             kernel,
+            wire,
             input,
             output,
             unfinished: Vec::new(),
             last_id: 0,
+            last_abandoned: 0,
             pending: BTreeMap::new(),
         })
+    }
+
+    /// Discards the results of the requests in flight, because the node has crashed.
+    pub(super) fn abandon_requests(&mut self) {
+        self.last_abandoned = self.last_id;
     }
 
     /// Passes an operation to the program. Returns the reply if the program isn't reading them.
@@ -120,6 +133,7 @@ impl ClientProgram {
         if self.input.room_for(1).is_err() {
             return Some(Reply::Failed(Refusal::Overloaded));
         }
+        self.wire.request(request.0, &line);
         // A long line may exceed the pipe's capacity.
         self.input.write(format!("{line}\n").as_bytes());
         self.kernel.scheduler.notify();
@@ -143,8 +157,8 @@ impl ClientProgram {
         std::mem::swap(net, &mut self.kernel.net);
     }
 
-    /// Returns the replies that the program has written, or the reason why it has failed.
-    pub(super) fn receive(&mut self) -> Result<Vec<(RequestId, Reply)>, Exit> {
+    /// Returns the answers that the program has written, or the reason why it has failed.
+    pub(super) fn receive(&mut self) -> Result<Vec<Answer>, Exit> {
         if let Some(exit) = self.kernel.exit.clone() {
             return Err(Exit::Unsupported(format!(
                 "the client program failed: {}",
@@ -156,41 +170,40 @@ impl ClientProgram {
         let len =
             if self.unfinished.len() > MAX_LINE_BYTES { self.unfinished.len() } else { complete };
         let text = String::from_utf8_lossy(self.unfinished.drain(..len).as_slice()).into_owned();
-        let reply = |line| {
-            self.reply(line).map_err(|problem| {
-                Exit::Unsupported(format!(
-                    "the client program wrote `{}`: {problem}",
-                    format_truncated(line, 200)
-                ))
-            })
-        };
-        text.lines().map(reply).collect()
+        let mut answers = Vec::new();
+        for line in text.lines() {
+            answers.extend(self.answer(line).map_err(|problem| {
+                let line = format_truncated(line, 200);
+                Exit::Unsupported(format!("the client program wrote `{line}`: {problem}"))
+            })?);
+        }
+        Ok(answers)
     }
 
-    fn reply(&mut self, line: &str) -> Result<(RequestId, Reply), String> {
-        use serde_json::Value::{Bool, Null, String};
+    fn answer(&mut self, line: &str) -> Result<Option<Answer>, String> {
         let result: ResultLine = serde_json::from_str(line).map_err(|error| error.to_string())?;
         let (id, op) =
             self.pending.remove(&result.id).ok_or("no operation with this `id` is pending")?;
-        if let Some(error) = result.error {
-            diagnostics::log(
-                Level::Warn,
-                CLIENT_LOG_TARGET,
-                format_args!(
-                    "{} failed: {error}",
-                    op.as_ref().map_or("change", |op| op.kind().name())
-                ),
-            );
+        if result.id <= self.last_abandoned {
+            return Ok(None);
         }
+        self.wire.response(id, line);
+        Ok(Some(Answer { id, reply: result.reply(op)?, response: line.to_owned() }))
+    }
+}
+
+impl ResultLine {
+    fn reply(self, op: Option<Op>) -> Result<Reply, String> {
+        use serde_json::Value::{Bool, Null, String};
         let Some(op) = op else {
-            let reply = match result.outcome {
+            let reply = match self.outcome {
                 Outcome::Ok => CHANGED,
                 Outcome::Fail => Reply::Failed(Refusal::Overloaded),
                 Outcome::Info => Reply::Unknown("client error"),
             };
-            return Ok((id, reply));
+            return Ok(reply);
         };
-        let reply = match (result.outcome, &op, result.value) {
+        let reply = match (self.outcome, &op, self.value) {
             (Outcome::Fail, ..) => Reply::Failed(Refusal::Dropped),
             (Outcome::Info, ..) => unknown(&op, "client error"),
             (_, Op::Get { .. }, Some(String(text))) => {
@@ -206,6 +219,6 @@ impl ClientProgram {
             }
             (Outcome::Ok, ..) => success(Output::Done),
         };
-        Ok((id, reply))
+        Ok(reply)
     }
 }

@@ -29,10 +29,6 @@ pub(super) const SHARED_BYTES: u64 = BUFFER_ADDRESS - SHARED_ADDRESS + BUFFER_BY
 /// An address in the shared pages that is followed by half a page of zeros.
 pub(super) const ZEROS_ADDRESS: u64 = SHARED_ADDRESS + PAGE_BYTES as u64 / 2;
 
-/// The wall-clock time at which a run starts: midnight UTC on 1 January 2027. The time of day in a
-/// server's log is thus the virtual time.
-pub(super) const EPOCH: Nanos = 1_798_761_600 * SECOND;
-
 /// The value of the monotonic clock when a run starts. Some programs subtract from it.
 const UPTIME: Nanos = 1000 * SECOND;
 
@@ -68,6 +64,11 @@ const CODE: &[&[u8]] = &[
     &[0x0f, 0x05, 0xc3],             //        syscall; ret
 ];
 
+/// Returns the monotonic time at the virtual time `now`, on a machine whose clock has no faults.
+pub(super) fn monotonic(now: Nanos) -> Nanos {
+    UPTIME + now
+}
+
 /// The monotonic clock and the wall clock of one machine. Only the wall clock jumps.
 pub(super) struct Clock {
     file: File,
@@ -76,14 +77,17 @@ pub(super) struct Clock {
     simulated: Nanos,
     /// The sum of all jumps since the machine started.
     jumped: i64,
+    /// The wall-clock time at which the run started.
+    epoch: Nanos,
 }
 
 impl Clock {
-    pub(super) fn new(now: Nanos) -> io::Result<Self> {
+    pub(super) fn new(epoch: Nanos, now: Nanos) -> io::Result<Self> {
         let file = sys::memory_file()?;
         file.set_len(SHARED_BYTES)?;
         file.write_all_at(&CODE.concat(), CODE_ADDRESS - SHARED_ADDRESS)?;
-        let mut clock = Clock { page: SharedPage::map(&file)?, file, simulated: 0, jumped: 0 };
+        let mut clock =
+            Clock { page: SharedPage::map(&file)?, file, simulated: 0, jumped: 0, epoch };
         clock.synchronize(now);
         Ok(clock)
     }
@@ -95,9 +99,9 @@ impl Clock {
 
     /// Catches up with the node's local time, `now`.
     pub(super) fn synchronize(&mut self, now: Nanos) {
-        self.simulated = (UPTIME + now).saturating_add_signed(-self.jumped);
+        self.simulated = monotonic(now).saturating_add_signed(-self.jumped);
         self.page.word(MONOTONIC).fetch_max(self.simulated, Relaxed);
-        let offset = (EPOCH - UPTIME).saturating_add_signed(self.jumped);
+        let offset = (self.epoch - UPTIME).saturating_add_signed(self.jumped);
         self.page.word(WALL_OFFSET).store(offset, Relaxed);
     }
 

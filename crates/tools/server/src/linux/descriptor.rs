@@ -60,6 +60,8 @@ pub(super) enum Object {
     Outside(OutsideFile),
     /// Standard output or standard error.
     Log,
+    /// The file to which the Antithesis SDKs write. It is always empty.
+    Assertions,
     Null,
     Zero,
     Random,
@@ -276,6 +278,7 @@ impl Kernel {
             Object::Log => Readiness::new(false, true, 0),
             Object::File(_)
             | Object::Outside(_)
+            | Object::Assertions
             | Object::Null
             | Object::Zero
             | Object::Random

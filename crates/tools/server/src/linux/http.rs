@@ -1,46 +1,49 @@
-//! The HTTP client that performs operations on a node's server.
+//! An HTTP/1.1 client on a simulated network.
 //!
-//! It runs on the node itself, so a request crosses the simulated network as an ordinary request
-//! and then becomes a local connection. Connections are reused, because accepting one costs a
-//! server many system calls.
+//! Connections within a machine are reused, because accepting one costs a server many system calls.
 
+use std::fmt;
 use std::net::SocketAddrV4;
-use std::sync::Arc;
 
-use squall_posix::net::{End, Network, address_of};
-use squall_system::diagnostics::{self, Level};
-use squall_system::{Nanos, NodeId, NodeSet, Op, Refusal, Reply, RequestId};
+use squall_posix::net::{End, Error, Network, address_of};
+use squall_system::{Nanos, NodeId};
 
-use crate::CLIENT_LOG_TARGET;
-use crate::operations::{CHANGED, MemberChange, Operations, unknown};
+use super::site::Site;
+use crate::operations::HttpRequest;
 
 /// The size at which a response is abandoned.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// The reason for an HTTP request.
-enum Purpose {
-    Operation(RequestId, Op),
-    /// Lists the members, to learn whether a change is needed and what the server calls the node.
-    Lookup(RequestId, MemberChange),
-    Change(RequestId, MemberChange),
-    /// Lists the members at a peer, to learn whether this node has been added.
-    Admission,
+/// The reason why a request has no response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum NoResponse {
+    /// The request was never sent.
+    NotListening(SocketAddrV4),
+    Closed,
+    TimedOut,
 }
 
-impl Purpose {
-    /// Returns the reply if the server hasn't revealed the request's outcome.
-    fn unknown(&self, reason: &'static str) -> Option<(RequestId, Reply)> {
+impl fmt::Display for NoResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Purpose::Operation(id, op) => Some((*id, unknown(op, reason))),
-            Purpose::Lookup(id, _) | Purpose::Change(id, _) => Some((*id, Reply::Unknown(reason))),
-            Purpose::Admission => None,
+            NoResponse::NotListening(address) => write!(f, "(nothing is listening on {address})"),
+            NoResponse::Closed => f.write_str("(the connection ended without a complete response)"),
+            NoResponse::TimedOut => f.write_str("(the request timed out)"),
         }
     }
 }
 
+/// A request that has ended.
+pub(super) struct Completion<P> {
+    pub(super) purpose: P,
+    /// The status code, a space and the body.
+    pub(super) response: Result<String, NoResponse>,
+    pub(super) deadline: Nanos,
+}
+
 /// A request that is waiting for its response.
-struct Exchange {
-    purpose: Purpose,
+struct Exchange<P> {
+    purpose: P,
     end: End,
     /// The request, until the connection has been established.
     unsent: Option<String>,
@@ -48,93 +51,27 @@ struct Exchange {
     deadline: Nanos,
 }
 
-pub(super) struct HttpClient {
-    operations: Arc<Operations>,
-    /// The address of this node's server.
-    own: SocketAddrV4,
+/// A client whose requests each have a purpose of type `P`.
+pub(super) struct HttpClient<P> {
     idle: Vec<End>,
-    exchanges: Vec<Exchange>,
-    replies: Vec<(RequestId, Reply)>,
-    /// The members that a peer has listed in response to [`ask_for_members`](Self::ask_for_members).
-    pub(super) members: Option<NodeSet>,
+    exchanges: Vec<Exchange<P>>,
 }
 
-impl HttpClient {
-    pub(super) fn new(operations: Arc<Operations>, node: NodeId) -> Self {
-        HttpClient {
-            own: SocketAddrV4::new(address_of(node), operations.port),
-            operations,
-            idle: Vec::new(),
-            exchanges: Vec::new(),
-            replies: Vec::new(),
-            members: None,
-        }
+impl<P> HttpClient<P> {
+    pub(super) fn new() -> Self {
+        HttpClient { idle: Vec::new(), exchanges: Vec::new() }
     }
 
-    pub(super) fn can_list_members(&self) -> bool {
-        self.operations.members.is_some()
-    }
-
-    /// Starts an operation, which is abandoned at `deadline`.
-    pub(super) fn perform(
+    /// Sends a request to the server on `node`, and waits for its response until `deadline`.
+    pub(super) fn send(
         &mut self,
         net: &mut Network,
-        (id, op): (RequestId, Op),
+        site: &Site,
+        node: NodeId,
+        request: &HttpRequest,
+        purpose: P,
         deadline: Nanos,
     ) {
-        match self.operations.request(&op, self.own) {
-            Some(request) => self.send(net, Purpose::Operation(id, op), request, deadline),
-            None => self.replies.push((id, Reply::Failed(Refusal::Unsupported))),
-        }
-    }
-
-    /// Starts a membership change, which is abandoned at `deadline`.
-    pub(super) fn change(
-        &mut self,
-        net: &mut Network,
-        (id, change): (RequestId, MemberChange),
-        deadline: Nanos,
-    ) {
-        match self.list_request(self.own) {
-            Some(request) => self.send(net, Purpose::Lookup(id, change), request, deadline),
-            None => self.send_change(net, (id, change), "", deadline),
-        }
-    }
-
-    fn send_change(
-        &mut self,
-        net: &mut Network,
-        (id, change): (RequestId, MemberChange),
-        name: &str,
-        deadline: Nanos,
-    ) {
-        match self.operations.change_request(change, name, self.own) {
-            Some(request) => self.send(net, Purpose::Change(id, change), request, deadline),
-            None => self.replies.push((id, Reply::Failed(Refusal::Unsupported))),
-        }
-    }
-
-    fn list_request(&self, host: SocketAddrV4) -> Option<String> {
-        let list = self.operations.members.as_ref()?;
-        Some(self.operations.format(&list.request, &list.body, host))
-    }
-
-    /// Asks `peer` for the members of the cluster, and waits until `deadline`.
-    pub(super) fn ask_for_members(&mut self, net: &mut Network, peer: NodeId, deadline: Nanos) {
-        let address = SocketAddrV4::new(address_of(peer), self.own.port());
-        let unsent = self.list_request(address);
-        let end = net.connect(address).expect("the peer exists");
-        self.exchanges.push(Exchange {
-            purpose: Purpose::Admission,
-            end,
-            unsent,
-            response: Vec::new(),
-            deadline,
-        });
-    }
-
-    /// Sends a request to this node's server.
-    fn send(&mut self, net: &mut Network, purpose: Purpose, request: String, deadline: Nanos) {
         self.idle.retain(|end| {
             let is_usable = net.connection(*end).readiness().events == libc::EPOLLOUT as u32;
             if !is_usable {
@@ -142,90 +79,46 @@ impl HttpClient {
             }
             is_usable
         });
-        let end =
-            self.idle.pop().or_else(|| net.connect(self.own)).expect("a node can reach itself");
-        if net.write(end, request.as_bytes()).is_ok() {
-            return self.exchanges.push(Exchange {
-                purpose,
-                end,
-                unsent: None,
-                response: Vec::new(),
-                deadline,
-            });
-        }
-        net.close(end);
-        report(format_args!("nothing is listening on {}", self.own));
-        self.replies
-            .extend(purpose.unknown("").map(|(id, _)| (id, Reply::Failed(Refusal::Stopping))));
+        let host = SocketAddrV4::new(address_of(node), site.config.description.port);
+        let reused = self.idle.pop_if(|end| net.connection(*end).remote == host);
+        let end = reused.or_else(|| net.connect(host)).expect("the node exists");
+        let text = format(site, request, host);
+        let unsent = net.write(end, text.as_bytes()).is_err().then_some(text);
+        self.exchanges.push(Exchange { purpose, end, unsent, response: Vec::new(), deadline });
     }
 
-    /// Returns the replies for the requests that have ended.
-    pub(super) fn receive(&mut self, net: &mut Network, now: Nanos) -> Vec<(RequestId, Reply)> {
+    /// Returns the requests that have ended.
+    pub(super) fn receive(&mut self, net: &mut Network, now: Nanos) -> Vec<Completion<P>> {
+        let mut completions = Vec::new();
         for mut exchange in std::mem::take(&mut self.exchanges) {
-            exchange.unsent.take_if(|request| net.write(exchange.end, request.as_bytes()).is_ok());
-            let connection = net.connection_mut(exchange.end);
-            exchange.response.extend(connection.readable.drain(..));
+            let end = exchange.end;
+            exchange.unsent.take_if(|request| net.write(end, request.as_bytes()).is_ok());
+            exchange.response.extend(net.read(end, usize::MAX));
+            let connection = net.connection(end);
+            let is_local = *connection.remote.ip() == net.address();
+            let parsed = parse(&exchange.response, connection.is_at_end);
+            let is_reusable = is_local && parsed.as_ref().is_some_and(|own| own.is_reusable);
             let is_closed = connection.is_at_end || connection.error.is_some();
-            if let Some(Response { text, is_reusable }) =
-                parse(&exchange.response, connection.is_at_end)
-            {
-                match is_reusable && connection.remote == self.own {
-                    true => self.idle.push(exchange.end),
-                    false => net.close(exchange.end),
-                }
-                self.handle_response(net, &exchange, &text);
+            let response = if let Some(parsed) = parsed {
+                Ok(parsed.text)
+            } else if connection.error == Some(Error::Refused) {
+                Err(NoResponse::NotListening(connection.remote))
             } else if is_closed || exchange.response.len() > MAX_RESPONSE_BYTES {
-                report(format_args!("the connection ended without a complete HTTP response"));
-                self.replies.extend(exchange.purpose.unknown("connection closed"));
-                net.close(exchange.end);
+                Err(NoResponse::Closed)
             } else if now >= exchange.deadline {
-                // The client has timed out by now, so it needs no reply.
-                report(format_args!("a request timed out"));
-                net.close(exchange.end);
+                Err(NoResponse::TimedOut)
             } else {
                 self.exchanges.push(exchange);
+                continue;
+            };
+            match is_reusable {
+                true => self.idle.push(end),
+                false => net.close(end),
             }
+            let Exchange { purpose, deadline, .. } = exchange;
+            completions.push(Completion { purpose, response, deadline });
         }
-        std::mem::take(&mut self.replies)
-    }
-
-    fn handle_response(&mut self, net: &mut Network, exchange: &Exchange, text: &str) {
-        let operations = Arc::clone(&self.operations);
-        let list = || operations.members.as_ref().expect("the server can list its members");
-        let (table, reply) = match exchange.purpose {
-            Purpose::Operation(id, ref op) => {
-                (op.kind().name(), Some(id).zip(operations.reply(op, text)))
-            }
-            Purpose::Change(id, change) => (
-                if change.adds { "add" } else { "remove" },
-                Some(id).zip(operations.change_reply(change, text)),
-            ),
-            _ if list().members(net.nodes, text).is_empty() => ("members", None),
-            Purpose::Admission => return self.members = Some(list().members(net.nodes, text)),
-            Purpose::Lookup(id, change) => match (change.adds, list().name_of(change.node, text)) {
-                (true, Some(_)) => ("members", Some((id, CHANGED))),
-                // The list may be stale, so it doesn't prove that the node has been removed.
-                (false, None) => ("members", Some((id, Reply::Failed(Refusal::InvalidChange)))),
-                (_, name) => {
-                    return self.send_change(
-                        net,
-                        (id, change),
-                        name.unwrap_or_default(),
-                        exchange.deadline,
-                    );
-                }
-            },
-        };
-        let text = text.trim_end();
-        match reply {
-            Some(_) => diagnostics::log(Level::Debug, CLIENT_LOG_TARGET, format_args!("{text}")),
-            None => diagnostics::log(
-                Level::Warn,
-                CLIENT_LOG_TARGET,
-                format_args!("no pattern of [{table}] matches the response `{text}`"),
-            ),
-        }
-        self.replies.extend(reply.or_else(|| exchange.purpose.unknown("error response")));
+        completions
     }
 
     pub(super) fn deadline(&self) -> Option<Nanos> {
@@ -233,8 +126,15 @@ impl HttpClient {
     }
 }
 
-fn report(problem: std::fmt::Arguments<'_>) {
-    diagnostics::log(Level::Info, CLIENT_LOG_TARGET, problem);
+fn format(site: &Site, HttpRequest { line, body }: &HttpRequest, host: SocketAddrV4) -> String {
+    let headers: String = site.with_variables(|variables| {
+        let headers = site.config.description.headers.iter().filter_map(|(name, value)| {
+            Some(format!("{name}: {}\r\n", value.fill(variables, &|_| String::new()).ok()?))
+        });
+        headers.collect()
+    });
+    let len = body.len();
+    format!("{line} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {len}\r\n{headers}\r\n{body}")
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -30,6 +30,7 @@ use super::pipe::Fifos;
 use super::process::{Exit, Process, ProcessId, Thread, ThreadId, Zombie};
 use super::scheduler::Scheduler;
 use super::signal::SignalSet;
+use super::site::Site;
 use super::timer::TimerDescriptors;
 use super::unix::UnixNames;
 
@@ -167,6 +168,7 @@ pub(super) fn random_bytes(random: &mut dyn Random, len: usize) -> Vec<u8> {
 
 /// A machine with its processes.
 pub(super) struct Kernel {
+    pub(super) site: Rc<Site>,
     pub(super) clock: Clock,
     pub(super) fs: FileSystem,
     pub(super) disk: DiskQueue,
@@ -205,6 +207,7 @@ pub(super) struct Kernel {
 impl Kernel {
     /// Creates a machine without processes. `now` is the node's local time.
     pub(super) fn new(
+        site: &Rc<Site>,
         now: Nanos,
         fs: FileSystem,
         net: Network,
@@ -212,7 +215,8 @@ impl Kernel {
         mut random: SharedRandom,
     ) -> io::Result<Self> {
         Ok(Kernel {
-            clock: Clock::new(now)?,
+            site: Rc::clone(site),
+            clock: Clock::new(site.config.findings.epoch, now)?,
             fs,
             disk: DiskQueue::default(),
             net,
@@ -312,11 +316,10 @@ impl Kernel {
 
     /// Describes an exit, with the log line that most likely explains it.
     pub(super) fn explain(&mut self, exit: Exit) -> String {
-        let mut text = match exit {
-            Exit::Unsupported(problem) => return problem,
-            Exit::Status(status) => format!("the process exited with status {status}"),
-            Exit::Signal(signal) => format!("the process was killed by signal {signal}"),
-        };
+        let mut text = exit.to_string();
+        if let Exit::Unsupported(_) = exit {
+            return text;
+        }
         if let Some(line) = self.log.explanation(self.now()) {
             text += &format!(" after it logged: {line}");
         }

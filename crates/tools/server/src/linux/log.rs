@@ -1,44 +1,70 @@
 //! The standard output and standard error of a machine's processes.
 
 use std::collections::VecDeque;
+use std::rc::Rc;
 
-use squall_system::diagnostics::{self, Level, format_truncated};
+use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
-use squall_system::{Nanos, NodeStatus, Role};
+use squall_system::{Nanos, NodeId, NodeStatus};
+use squall_trace::EventKind;
 
+use super::assertions;
+use super::site::Site;
+use crate::NOTE_PROGRAM;
 use crate::template::{Pattern, Placeholder};
 
 /// The length at which a line is split.
 const MAX_LINE_BYTES: usize = 16 << 10;
 
+/// The length at which a line about an assertion is discarded.
+const MAX_ASSERTION_BYTES: usize = 16 << 20;
+
 const MAX_RECENT_LINES: usize = 4096;
 
-/// The amount of output from one start of a node that reaches Squall's log, which may be in memory.
-const MAX_FORWARDED_BYTES: usize = 64 << 20;
+/// The amount of output from one run that becomes events, which may be kept in memory.
+const MAX_REPORTED_BYTES: usize = 64 << 20;
 
-/// The approximate size of a log record without its text.
-const RECORD_BYTES: usize = 128;
+/// The approximate size of an event without its text.
+const EVENT_BYTES: usize = 128;
 
 /// How long before an exit a line may have been logged to count as its explanation.
 const EXPLANATION_WINDOW: Nanos = 100 * MILLISECOND;
 
-/// Passes a process's output to Squall's log, and infers the node's role from it.
+const MAX_EXPLANATION_BYTES: usize = 600;
+
+/// The words that mark the line that explains an exit, starting with the most telling.
+const FAILURE_WORDS: [&str; 6] = ["panic", "fatal", "assertion", "error", "exception", "fail"];
+
+/// The number of words of a fatal message that its summary keeps.
+const SUMMARY_WORDS: usize = 8;
+
+/// The words with which log formats mark a line's level.
+const LEVELS: [&str; 12] = [
+    "trace", "debug", "info", "warn", "warning", "err", "error", "crit", "emer", "fatal", "ftl",
+    "panic",
+];
+
+/// Reports the output of a machine as events. For a server, it also applies the description's
+/// patterns.
 pub(super) struct Log {
-    target: &'static str,
-    pub(super) roles: Vec<(Role, Pattern)>,
+    site: Rc<Site>,
+    node: NodeId,
+    /// The name of the program, or an empty string for the server.
+    program: String,
     unfinished: Vec<u8>,
-    forwarded_bytes: usize,
+    unfinished_assertion: Vec<u8>,
     recent: VecDeque<(Nanos, String)>,
     pub(super) status: NodeStatus,
 }
 
 impl Log {
-    pub(super) fn new(target: &'static str) -> Self {
+    pub(super) fn new(site: &Rc<Site>, node: NodeId, program: &str) -> Self {
         Log {
-            target,
-            roles: Vec::new(),
+            site: Rc::clone(site),
+            node,
+            program: program.to_owned(),
             unfinished: Vec::new(),
-            forwarded_bytes: 0,
+            unfinished_assertion: Vec::new(),
             recent: VecDeque::new(),
             status: NodeStatus::default(),
         }
@@ -55,15 +81,49 @@ impl Log {
         }
     }
 
+    /// Handles output in the [format of the Antithesis SDKs](assertions).
+    pub(super) fn write_assertions(&mut self, bytes: &[u8]) {
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.unfinished_assertion.extend_from_slice(piece);
+            if piece.ends_with(b"\n") || self.unfinished_assertion.len() > MAX_ASSERTION_BYTES {
+                let line = std::mem::take(&mut self.unfinished_assertion);
+                assertions::report(&self.site, self.node, &line);
+            }
+        }
+    }
+
     fn end_line(&mut self, now: Nanos) {
         let line = String::from_utf8_lossy(&std::mem::take(&mut self.unfinished)).into_owned();
         if line.trim().is_empty() {
             return;
         }
-        self.forward(&line);
-        let mut patterns = self.roles.iter();
+        let before = self.site.logged_bytes.get();
+        if before < MAX_REPORTED_BYTES {
+            self.report(&self.program, &line);
+            self.site.logged_bytes.set(before + EVENT_BYTES + line.len());
+            if self.site.logged_bytes.get() >= MAX_REPORTED_BYTES {
+                self.note("the programs have logged too much, so their further output is omitted");
+            }
+        }
+        if self.program.is_empty() {
+            self.interpret(&line);
+        }
+        if self.recent.len() == MAX_RECENT_LINES {
+            self.recent.pop_front();
+        }
+        self.recent.push_back((now, line));
+    }
+
+    fn report(&self, program: &str, line: &str) {
+        let program = program.to_owned().into();
+        self.site.report(EventKind::Log { node: self.node, program, text: line.into() });
+    }
+
+    fn interpret(&mut self, line: &str) {
+        let patterns = &self.site.config.description.log;
+        let mut roles = patterns.roles.iter();
         if let Some((role, captures)) =
-            patterns.find_map(|(role, pattern)| Some((*role, pattern.find(&line)?)))
+            roles.find_map(|(role, pattern)| Some((*role, pattern.find(line)?)))
         {
             let digits = captures
                 .get(Placeholder::Term)
@@ -72,42 +132,95 @@ impl Log {
             self.status.role = Some(role);
             self.status.term = term.map(u64::from);
         }
-        if self.recent.len() == MAX_RECENT_LINES {
-            self.recent.pop_front();
+        if matches_any(&patterns.ready, line) {
+            self.site.node(self.node).has_logged_ready = true;
         }
-        self.recent.push_back((now, line));
-    }
-
-    fn forward(&mut self, line: &str) {
-        if self.forwarded_bytes < MAX_FORWARDED_BYTES {
-            diagnostics::log(Level::Info, self.target, format_args!("{line}"));
-            self.forwarded_bytes += RECORD_BYTES + line.len();
-            if self.forwarded_bytes >= MAX_FORWARDED_BYTES {
-                self.note("the program has logged too much, so its further output is omitted");
-            }
+        for (name, _) in patterns.events.iter().filter(|(_, own)| matches_any(own, line)) {
+            let name = name.clone().into();
+            self.site.report(EventKind::Sometimes { node: self.node, name, reached: true });
         }
     }
 
     /// Adds a remark of Squall's own to the log.
     pub(super) fn note(&self, remark: &str) {
-        diagnostics::log(Level::Warn, self.target, format_args!("note: {remark}"));
+        self.report(NOTE_PROGRAM, remark);
     }
 
-    /// Returns whether one of the recent lines matches `pattern`.
-    pub(super) fn contains(&self, pattern: &Pattern) -> bool {
-        self.recent.iter().any(|(_, line)| pattern.find(line).is_some())
+    /// Returns whether one of the recent lines matches one of the `patterns`.
+    pub(super) fn contains(&self, patterns: &[Pattern]) -> bool {
+        self.recent.iter().any(|(_, line)| matches_any(patterns, line))
+    }
+
+    /// Returns the last `count` lines, with a separator between them.
+    pub(super) fn tail(&mut self, now: Nanos, count: usize) -> String {
+        self.end_line(now);
+        let lines = self.recent.iter().skip(self.recent.len().saturating_sub(count));
+        lines.map(|(_, line)| line.trim()).collect::<Vec<_>>().join(" | ")
     }
 
     /// Returns the line that most likely explains why the process has just exited.
     ///
-    /// A stack trace or a usage message often follows the explanation, so this is the first recent
-    /// line that mentions a failure, or else the last line.
+    /// A stack trace or a usage message often follows the explanation, and harmless errors often
+    /// precede it. So this is the first recent line that mentions a panic or the like, or else the
+    /// last one that mentions a failure, or else the last line.
     pub(super) fn explanation(&mut self, now: Nanos) -> Option<String> {
         self.end_line(now);
         let recent =
-            || self.recent.iter().filter(|(at, _)| at.saturating_add(EXPLANATION_WINDOW) >= now);
-        let mention = |word: &str| recent().find(|(_, line)| line.to_lowercase().contains(word));
-        let failure = ["panic", "fatal", "error"].into_iter().find_map(mention);
-        failure.or(self.recent.back()).map(|(_, line)| format_truncated(line, 600))
+            self.recent.iter().filter(|(at, _)| at.saturating_add(EXPLANATION_WINDOW) >= now);
+        let recent: Vec<(&String, String)> =
+            recent.map(|(_, line)| (line, line.to_lowercase())).collect();
+        let (fatal, other) = FAILURE_WORDS.split_at(3);
+        let first = |word: &&str| recent.iter().find(|(_, lower)| lower.contains(word));
+        let is_failure = |(line, lower): &&(&String, String)| {
+            !line.starts_with(char::is_whitespace) && other.iter().any(|word| lower.contains(word))
+        };
+        let found = fatal.iter().find_map(first).or_else(|| recent.iter().rfind(is_failure));
+        let line = found.map(|(line, _)| *line).or(self.recent.back().map(|(_, line)| line))?;
+        Some(format_truncated(line, MAX_EXPLANATION_BYTES))
+    }
+}
+
+fn matches_any(patterns: &[Pattern], line: &str) -> bool {
+    patterns.iter().any(|pattern| pattern.find(line).is_some())
+}
+
+/// Reduces a fatal message to its first few words, without the time, level, numbers, IDs and paths
+/// that differ between two occurrences of the same failure.
+pub(super) fn summarize(line: &str) -> String {
+    let message = ["\"msg\":\"", "\"message\":\"", "\"@message\":\"", " msg=\""]
+        .into_iter()
+        .find_map(|key| line.split_once(key)?.1.split('"').next());
+    let is_separator = |c: char| c.is_whitespace() || "|[](){}\"'`,;=".contains(c);
+    let words = message.unwrap_or(line).split(is_separator);
+    let words = words.map(|word| word.trim_matches(|c: char| ":.!?".contains(c)).to_lowercase());
+    let is_constant = |word: &String| {
+        word.len() > 1
+            && word.chars().all(|c| c.is_ascii_alphabetic() || "._-".contains(c))
+            && !LEVELS.contains(&word.as_str())
+    };
+    let words: Vec<String> = words.filter(is_constant).take(SUMMARY_WORDS).collect();
+    words.join("-").replace(['.', '_'], "-")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn summary_keeps_only_the_constant_words() {
+        for (line, summary) in [
+            (
+                "raft2027/01/01 00:00:04 9d1f3c state.commit 51 is out of range [3, 40]",
+                "state-commit-is-out-of-range",
+            ),
+            ("panic: invalid page type: 0: 4", "invalid-page-type"),
+            (
+                r#"{"level":"fatal","ts":"2027","msg":"cannot open wal/7.wal","error":"EOF"}"#,
+                "cannot-open",
+            ),
+            ("2027-01-01T00:00:01Z|00003|raft|EMER|bad term 12", "raft-bad-term"),
+        ] {
+            assert_eq!(summarize(line), summary);
+        }
     }
 }

@@ -1,30 +1,35 @@
 //! The [`System`] whose nodes are traced processes.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddrV4;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use squall_posix::fs::{FileSystem, is_formatted};
 use squall_posix::net::{Network, Packet};
+use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
 use squall_system::{
     AdminRequest, BootContext, ConfChange, Contract, DiskFailure, Effect, Effects, Halt,
-    HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Random, Refusal, Reply,
-    Request, RequestId, StartMode, System, Timer,
+    HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, Op, Output, Random,
+    Refusal, Reply, Request, RequestId, Response, StartMode, System, Timer,
 };
+use squall_trace::EventKind;
 
 use super::client::ClientProgram;
-use super::clock::{Clock, EPOCH};
+use super::clock::Clock;
 use super::disk::WriteBack;
 use super::fs;
-use super::http::HttpClient;
 use super::kernel::{Kernel, SharedRandom};
-use super::log::Log;
+use super::log::{Log, summarize};
 use super::process::Exit;
-use crate::description::Interface;
-use crate::operations::MemberChange;
-use crate::{LOG_TARGET, ServerConfig};
+use super::requests::{Answer, READINESS_READ, Requests, Wire, as_stale};
+use super::site::Site;
+use crate::description::{CommandLine, Interface, Subject};
+use crate::operations::{MemberChange, escape, table_name};
+use crate::server::Launch;
+use crate::template::MissingFile;
 
 /// The only timer, which is set for the earliest deadline of any thread or connection.
 const WAKE: Timer = Timer("wake");
@@ -37,18 +42,31 @@ const MAX_BOOT_TIME: Nanos = MILLISECOND;
 /// that node before it can answer.
 const MAX_QUESTIONS: u32 = 4;
 
+/// The number of times that the pause before another attempt to join can double.
+const MAX_DOUBLINGS: u32 = 4;
+
+/// The key whose read shows that a node has joined. Nothing writes it.
+const READINESS_KEY: &str = "ready";
+
+/// The length up to which a trial examines a temporary file.
+const MAX_EXAMINED_BYTES: u64 = 16 << 20;
+
 /// A node that runs an unmodified server binary.
-pub struct ServerNode {
-    config: ServerConfig,
+pub(super) struct ServerNode {
+    site: Rc<Site>,
     id: NodeId,
     kernel: Kernel,
     client: Client,
     phase: Phase,
-    /// For a node that must be a member before its server can start, the monotonic time at which it
-    /// may next ask a peer whether it is one.
-    ask_at: Option<Nanos>,
-    /// The members as far as this node knows, and the number of its questions since an answer.
-    members: (NodeSet, u32),
+    /// The node's local time.
+    now: Nanos,
+    /// The members as far as this node knows.
+    members: NodeSet,
+    joining: Option<Joining>,
+    /// The monotonic time of the next read that tests whether the server has joined, if any.
+    read_at: Option<Nanos>,
+    /// The operations that have not been answered.
+    operations: BTreeMap<RequestId, Op>,
     /// The monotonic time for which [`WAKE`] is set.
     wake_at: Option<Nanos>,
     /// The packets and replies that have not left the node yet.
@@ -57,8 +75,23 @@ pub struct ServerNode {
     held: Option<Vec<Effect<Packet>>>,
 }
 
+/// The state of a node that has yet to join the cluster. Many servers exit if they can't reach their
+/// peers at that stage, so the server is started again, as a service manager would do.
+struct Joining {
+    /// Whether the server can only start once a peer lists the node as a member.
+    needs_admission: bool,
+    /// The number of questions to peers since an answer.
+    questions: u32,
+    /// The number of times that the server has exited.
+    exits: u32,
+    /// The monotonic time of the next question or start, while the server is not running.
+    retry_at: Option<Nanos>,
+}
+
 enum Client {
-    Http(HttpClient),
+    /// The server has no key-value interface, or its client program has had nothing to do yet.
+    None,
+    Http(Requests),
     Program(Box<ClientProgram>),
 }
 
@@ -72,96 +105,71 @@ enum Phase {
 }
 
 impl System for ServerNode {
-    type Config = ServerConfig;
+    type Config = Rc<Site>;
     type Message = Packet;
 
-    fn contract(config: &ServerConfig) -> Contract {
-        config.contract()
+    fn contract(site: &Rc<Site>) -> Contract {
+        site.config.contract
     }
 
     fn boot(
-        config: &ServerConfig,
+        site: &Rc<Site>,
         mut boot: BootContext,
         effects: &Effects<Packet>,
     ) -> Result<Self, Halt> {
-        let description = config.server.description();
-        let (command, members) = match boot.start {
-            StartMode::Bootstrap { voters, .. } => (&description.command, voters),
-            StartMode::Join => (&description.join, NodeSet::first_n(boot.id)),
-        };
         let is_new = !is_formatted(&effects.disk());
-        let mut files = mount(config, &mut boot, effects, is_new)?;
-        let launch = |command| config.server.launch(command, boot.id, members);
-        let server = launch(command);
+        let files = mount(site, &mut boot, effects, is_new)?;
         let random = SharedRandom(Rc::new(RefCell::new(boot.random)));
-        fs::add_config_files(&mut files, &server.files, EPOCH + boot.now);
-        let new_network = || Network::new(boot.id, config.nodes, boot.incarnation);
-        let mut log = Log::new(LOG_TARGET);
-        log.roles = description.roles.clone();
-        let setup = description.setup.as_ref().filter(|_| is_new).map(launch);
-        let mut kernel =
-            Kernel::new(0, files, new_network(), log, random.clone()).map_err(runner_error)?;
-        if let Some(setup) = setup {
-            kernel.start(&setup).map_err(runner_error)?;
-            kernel.run_to_completion().map_err(|exit| {
-                runner_error(Exit::Unsupported(format!("`setup` failed: {}", kernel.explain(exit))))
-            })?;
-            kernel.net = new_network();
-            kernel.clock = Clock::new(0).map_err(runner_error)?;
-        }
-        kernel.clock.synchronize(boot.now);
-        kernel.clock.advance(kernel.random.below(MAX_BOOT_TIME));
-        kernel.start(&server).map_err(runner_error)?;
-        kernel.net.choose_short_transfers(kernel.random.next_u64());
-        kernel.net.reset_after = config.options.reset_after;
-        let client = match &description.interface {
-            Interface::Http(operations) => {
-                Client::Http(HttpClient::new(Arc::clone(operations), boot.id))
-            }
-            Interface::Program(command, _) => {
-                let program = ClientProgram::start(&launch(command), boot.now, random);
-                Client::Program(Box::new(program.map_err(runner_error)?))
-            }
+        let log = Log::new(site, boot.id, "");
+        let net = Network::new(boot.id, 0, 0);
+        let kernel = Kernel::new(site, 0, files, net, log, random).map_err(runner_error)?;
+        let (members, is_added) = match boot.start {
+            StartMode::Bootstrap { voters, .. } => (voters, false),
+            StartMode::Join => (NodeSet::first_n(boot.id), true),
         };
-        let can_ask = matches!(&client, Client::Http(client) if client.can_list_members());
-        let ask_at = (can_ask && matches!(boot.start, StartMode::Join)).then_some(0);
-        let data = fs::data_directory(&kernel.fs);
-        if ask_at.is_some() && kernel.fs.is_empty(data) {
-            kernel.exit = Some(Exit::Status(0));
+        let mut node = ServerNode {
+            site: Rc::clone(site),
+            id: boot.id,
+            kernel,
+            client: Client::None,
+            phase: Phase::Mounting,
+            now: boot.now,
+            members,
+            joining: None,
+            read_at: None,
+            operations: BTreeMap::new(),
+            wake_at: None,
+            outputs: Vec::new(),
+            held: None,
+        };
+        if is_new {
+            node.set_up(is_added).map_err(runner_error)?;
         }
+        node.connect(boot.incarnation);
+        node.start(is_added).map_err(runner_error)?;
+        let data = fs::data_directory(&node.kernel.fs);
         let formatting =
-            if is_new { kernel.fs.format(data, effects.disk()) } else { Ok(Vec::new()) };
+            if is_new { node.kernel.fs.format(data, effects.disk()) } else { Ok(Vec::new()) };
         let formatting = formatting.map_err(|error| {
             runner_error(Exit::Unsupported(format!("cannot store the files of `setup`: {error}")))
         })?;
         effects.submit(0, formatting);
-        Ok(ServerNode {
-            config: config.clone(),
-            id: boot.id,
-            kernel,
-            client,
-            phase: Phase::Mounting,
-            ask_at,
-            members: (members, 0),
-            wake_at: None,
-            outputs: Vec::new(),
-            held: None,
-        })
+        Ok(node)
     }
 
     fn handle(&mut self, now: Nanos, input: Input<Packet>, effects: &Effects<Packet>) {
+        self.now = now;
         self.kernels().for_each(|kernel| kernel.clock.synchronize(now));
         self.kernel.net.advance(self.kernel.now());
         match input {
             Input::Timer(_) => self.wake_at = None,
             Input::Message { from, message } => self.kernel.net.receive(from, message),
             Input::Link { peer, up: false } => self.kernel.net.peer_is_down(peer),
-            Input::Request { id, request } => {
-                let reply = self.start_request(id, request);
-                self.outputs.extend(reply.map(|reply| Effect::Reply { request: id, reply }));
-            }
+            Input::Request { id, request } => self.start_request(id, request),
             Input::Completed { failure, .. } => self.finish_change(failure, effects),
-            Input::Stop if self.phase == Phase::Mounting => effects.halt(Halt::stopped()),
+            Input::Stop if self.phase == Phase::Mounting || self.retry_at().is_some() => {
+                effects.halt(Halt::stopped());
+            }
             Input::Stop => {
                 self.phase = Phase::Stopping;
                 self.kernel.request_stop();
@@ -174,28 +182,28 @@ impl System for ServerNode {
         if self.phase == Phase::Mounting {
             return;
         }
+        self.test_readiness();
         self.run();
-        if self.is_waiting_to_join() {
-            if let Err(exit) = self.try_to_join() {
-                self.kernel.exit = Some(exit);
-            }
-            self.run();
+        if let Err(exit) = self.try_to_join() {
+            self.joining = None;
+            self.kernel.exit = Some(exit);
         }
+        self.update_record();
         self.release_outputs(effects);
         if let Some(submission) = self.kernel.take_submission() {
             effects.submit(0, submission);
         }
-        let ask_at = self.ask_at.filter(|_| self.is_waiting_to_join());
-        if let Some(exit) =
-            self.kernel.exit.clone().filter(|_| self.kernel.is_disk_idle() && ask_at.is_none())
-        {
+        let has_ended = self.kernel.is_disk_idle() && self.retry_at().is_none();
+        if let Some(exit) = self.kernel.exit.clone().filter(|_| has_ended) {
             return effects.halt(self.halt_for(exit));
         }
         let client = match &self.client {
+            Client::None => None,
             Client::Http(client) => client.deadline(),
             Client::Program(client) => client.kernel.deadline(),
         };
-        let deadline = self.kernel.deadline().into_iter().chain(client).chain(ask_at).min();
+        let deadlines = [self.kernel.deadline(), client, self.retry_at(), self.read_at];
+        let deadline = deadlines.into_iter().flatten().min();
         // A timer that fires too early is harmless, and cheaper than replacing it on every turn.
         if let Some(deadline) = deadline.filter(|at| self.wake_at.is_none_or(|set| *at < set)) {
             self.wake_at = Some(deadline);
@@ -222,21 +230,31 @@ impl System for ServerNode {
 
 impl Drop for ServerNode {
     fn drop(&mut self) {
-        if let Some(directory) = &self.config.kept_data {
+        if let Some(directory) = &self.site.config.kept_data {
             // The copy at the node's start has shown that the directory is writable.
             let _ = fs::export(&self.kernel.fs, &directory.join(format!("n{}/end", self.id)));
+        }
+        self.site.survey(|usage| {
+            usage.temporary_files.extend(fs::temporary_files(&self.kernel.fs, MAX_EXAMINED_BYTES));
+        });
+        self.site.node(self.id).is_up = false;
+        if let Client::Program(mut client) = std::mem::replace(&mut self.client, Client::None) {
+            self.kernel.kill_all_processes();
+            client.abandon_requests();
+            let net = std::mem::replace(&mut self.kernel.net, Network::new(0, 0, 0));
+            self.site.node(self.id).parked = Some((client, net));
         }
     }
 }
 
 /// Creates a node's file system, with the files on its simulated disk unless that `is_new`.
 fn mount(
-    config: &ServerConfig,
+    site: &Site,
     boot: &mut BootContext,
     effects: &Effects<Packet>,
     is_new: bool,
 ) -> Result<FileSystem, Halt> {
-    let now = EPOCH + boot.now;
+    let now = site.config.findings.epoch + boot.now;
     let mut files = fs::create(boot.random.next_u64(), now);
     if !is_new {
         files.load(fs::data_directory(&files), effects.disk(), now);
@@ -244,7 +262,7 @@ fn mount(
         // An operator would replace such a node instead of restarting it.
         return Err(Halt { reason: HaltReason::Corrupt, detail: "its disk was lost".to_owned() });
     }
-    if let Some(directory) = &config.kept_data {
+    if let Some(directory) = &site.config.kept_data {
         let path = directory.join(format!("n{}/start-{}", boot.id, boot.incarnation));
         fs::export(&files, &path).map_err(|error| {
             runner_error(Exit::Unsupported(format!("cannot write {}: {error}", path.display())))
@@ -253,82 +271,302 @@ fn mount(
     Ok(files)
 }
 
+/// Starting the server.
 impl ServerNode {
-    /// Passes a request to the client. Returns the reply if there is an immediate one.
-    fn start_request(&mut self, id: RequestId, request: Request) -> Option<Reply> {
-        let (deadline, net) =
-            (self.kernel.now() + self.config.request_timeout, &mut self.kernel.net);
-        let change = match &request {
+    fn is_joiner(&self, is_added: bool) -> bool {
+        is_added || self.site.config.description.start.forms_by_joining && self.id > 1
+    }
+
+    fn launch(&self, command: &CommandLine) -> Result<Launch, MissingFile> {
+        let subject = Subject { node: self.id, members: self.members, seconds: 0 };
+        self.site.with_variables(|variables| self.site.config.launch(command, subject, variables))
+    }
+
+    /// Starts one of the description's commands for this node, with its configuration files.
+    fn start_command(&mut self, command: &CommandLine) -> Result<(), Exit> {
+        let launch = self.launch(command).expect("a node's command contains no file");
+        let wall_time = self.kernel.wall_time();
+        fs::add_config_files(&mut self.kernel.fs, &launch.files, wall_time);
+        self.kernel.start(&launch)
+    }
+
+    fn set_up(&mut self, is_added: bool) -> Result<(), Exit> {
+        let description = std::sync::Arc::clone(&self.site.config.description);
+        let start = &description.start;
+        let setup = if self.is_joiner(is_added) { &start.join_setup } else { &start.setup };
+        let Some(setup) = setup else { return Ok(()) };
+        self.start_command(setup)?;
+        self.kernel.run_to_completion().map_err(|exit| {
+            Exit::Unsupported(format!("`setup` failed: {}", self.kernel.explain(exit)))
+        })?;
+        self.kernel.clock = Clock::new(self.site.config.findings.epoch, 0)?;
+        Ok(())
+    }
+
+    /// Connects the machine to the network, to its client and to the operator.
+    fn connect(&mut self, incarnation: u64) {
+        let config = &self.site.config;
+        let mut record = self.site.node(self.id);
+        record.boots += 1;
+        record.is_up = true;
+        record.is_listening = false;
+        record.has_logged_ready = false;
+        let kernel = &mut self.kernel;
+        kernel.net = Network::new(self.id, config.nodes, incarnation).with_operator();
+        if let Some((client, mut net)) = record.parked.take() {
+            net.restart(incarnation);
+            kernel.net = net;
+            self.client = Client::Program(client);
+        } else if let Interface::Http(_) = config.description.interface {
+            let wire = Wire { site: Rc::clone(&self.site), node: self.id };
+            self.client = Client::Http(Requests::new(wire));
+        }
+        kernel.net.choose_short_transfers(kernel.random.next_u64());
+        kernel.net.reset_after = config.options.reset_after;
+        kernel.clock.synchronize(self.now);
+        kernel.clock.advance(kernel.random.below(MAX_BOOT_TIME));
+        let needs_read =
+            config.findings.serves_everywhere && !config.description.defines_readiness();
+        self.read_at = (needs_read && !record.has_served).then(|| kernel.now());
+    }
+
+    fn start(&mut self, is_added: bool) -> Result<(), Exit> {
+        let description = std::sync::Arc::clone(&self.site.config.description);
+        let start = &description.start;
+        let is_empty = self.kernel.fs.is_empty(fs::data_directory(&self.kernel.fs));
+        let record = self.site.node(self.id);
+        let restart = start.restart.as_ref().filter(|_| record.has_been_ready && !is_empty);
+        let has_joined =
+            record.has_served || record.has_been_ready && description.defines_readiness();
+        drop(record);
+        let is_joiner = self.is_joiner(is_added);
+        if is_joiner && !has_joined && restart.is_none() {
+            let can_ask = matches!(&self.client, Client::Http(client) if client.can_list_members());
+            let needs_admission = is_added && can_ask;
+            let retry_at = (needs_admission && is_empty).then_some(0);
+            self.joining = Some(Joining { needs_admission, questions: 0, exits: 0, retry_at });
+            if retry_at.is_some() {
+                return Ok(());
+            }
+        }
+        self.start_command(restart.unwrap_or(if is_joiner { &start.join } else { &start.first }))
+    }
+
+    fn retry_at(&self) -> Option<Nanos> {
+        self.joining.as_ref()?.retry_at
+    }
+
+    fn was_removed(&self) -> bool {
+        self.kernel.log.contains(&self.site.config.description.log.removed)
+    }
+
+    /// Starts the server of a joining node if it is not running and may start.
+    fn try_to_join(&mut self) -> Result<(), Exit> {
+        let Some(mut joining) = self.joining.take() else { return Ok(()) };
+        let description = std::sync::Arc::clone(&self.site.config.description);
+        let timeout = description.election_timeout;
+        let now = self.kernel.now();
+        if let Some(exit) = self.kernel.exit.clone()
+            && joining.retry_at.is_none()
+            && self.kernel.is_disk_idle()
+        {
+            let has_joined =
+                self.kernel.log.status.role.is_some() || self.site.node(self.id).has_served;
+            let is_failure = matches!(exit, Exit::Status(_)) && self.phase == Phase::Running;
+            if has_joined || !is_failure || self.was_removed() {
+                return Ok(());
+            }
+            self.report_exit(exit);
+            joining.retry_at = Some(now + (timeout << joining.exits.min(MAX_DOUBLINGS)));
+            joining.exits += 1;
+        }
+        let is_due = joining.retry_at.is_some_and(|at| at <= now);
+        let may_start = match &mut self.client {
+            Client::Http(client) if joining.needs_admission && joining.retry_at.is_some() => {
+                let answer = client.members.take();
+                if let Some(members) = answer {
+                    self.members = members;
+                    joining.questions = 0;
+                }
+                let is_listed = answer.is_some_and(|members| members.contains(self.id));
+                if is_due && !is_listed {
+                    let nodes = self.site.config.nodes;
+                    let peer = (self.id + self.kernel.random.below(nodes - 1)) % nodes + 1;
+                    let deadline = now + self.site.config.request_timeout.max(timeout);
+                    client.ask_for_members(&mut self.kernel.net, peer, deadline);
+                    joining.retry_at = Some(now + timeout);
+                    joining.questions += 1;
+                }
+                is_listed || joining.questions > MAX_QUESTIONS
+            }
+            _ => is_due,
+        };
+        if may_start {
+            self.members.insert(self.id);
+            joining.questions = 0;
+            joining.retry_at = None;
+            self.start_command(&description.start.join)?;
+        }
+        self.joining = Some(joining);
+        self.collect_packets();
+        Ok(())
+    }
+
+    /// Reads a key from time to time, until the server has performed an operation.
+    fn test_readiness(&mut self) {
+        let now = self.kernel.now();
+        if self.read_at.is_some_and(|at| at <= now) {
+            self.read_at = Some(now + self.site.config.description.election_timeout);
+            if self.site.node(self.id).is_listening {
+                self.perform(READINESS_READ, Op::Get { key: READINESS_KEY.into() });
+            }
+        }
+    }
+
+    fn update_record(&mut self) {
+        let net = &mut self.kernel.net;
+        self.site.survey(|usage| usage.listening.extend(net.listeners.addresses()));
+        let mut record = self.site.node(self.id);
+        record.is_listening = record.is_listening
+            || match self.site.config.description.port {
+                0 => {
+                    let mut bound = net.listeners.addresses().chain(net.datagrams.addresses());
+                    record.has_logged_ready || bound.next().is_some()
+                }
+                port => net.listeners.route(SocketAddrV4::new(net.address(), port)).is_some(),
+            };
+    }
+}
+
+/// Serving requests.
+impl ServerNode {
+    fn start_request(&mut self, id: RequestId, request: Request) {
+        let change = match request {
+            Request::Op { op, .. } => return self.perform(id, op),
             Request::Admin(AdminRequest::Reconfigure { changes, .. }) => match changes[..] {
                 [ConfChange::AddVoter(node)] => Some(MemberChange { node, adds: true }),
                 [ConfChange::Remove(node)] => Some(MemberChange { node, adds: false }),
                 _ => None,
             },
-            _ => None,
+            Request::Admin(AdminRequest::Transfer { .. }) | Request::OpenSession => None,
         };
-        match (&mut self.client, request, change) {
-            (Client::Http(client), Request::Op { op, .. }, _) => {
-                client.perform(net, (id, op), deadline)
+        self.start_client(id);
+        let deadline = self.kernel.now() + self.site.config.request_timeout;
+        let reply = match (&mut self.client, change) {
+            (_, None) => Some(Reply::Failed(Refusal::Unsupported)),
+            (Client::None, _) => Some(Reply::Failed(Refusal::Stopping)),
+            (Client::Http(client), Some(change)) => {
+                return client.change(&mut self.kernel.net, id, change, deadline);
             }
-            (Client::Http(client), _, Some(change)) => client.change(net, (id, change), deadline),
-            (Client::Program(client), Request::Op { op, .. }, _) => {
-                return client.perform(id, op);
-            }
-            (Client::Program(client), _, Some(change)) => return client.change(id, change),
-            _ => return Some(Reply::Failed(Refusal::Unsupported)),
+            (Client::Program(client), Some(change)) => client.change(id, change),
+        };
+        self.answer_at_once(id, reply);
+    }
+
+    fn perform(&mut self, id: RequestId, op: Op) {
+        if let Some(value) = op.value() {
+            let mut writes = self.site.writes.borrow_mut();
+            writes.entry((op.key().clone(), value.clone())).or_default().unrefused += 1;
         }
-        None
-    }
-
-    fn was_removed(&self) -> bool {
-        let pattern = self.config.server.description().removal.as_ref();
-        pattern.is_some_and(|pattern| self.kernel.log.contains(pattern))
-    }
-
-    /// Returns whether the node is to join the cluster, and its server has not started yet or has
-    /// exited before it had a role. Many servers do that if they can't reach their peers.
-    fn is_waiting_to_join(&self) -> bool {
-        self.ask_at.is_some()
-            && matches!(self.kernel.exit, Some(Exit::Status(_)))
-            && self.phase == Phase::Running
-            && self.kernel.is_disk_idle()
-            && self.kernel.log.status.role.is_none()
-            && !self.was_removed()
-    }
-
-    /// Starts the server if a peer has listed this node as a member, and otherwise asks a peer.
-    fn try_to_join(&mut self) -> Result<(), Exit> {
-        let (Client::Http(client), kernel) = (&mut self.client, &mut self.kernel) else {
-            return Ok(());
+        self.operations.insert(id, op.clone());
+        self.start_client(id);
+        let deadline = self.kernel.now() + self.site.config.request_timeout;
+        let reply = match &mut self.client {
+            Client::None => Some(Reply::Failed(Refusal::Stopping)),
+            Client::Http(client) => return client.perform(&mut self.kernel.net, id, op, deadline),
+            Client::Program(client) => client.perform(id, op),
         };
-        let (server, now) = (&self.config.server, kernel.now());
-        let answer = client.members.take();
-        self.members = answer.map_or(self.members, |members| (members, 0));
-        if answer.is_some_and(|members| members.contains(self.id)) || self.members.1 > MAX_QUESTIONS
-        {
-            self.members.0.insert(self.id);
-            self.members.1 = 0;
-            let launch = server.launch(&server.description().join, self.id, self.members.0);
-            let wall_time = kernel.wall_time();
-            fs::add_config_files(&mut kernel.fs, &launch.files, wall_time);
-            kernel.start(&launch)?;
-        } else if self.ask_at.is_some_and(|at| at <= now) {
-            let timeout = server.description().election_timeout;
-            let peer =
-                (self.id + kernel.random.below(self.config.nodes - 1)) % self.config.nodes + 1;
-            client.ask_for_members(
-                &mut kernel.net,
-                peer,
-                now + self.config.request_timeout.max(timeout),
-            );
-            (self.ask_at, self.members.1) = (Some(now + timeout), self.members.1 + 1);
+        self.answer_at_once(id, reply);
+    }
+
+    /// Starts the client program for the request `id`, if it is not running and can start.
+    fn start_client(&mut self, id: RequestId) {
+        let (Client::None, Interface::Program(command, _)) =
+            (&self.client, &self.site.config.description.interface)
+        else {
+            return;
+        };
+        let wire = Wire { site: Rc::clone(&self.site), node: self.id };
+        let launch = match self.launch(command) {
+            Ok(launch) => launch,
+            Err(missing) => return wire.response(id, format_args!("({missing})")),
+        };
+        match ClientProgram::start(wire, &launch, self.now, self.kernel.random.clone()) {
+            Ok(program) => self.client = Client::Program(Box::new(program)),
+            Err(exit) => self.fail_setup(exit.to_string()),
+        }
+    }
+
+    fn fail_setup(&mut self, problem: String) {
+        self.joining = None;
+        self.kernel.exit = Some(Exit::Unsupported(problem));
+    }
+
+    fn answer_at_once(&mut self, id: RequestId, reply: Option<Reply>) {
+        if let Some(reply) = reply {
+            self.answer(Answer { id, reply, response: String::new() });
+        }
+    }
+
+    fn answer(&mut self, Answer { id, mut reply, response }: Answer) {
+        if let Some(op) = self.operations.remove(&id) {
+            if let Reply::Ok { .. } = reply {
+                self.site.node(self.id).has_served = true;
+                self.read_at = None;
+            }
+            if let Err(problem) = self.audit(&op, &reply, &response) {
+                return self.fail_setup(problem);
+            }
+            if op.is_read() && self.site.config.description.has_stale_reads {
+                reply = as_stale(reply);
+            }
+        }
+        if id != READINESS_READ {
+            self.outputs.push(Effect::Reply { request: id, reply });
+        }
+    }
+
+    /// Fails if a read has returned a value that every attempt to write was refused. It is the
+    /// description, and not the server, that has promised that such a write has no effect.
+    fn audit(&self, op: &Op, reply: &Reply, response: &str) -> Result<(), String> {
+        let mut writes = self.site.writes.borrow_mut();
+        match (op.value(), reply) {
+            (Some(value), Reply::Failed(_)) => {
+                let record = writes.entry((op.key().clone(), value.clone())).or_default();
+                record.unrefused = record.unrefused.saturating_sub(1);
+                if !response.is_empty() {
+                    let response = format_truncated(response.trim_end(), 300);
+                    record.refusal = format!("{} was answered with `{response}`", table_name(op));
+                }
+            }
+            (_, Reply::Ok { response: Response::Output(Output::Value(Some(value))), .. }) => {
+                if let Some(record) = writes.get(&(op.key().clone(), value.clone()))
+                    && record.unrefused == 0
+                    && !record.refusal.is_empty()
+                {
+                    let remedy = match self.client {
+                        Client::Program(_) => "The client program must report this as `info`",
+                        Client::None | Client::Http(_) => "Remove this response from `refused`",
+                    };
+                    let value = format_truncated(escape(value), 40);
+                    let refusal = &record.refusal;
+                    return Err(format!(
+                        "a {refusal}, which counts as a refusal, but its value `{value}` has been \
+                         read. {remedy}, because it does not guarantee that a write has no effect"
+                    ));
+                }
+            }
+            _ => {}
         }
         Ok(())
     }
+}
 
+/// Running the machine.
+impl ServerNode {
     fn kernels(&mut self) -> impl Iterator<Item = &mut Kernel> {
         let client = match &mut self.client {
-            Client::Http(_) => None,
+            Client::None | Client::Http(_) => None,
             Client::Program(client) => Some(&mut client.kernel),
         };
         [&mut self.kernel].into_iter().chain(client)
@@ -337,18 +575,20 @@ impl ServerNode {
     /// Runs the server and the client until neither sends anything more to the other, and collects
     /// their packets and replies.
     fn run(&mut self) {
-        let mut replies = Vec::new();
+        let mut answers = Vec::new();
         loop {
             self.kernel.run();
-            let (now, net) = (self.kernel.now(), &mut self.kernel.net);
+            let now = self.kernel.now();
+            let net = &mut self.kernel.net;
             let packets = net.packets_received;
             match &mut self.client {
-                Client::Http(client) => replies.extend(client.receive(net, now)),
+                Client::None => {}
+                Client::Http(client) => answers.extend(client.receive(net, now)),
                 Client::Program(client) => {
                     client.run(net);
                     match client.receive() {
-                        Ok(received) => replies.extend(received),
-                        Err(failure) => self.kernel.exit = Some(failure),
+                        Ok(received) => answers.extend(received),
+                        Err(failure) => self.fail_setup(failure.to_string()),
                     }
                 }
             }
@@ -356,14 +596,17 @@ impl ServerNode {
                 break;
             }
         }
+        self.collect_packets();
+        answers.into_iter().for_each(|answer| self.answer(answer));
+    }
+
+    fn collect_packets(&mut self) {
         let packets = self.kernel.net.outgoing.drain(..);
         self.outputs.extend(packets.map(|(to, message)| Effect::Send {
             to,
             message,
             report: None,
         }));
-        self.outputs
-            .extend(replies.into_iter().map(|(request, reply)| Effect::Reply { request, reply }));
     }
 
     /// Lets the outputs leave, once the simulated disk has all stores to shared mappings.
@@ -409,6 +652,26 @@ impl ServerNode {
         }
     }
 
+    /// Records an exit that nobody has asked for, and returns its description.
+    fn report_exit(&mut self, exit: Exit) -> String {
+        let line = self.kernel.log.explanation(self.kernel.now());
+        let words = line.map(|line| summarize(&line)).filter(|words| !words.is_empty());
+        let summary = match (words, &exit) {
+            (Some(words), _) => words,
+            (None, Exit::Signal(signal)) => format!("signal-{signal}"),
+            (None, Exit::Status(_) | Exit::Unsupported(_)) => "exit".to_owned(),
+        };
+        let detail = self.kernel.explain(exit);
+        self.site.report(EventKind::ProgramExit {
+            node: self.id,
+            program: "".into(),
+            succeeded: false,
+            summary: summary.into(),
+            detail: detail.clone().into(),
+        });
+        detail
+    }
+
     fn halt_for(&mut self, exit: Exit) -> Halt {
         let reason = match exit {
             Exit::Unsupported(_) => return runner_error(exit),
@@ -419,7 +682,9 @@ impl ServerNode {
             {
                 HaltReason::Stopped
             }
-            Exit::Status(_) | Exit::Signal(_) => HaltReason::Inconsistent,
+            Exit::Status(_) | Exit::Signal(_) => {
+                return Halt { reason: HaltReason::Inconsistent, detail: self.report_exit(exit) };
+            }
         };
         Halt { reason, detail: self.kernel.explain(exit) }
     }

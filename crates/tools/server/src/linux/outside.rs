@@ -171,6 +171,7 @@ impl Kernel {
     /// Returns the status of the file at a resolved path.
     pub(super) fn outside_status(&self, call: Call, path: &str) -> CallResult<Stat> {
         if !special::contains(path) {
+            self.site.survey(|usage| _ = usage.probed.insert(path.to_owned()));
             return Ok(host_status(&fs::symlink_metadata(path).map_err(host_error)?));
         }
         let mode = match self.special_node(call, path).ok_or(Break::Errno(ENOENT))? {
@@ -195,10 +196,16 @@ impl Kernel {
         }
     }
 
+    /// Fails a call that would create or change the file at a resolved path.
+    pub(super) fn refuse_change<T>(&self, path: &str) -> CallResult<T> {
+        self.site.survey(|usage| _ = usage.refused.insert(path.to_owned()));
+        errno(EROFS)
+    }
+
     /// Opens the file at a resolved path.
     pub(super) fn open_outside(&mut self, call: Call, path: &str, flags: i32) -> CallResult {
         let status = match self.outside_status(call, path) {
-            Err(Break::Errno(ENOENT)) if flags & O_CREAT != 0 => return errno(EROFS),
+            Err(Break::Errno(ENOENT)) if flags & O_CREAT != 0 => return self.refuse_change(path),
             result => result?,
         };
         let changes = flags & O_ACCMODE != O_RDONLY || flags & O_TRUNC != 0;
@@ -214,9 +221,12 @@ impl Kernel {
             (_, S_IFDIR) => Contents::Directory(Vec::new()),
             (_, S_IFLNK) if flags & O_PATH == 0 => return errno(ELOOP),
             (_, S_IFLNK) => Contents::Nothing,
-            _ if changes => return errno(EROFS),
+            _ if changes => return self.refuse_change(path),
             (Some(Node::File(file)), _) => Contents::Text(self.special_contents(file)),
-            (None, S_IFREG) => Contents::Host(open_on_host(path)?),
+            (None, S_IFREG) => {
+                self.site.survey(|usage| _ = usage.opened.insert(path.to_owned()));
+                Contents::Host(open_on_host(path)?)
+            }
             // The host's devices, FIFOs and sockets lead out of the simulation.
             _ => return errno(EACCES),
         };

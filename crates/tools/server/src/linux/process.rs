@@ -1,7 +1,7 @@
 //! Processes and threads, from their start until their parent has learned of their exit.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::{fmt, io};
 
 use libc::{CLD_EXITED, CLD_KILLED, SIGCHLD, SIGTERM};
 use squall_posix::fs::Directory;
@@ -16,7 +16,7 @@ use super::kernel::{Blocked, CallState, Kernel, Wait};
 use super::signal::{Actions, SignalInfo, SignalQueue, Target};
 use super::timer::{SignalTimer, TimerId};
 use super::tracee::{HostProcess, Tracee};
-use crate::description::Launch;
+use crate::server::Launch;
 
 /// A thread's ID, as the program sees it.
 pub(super) type ThreadId = i32;
@@ -43,6 +43,16 @@ pub(super) enum Exit {
     Signal(i32),
     /// Squall cannot continue to run the program. The text gives the problem and the remedy.
     Unsupported(String),
+}
+
+impl fmt::Display for Exit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Exit::Status(status) => write!(f, "the process exited with status {status}"),
+            Exit::Signal(signal) => write!(f, "the process was killed by signal {signal}"),
+            Exit::Unsupported(problem) => f.write_str(problem),
+        }
+    }
 }
 
 impl From<io::Error> for Exit {
@@ -231,8 +241,16 @@ pub(super) struct Zombie {
 impl Kernel {
     /// Starts a program as the main process, in place of all earlier processes.
     pub(super) fn start(&mut self, launch: &Launch) -> Result<(), Exit> {
+        self.start_among_others(launch, 0)
+    }
+
+    /// Like [`start`](Self::start), on a machine whose files `earlier` programs have used. Their
+    /// process IDs differ, because scripts use those in the names of files.
+    pub(super) fn start_among_others(&mut self, launch: &Launch, earlier: u64) -> Result<(), Exit> {
+        const IDS_PER_PROGRAM: ProcessId = 1000;
+        const MAX_PROGRAMS: u64 = 1000;
         self.kill_all_processes();
-        self.last_id = FIRST_ID - 1;
+        self.last_id = FIRST_ID - 1 + (earlier % MAX_PROGRAMS) as ProcessId * IDS_PER_PROGRAM;
         self.exit = None;
         self.main = self.spawn(launch)?;
         Ok(())
@@ -243,6 +261,7 @@ impl Kernel {
         let (host, tracee) = HostProcess::start(launch, &self.clock, &mut self.random)?;
         let id = self.next_id();
         let program = host.program()?;
+        self.site.survey(|usage| _ = usage.executed.insert(program.clone()));
         let directory = Directory::Own(self.fs.hold(data_directory(&self.fs)));
         let mut process = Process::new(id, host, program, directory);
         let input = self.new_description(Object::Null, libc::O_RDONLY);

@@ -10,6 +10,7 @@ use super::descriptor::{Object, Shared};
 use super::fs::MOUNT_POINT;
 use super::kernel::{Call, Kernel, MEMORY_BYTES, random_bytes};
 use super::process::{Family, ProcessId, ThreadId};
+use crate::server::ASSERTIONS_PATH;
 
 /// The simulated directories, and a file that would make the time zone depend on the host.
 const ROOTS: [&str; 4] = ["/dev", "/proc", "/sys", "/etc/localtime"];
@@ -79,7 +80,6 @@ cpu  0 0 0 100000 0 0 0 0 0 0
 cpu0 0 0 0 100000 0 0 0 0 0 0
 intr 0
 ctxt 0
-btime 1798760600
 processes 1
 procs_running 1
 procs_blocked 0
@@ -107,6 +107,7 @@ const IO_STATISTICS: &str = "rchar: 0\nwchar: 0\nsyscr: 0\nsyscw: 0\nread_bytes:
 
 /// The files and links that don't belong to a process.
 const MACHINE_FILES: &[(&str, Fixed)] = &[
+    (ASSERTIONS_PATH, Fixed::Device(|| Object::Assertions)),
     ("/dev/fd", Fixed::Link("/proc/self/fd")),
     ("/dev/null", Fixed::Device(|| Object::Null)),
     ("/dev/random", Fixed::Device(|| Object::Random)),
@@ -124,7 +125,7 @@ const MACHINE_FILES: &[(&str, Fixed)] = &[
     ("/proc/mounts", Fixed::Text(MOUNTS)),
     ("/proc/net/dev", Fixed::Text(INTERFACES)),
     ("/proc/net/route", Fixed::Text(ROUTES)),
-    ("/proc/stat", Fixed::Text(STATISTICS)),
+    ("/proc/stat", Fixed::Statistics),
     ("/proc/swaps", Fixed::Text("Filename\tType\tSize\tUsed\tPriority\n")),
     ("/proc/sys/fs/aio-max-nr", Fixed::Text("1048576\n")),
     ("/proc/sys/fs/aio-nr", Fixed::Text("0\n")),
@@ -185,6 +186,7 @@ enum Fixed {
     Link(&'static str),
     Text(&'static str),
     Line(&'static str),
+    Statistics,
     Uptime,
     Uuid,
 }
@@ -258,6 +260,10 @@ impl Kernel {
             Fixed::Link(target) => Node::Link(target.to_owned()),
             Fixed::Text(contents) => text(contents.to_owned()),
             Fixed::Line(line) => text(format!("{line}\n")),
+            Fixed::Statistics => {
+                let booted_at = self.wall_time().saturating_sub(self.now());
+                text(format!("{STATISTICS}btime {}\n", booted_at / SECOND))
+            }
             Fixed::Uptime => {
                 let now = self.now();
                 text(format!("{}.{:02} 0.00\n", now / SECOND, now % SECOND / CLOCK_TICK))
@@ -311,6 +317,7 @@ impl Kernel {
             Object::File(file) => Some(visible_path(&self.fs.path(file.inode())?).to_owned()),
             Object::Outside(file) => Some(file.path.clone()),
             Object::Null => Some("/dev/null".to_owned()),
+            Object::Assertions => Some(ASSERTIONS_PATH.to_owned()),
             Object::Zero => Some("/dev/zero".to_owned()),
             Object::Random => Some("/dev/urandom".to_owned()),
             _ => None,

@@ -23,7 +23,7 @@ use super::process::Exit;
 use super::signal::{SignalInfo, SignalSet};
 use super::sys::{self, Pid, Registers};
 use super::watchdog::{Runaway, Watchdog};
-use crate::description::Launch;
+use crate::server::Launch;
 
 /// The signals with which the host reports that an instruction has failed.
 const FAULTS: [i32; 5] = [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGTRAP];

@@ -206,9 +206,11 @@ impl Kernel {
         match &description.object {
             Object::File(file) => self.file_status(file.inode()),
             Object::Outside(file) => file.status,
-            Object::Null | Object::Zero | Object::Random | Object::ThreadName(_) => {
-                device_status(&description.object)
-            }
+            Object::Null
+            | Object::Zero
+            | Object::Random
+            | Object::ThreadName(_)
+            | Object::Assertions => device_status(&description.object),
             Object::Pipe(_) | Object::Log => anonymous(S_IFIFO | 0o600),
             Object::Socket(_) => anonymous(S_IFSOCK | 0o777),
             Object::Counter(_) | Object::Timer(_) | Object::Signals(_) | Object::Epoll(_) => {

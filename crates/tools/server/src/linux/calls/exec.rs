@@ -109,6 +109,9 @@ impl Kernel {
             let executable = self.open_executable(call, &path)?;
             let mut header = vec![0; HEADER_BYTES];
             let len = executable.file.read_at(&mut header, 0)?;
+            if executable.is_on_host {
+                self.site.survey(|usage| _ = usage.executed.insert(executable.path.clone()));
+            }
             if header.starts_with(elf::MAGIC) {
                 return Ok(Program { executable, leading_arguments });
             }

@@ -53,7 +53,7 @@ impl Kernel {
         match &description.object {
             _ if description.flags & O_PATH != 0 => errno(EBADF),
             Object::File(file) => Ok(Some(file.inode())),
-            Object::Outside(_) => Ok(None),
+            Object::Outside(_) | Object::Assertions => Ok(None),
             _ => errno(EINVAL),
         }
     }
@@ -230,6 +230,9 @@ impl Kernel {
 
     pub(super) fn sys_ftruncate(&mut self, call: Call, fd: Fd, len: i64) -> CallResult {
         let len = u64::try_from(len).or(errno(EINVAL))?;
+        if len == 0 && matches!(self.description(call, fd)?.borrow().object, Object::Assertions) {
+            return Ok(0);
+        }
         let change = self.fs.resize(self.writable_file(call, fd, EINVAL)?, len)?;
         self.request_change(call, change, Continuation::Success)
     }

@@ -233,7 +233,7 @@ impl Kernel {
     /// Reads from an object that has no offset. Fails with `EAGAIN` if there is nothing to read yet.
     fn read_stream(&mut self, call: Call, object: &mut Object, len: u64) -> CallResult<Vec<u8>> {
         match object {
-            Object::Null | Object::Log => Ok(Vec::new()),
+            Object::Null | Object::Log | Object::Assertions => Ok(Vec::new()),
             Object::Zero => Ok(vec![0; len as usize]),
             Object::Random => Ok(random_bytes(&mut self.random, len as usize)),
             Object::ThreadName(id) => {
@@ -335,6 +335,10 @@ impl Kernel {
                 let now = self.now();
                 self.scheduler.record_copy(source.len());
                 self.log.write(&source.all()?, now);
+            }
+            Object::Assertions => {
+                self.scheduler.record_copy(source.len());
+                self.log.write_assertions(&source.all()?);
             }
             Object::ThreadName(id) => {
                 let thread = self.threads.get_mut(id).ok_or(Break::Errno(ESRCH))?;

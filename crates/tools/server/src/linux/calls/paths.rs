@@ -105,7 +105,9 @@ impl Kernel {
     fn changeable(&self, call: Call, place: Place) -> CallResult<Entry> {
         match place {
             Place::Own(entry) => Ok(entry),
-            Place::Host(path) => self.outside_status(call, &path).and(errno(EROFS)),
+            Place::Host(path) => {
+                self.outside_status(call, &path).and_then(|_| self.refuse_change(&path))
+            }
         }
     }
 
@@ -117,7 +119,7 @@ impl Kernel {
             Place::Host(path) => {
                 let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
                 self.outside_status(call, if parent.is_empty() { "/" } else { parent })?;
-                errno(EROFS)
+                self.refuse_change(&path)
             }
         }
     }

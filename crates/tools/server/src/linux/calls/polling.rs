@@ -67,7 +67,12 @@ impl Kernel {
         let target = self.description(call, fd)?;
         match &target.borrow().object {
             _ if Rc::ptr_eq(&epoll, &target) => return errno(EINVAL),
-            Object::File(_) | Object::Outside(_) | Object::Null | Object::Zero | Object::Random => {
+            Object::File(_)
+            | Object::Outside(_)
+            | Object::Assertions
+            | Object::Null
+            | Object::Zero
+            | Object::Random => {
                 return errno(EPERM);
             }
             // Refusing deeper nesting rules out cycles.

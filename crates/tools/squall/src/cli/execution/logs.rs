@@ -1,18 +1,23 @@
 //! The `--log` flag, which prints the system's log records and stores them in traces. If a trace
 //! was recorded without them, the run is repeated to produce them.
 
+use std::cell::Cell;
 use std::path::Path;
 
 use clap::Args as ClapArgs;
 use squall_simulator::RunReport;
-use squall_system::diagnostics::LogFilter;
-use squall_trace::LoadedTrace;
-use squall_trace::text::format_log_line;
+use squall_system::diagnostics::{Level, LogFilter};
+use squall_trace::text::{format_event_line, format_log_line};
+use squall_trace::{Event, EventKind, LoadedTrace};
 
 use crate::cli::execution::record;
 use crate::cli::input::registry;
 use crate::cli::printing::output::{self, CommandError};
 use crate::logging;
+
+thread_local! {
+    static IS_PRINTING: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Parses the value of `--log`. A single word that isn't a level selects a target, so this rejects
 /// misspelled levels, which would silently match nothing.
@@ -54,10 +59,33 @@ impl LogArgs {
 ///
 /// If a command repeats a run, it should use this function for only one of the repetitions.
 pub(crate) fn printing<T>(run: impl FnOnce() -> T) -> T {
-    logging::session(record::log_filter(), |record| {
+    let session = logging::session(record::log_filter(), |record| {
         output::eprint_unwrapped(&format_log_line(record))
-    })
-    .scope(run)
+    });
+    IS_PRINTING.set(true);
+    let result = session.scope(run);
+    IS_PRINTING.set(false);
+    result
+}
+
+/// Prints an event that is a line of a program's output, within [`printing`].
+pub(crate) fn observe(event: &Event) {
+    if matches!(event.kind, EventKind::Log { .. }) && IS_PRINTING.get() {
+        print_output(std::slice::from_ref(event));
+    }
+}
+
+/// Prints the output of a server and of its other programs, if `--log` selects it. Each line has the
+/// level `info`, and the target `server` or the name of the program.
+pub(crate) fn print_output(events: &[Event]) {
+    let Some(filter) = record::log_filter() else { return };
+    for event in events {
+        if let EventKind::Log { program, .. } = &event.kind
+            && filter.accepts(Level::Info, if program.is_empty() { "server" } else { program })
+        {
+            output::eprint_unwrapped(&format_event_line(event));
+        }
+    }
 }
 
 /// Prints the backtrace of a node's panic, if one was captured.

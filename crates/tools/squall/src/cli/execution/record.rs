@@ -32,11 +32,6 @@ pub(crate) fn set_log_filter(filter: Option<&LogFilter>) {
     }
 }
 
-/// Returns the filter for stored log records, which defaults to that of the system under test.
-pub(crate) fn stored_logs() -> Option<&'static LogFilter> {
-    log_filter().or_else(registry::server::default_log_filter)
-}
-
 /// Builds the trace header for a plan.
 pub(crate) fn trace_header(plan: &Plan, overrides: &[(String, String)]) -> TraceHeader {
     recording::trace_header(registry::sut_for(&plan.scenario), plan, overrides)
@@ -66,7 +61,7 @@ pub(crate) fn run_traced(
     header: &TraceHeader,
     out: impl Write,
 ) -> std::io::Result<Recording> {
-    Recording::new(header, stored_logs(), out, &|observer| registry::run(plan, observer))
+    Recording::new(header, log_filter(), out, &|observer| registry::run(plan, observer))
 }
 
 /// Runs `plan` and writes its trace to `path`, which is compressed if its name ends in `.zst`.

@@ -6,7 +6,7 @@ use squall_scenario::{Case, Scenario, SweepExpectation};
 
 use crate::built_in;
 use crate::cli::input::{registry, signatures};
-use crate::cli::printing::output::{Color, CommandError};
+use crate::cli::printing::output::{self, Color, CommandError};
 use crate::lookup::{self, ScenarioFile};
 
 /// Parses a `--set` argument of the form `key=value`.
@@ -53,6 +53,13 @@ pub(crate) fn load_scenario_or_case(
             is_built_in,
         });
     }
+    if squall_server::is_description(&bytes) {
+        let program = registry::command_name();
+        return Err(CommandError::bad_input(format!(
+            "{file} describes a server, not a scenario; test it with `{program} sweep --sut \
+             server:{file}`"
+        )));
+    }
     let is_built_in_source = built_in::is_built_in_source(&bytes);
     let adapted = is_built_in_source
         .then(|| adapt_to_server(&file, &bytes, overrides, color))
@@ -80,10 +87,10 @@ fn adapt_to_server(
     }
     let scenario = squall_scenario::parse_scenario_bytes(file, bytes, &sut)
         .map_err(|errors| CommandError::diagnostics(&errors, color))?;
-    let loaded = registry::server::selected_by(&scenario, color)?;
+    let loaded = registry::server::load(&scenario, color)?;
     let Some(loaded) = loaded else { return Ok(None) };
     let text = String::from_utf8_lossy(bytes);
-    Ok(Some(loaded.server.adapt_scenario(&scenario.name, &text, loaded.try_out()?)))
+    Ok(Some(loaded.server.adapt_scenario(&scenario.name, &text)))
 }
 
 /// Parses a built-in scenario and applies `overrides` to it.
@@ -110,11 +117,14 @@ pub(crate) fn parse(
 ) -> Result<Scenario, CommandError> {
     let mut scenario = squall_scenario::parse_scenario_bytes(file, bytes, overrides)
         .map_err(|errors| CommandError::diagnostics(&errors, color))?;
-    let server = registry::server::selected_by(&scenario, color)?;
+    let server = registry::server::load(&scenario, color)?;
     registry::check(&scenario)?;
     check_settings(file, bytes, overrides, &scenario, color)?;
     validate_check_names(file, bytes, &scenario)?;
-    server.map(|server| server.try_out()).transpose()?;
+    if let Some(loaded) = server {
+        loaded.server.check_scenario(&scenario).map_err(CommandError::bad_input)?;
+        loaded.server.notes().for_each(|note| output::eprint_line(&format!("note: {note}")));
+    }
     scenario.add_declared_options(&registry::contract(&scenario).settings);
     Ok(scenario)
 }

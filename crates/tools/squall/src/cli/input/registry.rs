@@ -9,8 +9,8 @@ use squall_simulator::RunReport;
 use squall_system::{Contract, Model, OptionSpec};
 use squall_trace::{Event, UnknownCause, Verdict};
 
-use crate::cli::execution::supervisor;
-use crate::cli::printing::output::CommandError;
+use crate::cli::execution::{logs, supervisor};
+use crate::cli::printing::output::{Color, CommandError};
 use crate::cli::printing::{format, progress};
 use crate::{InjectedBug, Sut, demo};
 
@@ -78,7 +78,9 @@ pub(crate) fn injected_bugs() -> impl Iterator<Item = (&'static InjectedBug, Str
 /// Returns the system that a scenario selects, or an error with a suggestion if there is none.
 fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
     let Some(name) = &scenario.sut else { return Ok(&all()[0]) };
-    if let Some(loaded) = server::load(scenario).map_err(|error| error.to_string())? {
+    if let Some(loaded) = server::load(scenario, Color::Never)
+        .map_err(|error| error.message.replacen("error: ", "", 1))?
+    {
         return Ok(&loaded.sut);
     }
     if let Some(command) = name.strip_prefix(subprocess::PREFIX) {
@@ -90,6 +92,9 @@ fn find(scenario: &Scenario) -> Result<&'static Sut, String> {
     all().iter().chain([&*DEMO]).find(|program| program.name() == name).ok_or_else(|| {
         let names: Vec<&str> = all().iter().map(|program| program.name()).collect();
         let hint = match squall_trace::closest_match(name, &names) {
+            _ if name.ends_with(".toml") => {
+                format!("for a server's description, use `--sut {}{name}`", server::PREFIX)
+            }
             Some(near) => format!("did you mean `{near}`?"),
             None => format!("available systems: {}", names.join(", ")),
         };
@@ -176,6 +181,7 @@ pub(crate) fn run(plan: &Plan, observer: &mut dyn FnMut(&Event)) -> RunReport {
     let _running = supervisor::begin_run(plan);
     let mut report = sut_for(&plan.scenario).run(plan, &mut |event| {
         progress::observe(event);
+        logs::observe(event);
         observer(event);
     });
     if let Some(error) = subprocess::take_model_error() {

@@ -31,7 +31,7 @@ pub(crate) fn save(
 ) -> SavedFailure {
     let recorded = Recording::of_failure(
         header,
-        record::stored_logs(),
+        record::log_filter(),
         (hash, signature),
         || squall_trace::zstd_encoder(Vec::new()),
         &|observer| registry::run(plan, observer),

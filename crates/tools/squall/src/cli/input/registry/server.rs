@@ -2,18 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use squall_scenario::Scenario;
-use squall_server::{CLIENT_LOG_TARGET, Error, LOG_TARGET, Server, ServerNode};
-use squall_system::Nanos;
-use squall_system::diagnostics::LogFilter;
+use squall_server::{Error, Server, TrialRun};
 
 use crate::Sut;
+use crate::cli::execution::logs;
+use crate::cli::input::registry;
 use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::storage::saved_runs;
+use crate::recording::{self, Recording};
 
 /// The prefix that marks a system name as the path of a server description.
-const PREFIX: &str = "server:";
+pub(crate) const PREFIX: &str = "server:";
+
+/// The directory with the results of successful trials, and the traces of failed ones.
+const TRIALS_DIRECTORY: &str = ".squall/trials";
 
 /// The directory to which the nodes copy their data, if the command has asked for that.
 static KEPT_DATA: OnceLock<PathBuf> = OnceLock::new();
@@ -21,7 +26,7 @@ static KEPT_DATA: OnceLock<PathBuf> = OnceLock::new();
 /// Makes the nodes of `scenario` copy their data directories to `directory`, which must be new or
 /// empty.
 pub(crate) fn keep_data(scenario: &Scenario, directory: &Path) -> Result<(), CommandError> {
-    if !matches!(load(scenario), Ok(Some(_))) {
+    if !matches!(load(scenario, Color::Never), Ok(Some(_))) {
         return Err(CommandError::bad_input(
             "--keep-data needs a run of a server binary (--sut server:FILE)",
         ));
@@ -35,24 +40,10 @@ pub(crate) fn keep_data(scenario: &Scenario, directory: &Path) -> Result<(), Com
     Ok(())
 }
 
-/// A server whose description has been read.
+/// A server that has passed its trial.
 pub(crate) struct LoadedServer {
     pub(crate) server: Server,
     pub(super) sut: Sut,
-    trial: OnceLock<Result<Nanos, String>>,
-}
-
-impl LoadedServer {
-    /// Checks that the server works without faults, and returns its timescale. Only the first call
-    /// runs it.
-    pub(crate) fn try_out(&self) -> Result<Nanos, CommandError> {
-        let trial = || {
-            let trial = self.server.try_out().map_err(|error| error.to_string())?;
-            trial.notes.iter().for_each(|note| output::eprint_line(note));
-            Ok(trial.timescale)
-        };
-        self.trial.get_or_init(trial).as_ref().copied().map_err(CommandError::bad_input)
-    }
 }
 
 /// Returns the cache of servers, keyed by the path of their description.
@@ -67,35 +58,69 @@ pub(crate) fn is_in_use() -> bool {
 }
 
 /// Returns the server that a scenario selects, or `None` if it selects another kind of system.
-pub(super) fn load(scenario: &Scenario) -> Result<Option<&'static LoadedServer>, Error> {
-    let Some(path) = scenario.sut.as_ref().and_then(|name| name.strip_prefix(PREFIX)) else {
-        return Ok(None);
-    };
-    let mut loaded = loaded();
-    if !loaded.contains_key(path) {
-        let server = Server::load(Path::new(path))?;
-        let own = server.clone();
-        let sut = Sut::new::<ServerNode>(server.name(), server.version(), move |scenario| {
-            own.config(scenario).keep_data(KEPT_DATA.get().cloned())
-        });
-        // The leak is bounded by the number of distinct descriptions in one invocation.
-        loaded.insert(
-            path.to_owned(),
-            Box::leak(Box::new(LoadedServer { server, sut, trial: OnceLock::new() })),
-        );
-    }
-    Ok(loaded.get(path).copied())
-}
-
-/// Like [`load`], but returns an error that is ready to be printed.
-pub(crate) fn selected_by(
+pub(crate) fn load(
     scenario: &Scenario,
     color: Color,
 ) -> Result<Option<&'static LoadedServer>, CommandError> {
-    load(scenario).map_err(|error| match error {
+    let Some(path) = scenario.sut.as_ref().and_then(|name| name.strip_prefix(PREFIX)) else {
+        return Ok(None);
+    };
+    if let Some(server) = loaded().get(path) {
+        return Ok(Some(server));
+    }
+    let server = try_out(Path::new(path), color)?;
+    let sut = sut_for(&server);
+    // The leak is bounded by the number of distinct descriptions in one invocation.
+    let server = &*Box::leak(Box::new(LoadedServer { server, sut }));
+    Ok(Some(loaded().entry(path.to_owned()).or_insert(server)))
+}
+
+fn sut_for(server: &Server) -> Sut {
+    let for_contract = server.clone();
+    let for_runs = server.clone();
+    Sut::with_runner(
+        server.name(),
+        &server.version(),
+        move |scenario| for_contract.contract(scenario),
+        move |plan, observer| for_runs.run(plan, KEPT_DATA.get().map(PathBuf::as_path), observer),
+    )
+}
+
+/// Reads a description and runs its trial, unless an earlier one still applies.
+fn try_out(path: &Path, color: Color) -> Result<Server, CommandError> {
+    let described = Server::load(path).map_err(|error| match error {
         Error::Invalid(diagnostics) => CommandError::diagnostics(&diagnostics, color),
         other => CommandError::bad_input(other),
-    })
+    })?;
+    let cache = Some(Path::new(TRIALS_DIRECTORY));
+    let result = described.try_out(cache);
+    let server = result.map_err(|error| match &error {
+        Error::Trial { run, .. } => {
+            logs::print_output(&run.events);
+            match save_trace(&described, run) {
+                Ok(trace) => CommandError::bad_input(format!(
+                    "{error}\nsee all events with: {} inspect {}",
+                    registry::command_name(),
+                    trace.display()
+                )),
+                Err(_) => CommandError::bad_input(error),
+            }
+        }
+        _ => CommandError::bad_input(error),
+    })?;
+    Ok(server)
+}
+
+fn save_trace(server: &Server, run: &TrialRun) -> Result<PathBuf, CommandError> {
+    let path = Path::new(TRIALS_DIRECTORY).join(format!("{}.jsonl", server.name()));
+    let header = recording::trace_header(&sut_for(server), &run.plan, &[]);
+    saved_runs::write_atomically(&path, |out| {
+        Recording::new(&header, None, out, &|observer| {
+            run.events.iter().for_each(observer);
+            run.report.clone()
+        })
+    })?;
+    Ok(path)
 }
 
 /// Names the usual cause of a nondeterministic run, if this command tests a server.
@@ -108,13 +133,4 @@ pub(crate) fn explain_nondeterminism() {
              Also check that none of the host's files that the server reads has changed",
         );
     }
-}
-
-/// Returns the filter for the log records that traces store by default, if this command tests a
-/// server. A server reports no Raft events, so its log is the only record of its decisions.
-pub(crate) fn default_log_filter() -> Option<&'static LogFilter> {
-    static FILTER: LazyLock<LogFilter> = LazyLock::new(|| {
-        format!("{LOG_TARGET}=info,{CLIENT_LOG_TARGET}=info").parse().expect("the filter is valid")
-    });
-    is_in_use().then(|| &*FILTER)
 }

@@ -1,0 +1,271 @@
+//! The syntax of a description file. The doc comments become its JSON Schema.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU16;
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use toml::Spanned;
+
+/// A string with its location in the file.
+#[derive(Deserialize, JsonSchema)]
+#[serde(transparent)]
+#[schemars(inline)]
+pub(super) struct Text(#[schemars(with = "String")] pub(super) Spanned<String>);
+
+/// A pattern or a list of patterns, with its location in the file.
+#[derive(Deserialize, JsonSchema)]
+#[serde(transparent)]
+#[schemars(inline)]
+pub(super) struct Patterns(#[schemars(with = "OneOrMore")] pub(super) Spanned<OneOrMore>);
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "invalid type: expected a pattern or a list of patterns")]
+#[schemars(inline)]
+pub(super) enum OneOrMore {
+    One(String),
+    More(Vec<String>),
+}
+
+impl Patterns {
+    pub(super) fn texts(&self) -> Vec<Text> {
+        let texts = match self.0.get_ref() {
+            OneOrMore::One(text) => std::slice::from_ref(text),
+            OneOrMore::More(texts) => texts,
+        };
+        texts.iter().map(|text| Text(Spanned::new(self.0.span(), text.clone()))).collect()
+    }
+}
+
+/// A number of nodes with its location in the file.
+#[derive(Deserialize, JsonSchema)]
+#[serde(transparent)]
+#[schemars(inline)]
+pub(super) struct NodeCount(
+    #[schemars(with = "u64", range(min = 1, max = 3))] pub(super) Spanned<u64>,
+);
+
+/// The alternatives of a setting, with their location in the file.
+#[derive(Deserialize, JsonSchema)]
+#[serde(transparent)]
+#[schemars(inline)]
+pub(super) struct Alternatives(
+    #[schemars(with = "Vec<Alternative>")] pub(super) Spanned<Vec<Alternative>>,
+);
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "invalid type: expected a string, an integer or a boolean")]
+#[schemars(inline)]
+pub(super) enum Alternative {
+    Text(String),
+    Number(i64),
+    Flag(bool),
+}
+
+/// A description of a server for Squall.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+#[schemars(title = "Squall server description")]
+pub(super) struct DescriptionFile {
+    /// The program and its arguments. The program is looked up in PATH, or relative to this file if
+    /// it contains a slash. The arguments may contain {id}, {ip}, {nodes}, {cluster}, {here} and
+    /// the names of `settings`.
+    pub(super) command: Vec<Text>,
+    /// Additional arguments for n1, which starts the cluster. With this key, even if it is empty,
+    /// all other nodes join.
+    pub(super) first: Option<Vec<Text>>,
+    /// Additional arguments for a node that joins.
+    #[serde(default)]
+    pub(super) join: Vec<Text>,
+    /// The arguments that replace `first` and `join` once a node has been ready. By default, a node
+    /// restarts with the arguments of its first start.
+    pub(super) restart: Option<Vec<Text>>,
+    /// A program and its arguments, which must succeed once on each node before the server first
+    /// starts there.
+    pub(super) setup: Option<Vec<Text>>,
+    /// The replacement for `setup` on a node that joins.
+    pub(super) join_setup: Option<Vec<Text>>,
+    /// How one member is written in {cluster}, with {id} and {ip}. Default: "{ip}".
+    pub(super) member: Option<Text>,
+    /// The text between two members in {cluster}. Default: ",".
+    pub(super) separator: Option<String>,
+    /// The server's minimum election timeout, such as "1s". Liveness deadlines and the built-in
+    /// scenarios scale with it. It doesn't configure the server.
+    pub(super) election_timeout: Text,
+    /// The size of the smallest cluster that works, from 1 to 3. Default: 1.
+    pub(super) min_nodes: Option<NodeCount>,
+    /// Whether the server doesn't replicate, and runs on one node only.
+    #[serde(default)]
+    pub(super) single_node: bool,
+    /// Environment variables for all programs, with the same placeholders as `command`.
+    #[serde(default)]
+    pub(super) env: BTreeMap<String, Text>,
+    /// The names and contents of files in /squall/config, with the same placeholders as `command`.
+    #[serde(default)]
+    pub(super) files: BTreeMap<String, Text>,
+    /// Lists of alternatives, from which each seed of `swarm` draws. The placeholder {NAME} is the
+    /// chosen one, and an argument that it leaves empty is omitted. Other scenarios use the first,
+    /// or the one at the position in `node.NAME`, from 1.
+    #[serde(default)]
+    pub(super) settings: BTreeMap<String, Alternatives>,
+    /// Patterns for the server's output. `*` matches any text.
+    #[serde(default)]
+    pub(super) log: LogTable,
+    /// The kinds of fault that the server is not expected to survive.
+    #[serde(default)]
+    pub(super) faults: FaultsTable,
+
+    /// The port of the server's HTTP interface. Required for any `request`.
+    pub(super) port: Option<NonZeroU16>,
+    /// Additional headers for every request. {file:NAME} is the contents of a file in the operator's
+    /// directory, and a header is omitted until that file exists.
+    #[serde(default)]
+    pub(super) headers: BTreeMap<String, Text>,
+    /// Reads a key. `ok` must capture {value} or {value:base64}, and `absent` is required.
+    pub(super) get: Option<OperationTable>,
+    /// Whether the server documents that reads may be stale. Their values must still have been
+    /// written, and every replica must catch up with the acknowledged writes.
+    #[serde(default)]
+    pub(super) stale_reads: bool,
+    /// Writes {value} to a key.
+    pub(super) put: Option<OperationTable>,
+    /// Removes a key.
+    pub(super) delete: Option<OperationTable>,
+    /// Appends {value} to a key's value.
+    pub(super) append: Option<OperationTable>,
+    /// Writes {value} if the key's value is {expect}, or if it still has the {version} that `get`
+    /// captures. Requires `mismatch`, and the `create` table.
+    pub(super) cas: Option<OperationTable>,
+    /// Writes {value} if the key is absent. Requires `mismatch`, and the `cas` table.
+    pub(super) create: Option<OperationTable>,
+    /// Adds the voter with {id} and {ip}. Requires the `remove` table and `log.leader`.
+    pub(super) add: Option<OperationTable>,
+    /// Removes the voter with {id} and {ip}, or the {member} that the `members` table captures.
+    pub(super) remove: Option<OperationTable>,
+    /// Lists the members. With this table, an added node starts only once it is listed.
+    pub(super) members: Option<MembersTable>,
+    /// A program that performs the operations, instead of HTTP requests.
+    pub(super) client: Option<ClientTable>,
+
+    /// Initializes the cluster once every initial node is listening, and is repeated until it
+    /// succeeds. {id} and {ip} are those of n1.
+    pub(super) init: Option<ActionTable>,
+    /// Runs after each start of the node with {id} and {ip}, once it is listening, and is repeated
+    /// until it succeeds.
+    pub(super) on_start: Option<ActionTable>,
+    /// Succeeds once the node with {id} and {ip} is ready, which means that it counts toward a
+    /// quorum.
+    pub(super) ready: Option<ActionTable>,
+    /// Background tasks, such as a compaction, which `swarm` runs at random times for the node with
+    /// {id} and {ip}. They may fail.
+    #[serde(default)]
+    pub(super) tasks: BTreeMap<String, ActionTable>,
+    /// Returns a summary of one replica's state, on which all members must agree in the end: the
+    /// text that `ok` captures as {digest}, or the last line of a program's output.
+    pub(super) digest: Option<ActionTable>,
+    /// Runs once during the faults, which last for {seconds} more seconds, and must succeed.
+    pub(super) workload: Option<ActionTable>,
+    /// Runs at the end, and must succeed. /squall/nodes/n1 is a copy of the data directory of n1.
+    pub(super) check: Option<ActionTable>,
+}
+
+/// Something that the operator's machine does: either a program or an HTTP request.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ActionTable {
+    /// A program and its arguments, which runs in the operator's directory. It succeeds if its exit
+    /// status is 0. It waits for any {file:NAME} in its arguments.
+    pub(super) command: Option<Vec<Text>>,
+    /// The method and the path of a request to the node, such as "POST /compact".
+    pub(super) request: Option<Text>,
+    /// The request's body.
+    pub(super) body: Option<Text>,
+    /// The responses that count as a success, which may contain {id} and {ip}. Default: any with a status from 200 to 299.
+    pub(super) ok: Option<Patterns>,
+}
+
+/// An HTTP request that lists the members of the cluster.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct MembersTable {
+    /// The method and the path.
+    pub(super) request: Text,
+    /// The request's body.
+    pub(super) body: Option<Text>,
+    /// A pattern that occurs in the response if the node with {id} or {ip} is a member. It can
+    /// capture the server's own name for that node as {member}.
+    pub(super) entry: Text,
+}
+
+/// A program that runs next to each server, reads operations from its standard input and writes
+/// their results to its standard output, as lines of JSON.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ClientTable {
+    /// The program and its arguments, as for the server, and with {file:NAME}.
+    pub(super) command: Vec<Text>,
+    /// The operations that the program supports in addition to get and put.
+    #[serde(default)]
+    pub(super) operations: Vec<OptionalOperation>,
+}
+
+#[derive(Deserialize, JsonSchema, PartialEq)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum OptionalOperation {
+    Delete,
+    Append,
+    Cas,
+    Membership,
+}
+
+/// Patterns for lines of the server's output.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LogTable {
+    /// The line with which a node becomes the leader, so that faults can target it. {term} captures
+    /// the term.
+    pub(super) leader: Option<Patterns>,
+    /// The line with which a node stops being the leader.
+    pub(super) follower: Option<Patterns>,
+    /// The line with which a node becomes ready, in every start.
+    pub(super) ready: Option<Patterns>,
+    /// The line with which a node explains that it exits because it was removed from the cluster.
+    pub(super) removed: Option<Patterns>,
+    /// Important lines by name, such as those about snapshots. `swarm` aims crashes and pauses at
+    /// them, and a sweep lists those that never occurred.
+    #[serde(default)]
+    pub(super) events: BTreeMap<String, Patterns>,
+}
+
+/// The faults that `swarm` injects unless they are turned off.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct FaultsTable {
+    /// Whether faults may hit the formation of the cluster and a node's first start. Default: true.
+    pub(super) first_start: Option<bool>,
+    /// Whether bits may flip in the files of one node among three. Default: true.
+    pub(super) damage: Option<bool>,
+}
+
+/// An HTTP request, and patterns for its responses.
+///
+/// A pattern matches the start of the status code, a space and the body, and `*` matches any text.
+/// If several match, the one with the most literal text applies. If none does, the outcome is
+/// unknown.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct OperationTable {
+    /// The method and the path, such as "PUT /{key}". May contain {key}, {value} and {expect}, their
+    /// base64 forms, such as {key:base64}, and {file:NAME}.
+    pub(super) request: Text,
+    /// The request's body, with the same placeholders as `request`.
+    pub(super) body: Option<Text>,
+    /// The response if the operation has taken effect.
+    pub(super) ok: Patterns,
+    /// For `get`, the response if the key doesn't exist.
+    pub(super) absent: Option<Patterns>,
+    /// For `cas` and `create`, the response if the comparison has failed.
+    pub(super) mismatch: Option<Patterns>,
+    /// The responses that guarantee that the request had no effect and never will.
+    pub(super) refused: Option<Patterns>,
+}

@@ -1,0 +1,603 @@
+//! Validates a description file, and collects all of its errors.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use squall_scenario::parse::quantity::parse_duration;
+use squall_scenario::{Diagnostic, Diagnostics};
+use squall_system::options::{MILLISECOND, OptionKind, Options as _, SECOND};
+use squall_system::{Capabilities, Nanos, OptionSpec, PortableSettings, Role, SystemOptions as _};
+
+use super::file::{
+    ActionTable, Alternative, ClientTable, DescriptionFile, MembersTable, NodeCount,
+    OperationTable, OptionalOperation, Patterns, Text,
+};
+use super::{
+    Action, Actions, CommandLine, Description, Interface, LogPatterns, Setting, Start,
+    find_program, user_path,
+};
+use crate::operations::{Endpoint, Meaning, MemberList, Operations};
+use crate::template::Placeholder::{
+    self, Cluster, Digest, Expect, ExpectBase64, Here, Id, Ip, Key, KeyBase64, Member, Nodes,
+    Seconds, Term, Value, ValueBase64, Version,
+};
+use crate::template::{Pattern, Scope, Template, is_name};
+use crate::{Error, KernelOptions};
+
+/// The placeholders in commands, environment variables and files.
+const NODE_PLACEHOLDERS: [Placeholder; 5] = [Id, Ip, Nodes, Cluster, Here];
+
+/// The placeholders in the operator's commands and requests.
+const ACTION_PLACEHOLDERS: [Placeholder; 6] = [Id, Ip, Nodes, Cluster, Here, Seconds];
+
+/// The location of an error that concerns the whole file.
+const WHOLE_FILE: Range<usize> = 0..0;
+
+pub(super) fn read(path: &Path, directory: PathBuf, text: String) -> Result<Description, Error> {
+    let mut reader = Reader { directory, ..Reader::default() };
+    let description = match toml::from_str(&text) {
+        Ok(file) => Some(reader.description(&file, path, &text)),
+        Err(error) => {
+            reader.syntax_error(&error);
+            None
+        }
+    };
+    let mut list = reader.errors;
+    list.sort_by_key(|error| error.span.start);
+    list.dedup_by(|a, b| a.span == b.span && a.message == b.message);
+    description.filter(|_| list.is_empty()).ok_or_else(|| {
+        let file = path.display().to_string();
+        Error::Invalid(Box::new(Diagnostics { file, text, flags: Vec::new(), list }))
+    })
+}
+
+/// The state of a validation. After an error, it continues with a dummy value.
+#[derive(Default)]
+struct Reader {
+    directory: PathBuf,
+    errors: Vec<Diagnostic>,
+    programs: Vec<PathBuf>,
+    settings: Vec<String>,
+    /// The positions of the settings that a template contains.
+    used_settings: BTreeSet<usize>,
+    has_requests: bool,
+}
+
+/// The variables that a text may contain in addition to its placeholders.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extras {
+    None,
+    Settings,
+    SettingsAndFiles,
+}
+
+impl Reader {
+    fn error(
+        &mut self,
+        code: &'static str,
+        span: Range<usize>,
+        message: impl Into<String>,
+        label: impl Into<String>,
+    ) -> &mut Diagnostic {
+        let message = message.into();
+        let label = label.into();
+        let error = Diagnostic { code, message, source: 0, span, label, related: None, help: None };
+        self.errors.push(error);
+        self.errors.last_mut().expect("an error has been added")
+    }
+
+    fn syntax_error(&mut self, error: &toml::de::Error) {
+        let message = error.message().replacen(" field ", " key ", 1);
+        let span = error.span().unwrap_or(WHOLE_FILE);
+        let codes = [("unknown ", "S010"), ("missing key", "S011"), ("invalid ", "S013")];
+        let code = codes.iter().find(|(start, _)| message.starts_with(start));
+        let code = code.map_or("S003", |(_, code)| code);
+        // Serde quotes the unknown name, and then all known ones.
+        let names: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
+        let (Some((unknown, known)), "S010") = (names.split_first(), code) else {
+            self.error(code, span, &*message, "");
+            return;
+        };
+        let (problem, expected) = message.split_once(", ").unwrap_or((&message, ""));
+        let help = match squall_trace::closest_match(unknown, known) {
+            Some(near) => format!("did you mean `{near}`?"),
+            None => format!("{expected}; a top-level key must precede the first [table]"),
+        };
+        self.error(code, span, problem, "").help = Some(help);
+    }
+
+    fn description(&mut self, file: &DescriptionFile, path: &Path, text: &str) -> Description {
+        let settings = self.settings(file);
+        let member = match &file.member {
+            Some(member) => self.template(member, &[Id, Ip], Extras::None),
+            None => Template::parse("{ip}", [Ip][..].into()).expect("the template is valid"),
+        };
+        let description = Description {
+            name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
+            text: text.to_owned(),
+            directory: self.directory.clone(),
+            start: self.start(file),
+            environment: self.named(&file.env, &NODE_PLACEHOLDERS, Extras::Settings),
+            files: self.named(&file.files, &NODE_PLACEHOLDERS, Extras::Settings),
+            options: options(&settings),
+            settings,
+            member,
+            separator: file.separator.clone().unwrap_or_else(|| ",".to_owned()),
+            election_timeout: self.election_timeout(&file.election_timeout),
+            min_nodes: file.min_nodes.as_ref().map_or(1, |count| self.min_nodes(count, file)),
+            is_single_node: file.single_node,
+            allows_first_start_faults: file.faults.first_start.unwrap_or(true),
+            allows_damage: file.faults.damage.unwrap_or(true),
+            log: self.log(file),
+            port: file.port.map_or(0, |port| port.get()),
+            headers: self.named(&file.headers, &[], Extras::SettingsAndFiles),
+            interface: self.interface(file),
+            has_stale_reads: file.stale_reads,
+            actions: self.actions(file),
+            programs: std::mem::take(&mut self.programs),
+        };
+        self.check_completeness(file, &description);
+        description
+    }
+
+    fn check_completeness(&mut self, file: &DescriptionFile, description: &Description) {
+        for (name, Text(text)) in file.files.iter().filter(|(name, _)| name.contains('/')) {
+            let message = format!("the file name `{name}` contains a slash");
+            self.error(
+                "S017",
+                text.span(),
+                message,
+                "the files are created directly in /squall/config",
+            );
+        }
+        if self.has_requests && file.port.is_none() {
+            self.error("S011", WHOLE_FILE, "missing key `port`", "HTTP requests need a port");
+        }
+        let has_interface = file.get.is_some() || file.put.is_some() || file.client.is_some();
+        if !has_interface && !description.defines_readiness() && file.workload.is_none() {
+            let label = "expected [get] and [put], [client], [workload], [ready] or `log.ready`";
+            self.error("S011", WHOLE_FILE, "nothing shows whether the server works", label);
+        }
+        for (position, (name, alternatives)) in file.settings.iter().enumerate() {
+            if !self.used_settings.contains(&position) {
+                let message = format!("the setting `{name}` has no effect");
+                let label = format!("use {{{name}}} in a command, a file or a request");
+                self.error("S014", alternatives.0.span(), message, label);
+            }
+        }
+    }
+
+    fn settings(&mut self, file: &DescriptionFile) -> Vec<Setting> {
+        self.settings = file.settings.keys().cloned().collect();
+        let mut settings = Vec::new();
+        for (name, alternatives) in &file.settings {
+            let span = alternatives.0.span();
+            let is_taken = Placeholder::named(name).is_some()
+                || KernelOptions::SPECS.iter().any(|option| option.key == name)
+                || PortableSettings::FIELDS.iter().any(|field| field.key == name);
+            if !is_name(name) || !OptionSpec::is_valid_key(name) || is_taken {
+                let label =
+                    "expected lowercase letters, digits and hyphens, and no name of Squall's";
+                self.error("S017", span, format!("a setting cannot be called `{name}`"), label);
+            } else if alternatives.0.get_ref().is_empty() {
+                self.error("S024", span, format!("the setting `{name}` has no alternatives"), "");
+            } else {
+                let alternatives = alternatives.0.get_ref().iter().map(|own| match own {
+                    Alternative::Text(text) => text.clone(),
+                    Alternative::Number(number) => number.to_string(),
+                    Alternative::Flag(flag) => flag.to_string(),
+                });
+                settings.push(Setting { name: name.clone(), alternatives: alternatives.collect() });
+            }
+        }
+        settings
+    }
+
+    fn named(
+        &mut self,
+        table: &BTreeMap<String, Text>,
+        placeholders: &[Placeholder],
+        extras: Extras,
+    ) -> Vec<(String, Template)> {
+        let entries = table.iter();
+        entries
+            .map(|(name, text)| (name.clone(), self.template(text, placeholders, extras)))
+            .collect()
+    }
+
+    fn start(&mut self, file: &DescriptionFile) -> Start {
+        let command = self.command(&file.command, &NODE_PLACEHOLDERS, Extras::Settings);
+        let mut with = |arguments: &[Text]| {
+            let mut command = command.clone();
+            let template = |text| self.template(text, &NODE_PLACEHOLDERS, Extras::Settings);
+            command.arguments.extend(arguments.iter().map(template));
+            command
+        };
+        let first = with(file.first.as_deref().unwrap_or_default());
+        let join = with(&file.join);
+        let restart = file.restart.as_deref().map(with);
+        let mut optional = |words: &Option<Vec<Text>>| {
+            words.as_ref().map(|words| self.command(words, &NODE_PLACEHOLDERS, Extras::Settings))
+        };
+        let setup = optional(&file.setup);
+        let join_setup = optional(&file.join_setup).or(setup.clone());
+        Start { first, join, restart, setup, join_setup, forms_by_joining: file.first.is_some() }
+    }
+
+    fn command(
+        &mut self,
+        words: &[Text],
+        placeholders: &[Placeholder],
+        extras: Extras,
+    ) -> CommandLine {
+        let Some((name, arguments)) = words.split_first() else {
+            self.error("S024", WHOLE_FILE, "a command is empty", "");
+            return CommandLine::default();
+        };
+        let errors = self.errors.len();
+        let template = self.template(name, &[Here], Extras::None);
+        let expanded = template.fill_placeholders(&|_| self.directory.display().to_string());
+        let (directories, mut place) = match expanded.contains('/') {
+            true => (vec![self.directory.clone()], "a path is relative to this file"),
+            false => (user_path(), "not found in PATH"),
+        };
+        if expanded.contains(' ') {
+            place = "each argument must be a separate string";
+        }
+        let program = find_program(&directories, Path::new(&expanded));
+        if program.is_none() && self.errors.len() == errors {
+            let message = format!("cannot find the program `{}`", name.0.get_ref());
+            self.error("S017", name.0.span(), message, place);
+        }
+        self.programs.extend(program.clone());
+        let arguments = arguments.iter().map(|text| self.template(text, placeholders, extras));
+        CommandLine { program: program.unwrap_or_default(), arguments: arguments.collect() }
+    }
+
+    fn log(&mut self, file: &DescriptionFile) -> LogPatterns {
+        let log = &file.log;
+        let mut roles = Vec::new();
+        for (role, patterns) in [(Role::Leader, &log.leader), (Role::Follower, &log.follower)] {
+            let patterns = self.patterns(patterns.as_ref(), &[Term]);
+            roles.extend(patterns.into_iter().map(|pattern| (role, pattern)));
+        }
+        let mut events = BTreeMap::new();
+        for (name, patterns) in &log.events {
+            self.check_name(name, patterns.0.span());
+            events.insert(name.clone(), self.patterns(Some(patterns), &[]));
+        }
+        let ready = self.patterns(log.ready.as_ref(), &[Term]);
+        LogPatterns { roles, ready, removed: self.patterns(log.removed.as_ref(), &[]), events }
+    }
+
+    fn check_name(&mut self, name: &str, span: Range<usize>) {
+        if !is_name(name) || name.contains(':') {
+            let label = "expected lowercase letters, digits and hyphens";
+            self.error("S017", span, format!("invalid name `{name}`"), label);
+        }
+    }
+
+    fn actions(&mut self, file: &DescriptionFile) -> Actions {
+        let mut tasks = BTreeMap::new();
+        for (name, table) in &file.tasks {
+            self.check_name(name, action_span(table));
+            tasks.insert(name.clone(), self.action(name, table));
+        }
+        let mut optional = |name, table: &Option<ActionTable>| {
+            table.as_ref().map(|table| self.action(name, table))
+        };
+        Actions {
+            init: optional("init", &file.init),
+            on_start: optional("on-start", &file.on_start),
+            ready: optional("ready", &file.ready),
+            digest: optional("digest", &file.digest),
+            workload: optional("workload", &file.workload),
+            check: optional("check", &file.check),
+            tasks,
+        }
+    }
+
+    fn action(&mut self, name: &str, table: &ActionTable) -> Action {
+        let request = match (&table.command, &table.request) {
+            (None, Some(request)) => request,
+            (Some(words), None) if table.body.is_none() && table.ok.is_none() => {
+                let command = self.command(words, &ACTION_PLACEHOLDERS, Extras::SettingsAndFiles);
+                return Action::Program(command);
+            }
+            _ => {
+                let label = "expected either `command`, or `request` with `body` and `ok`";
+                let message = format!("`{name}` is neither a program nor a request");
+                self.error("S014", action_span(table), message, label);
+                return Action::Program(CommandLine::default());
+            }
+        };
+        let mut endpoint = self.request(request, table.body.as_ref(), &ACTION_PLACEHOLDERS);
+        let captures: &[Placeholder] = if name == "digest" { &[Id, Ip, Digest] } else { &[Id, Ip] };
+        match &table.ok {
+            Some(ok) => self.add_responses(&mut endpoint, Meaning::Ok, ok, captures),
+            None => {
+                let any = Template::parse("2", Scope::default()).expect("the template is valid");
+                endpoint.patterns.push((Meaning::Ok, any.into()));
+            }
+        }
+        if name == "digest" && !captures_all(table.ok.as_ref(), &[Digest]) {
+            let label = "expected an `ok` with {digest}, as in \"200 {digest}\"";
+            self.error("S011", request.0.span(), "the response's digest is not captured", label);
+        }
+        Action::Request(endpoint)
+    }
+
+    fn interface(&mut self, file: &DescriptionFile) -> Interface {
+        let tables = [&file.get, &file.put, &file.delete, &file.append, &file.cas, &file.create];
+        let mut tables = tables.into_iter().chain([&file.add, &file.remove]).flatten();
+        let first = tables.next().map(|table| &table.request);
+        let first = first.or(file.members.as_ref().map(|table| &table.request));
+        match (&file.client, first) {
+            (None, None) => Interface::None,
+            (Some(client), None) => self.client(client),
+            (Some(_), Some(Text(request))) => {
+                let message = "a client program replaces the HTTP interface";
+                self.error("S014", request.span(), message, "remove this table");
+                Interface::None
+            }
+            (None, Some(_)) => {
+                for (key, _) in [("get", &file.get), ("put", &file.put)]
+                    .into_iter()
+                    .filter(|(_, table)| table.is_none())
+                {
+                    let label = "an HTTP interface needs [get] and [put]";
+                    self.error("S011", WHOLE_FILE, format!("missing key `{key}`"), label);
+                }
+                self.operations(file).map_or(Interface::None, |own| Interface::Http(Box::new(own)))
+            }
+        }
+    }
+
+    fn client(&mut self, client: &ClientTable) -> Interface {
+        let has = |operation| client.operations.contains(&operation);
+        let capabilities = Capabilities {
+            delete: has(OptionalOperation::Delete),
+            append: has(OptionalOperation::Append),
+            cas: has(OptionalOperation::Cas),
+            membership: has(OptionalOperation::Membership),
+            ..Capabilities::NONE
+        };
+        let command = self.command(&client.command, &NODE_PLACEHOLDERS, Extras::SettingsAndFiles);
+        Interface::Program(command, capabilities)
+    }
+
+    fn election_timeout(&mut self, Text(text): &Text) -> Nanos {
+        let timeout = parse_duration(text.get_ref())
+            .filter(|timeout| (10 * MILLISECOND..=60 * SECOND).contains(timeout));
+        timeout.unwrap_or_else(|| {
+            let message = format!("invalid election timeout `{}`", text.get_ref());
+            self.error(
+                "S015",
+                text.span(),
+                message,
+                "expected a duration from \"10ms\" to \"60s\"",
+            );
+            0
+        })
+    }
+
+    fn min_nodes(&mut self, NodeCount(count): &NodeCount, file: &DescriptionFile) -> u64 {
+        let message = format!("`min-nodes` is {}", count.get_ref());
+        if !(1..=3).contains(count.get_ref()) {
+            self.error("S015", count.span(), message, "expected 1, 2 or 3");
+        } else if file.single_node && *count.get_ref() > 1 {
+            self.error("S014", count.span(), message, "this contradicts `single-node`");
+        }
+        *count.get_ref()
+    }
+
+    fn template(
+        &mut self,
+        Text(text): &Text,
+        placeholders: &[Placeholder],
+        extras: Extras,
+    ) -> Template {
+        let settings = if extras == Extras::None { &[][..] } else { &self.settings };
+        let scope = Scope { placeholders, settings, has_files: extras == Extras::SettingsAndFiles };
+        let unknown = match Template::parse(text.get_ref(), scope) {
+            Ok(template) => {
+                self.used_settings.extend(template.settings());
+                return template;
+            }
+            Err(unknown) => unknown,
+        };
+        let names = placeholders.iter().map(|own| own.name());
+        let names = names.chain(settings.iter().map(String::as_str));
+        let names: Vec<&str> = names.chain(scope.has_files.then_some("file:NAME")).collect();
+        let near = squall_trace::closest_match(unknown, &names);
+        let help = near.map(|near| format!("did you mean `{{{near}}}`?"));
+        let label = match names.is_empty() {
+            true => "this text cannot have placeholders".to_owned(),
+            false => format!("expected one of {{{}}}", names.join("}, {")),
+        };
+        self.error("S017", text.span(), format!("unknown placeholder `{{{unknown}}}`"), label)
+            .help = help;
+        Template::default()
+    }
+
+    fn patterns(&mut self, patterns: Option<&Patterns>, captures: &[Placeholder]) -> Vec<Pattern> {
+        let texts = patterns.map(Patterns::texts).unwrap_or_default();
+        texts.iter().map(|text| self.template(text, captures, Extras::None).into()).collect()
+    }
+
+    fn add_responses(
+        &mut self,
+        endpoint: &mut Endpoint,
+        meaning: Meaning,
+        patterns: &Patterns,
+        captures: &[Placeholder],
+    ) {
+        let has_status = |text: &Text| text.0.get_ref().starts_with(|c| matches!(c, '1'..='5'));
+        if !patterns.texts().iter().all(has_status) {
+            let label = "a response is its status code, a space and its body, as in \"200 *done\"";
+            self.error("S013", patterns.0.span(), "the pattern has no status code", label);
+        }
+        let patterns = self.patterns(Some(patterns), captures);
+        endpoint.patterns.extend(patterns.into_iter().map(|pattern| (meaning, pattern)));
+    }
+
+    fn operations(&mut self, file: &DescriptionFile) -> Option<Operations> {
+        let key = &[Key, KeyBase64];
+        let value = &[Value, ValueBase64];
+        let members = file.members.as_ref().map(|table| self.member_list(table));
+        let is_named =
+            file.members.as_ref().is_some_and(|list| list.entry.0.get_ref().contains("{member}"));
+        let node: &[Placeholder] = if is_named { &[Id, Ip, Member] } else { &[Id, Ip] };
+        let mut optional = |name, table: &Option<OperationTable>, inputs: &[&[Placeholder]]| {
+            table.as_ref().map(|table| self.endpoint(name, table, inputs))
+        };
+        let get = optional("get", &file.get, &[key]);
+        let put = optional("put", &file.put, &[key, value]);
+        let delete = optional("delete", &file.delete, &[key]);
+        let append = optional("append", &file.append, &[key, value]);
+        let create = optional("create", &file.create, &[key, value]);
+        let cas = optional("cas", &file.cas, &[key, value, &[Expect, ExpectBase64, Version]]);
+        let add = optional("add", &file.add, &[&[Id, Ip]]);
+        let remove = optional("remove", &file.remove, &[node]);
+        let is_versioned = cas.as_ref().is_some_and(Endpoint::sends_version);
+        let reads_version = captures_all(file.get.as_ref().map(|get| &get.ok), &[Version]);
+        let requirements = [
+            (file.cas.as_ref().xor(file.create.as_ref()), "[cas] and [create] require each other"),
+            (file.add.as_ref().xor(file.remove.as_ref()), "[add] and [remove] require each other"),
+            (
+                file.add.as_ref().filter(|_| file.log.leader.is_none()),
+                "[add] requires `log.leader`, to find the leader",
+            ),
+            (
+                file.cas.as_ref().filter(|_| is_versioned && !reads_version),
+                "[cas] sends a {version}, but `ok` in [get] does not capture one",
+            ),
+        ];
+        for (table, message) in requirements {
+            if let Some(table) = table {
+                self.error("S014", table.request.0.span(), message, "");
+            }
+        }
+        let cas = cas.zip(create);
+        Some(Operations {
+            get: get?,
+            put: put?,
+            delete,
+            append,
+            cas,
+            changes: add.zip(remove),
+            members,
+        })
+    }
+
+    fn member_list(&mut self, table: &MembersTable) -> MemberList {
+        let endpoint = self.request(&table.request, table.body.as_ref(), &[]);
+        let errors = self.errors.len();
+        let entry = self.template(&table.entry, &[Id, Ip, Member], Extras::None);
+        if self.errors.len() == errors && !entry.contains(&[Id, Ip]) {
+            let message = "`entry` does not identify a node";
+            self.error("S011", table.entry.0.span(), message, "use {id} or {ip}");
+        }
+        MemberList { endpoint, entry: entry.into() }
+    }
+
+    /// Returns an endpoint without patterns.
+    fn request(&mut self, line: &Text, body: Option<&Text>, inputs: &[Placeholder]) -> Endpoint {
+        self.has_requests = true;
+        let words: Vec<&str> = line.0.get_ref().split(' ').collect();
+        if !matches!(words[..], [_, path] if path.starts_with('/')) {
+            let label = "expected a method and a path, such as \"PUT /{key}\"";
+            self.error("S013", line.0.span(), "invalid request line", label);
+        }
+        let request = self.template(line, inputs, Extras::SettingsAndFiles);
+        let body = body.map(|body| self.template(body, inputs, Extras::SettingsAndFiles));
+        Endpoint { request, body: body.unwrap_or_default(), patterns: Vec::new() }
+    }
+
+    /// Validates the table `name`, whose request must contain one form of each of the `inputs`.
+    fn endpoint(
+        &mut self,
+        name: &str,
+        table: &OperationTable,
+        inputs: &[&[Placeholder]],
+    ) -> Endpoint {
+        let errors = self.errors.len();
+        let span = table.request.0.span();
+        let mut endpoint = self.request(&table.request, table.body.as_ref(), &inputs.concat());
+        let captures: &[Placeholder] =
+            if name == "get" { &[Value, ValueBase64, Version] } else { &[] };
+        self.add_responses(&mut endpoint, Meaning::Ok, &table.ok, captures);
+        if self.errors.len() == errors {
+            let is_sent = |forms| endpoint.request.contains(forms) || endpoint.body.contains(forms);
+            for forms in inputs.iter().filter(|forms| !is_sent(forms)) {
+                let message = format!("[{name}] does not send `{{{}}}`", forms[0].name());
+                self.error("S011", span.clone(), message, "use it in `request` or `body`");
+            }
+            if name == "get" && !captures_all(Some(&table.ok), &[Value, ValueBase64]) {
+                let label = "expected {value} or {value:base64}, as in \"200 {value}\"";
+                self.error("S011", table.ok.0.span(), "`ok` does not capture the value", label);
+            }
+        }
+        let negatives = [
+            ("absent", &table.absent, name == "get"),
+            ("mismatch", &table.mismatch, matches!(name, "cas" | "create")),
+        ];
+        for (key, patterns, is_needed) in negatives {
+            match (patterns, is_needed) {
+                (Some(patterns), true) => {
+                    self.add_responses(&mut endpoint, Meaning::Negative, patterns, &[]);
+                }
+                (Some(Patterns(patterns)), false) => {
+                    self.error(
+                        "S010",
+                        patterns.span(),
+                        format!("[{name}] cannot have `{key}`"),
+                        "",
+                    );
+                }
+                (None, true) => {
+                    self.error(
+                        "S011",
+                        span.clone(),
+                        format!("missing key `{key}` in [{name}]"),
+                        "",
+                    );
+                }
+                (None, false) => {}
+            }
+        }
+        if let Some(refused) = &table.refused {
+            self.add_responses(&mut endpoint, Meaning::Refused, refused, &[]);
+        }
+        endpoint
+    }
+}
+
+/// Returns whether there are patterns, and each of them captures one of the `forms`.
+fn captures_all(patterns: Option<&Patterns>, forms: &[Placeholder]) -> bool {
+    let captures = |Text(text): &Text| {
+        forms.iter().any(|form| text.get_ref().contains(&format!("{{{}}}", form.name())))
+    };
+    let texts = patterns.map(Patterns::texts).unwrap_or_default();
+    !texts.is_empty() && texts.iter().all(captures)
+}
+
+fn action_span(table: &ActionTable) -> Range<usize> {
+    let program = table.command.as_ref().and_then(|words| words.first());
+    program.or(table.request.as_ref()).map_or(WHOLE_FILE, |text| text.0.span())
+}
+
+/// Declares the `node` options of a scenario. A contract needs them for the rest of the process, so
+/// they are leaked, once for each description that has settings.
+fn options(settings: &[Setting]) -> &'static [OptionSpec] {
+    if settings.is_empty() {
+        return KernelOptions::SPECS;
+    }
+    let own = settings.iter().map(|setting| {
+        let about = "The position of this setting's alternative in the description, from 1.";
+        let kind = OptionKind::Int(1, setting.alternatives.len() as u64);
+        OptionSpec::new(setting.name.clone().leak(), about, kind, 1)
+    });
+    KernelOptions::SPECS.iter().copied().chain(own).collect::<Vec<_>>().leak()
+}

@@ -1,0 +1,203 @@
+//! The facts about a server that its trial establishes, and their cache.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Read};
+use std::net::SocketAddrV4;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::UNIX_EPOCH;
+
+use serde::{Deserialize, Serialize};
+use squall_system::options::SECOND;
+use squall_system::{Digest, Nanos};
+
+use crate::description::{Description, find_program, user_path};
+use crate::operations::ALARMS;
+
+/// The wall-clock time at which a run normally starts: midnight UTC on 1 January 2027. The time of
+/// day in a server's log is thus the virtual time.
+pub(crate) const DEFAULT_EPOCH: Nanos = 1_798_761_600 * SECOND;
+
+/// The end of every program's `PATH`.
+const DEFAULT_PATH: [&str; 3] = ["/usr/local/bin", "/usr/bin", "/bin"];
+
+/// The directories whose files belong to the host, and not to a server's identity.
+const SYSTEM_DIRECTORIES: [&str; 5] = ["/usr/", "/lib", "/etc/", "/var/", "/run/"];
+
+/// The facts about a server that its runs depend on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Findings {
+    /// The directories of the user's `PATH` in which scripts look for programs. The others are left
+    /// out, so that they can't influence a run.
+    pub(crate) path: Vec<PathBuf>,
+    /// The wall-clock time at which a run starts.
+    pub(crate) epoch: Nanos,
+    /// The smallest multiple of the election timeout that suits the server's writes and failovers.
+    pub(crate) timescale: Nanos,
+    /// The time that the usual cluster takes to form.
+    pub(crate) formation: Nanos,
+    /// An event filter for each kind of operation on each file until then.
+    pub(crate) first_start_steps: Vec<String>,
+    /// Whether followers serve reads. A node's first read then shows that it has joined.
+    pub(crate) serves_everywhere: bool,
+    /// The words that mark a response as an error, because no successful one had them.
+    pub(crate) alarms: Vec<String>,
+    pub(crate) notes: BTreeSet<String>,
+    /// The checksum of the programs, scripts and other files that belong to the server.
+    pub(crate) checksum: u32,
+}
+
+impl Findings {
+    /// Returns the findings for a server that has had no trial.
+    pub(crate) fn assumed(description: &Description) -> Self {
+        Findings {
+            path: Vec::new(),
+            epoch: DEFAULT_EPOCH,
+            timescale: description.election_timeout,
+            formation: 0,
+            first_start_steps: Vec::new(),
+            serves_everywhere: false,
+            alarms: Vec::new(),
+            notes: BTreeSet::new(),
+            checksum: 0,
+        }
+    }
+
+    pub(crate) fn search_path(&self) -> Vec<PathBuf> {
+        let defaults = DEFAULT_PATH.map(PathBuf::from);
+        let defaults = defaults.into_iter().filter(|directory| !self.path.contains(directory));
+        self.path.iter().cloned().chain(defaults).collect()
+    }
+
+    /// Returns the directories for [`path`](Self::path) with which the programs that `usage` shows
+    /// to have been searched for are those of the user.
+    pub(crate) fn needed_path(&self, usage: &Usage) -> Vec<PathBuf> {
+        let current = self.search_path();
+        let own = user_path();
+        let canonical = |path: Option<PathBuf>| path.and_then(|path| path.canonicalize().ok());
+        // Every search begins in the first directory.
+        let first = current[0].canonicalize().unwrap_or_else(|_| current[0].clone());
+        let searched =
+            usage.probed.iter().filter_map(|path| Path::new(path).strip_prefix(&first).ok());
+        let mut needed: BTreeSet<PathBuf> = self.path.iter().cloned().collect();
+        for name in searched.filter(|name| name.components().count() == 1) {
+            if let Some(wanted) = find_program(&own, name)
+                && canonical(Some(wanted.clone())) != canonical(find_program(&current, name))
+            {
+                needed.extend(wanted.parent().map(Path::to_owned));
+            }
+        }
+        own.into_iter().filter(|directory| needed.remove(directory)).collect()
+    }
+}
+
+/// What the programs of a trial have done outside the simulation, shared with their kernels.
+pub(crate) type Survey = Rc<RefCell<Usage>>;
+
+/// The host's files that the programs of a trial have used, and their other noteworthy acts.
+#[derive(Default)]
+pub(crate) struct Usage {
+    /// The paths that were looked up.
+    pub(crate) probed: BTreeSet<String>,
+    pub(crate) opened: BTreeSet<String>,
+    pub(crate) executed: BTreeSet<String>,
+    /// The read-only paths that a program tried to change.
+    pub(crate) refused: BTreeSet<String>,
+    /// The addresses on which a server has listened.
+    pub(crate) listening: BTreeSet<SocketAddrV4>,
+    /// The files that a server left in its temporary directory, with the start of their contents.
+    pub(crate) temporary_files: Vec<(String, Vec<u8>)>,
+    /// The [`ALARMS`] that occurred in responses with a definite result.
+    pub(crate) usual_words: BTreeSet<&'static str>,
+}
+
+impl Usage {
+    pub(crate) fn record_response(&mut self, response: &str) {
+        let response = response.to_lowercase();
+        self.usual_words.extend(ALARMS.into_iter().filter(|word| response.contains(word)));
+    }
+
+    /// Returns a checksum of the executed programs, and of the other files that don't belong to the
+    /// host's system. It doesn't depend on their paths.
+    pub(crate) fn checksum(&self, description: &Description) -> u32 {
+        let is_own = |path: &&String| !SYSTEM_DIRECTORIES.iter().any(|own| path.starts_with(own));
+        let used = self.executed.iter().chain(self.opened.iter().filter(is_own)).map(PathBuf::from);
+        let named = description.programs.iter().filter_map(|path| path.canonicalize().ok());
+        let paths: BTreeSet<PathBuf> = used.chain(named).collect();
+        let sums: BTreeSet<u32> = paths.iter().filter_map(|path| checksum_of(path).ok()).collect();
+        crc32fast::hash(&sums.iter().flat_map(|sum| sum.to_le_bytes()).collect::<Vec<_>>())
+    }
+}
+
+fn checksum_of(path: &Path) -> io::Result<u32> {
+    let mut file = fs::File::open(path)?;
+    let mut hasher = crc32fast::Hasher::new();
+    let mut buffer = vec![0; 1 << 20];
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return Ok(hasher.finalize()),
+            len => hasher.update(&buffer[..len]),
+        }
+    }
+}
+
+/// The stored result of a successful trial.
+#[derive(Serialize, Deserialize)]
+struct Entry {
+    findings: Findings,
+    /// The files that the result depends on.
+    inputs: BTreeSet<PathBuf>,
+    /// The digest of the description, of `PATH` and of the state of the inputs.
+    fingerprint: u64,
+}
+
+/// The file that stores the trial of one description.
+pub(crate) struct Cache<'a> {
+    description: &'a Description,
+    path: PathBuf,
+}
+
+impl<'a> Cache<'a> {
+    pub(crate) fn new(directory: &Path, description: &'a Description) -> Self {
+        let place = crc32fast::hash(description.directory.as_os_str().as_encoded_bytes());
+        Cache {
+            description,
+            path: directory.join(format!("{}-{place:08x}.json", description.name)),
+        }
+    }
+
+    /// Returns the stored findings, unless something has changed since their trial.
+    pub(crate) fn load(&self) -> Option<Findings> {
+        let entry: Entry = serde_json::from_slice(&fs::read(&self.path).ok()?).ok()?;
+        (entry.fingerprint == self.fingerprint(&entry.inputs)).then_some(entry.findings)
+    }
+
+    /// Replaces the stored findings atomically, because other processes may be reading them.
+    pub(crate) fn store(&self, findings: &Findings, usage: &Usage) -> io::Result<()> {
+        let inputs = usage.opened.union(&usage.executed).map(PathBuf::from).collect();
+        let fingerprint = self.fingerprint(&inputs);
+        let entry = Entry { findings: findings.clone(), inputs, fingerprint };
+        fs::create_dir_all(self.path.with_file_name(""))?;
+        let temporary = self.path.with_extension(std::process::id().to_string());
+        fs::write(&temporary, serde_json::to_vec(&entry)?)?;
+        fs::rename(temporary, &self.path)
+    }
+
+    fn fingerprint(&self, inputs: &BTreeSet<PathBuf>) -> u64 {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let digest = Digest::new().add_bytes(self.description.text.as_bytes());
+        let digest = digest.add_bytes(path.as_encoded_bytes());
+        let squall = std::env::current_exe().ok();
+        let files = inputs.iter().chain(&self.description.programs).chain(&squall);
+        files.fold(digest, add_state).finish()
+    }
+}
+
+fn add_state(digest: Digest, path: &PathBuf) -> Digest {
+    let digest = digest.add_bytes(path.as_os_str().as_encoded_bytes());
+    let Ok(metadata) = fs::metadata(path) else { return digest };
+    let modified = metadata.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+    digest.add_u64(metadata.len()).add_u64(modified.unwrap_or_default().as_nanos() as u64)
+}

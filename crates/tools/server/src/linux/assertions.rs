@@ -1,0 +1,79 @@
+//! The local output format of the Antithesis SDKs: one line of JSON for each result of an assertion.
+//!
+//! See <https://antithesis.com/docs/using_antithesis/sdk/fallback/assert/>.
+
+use serde::Deserialize;
+use squall_system::NodeId;
+use squall_system::diagnostics::format_truncated;
+use squall_trace::EventKind;
+
+use super::site::Site;
+
+/// The number of different results that a run records.
+const MAX_RESULTS: usize = 1 << 14;
+
+const MAX_NAME_BYTES: usize = 80;
+const MAX_DETAILS_BYTES: usize = 600;
+
+#[derive(Deserialize)]
+struct Line {
+    antithesis_assert: Assertion,
+}
+
+#[derive(Deserialize)]
+struct Assertion {
+    assert_type: AssertionType,
+    /// Whether the assertion was evaluated. Otherwise, the line only declares it.
+    hit: bool,
+    must_hit: bool,
+    condition: bool,
+    message: String,
+    #[serde(default)]
+    details: serde_json::Value,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum AssertionType {
+    Always,
+    Sometimes,
+    /// `reachable` if the assertion must be hit, and `unreachable` otherwise.
+    Reachability,
+}
+
+/// Reports the first occurrence of each violation and of each state of a coverage point. Lines of
+/// other kinds are ignored.
+pub(super) fn report(site: &Site, node: NodeId, line: &[u8]) {
+    let Ok(Line { antithesis_assert: assertion }) = serde_json::from_slice(line) else { return };
+    let Assertion { assert_type, hit, must_hit, condition, message, details } = assertion;
+    let name = name_of(&message);
+    let (is_coverage, is_notable) = match assert_type {
+        AssertionType::Always => (false, hit && !condition),
+        AssertionType::Sometimes => (true, hit && condition),
+        AssertionType::Reachability => (must_hit, hit),
+    };
+    let mut known = site.assertions.borrow_mut();
+    if !is_coverage && !is_notable
+        || known.len() == MAX_RESULTS
+        || !known.insert((name.clone(), is_notable))
+    {
+        return;
+    }
+    let name = name.into();
+    site.report(match is_coverage {
+        true => EventKind::Sometimes { node, name, reached: is_notable },
+        false => {
+            let text = if details.is_null() { message } else { format!("{message} {details}") };
+            let message = format_truncated(text, MAX_DETAILS_BYTES).into();
+            EventKind::AssertionFailed { node, name, message }
+        }
+    });
+}
+
+/// Converts a message to lowercase words with hyphens between them.
+fn name_of(message: &str) -> String {
+    let words = message.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let mut name = words.collect::<Vec<_>>().join("-").to_ascii_lowercase();
+    name.truncate(MAX_NAME_BYTES);
+    if name.is_empty() { "unnamed".to_owned() } else { name }
+}

@@ -1,0 +1,580 @@
+//! The operator's machine, which runs the description's programs and requests.
+//!
+//! Each program has a [`Kernel`] of its own, which borrows the machine's files and network while it
+//! runs. The operator watches the nodes by polling their [records](super::site::NodeRecord).
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use squall_posix::fs::FileSystem;
+use squall_posix::net::{Network, Packet};
+use squall_simulator::operator::{
+    Job, OPERATOR, Obstacle, Operator, OperatorContext, OperatorTurn,
+};
+use squall_system::diagnostics::format_truncated;
+use squall_system::options::SECOND;
+use squall_system::{Nanos, NodeId, NodeSet};
+use squall_trace::EventKind;
+
+use super::clock::monotonic;
+use super::fs;
+use super::http::{Completion, HttpClient};
+use super::kernel::{Kernel, SharedRandom};
+use super::log::Log;
+use super::process::Exit;
+use super::site::Site;
+use crate::description::{Action, Subject};
+use crate::operations::Meaning;
+use crate::server::{Config, Launch};
+use crate::template::{MissingFile, Placeholder};
+
+/// The number of times in one election timeout that the operator looks at the nodes.
+const POLLS_PER_TIMEOUT: u64 = 50;
+
+/// The number of election timeouts for which `init` waits for the nodes other than n1 to listen.
+const INIT_WAIT_TIMEOUTS: u64 = 5;
+
+/// The number of election timeouts after which a request is abandoned.
+const REQUEST_TIMEOUTS: u64 = 12;
+
+/// The number of lines of a program's output that describe its result.
+const RESULT_LINES: usize = 3;
+
+const MAX_RESULT_BYTES: usize = 1000;
+const MAX_DIGEST_BYTES: usize = 100;
+
+/// The exit statuses with which a shell reports that it could not start a program.
+const SHELL_FAILURES: [i32; 2] = [126, 127];
+
+/// The reason why the operator performs an action.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Purpose {
+    Init,
+    OnStart(NodeId),
+    Ready(NodeId),
+    Task(String, NodeId),
+    Digest(NodeId),
+    Workload,
+    Check,
+}
+
+impl Purpose {
+    fn name(&self) -> &str {
+        match self {
+            Purpose::Init => "init",
+            Purpose::OnStart(_) => "on-start",
+            Purpose::Ready(_) => "ready",
+            Purpose::Task(name, _) => name,
+            Purpose::Digest(_) => "digest",
+            Purpose::Workload => "workload",
+            Purpose::Check => "check",
+        }
+    }
+
+    fn node(&self) -> Option<NodeId> {
+        match *self {
+            Purpose::OnStart(node)
+            | Purpose::Ready(node)
+            | Purpose::Task(_, node)
+            | Purpose::Digest(node) => Some(node),
+            Purpose::Init | Purpose::Workload | Purpose::Check => None,
+        }
+    }
+
+    fn action<'a>(&self, config: &'a Config) -> Option<&'a Action> {
+        let actions = &config.description.actions;
+        match self {
+            Purpose::Init => actions.init.as_ref(),
+            Purpose::OnStart(_) => actions.on_start.as_ref(),
+            Purpose::Ready(_) => actions.ready.as_ref(),
+            Purpose::Task(name, _) => actions.tasks.get(name),
+            Purpose::Digest(_) => actions.digest.as_ref(),
+            Purpose::Workload => actions.workload.as_ref(),
+            Purpose::Check => actions.check.as_ref(),
+        }
+    }
+}
+
+/// An action that has not succeeded yet.
+struct Duty {
+    state: State,
+    failures: u32,
+    last_failure: Option<String>,
+}
+
+enum State {
+    /// The action starts at this time.
+    Due(Nanos),
+    Program(Box<Kernel>),
+    /// The request with this number is in flight.
+    Request(u64),
+}
+
+/// The progress of one start of a node.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Starting,
+    /// `on-start` has yet to succeed.
+    Preparing,
+    Prepared,
+    /// `ready` has yet to succeed.
+    Checking,
+    Ready,
+}
+
+#[derive(Clone, Copy, Default)]
+struct NodeView {
+    boots: u64,
+    stage: Stage,
+    first_listened_at: Option<Nanos>,
+}
+
+/// The comparison of the replicas' digests, which is repeated in rounds until they agree.
+struct Comparison {
+    nodes: NodeSet,
+    rounds: u32,
+    results: BTreeMap<NodeId, Result<String, String>>,
+    /// The outcome of the latest complete round.
+    obstacle: Obstacle,
+}
+
+pub(super) struct OperatorMachine {
+    site: Rc<Site>,
+    random: SharedRandom,
+    now: Nanos,
+    net: Network,
+    http: HttpClient<(Purpose, u64)>,
+    /// The number of programs and requests that have been started.
+    started: u64,
+    duties: BTreeMap<Purpose, Duty>,
+    nodes: BTreeMap<NodeId, NodeView>,
+    has_begun_init: bool,
+    awaits_workload: bool,
+    comparison: Option<Comparison>,
+    setup_error: Option<String>,
+}
+
+impl OperatorMachine {
+    pub(super) fn new(config: Config, context: OperatorContext) -> Self {
+        let OperatorContext { mut random, reporter } = context;
+        let site = Rc::new(Site::new(config, reporter, random.next_u64()));
+        let events = site.config.description.log.events.keys();
+        for name in events.map(|name| name.clone().into()) {
+            site.report(EventKind::Sometimes { node: OPERATOR, name, reached: false });
+        }
+        OperatorMachine {
+            net: Network::new(OPERATOR, site.config.nodes, 0).with_operator(),
+            site,
+            random: SharedRandom(Rc::new(RefCell::new(random))),
+            now: 0,
+            http: HttpClient::new(),
+            started: 0,
+            duties: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            has_begun_init: false,
+            awaits_workload: false,
+            comparison: None,
+            setup_error: None,
+        }
+    }
+
+    pub(super) fn site(&self) -> Rc<Site> {
+        Rc::clone(&self.site)
+    }
+
+    fn election_timeout(&self) -> Nanos {
+        self.site.config.description.election_timeout
+    }
+
+    /// Returns the pause after an action has failed this many times.
+    fn backoff(&self, failures: u32) -> Nanos {
+        (self.election_timeout() / 4) << (failures / 3).min(5)
+    }
+
+    /// Schedules an action. Returns `false` if the description has none for this purpose.
+    fn add_duty(&mut self, purpose: Purpose, at: Nanos) -> bool {
+        let exists = purpose.action(&self.site.config).is_some();
+        if exists {
+            let duty = Duty { state: State::Due(at), failures: 0, last_failure: None };
+            self.duties.insert(purpose, duty);
+        }
+        exists
+    }
+
+    fn cancel(&mut self, is_cancelled: impl Fn(&Purpose) -> bool) {
+        let purposes: Vec<_> =
+            self.duties.keys().filter(|own| is_cancelled(own)).cloned().collect();
+        for purpose in purposes {
+            if let Some(Duty { state: State::Program(mut kernel), .. }) =
+                self.duties.remove(&purpose)
+            {
+                on_machine(&mut kernel, &mut self.net, &self.site, Kernel::kill_all_processes);
+            }
+        }
+    }
+
+    /// Advances each node through the stages of its start.
+    fn watch_nodes(&mut self) {
+        let site = Rc::clone(&self.site);
+        let description = &site.config.description;
+        for node in 1..=site.config.nodes {
+            let mut view = self.nodes.get(&node).copied().unwrap_or_default();
+            let mut record = site.node(node);
+            if !record.is_up || record.boots != view.boots {
+                view.boots = record.boots;
+                view.stage = Stage::Starting;
+                self.cancel(|own| [Purpose::OnStart(node), Purpose::Ready(node)].contains(own));
+                self.net.peer_is_down(node);
+            }
+            if record.is_up && view.stage == Stage::Starting && record.is_listening {
+                view.first_listened_at.get_or_insert(self.now);
+                let has_script = self.add_duty(Purpose::OnStart(node), self.now);
+                view.stage = if has_script { Stage::Preparing } else { Stage::Prepared };
+            }
+            let may_be_ready = match description.defines_readiness() {
+                true => record.has_logged_ready || description.log.ready.is_empty(),
+                false => record.has_served || !site.config.findings.serves_everywhere,
+            };
+            if view.stage == Stage::Prepared && may_be_ready {
+                self.add_duty(Purpose::Ready(node), self.now);
+                view.stage = Stage::Checking;
+            }
+            if view.stage == Stage::Checking && !self.duties.contains_key(&Purpose::Ready(node)) {
+                view.stage = Stage::Ready;
+                record.has_been_ready = true;
+                site.report(EventKind::Ready { node });
+            }
+            self.nodes.insert(node, view);
+        }
+        let listened_at = |node| self.nodes.get(&node).and_then(|view| view.first_listened_at);
+        let patience = INIT_WAIT_TIMEOUTS * self.election_timeout();
+        let is_init_due =
+            site.config.initial_members.iter().all(|node| listened_at(node).is_some())
+                || listened_at(1).is_some_and(|at| at + patience <= self.now);
+        if is_init_due && !std::mem::replace(&mut self.has_begun_init, true) {
+            self.add_duty(Purpose::Init, self.now);
+        }
+    }
+
+    fn start_due_duties(&mut self) {
+        let is_due = |duty: &Duty| matches!(duty.state, State::Due(at) if at <= self.now);
+        let due = self.duties.iter().filter(|(_, duty)| is_due(duty));
+        for purpose in due.map(|(purpose, _)| purpose.clone()).collect::<Vec<_>>() {
+            match self.start(&purpose) {
+                Ok(state) => self.duties.get_mut(&purpose).expect("the duty exists").state = state,
+                // The file is most likely the result of an action that is still running.
+                Err(missing) if matches!(purpose, Purpose::OnStart(_) | Purpose::Ready(_)) => {
+                    let duty = self.duties.get_mut(&purpose).expect("the duty exists");
+                    duty.last_failure = Some(missing.to_string());
+                }
+                Err(missing) => {
+                    let problem = format!("cannot start `{}`: {missing}", purpose.name());
+                    self.setup_error.get_or_insert(problem);
+                }
+            }
+        }
+    }
+
+    fn start(&mut self, purpose: &Purpose) -> Result<State, MissingFile> {
+        let site = Rc::clone(&self.site);
+        let config = &site.config;
+        let seconds = config.faults_until.saturating_sub(self.now).div_ceil(SECOND).max(1);
+        let node = purpose.node().unwrap_or(1);
+        let subject = Subject { node, members: config.initial_members, seconds };
+        let state = match purpose.action(config).expect("a duty has an action") {
+            Action::Program(command) => {
+                let launch = site.with_variables(|own| config.launch(command, subject, own))?;
+                match self.start_program(purpose, &launch) {
+                    Ok(kernel) => State::Program(Box::new(kernel)),
+                    Err(exit) => {
+                        self.setup_error.get_or_insert(exit.to_string());
+                        State::Due(Nanos::MAX)
+                    }
+                }
+            }
+            Action::Request(endpoint) => {
+                let value = |placeholder| config.description.value(subject, placeholder);
+                let request = site.with_variables(|own| endpoint.fill(own, &value))?;
+                let deadline = monotonic(self.now) + REQUEST_TIMEOUTS * self.election_timeout();
+                let id = (purpose.clone(), self.started);
+                self.http.send(&mut self.net, &site, node, &request, id, deadline);
+                State::Request(self.started)
+            }
+        };
+        self.started += 1;
+        let program = purpose.name().to_owned().into();
+        site.report(EventKind::ProgramStart { program, about: purpose.node().unwrap_or(0) });
+        Ok(state)
+    }
+
+    fn start_program(&mut self, purpose: &Purpose, launch: &Launch) -> Result<Kernel, Exit> {
+        let log = Log::new(&self.site, OPERATOR, purpose.name());
+        let net = Network::new(OPERATOR, 0, 0);
+        let mut kernel =
+            Kernel::new(&self.site, self.now, FileSystem::new(0), net, log, self.random.clone())?;
+        let number = self.started;
+        on_machine(&mut kernel, &mut self.net, &self.site, |kernel| {
+            let wall_time = kernel.wall_time();
+            fs::add_config_files(&mut kernel.fs, &launch.files, wall_time);
+            kernel.start_among_others(launch, number)
+        })?;
+        Ok(kernel)
+    }
+
+    /// Runs the programs and requests until all of them wait. Returns those that have ended.
+    fn work(&mut self) -> Vec<(Purpose, Result<String, String>)> {
+        let mut ended = Vec::new();
+        loop {
+            let packets = self.net.packets_received;
+            for duty in self.duties.values_mut() {
+                if let State::Program(kernel) = &mut duty.state {
+                    kernel.clock.synchronize(self.now);
+                    on_machine(kernel, &mut self.net, &self.site, Kernel::run);
+                }
+            }
+            if self.net.packets_received == packets {
+                break;
+            }
+        }
+        for (purpose, duty) in &mut self.duties {
+            let State::Program(kernel) = &mut duty.state else { continue };
+            let Some(exit) = kernel.exit.clone() else { continue };
+            let lines = if matches!(purpose, Purpose::Digest(_)) { 1 } else { RESULT_LINES };
+            let output = kernel.log.tail(kernel.now(), lines);
+            let failure = || format!("{exit}; its last output: {output}");
+            if matches!(exit, Exit::Unsupported(_))
+                || matches!(exit, Exit::Status(status) if SHELL_FAILURES.contains(&status))
+            {
+                self.setup_error.get_or_insert(format!(
+                    "`{}` failed: {}",
+                    purpose.name(),
+                    failure()
+                ));
+                continue;
+            }
+            let result = if matches!(exit, Exit::Status(0)) { Ok(output) } else { Err(failure()) };
+            ended.push((purpose.clone(), result));
+        }
+        for completion in self.http.receive(&mut self.net, monotonic(self.now)) {
+            ended.extend(self.result_of(completion));
+        }
+        ended
+    }
+
+    /// Returns the result of a request, unless its duty has been cancelled.
+    fn result_of(
+        &self,
+        Completion { purpose: (purpose, number), response, .. }: Completion<(Purpose, u64)>,
+    ) -> Option<(Purpose, Result<String, String>)> {
+        let duty = self.duties.get(&purpose)?;
+        let (State::Request(current), Some(Action::Request(endpoint))) =
+            (&duty.state, purpose.action(&self.site.config))
+        else {
+            return None;
+        };
+        let result = response.map_err(|reason| reason.to_string()).and_then(|response| {
+            match endpoint.about(purpose.node().unwrap_or(1)).interpret(&response, &[]) {
+                Some((Meaning::Ok, captures)) if matches!(purpose, Purpose::Digest(_)) => {
+                    Ok(captures.all(Placeholder::Digest).collect::<Vec<_>>().join(" "))
+                }
+                Some((Meaning::Ok, _)) => Ok(response.trim_end().to_owned()),
+                _ => Err(format!("`ok` does not match the response `{}`", response.trim_end())),
+            }
+        });
+        (*current == number).then_some((purpose, result))
+    }
+
+    fn conclude(&mut self, purpose: Purpose, result: Result<String, String>) {
+        let duty = self.duties.remove(&purpose).expect("the duty exists");
+        let name = purpose.name().to_owned();
+        let (Ok(detail) | Err(detail)) = &result;
+        let detail = format_truncated(detail, MAX_RESULT_BYTES);
+        self.site.report(EventKind::ProgramExit {
+            node: OPERATOR,
+            program: name.clone().into(),
+            succeeded: result.is_ok(),
+            summary: "".into(),
+            detail: detail.clone().into(),
+        });
+        match (purpose, result) {
+            (Purpose::Digest(node), result) => self.record_digest(node, result),
+            (Purpose::OnStart(node), Ok(_)) => {
+                self.nodes.entry(node).or_default().stage = Stage::Prepared;
+            }
+            (Purpose::Task(..), _) | (_, Ok(_)) => {}
+            (Purpose::Workload | Purpose::Check, Err(_)) => {
+                let message = detail.into();
+                self.site.report(EventKind::AssertionFailed {
+                    node: OPERATOR,
+                    name: name.into(),
+                    message,
+                });
+            }
+            (purpose @ (Purpose::Init | Purpose::OnStart(_) | Purpose::Ready(_)), Err(_)) => {
+                let state = State::Due(self.now + self.backoff(duty.failures));
+                let retry = Duty { state, failures: duty.failures + 1, last_failure: Some(detail) };
+                self.duties.insert(purpose, retry);
+            }
+        }
+    }
+
+    fn record_digest(&mut self, node: NodeId, result: Result<String, String>) {
+        let Some(mut comparison) = self.comparison.take() else { return };
+        comparison.results.insert(node, result);
+        if comparison.results.len() == comparison.nodes.len() {
+            let Some(obstacle) = disagreement(&std::mem::take(&mut comparison.results)) else {
+                return;
+            };
+            comparison.obstacle = obstacle;
+            comparison.rounds += 1;
+            let at = self.now + self.backoff(3 * comparison.rounds);
+            comparison.nodes.iter().for_each(|node| _ = self.add_duty(Purpose::Digest(node), at));
+        }
+        self.comparison = Some(comparison);
+    }
+
+    /// Describes a duty that has not succeeded, if there is one for this purpose.
+    fn describe_unfinished(&self, purpose: &Purpose) -> Option<Obstacle> {
+        let duty = self.duties.get(purpose)?;
+        let name = purpose.name();
+        let target = purpose.node().map(|node| format!(" for n{node}")).unwrap_or_default();
+        let state = match (&duty.state, &duty.last_failure) {
+            (_, Some(failure)) => format!("keeps failing: {failure}"),
+            (State::Request(_), None) => "has received no response".to_owned(),
+            (State::Program(_) | State::Due(_), None) => "has not exited".to_owned(),
+        };
+        Some(Obstacle::Program(format!("`{name}`{target} {state}")))
+    }
+}
+
+/// Calls `action` while `kernel` has the operator's network and files.
+fn on_machine<T>(
+    kernel: &mut Kernel,
+    net: &mut Network,
+    site: &Site,
+    action: impl FnOnce(&mut Kernel) -> T,
+) -> T {
+    let mut files = site.operator_files.borrow_mut();
+    std::mem::swap(net, &mut kernel.net);
+    std::mem::swap(&mut *files, &mut kernel.fs);
+    let result = action(kernel);
+    std::mem::swap(net, &mut kernel.net);
+    std::mem::swap(&mut *files, &mut kernel.fs);
+    result
+}
+
+/// Returns the obstacle in a complete round of digests, or `None` if they agree.
+fn disagreement(results: &BTreeMap<NodeId, Result<String, String>>) -> Option<Obstacle> {
+    let mut holders: BTreeMap<&str, NodeSet> = BTreeMap::new();
+    for (node, result) in results {
+        match result {
+            Ok(digest) => holders.entry(digest).or_default().insert(*node),
+            Err(failure) => {
+                return Some(Obstacle::NoDigest(
+                    *node,
+                    format!("n{node} has no digest: {failure}"),
+                ));
+            }
+        }
+    }
+    // Long digests are shown from shortly before their first difference.
+    let (first, last) = (holders.keys().next()?, holders.keys().next_back()?);
+    let common = first.chars().zip(last.chars()).take_while(|(a, b)| a == b).count();
+    let skipped = common.saturating_sub(MAX_DIGEST_BYTES / 2);
+    let describe = |(digest, nodes): (&&str, &NodeSet)| {
+        let rest: String = digest.chars().skip(skipped).collect();
+        let ellipsis = if skipped > 0 { "..." } else { "" };
+        format!("`{ellipsis}{}` at {nodes}", format_truncated(rest, MAX_DIGEST_BYTES))
+    };
+    let digests: Vec<String> = holders.iter().map(describe).collect();
+    let minority = holders.values().copied().min_by_key(|nodes| nodes.len())?;
+    let message = format!("the digests of the replicas differ: {}", digests.join(", "));
+    (holders.len() > 1).then_some(Obstacle::Diverged(minority, message))
+}
+
+impl Operator<Packet> for OperatorMachine {
+    fn receive(&mut self, now: Nanos, from: NodeId, packet: Packet) {
+        self.net.advance(monotonic(now));
+        self.net.receive(from, packet);
+    }
+
+    fn assign(&mut self, job: Job) -> bool {
+        match job {
+            Job::StartWorkload => self.add_duty(Purpose::Workload, 0),
+            Job::Task { name, node } => {
+                let is_same = |own: &Purpose| matches!(own, Purpose::Task(own, _) if *own == name);
+                !self.duties.keys().any(is_same) && self.add_duty(Purpose::Task(name, node), 0)
+            }
+            Job::AwaitWorkload => {
+                self.cancel(|purpose| matches!(purpose, Purpose::Task(..)));
+                self.awaits_workload = true;
+                self.duties.contains_key(&Purpose::Workload)
+            }
+            Job::Compare(nodes) => {
+                let Some(first) = nodes.iter().next().filter(|_| self.can_compare()) else {
+                    return false;
+                };
+                let obstacle = Obstacle::NoDigest(first, "a `digest` has not ended".to_owned());
+                self.comparison =
+                    Some(Comparison { nodes, rounds: 0, results: BTreeMap::new(), obstacle });
+                nodes.iter().all(|node| self.add_duty(Purpose::Digest(node), 0))
+            }
+            Job::Check(disks) => {
+                let exists = self.add_duty(Purpose::Check, 0);
+                if exists {
+                    let wall_time = self.site.config.findings.epoch + self.now;
+                    fs::add_copies(&mut self.site.operator_files.borrow_mut(), &disks, wall_time);
+                }
+                exists
+            }
+        }
+    }
+
+    fn run(&mut self, now: Nanos) -> OperatorTurn<Packet> {
+        self.now = now;
+        self.net.advance(monotonic(now));
+        self.watch_nodes();
+        self.start_due_duties();
+        for (purpose, result) in self.work() {
+            self.conclude(purpose, result);
+        }
+        let programs = self.duties.values().filter_map(|duty| match &duty.state {
+            State::Program(kernel) => kernel.deadline(),
+            State::Due(_) | State::Request(_) => None,
+        });
+        let deadline = programs.chain(self.net.deadline()).chain(self.http.deadline()).min();
+        let poll = self.election_timeout() / POLLS_PER_TIMEOUT;
+        let wake_after =
+            deadline.map_or(poll, |at| at.saturating_sub(monotonic(now)).clamp(1, poll));
+        let messages = std::mem::take(&mut self.net.outgoing);
+        OperatorTurn { messages, wake_after, setup_error: self.setup_error.take() }
+    }
+
+    fn is_initialized(&self) -> bool {
+        let has_init = self.site.config.description.actions.init.is_some();
+        !has_init || self.has_begun_init && !self.duties.contains_key(&Purpose::Init)
+    }
+
+    fn can_compare(&self) -> bool {
+        self.site.config.description.actions.digest.is_some()
+    }
+
+    fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {
+        let is_listening =
+            |node| self.nodes.get(&node).is_some_and(|own| own.stage != Stage::Starting);
+        let init = members.iter().all(is_listening).then_some(Purpose::Init);
+        let workload = self.awaits_workload.then_some(Purpose::Workload);
+        let purposes = init.into_iter().chain(members.iter().map(Purpose::OnStart));
+        let mut purposes = purposes.chain(workload).chain([Purpose::Check]);
+        let comparison = || Some(self.comparison.as_ref()?.obstacle.clone());
+        purposes.find_map(|purpose| self.describe_unfinished(&purpose)).or_else(comparison)
+    }
+}
+
+impl Drop for OperatorMachine {
+    fn drop(&mut self) {
+        self.site.close();
+    }
+}

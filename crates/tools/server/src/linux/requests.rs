@@ -1,0 +1,357 @@
+//! Performs operations and membership changes through a server's HTTP interface.
+//!
+//! This client runs on the node itself, so a request crosses the simulated network as an ordinary
+//! request and then becomes a local connection.
+
+use std::fmt;
+use std::rc::Rc;
+
+use squall_history::OpId;
+use squall_posix::net::Network;
+use squall_system::diagnostics::format_truncated;
+use squall_system::{
+    Nanos, NodeId, NodeSet, Op, Output, ReadPath, Refusal, Reply, RequestId, Response,
+};
+use squall_trace::EventKind;
+
+use super::http::{Completion, HttpClient, NoResponse};
+use super::site::Site;
+use crate::description::{Interface, describe_node};
+use crate::operations::{
+    CHANGED, Endpoint, HttpRequest, Meaning, MemberChange, Operations, reply, success, unknown,
+};
+use crate::template::{Captures, MissingFile, Placeholder};
+
+/// The ID of the reads with which a node tests whether its server has joined the cluster.
+pub(super) const READINESS_READ: RequestId = RequestId::MAX;
+
+/// The length at which a request or response is truncated in a trace.
+const MAX_WIRE_BYTES: usize = 2048;
+
+/// The number of times that a compare-and-swap reads a key's version, if that keeps changing.
+const MAX_VERSION_READS: u32 = 3;
+
+/// A reply to a request of the simulator, with the response that it is based on.
+pub(super) struct Answer {
+    pub(super) id: RequestId,
+    pub(super) reply: Reply,
+    pub(super) response: String,
+}
+
+/// Records the requests to one node's server, and their responses.
+#[derive(Clone)]
+pub(super) struct Wire {
+    pub(super) site: Rc<Site>,
+    pub(super) node: NodeId,
+}
+
+impl Wire {
+    pub(super) fn request(&self, id: RequestId, text: impl fmt::Display) {
+        self.report(id, text, |node, id, text| EventKind::WireRequest { node, id, text });
+    }
+
+    pub(super) fn response(&self, id: RequestId, text: impl fmt::Display) {
+        self.report(id, text, |node, id, text| EventKind::WireResponse { node, id, text });
+    }
+
+    fn report(
+        &self,
+        id: RequestId,
+        text: impl fmt::Display,
+        event: fn(NodeId, OpId, Box<str>) -> EventKind,
+    ) {
+        if id != READINESS_READ {
+            let text = format_truncated(text, MAX_WIRE_BYTES).trim_end().into();
+            self.site.report(event(self.node, OpId::from_request_id(id), text));
+        }
+    }
+}
+
+/// The step of a request that an HTTP exchange performs.
+enum Step {
+    Operation {
+        op: Op,
+        version_reads: u32,
+    },
+    /// Reads the version that a compare-and-swap must send.
+    VersionRead {
+        op: Op,
+        version_reads: u32,
+    },
+    /// Lists the members, to learn whether a change is needed and what the server calls the node.
+    Lookup(MemberChange),
+    Change(MemberChange),
+    /// Lists the members at a peer, to learn whether this node has been added.
+    Admission,
+}
+
+pub(super) struct Requests {
+    wire: Wire,
+    http: HttpClient<(RequestId, Step)>,
+    answers: Vec<Answer>,
+    /// The members that a peer has listed in response to [`ask_for_members`](Self::ask_for_members).
+    pub(super) members: Option<NodeSet>,
+}
+
+fn operations(site: &Site) -> &Operations {
+    match &site.config.description.interface {
+        Interface::Http(operations) => operations,
+        Interface::None | Interface::Program(..) => {
+            unreachable!("the server has an HTTP interface")
+        }
+    }
+}
+
+impl Requests {
+    pub(super) fn new(wire: Wire) -> Self {
+        Requests { wire, http: HttpClient::new(), answers: Vec::new(), members: None }
+    }
+
+    pub(super) fn can_list_members(&self) -> bool {
+        operations(&self.wire.site).members.is_some()
+    }
+
+    /// Starts an operation, which is abandoned at `deadline`.
+    pub(super) fn perform(&mut self, net: &mut Network, id: RequestId, op: Op, deadline: Nanos) {
+        let step = match operations(&self.wire.site).endpoint(&op).map(Endpoint::sends_version) {
+            Some(true) => Step::VersionRead { op, version_reads: 1 },
+            Some(false) => Step::Operation { op, version_reads: 0 },
+            None => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
+        };
+        self.send(net, id, step, "", deadline);
+    }
+
+    /// Starts a membership change, which is abandoned at `deadline`.
+    pub(super) fn change(
+        &mut self,
+        net: &mut Network,
+        id: RequestId,
+        change: MemberChange,
+        deadline: Nanos,
+    ) {
+        let operations = operations(&self.wire.site);
+        let step = match (&operations.changes, &operations.members) {
+            (None, _) => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
+            (_, Some(_)) => Step::Lookup(change),
+            (_, None) => Step::Change(change),
+        };
+        self.send(net, id, step, "", deadline);
+    }
+
+    /// Asks `peer` for the members of the cluster, and waits until `deadline`.
+    pub(super) fn ask_for_members(&mut self, net: &mut Network, peer: NodeId, deadline: Nanos) {
+        if let Ok(request) = self.request(&Step::Admission, "") {
+            let purpose = (READINESS_READ, Step::Admission);
+            self.http.send(net, &self.wire.site, peer, &request, purpose, deadline);
+        }
+    }
+
+    /// Returns the request for a step. `known` is the key's version, or the server's name for the
+    /// node that a change concerns.
+    fn request(&self, step: &Step, known: &str) -> Result<HttpRequest, MissingFile> {
+        let operations = operations(&self.wire.site);
+        self.wire.site.with_variables(|variables| match step {
+            Step::Operation { op, .. } => {
+                let endpoint = operations.endpoint(op).expect("the operation is supported");
+                endpoint.fill_operation(variables, op, known)
+            }
+            Step::VersionRead { op, .. } => operations.get.fill_operation(variables, op, ""),
+            Step::Change(change) => {
+                let endpoint = operations.change_endpoint(*change).expect("changes are supported");
+                let value =
+                    |own| describe_node(change.node, own).unwrap_or_else(|| known.to_owned());
+                endpoint.fill(variables, &value)
+            }
+            Step::Lookup(_) | Step::Admission => {
+                let list = operations.members.as_ref().expect("the server can list its members");
+                list.endpoint.fill(variables, &|_| String::new())
+            }
+        })
+    }
+
+    fn send(&mut self, net: &mut Network, id: RequestId, step: Step, known: &str, deadline: Nanos) {
+        match self.request(&step, known) {
+            Ok(request) => {
+                self.wire.request(id, format_args!("{} {}", request.line, request.body));
+                self.http.send(
+                    net,
+                    &self.wire.site,
+                    self.wire.node,
+                    &request,
+                    (id, step),
+                    deadline,
+                );
+            }
+            Err(missing) => {
+                self.wire.response(id, format_args!("({missing})"));
+                self.answer(id, Reply::Failed(Refusal::Stopping), "");
+            }
+        }
+    }
+
+    fn answer(&mut self, id: RequestId, reply: Reply, response: &str) {
+        self.answers.push(Answer { id, reply, response: response.to_owned() });
+    }
+
+    /// Returns the answers for the requests that have ended.
+    pub(super) fn receive(&mut self, net: &mut Network, now: Nanos) -> Vec<Answer> {
+        loop {
+            let completions = self.http.receive(net, now);
+            if completions.is_empty() {
+                return std::mem::take(&mut self.answers);
+            }
+            for Completion { purpose: (id, step), response, deadline } in completions {
+                match response {
+                    Ok(response) => self.handle_response(net, id, step, &response, deadline),
+                    Err(reason) => self.handle_failure(id, &step, reason),
+                }
+            }
+        }
+    }
+
+    fn handle_failure(&mut self, id: RequestId, step: &Step, reason: NoResponse) {
+        self.wire.response(id, reason);
+        let reply = match (reason, step) {
+            // The client has timed out too, so it needs no reply.
+            (NoResponse::TimedOut, _) | (_, Step::Admission) => return,
+            (NoResponse::NotListening(_), _) => Reply::Failed(Refusal::Stopping),
+            (NoResponse::Closed, step) => step.unknown("connection closed"),
+        };
+        self.answer(id, reply, "");
+    }
+
+    fn interpret<'a>(
+        &self,
+        endpoint: &Endpoint,
+        response: &'a str,
+    ) -> Option<(Meaning, Captures<'a>)> {
+        let site = &self.wire.site;
+        let alarms: Vec<&str> = site.config.findings.alarms.iter().map(String::as_str).collect();
+        let (meaning, captures) = endpoint.interpret(response, &alarms)?;
+        if meaning != Meaning::Refused {
+            site.survey(|usage| usage.record_response(response));
+        }
+        Some((meaning, captures))
+    }
+
+    fn handle_response(
+        &mut self,
+        net: &mut Network,
+        id: RequestId,
+        step: Step,
+        response: &str,
+        deadline: Nanos,
+    ) {
+        self.wire.response(id, response);
+        let site = Rc::clone(&self.wire.site);
+        let operations = operations(&site);
+        let next = match &step {
+            Step::Operation { op, version_reads } => {
+                self.continue_operation(op, *version_reads, response)
+            }
+            Step::VersionRead { op, version_reads } => self.compare(op, *version_reads, response),
+            Step::Change(change) => {
+                let endpoint = operations.change_endpoint(*change).expect("changes are supported");
+                self.interpret(endpoint, response).map(|(meaning, _)| match meaning {
+                    Meaning::Ok => Next::Reply(CHANGED),
+                    Meaning::Negative | Meaning::Refused => Next::refusal(Refusal::Overloaded),
+                })
+            }
+            Step::Lookup(change) => look_up(operations, net.nodes, *change, response),
+            Step::Admission => {
+                let members =
+                    operations.members.as_ref().map(|list| list.members(net.nodes, response));
+                self.members = members.filter(|members| !members.is_empty());
+                return;
+            }
+        };
+        match next {
+            Some(Next::Step(step, known)) => self.send(net, id, step, &known, deadline),
+            Some(Next::Reply(reply)) => self.answer(id, reply, response),
+            None => self.answer(id, step.unknown("error response"), response),
+        }
+    }
+
+    fn continue_operation(&self, op: &Op, version_reads: u32, response: &str) -> Option<Next> {
+        let endpoint = operations(&self.wire.site).endpoint(op)?;
+        let (meaning, captures) = self.interpret(endpoint, response)?;
+        Some(match (meaning, version_reads) {
+            (Meaning::Negative, MAX_VERSION_READS) => Next::refusal(Refusal::Overloaded),
+            // The version has changed, which doesn't prove that the value has.
+            (Meaning::Negative, 1..) => {
+                let step = Step::VersionRead { op: op.clone(), version_reads: version_reads + 1 };
+                Next::Step(step, String::new())
+            }
+            _ => Next::Reply(reply(op, meaning, &captures)?),
+        })
+    }
+
+    /// Continues a compare-and-swap whose key has been read.
+    fn compare(&self, op: &Op, version_reads: u32, response: &str) -> Option<Next> {
+        let site = &self.wire.site;
+        let (meaning, captures) = self.interpret(&operations(site).get, response)?;
+        let read = reply(&Op::Get { key: op.key().clone() }, meaning, &captures)?;
+        let Reply::Ok { response: Response::Output(Output::Value(value)), .. } = read else {
+            return Some(Next::Reply(read));
+        };
+        if value.as_ref() == op.expected_value().flatten() {
+            let version = captures.get(Placeholder::Version)?.to_owned();
+            return Some(Next::Step(Step::Operation { op: op.clone(), version_reads }, version));
+        }
+        let mismatch = success(Output::Swapped(false));
+        let is_stale = site.config.description.has_stale_reads;
+        Some(Next::Reply(if is_stale { as_stale(mismatch) } else { mismatch }))
+    }
+
+    pub(super) fn deadline(&self) -> Option<Nanos> {
+        self.http.deadline()
+    }
+}
+
+/// The way in which a request continues after a response.
+enum Next {
+    Reply(Reply),
+    /// Another exchange follows, with the version or the member's name from this one.
+    Step(Step, String),
+}
+
+impl Next {
+    fn refusal(reason: Refusal) -> Self {
+        Next::Reply(Reply::Failed(reason))
+    }
+}
+
+impl Step {
+    /// Returns the reply if the server hasn't revealed the step's outcome.
+    fn unknown(&self, reason: &'static str) -> Reply {
+        match self {
+            Step::Operation { op, .. } => unknown(op, reason),
+            Step::VersionRead { .. } => Reply::Failed(Refusal::ReadTimeout),
+            Step::Lookup(_) | Step::Change(_) | Step::Admission => Reply::Unknown(reason),
+        }
+    }
+}
+
+fn look_up(
+    operations: &Operations,
+    nodes: NodeId,
+    change: MemberChange,
+    response: &str,
+) -> Option<Next> {
+    let list =
+        operations.members.as_ref().filter(|list| !list.members(nodes, response).is_empty())?;
+    Some(match (change.adds, list.name_of(change.node, response)) {
+        (true, Some(_)) => Next::Reply(CHANGED),
+        // The list may be stale, so it doesn't prove that the node has been removed.
+        (false, None) => Next::refusal(Refusal::InvalidChange),
+        (_, name) => Next::Step(Step::Change(change), name.unwrap_or_default().to_owned()),
+    })
+}
+
+/// Marks a successful reply as one that may be based on an outdated state.
+pub(super) fn as_stale(reply: Reply) -> Reply {
+    match reply {
+        Reply::Ok { response, index, .. } => Reply::Ok { response, index, path: ReadPath::Stale },
+        other => other,
+    }
+}

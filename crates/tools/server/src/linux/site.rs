@@ -1,0 +1,103 @@
+//! The state that the operator and the nodes of one simulation share.
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::{BTreeMap, BTreeSet};
+
+use squall_posix::fs::FileSystem;
+use squall_posix::net::Network;
+use squall_simulator::operator::Reporter;
+use squall_system::{Key, NodeId, Value};
+use squall_trace::EventKind;
+
+use super::client::ClientProgram;
+use super::fs;
+use crate::findings::Usage;
+use crate::server::Config;
+use crate::template::Variables;
+
+/// The length up to which a file of the operator can be used in a request.
+const MAX_VARIABLE_BYTES: u64 = 64 << 10;
+
+pub(super) struct Site {
+    pub(super) config: Config,
+    reporter: Reporter,
+    /// The files of the operator's machine.
+    pub(super) operator_files: RefCell<FileSystem>,
+    nodes: RefCell<BTreeMap<NodeId, NodeRecord>>,
+    pub(super) writes: RefCell<BTreeMap<(Key, Value), WriteRecord>>,
+    /// The assertions that have been reported, each with its result.
+    pub(super) assertions: RefCell<BTreeSet<(String, bool)>>,
+    /// The number of bytes of output that have been reported as events.
+    pub(super) logged_bytes: Cell<usize>,
+}
+
+/// The facts about a node that the operator can see, or that outlast a crash.
+#[derive(Default)]
+pub(super) struct NodeRecord {
+    /// The number of times that the node has booted.
+    pub(super) boots: u64,
+    pub(super) is_up: bool,
+    /// Whether the server has accepted connections since the latest boot.
+    pub(super) is_listening: bool,
+    /// Whether the server has logged its `ready` line since the latest boot.
+    pub(super) has_logged_ready: bool,
+    /// Whether the server has ever performed an operation.
+    pub(super) has_served: bool,
+    pub(super) has_been_ready: bool,
+    /// While the node is down, its client program, with the network in which that has sockets.
+    pub(super) parked: Option<(Box<ClientProgram>, Network)>,
+}
+
+/// The attempts to write one value to one key.
+#[derive(Default)]
+pub(super) struct WriteRecord {
+    /// The number of attempts that may have taken effect.
+    pub(super) unrefused: u64,
+    /// The latest response that counted as a refusal.
+    pub(super) refusal: String,
+}
+
+impl Site {
+    pub(super) fn new(config: Config, reporter: Reporter, seed: u64) -> Self {
+        Site {
+            operator_files: RefCell::new(fs::create(seed, config.findings.epoch)),
+            config,
+            reporter,
+            nodes: RefCell::default(),
+            writes: RefCell::default(),
+            assertions: RefCell::default(),
+            logged_bytes: Cell::new(0),
+        }
+    }
+
+    pub(super) fn report(&self, event: EventKind) {
+        self.reporter.report(event);
+    }
+
+    pub(super) fn node(&self, id: NodeId) -> RefMut<'_, NodeRecord> {
+        RefMut::map(self.nodes.borrow_mut(), |nodes| nodes.entry(id).or_default())
+    }
+
+    /// Ends the parked client programs, which refer to this site.
+    pub(super) fn close(&self) {
+        drop(self.nodes.take());
+    }
+
+    /// Calls `fill` with the chosen settings and the operator's current files.
+    pub(super) fn with_variables<T>(&self, fill: impl FnOnce(Variables<'_>) -> T) -> T {
+        let read_file = |name: &str| {
+            let bytes =
+                fs::read_data_file(&self.operator_files.borrow(), name, MAX_VARIABLE_BYTES)?;
+            let text = String::from_utf8_lossy(&bytes).trim().to_owned();
+            (!text.is_empty()).then_some(text)
+        };
+        fill(Variables { settings: &self.config.settings, read_file: &read_file })
+    }
+
+    /// Updates the record of a trial. Does nothing in any other run.
+    pub(super) fn survey(&self, update: impl FnOnce(&mut Usage)) {
+        if let Some(survey) = &self.config.survey {
+            update(&mut survey.borrow_mut());
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! The `swarm` scenario for a server.
+//!
+//! A seed of a server costs seconds, so a sweep cannot wait for a rare combination of faults to
+//! occur by chance. Each seed therefore draws a *theme*, which selects a few faults that belong
+//! together, and a cluster and workload that suit them.
+
+use squall_scenario::format_duration;
+use squall_system::options::{MILLISECOND, SECOND};
+use squall_system::{Capabilities, Nanos};
+use toml::{Table, Value, toml};
+
+use super::{stretch_sections, stretched};
+use crate::description::Description;
+use crate::findings::Findings;
+
+/// The part of the scenario that is the same for every server.
+const COMMON: &str = include_str!("swarm.toml");
+
+/// The usual length of the fault phase once the cluster has formed, before it is stretched.
+const DURATION: Nanos = 5 * SECOND;
+
+/// The usual pause between a client's operations, before it is stretched.
+const THINK: Nanos = 60 * MILLISECOND;
+
+/// The length of the fault phase of the theme with long outages, in the unit of those outages.
+const LONG_DURATION: u64 = 32;
+
+/// The number of steps into which the formation of the cluster is divided, to time crashes.
+const FORMATION_STEPS: u64 = 12;
+
+/// How much more often a first start is interrupted at a write or a rename than at another operation.
+const RISKY_WEIGHT: usize = 4;
+
+/// One of the equally likely kinds of seed.
+#[derive(Clone, Copy)]
+struct Variant {
+    theme: &'static str,
+    nodes: i64,
+    /// Few keys expose stale reads. Many keep a lost write from being overwritten before it is read.
+    keys: i64,
+    /// The share of the theme's faults. With few kinds of fault, the cluster is healthy for long
+    /// enough to be hit at the right moment.
+    share: &'static str,
+}
+
+const FIRST_START: &str = "first-start";
+const DAMAGE: &str = "damage";
+const LONG_OUTAGES: &str = "long-outages";
+
+const VARIANTS: [Variant; 14] = [
+    Variant { theme: "mixed", nodes: 3, keys: 1, share: "0.6" },
+    Variant { theme: "mixed", nodes: 3, keys: 3, share: "1" },
+    Variant { theme: "mixed", nodes: 3, keys: 3, share: "0.3" },
+    Variant { theme: "mixed", nodes: 3, keys: 12, share: "0.6" },
+    Variant { theme: "pauses", nodes: 3, keys: 1, share: "1" },
+    Variant { theme: "aimed", nodes: 3, keys: 3, share: "1" },
+    Variant { theme: "aimed", nodes: 3, keys: 12, share: "1" },
+    Variant { theme: "aimed", nodes: 3, keys: 12, share: "0.7" },
+    Variant { theme: "single", nodes: 1, keys: 12, share: "1" },
+    Variant { theme: FIRST_START, nodes: 1, keys: 3, share: "1" },
+    Variant { theme: FIRST_START, nodes: 3, keys: 3, share: "1" },
+    Variant { theme: FIRST_START, nodes: 3, keys: 3, share: "1" },
+    Variant { theme: DAMAGE, nodes: 3, keys: 40, share: "1" },
+    Variant { theme: LONG_OUTAGES, nodes: 3, keys: 3, share: "1" },
+];
+
+pub(super) fn build(description: &Description, findings: &Findings) -> Table {
+    let mut scenario: Table = COMMON.parse().expect("the scenario is valid TOML");
+    append(&mut scenario, "swarm", aimed_entries(description));
+    stretch_sections(&mut scenario, findings.timescale);
+    append(&mut scenario, "swarm", first_start_entries(description, findings));
+    append(&mut scenario, "swarm", long_outage_entries(findings));
+
+    let variants = variants(description);
+    let has_membership = description.capabilities().membership && !description.is_single_node;
+    let is_used = |(kind, entry): (&String, &Value)| {
+        let themes = entry.get("themes").expect("every entry has themes");
+        let themes = themes.as_array().map_or(std::slice::from_ref(themes), Vec::as_slice);
+        (kind != "membership" || has_membership)
+            && variants.iter().any(|variant| themes.contains(&variant.theme.into()))
+    };
+    list(&mut scenario, "swarm")
+        .retain(|entry| entry.as_table().into_iter().flatten().all(is_used));
+
+    let choices = variants.iter().map(|variant| variant.options(description, findings));
+    append(&mut scenario, "draw", [transpose(choices)]);
+    let settings = description.settings.iter().filter(|setting| setting.alternatives.len() > 1);
+    let settings = settings.map(|setting| {
+        let positions: Vec<i64> = (1..=setting.alternatives.len() as i64).collect();
+        Table::from_iter([(format!("node.{}", setting.name), positions.into())])
+    });
+    append(&mut scenario, "draw", settings);
+    let nodes = description.usual_nodes() as i64;
+    let spares = i64::from(has_membership);
+    scenario.insert("cluster".to_owned(), toml! { nodes = nodes spares = spares }.into());
+    let longest = format_duration(findings.formation + stretched(DURATION, findings.timescale));
+    scenario.insert("limits".to_owned(), toml! { duration = longest }.into());
+    scenario
+}
+
+/// Returns the variants that suit a server.
+fn variants(description: &Description) -> Vec<Variant> {
+    let is_allowed = |variant: &Variant| match variant.theme {
+        FIRST_START => description.allows_first_start_faults,
+        DAMAGE => description.allows_damage,
+        _ => true,
+    };
+    let fits = |variant: &Variant| match variant.nodes {
+        1 => description.min_nodes == 1 && description.actions.workload.is_none(),
+        _ => !description.is_single_node,
+    };
+    let mut variants: Vec<Variant> = VARIANTS.into_iter().filter(is_allowed).filter(fits).collect();
+    if description.is_single_node {
+        let single = |keys, share| Variant { theme: "single", nodes: 1, keys, share };
+        variants.extend([single(1, "1"), single(3, "0.6"), single(12, "0.6")]);
+    }
+    variants
+}
+
+impl Variant {
+    /// Returns the variant's options by their paths.
+    fn options(&self, description: &Description, findings: &Findings) -> Table {
+        let Variant { theme, nodes, keys, share } = *self;
+        let scaled = |duration| stretched(duration, findings.timescale);
+        let (duration, think) = match theme {
+            FIRST_START => (findings.timescale, scaled(THINK)),
+            LONG_OUTAGES => (LONG_DURATION * outage_unit(findings), outage_unit(findings)),
+            _ => (scaled(DURATION), scaled(THINK)),
+        };
+        let duration = format_duration(findings.formation + duration);
+        let think = format_duration(think);
+        let mut mix = match keys {
+            1 => toml! { get = 75 put = 25 },
+            2..12 => toml! { get = 50 put = 30 cas = 10 append = 5 delete = 5 },
+            _ => toml! { get = 25 put = 60 cas = 10 append = 5 },
+        };
+        let Capabilities { cas, append, delete, .. } = description.capabilities();
+        let optional = [("cas", cas), ("append", append), ("delete", delete)];
+        mix.retain(|operation, _| !optional.contains(&(operation, false)));
+        let share: Value = share.parse().expect("the share is a number");
+        let is_first_start = theme == FIRST_START;
+        let damaged = i64::from(theme == DAMAGE);
+        toml! {
+            theme = theme
+            "cluster.nodes" = nodes
+            "limits.duration" = duration
+            "workload.keys" = keys
+            "workload.mix" = mix
+            "workload.pace" = { closed = { think = think } }
+            "budget.swarm-share" = share
+            "budget.first-start" = is_first_start
+            "budget.data-loss" = damaged
+            "budget.silent-loss" = damaged
+        }
+    }
+}
+
+/// Returns the entries for the description's tasks and log events.
+fn aimed_entries(description: &Description) -> Vec<Table> {
+    let mut entries = Vec::new();
+    for name in description.actions.tasks.keys().cloned() {
+        entries.push(toml! {
+            [task]
+            themes = ["mixed", "aimed", "single"]
+            on = 0.7
+            every = ["300ms", "1500ms"]
+            name = name
+            target = ["leader", "any"]
+        });
+    }
+    let events = description.log.events.keys();
+    let lines: Vec<String> = events
+        .map(|name| format!("k:app.sometimes \"reaches the coverage point {name}\""))
+        .collect();
+    if !lines.is_empty() {
+        let crash_lines = lines.clone();
+        entries.push(toml! {
+            [crash]
+            themes = ["aimed", "single"]
+            on = 0.8
+            every = ["200ms", "800ms"]
+            for = ["1ms", "50ms"]
+            target = "subject"
+            how = ["power", "power", "kill"]
+            at-effect = 0.8
+            of = ["write", "sync", "send"]
+            when = crash_lines
+        });
+        entries.push(toml! {
+            [pause]
+            themes = ["aimed", "mixed"]
+            on = 0.3
+            every = ["500ms", "2s"]
+            for = ["20ms", "500ms"]
+            target = "subject"
+            when = lines
+        });
+    }
+    entries
+}
+
+/// Returns the entries that crash each node during its first start: at one of its first file
+/// operations, or while it finds its peers.
+fn first_start_entries(description: &Description, findings: &Findings) -> Vec<Table> {
+    let mut entries = Vec::new();
+    for node in 1..=description.usual_nodes() {
+        // A crash is most likely to do harm while data or a rename is not yet durable.
+        let weight = |step: &String| {
+            let is_risky = ["write", "append", "rename"].map(|act| format!("k:disk.{act} "));
+            if is_risky.iter().any(|kind| step.starts_with(kind)) { RISKY_WEIGHT } else { 1 }
+        };
+        let steps = findings.first_start_steps.iter();
+        let steps = steps.flat_map(|step| std::iter::repeat_n(step, weight(step)));
+        let steps: Vec<String> = steps.map(|step| format!("{step} node:n{node}")).collect();
+        if !steps.is_empty() {
+            entries.push(toml! {
+                [crash]
+                themes = FIRST_START
+                on = 0.7
+                limit = 2
+                every = "1ms"
+                for = ["100us", "1ms"]
+                target = "subject"
+                how = ["power", "power", "kill"]
+                when = steps
+            });
+        }
+    }
+    let step = (findings.formation / FORMATION_STEPS).max(MILLISECOND);
+    let every = [step, FORMATION_STEPS * step].map(format_duration).to_vec();
+    let downtime = [MILLISECOND, 2 * findings.timescale].map(format_duration).to_vec();
+    entries.push(toml! {
+        [crash]
+        themes = FIRST_START
+        on = 0.5
+        limit = 3
+        every = every
+        for = downtime
+        target = "any"
+        how = ["power", "kill", "stop"]
+    });
+    entries
+}
+
+/// Returns the unit of long outages. Clusters react to an outage after a time in seconds, however
+/// short their election timeout is.
+fn outage_unit(findings: &Findings) -> Nanos {
+    findings.timescale.max(SECOND)
+}
+
+/// Returns the entries for one long outage, and for another that begins as soon as it ends.
+fn long_outage_entries(findings: &Findings) -> Vec<Table> {
+    let units = |count| format_duration(count * outage_unit(findings));
+    let after = units(3);
+    let first = vec![units(12), units(24)];
+    let second = vec![units(12), units(24)];
+    let formed = toml! { event = "k:cluster.formed" after = after };
+    vec![
+        toml! {
+            [crash]
+            themes = LONG_OUTAGES
+            limit = 1
+            every = "1ms"
+            when = formed
+            for = first
+            target = ["follower", "any"]
+            how = ["power", "kill", "stop"]
+        },
+        toml! {
+            [crash]
+            themes = LONG_OUTAGES
+            limit = 1
+            every = "1ms"
+            when = "k:fault.end crash"
+            for = second
+            target = ["leader", "any"]
+            how = ["power", "kill", "stop"]
+        },
+    ]
+}
+
+fn list<'a>(scenario: &'a mut Table, key: &str) -> &'a mut Vec<Value> {
+    scenario.get_mut(key).and_then(Value::as_array_mut).expect("the scenario has this list")
+}
+
+fn append(scenario: &mut Table, key: &str, entries: impl IntoIterator<Item = Table>) {
+    list(scenario, key).extend(entries.into_iter().map(Value::Table));
+}
+
+/// Converts the choices of a draw to its table, which has a list of values for each key.
+fn transpose(choices: impl Iterator<Item = Table>) -> Table {
+    let mut draw = Table::new();
+    for (key, value) in choices.flatten() {
+        if let Value::Array(values) = draw.entry(key).or_insert(Value::Array(Vec::new())) {
+            values.push(value);
+        }
+    }
+    draw
+}

@@ -1,0 +1,232 @@
+//! Tests of the operator's machine, of forming a cluster, and of the checks that only servers have.
+
+use squall_trace::{EventKind, UnknownCause, Verdict};
+
+use super::{INTERFACE, Run, fixture_path, load, run};
+use crate::Server;
+
+/// Loads a server that `script` starts, in which `FIXTURE` stands for the fixture's path.
+fn scripted(script: &str, keys: &str) -> Server {
+    let text = format!("command = ['sh', '-c', '''{script}''', 'sh']{INTERFACE}{keys}");
+    load(&text.replace("FIXTURE", &fixture_path())).unwrap_or_else(|error| panic!("{error}"))
+}
+
+fn store(keys: &str) -> Server {
+    scripted("exec FIXTURE proxy {id}", keys)
+}
+
+fn shell(key: &str, script: &str) -> String {
+    format!("{key}.command = ['sh', '-ec', '''{script}''']\n")
+}
+
+const THREE_NODES: (&str, &str) = ("cluster.nodes", "3");
+
+impl Run {
+    fn other_lines(&self) -> Vec<&str> {
+        self.other_logs.iter().map(|(_, line)| line.as_str()).collect()
+    }
+
+    fn message(&self) -> &str {
+        let Verdict::Fail(violations) = &self.report.verdict else {
+            panic!("{}", self.signature())
+        };
+        &violations[0].message
+    }
+}
+
+#[test]
+fn init_is_retried_and_its_result_reaches_later_requests() {
+    let init =
+        shell("init", "echo attempt; [ -e tried ] || { : > tried; exit 1; }; echo abc > token");
+    let on_start = shell("on-start", "echo started n{id} with {file:token}");
+    let text = format!("command = [{:?}, 'rename']{INTERFACE}{init}{on_start}", fixture_path());
+    let server = load(&text.replace("/{key}", "/{file:token}{key}")).unwrap();
+    let run = run(&server, 1, "", &[]);
+    assert_eq!(run.report.verdict, Verdict::Pass);
+    // The second start follows the final power failure.
+    assert_eq!(
+        run.other_lines(),
+        ["attempt", "attempt", "started n1 with abc", "started n1 with abc"]
+    );
+    let is_request = |event: &EventKind| matches!(event, EventKind::WireRequest { text, .. } if text.starts_with("GET /abck"));
+    assert!(run.events.iter().any(is_request));
+}
+
+#[test]
+fn only_a_partition_that_names_the_operator_cuts_it_off() {
+    let server = store("tasks.mark = { request = 'PUT /mark/1' }");
+    let succeeds = |links: &str| {
+        let faults = format!(
+            "fault = [{{ optional = true, partition = {{ at = '50ms', for = '2s', {links} }} }},\n\
+                      {{ task = {{ at = '100ms', name = 'mark', node = 'n1' }} }}]"
+        );
+        let events = run(&server, 1, &faults, &[THREE_NODES, ("limits.duration", "2s")]).events;
+        events.iter().any(|event| matches!(event, EventKind::ProgramExit { succeeded: true, .. }))
+    };
+    assert!(succeeds("shape = 'isolate-n1'"));
+    assert!(!succeeds("pairs = [['operator', 'n1']]"));
+}
+
+#[test]
+fn script_that_never_succeeds_makes_the_run_inconclusive() {
+    let run = run(&store(&shell("init", "false")), 1, "", &[("limits.settle", "2s")]);
+    assert_eq!(run.report.verdict.unknown_cause(), Some(UnknownCause::UnfinishedProgram));
+}
+
+#[test]
+fn first_joining_and_restarted_nodes_get_their_own_arguments() {
+    let keys =
+        "first = ['first']\njoin = ['join', '{cluster}']\nrestart = ['again']\nseparator = '+'\n";
+    let script = "echo n{id} $*; : > started; sync; exec FIXTURE proxy {id}";
+    let run = run(&scripted(script, keys), 1, "", &[("cluster.nodes", "2")]);
+    assert_eq!(run.report.verdict, Verdict::Pass);
+    assert_eq!(run.other_lines(), ["n2 join 127.0.0.11+127.0.0.12", "n2 again"]);
+    run.assert_logged("n1 first");
+    run.assert_logged("n1 again");
+}
+
+#[test]
+fn member_that_never_becomes_ready_fails_the_run() {
+    let text = format!(
+        "command = ['sh', '-c', '[ {{id}} = $0 ] || echo serving; exec sleep 999', '{{stuck}}']\n\
+         election-timeout = '100ms'\nlog.ready = 'serving'\nsettings.stuck = [0, 3]"
+    );
+    let server = load(&text).unwrap();
+    let crash = "[[fault]]\ncrash = { at = '100ms', for = '10ms', node = 'n2' }";
+    let with = |position| {
+        run(&server, 1, crash, &[THREE_NODES, ("node.stuck", position), ("limits.settle", "2s")])
+    };
+    assert_eq!(with("1").report.verdict, Verdict::Pass);
+    assert!(with("2").signature().starts_with("liveness/not-ready"));
+}
+
+#[test]
+fn interrupted_first_start_has_its_own_signature_and_can_be_ruled_out() {
+    let script = "[ -e a -a ! -e b ] && { echo fatal: half made 17; exit 1; }\n\
+                  : > a; sync; sleep 0.05; : > b; sync; exec FIXTURE rename";
+    let crash = "[[fault]]\noptional = true\ncrash = { at = '40ms', for = '1ms', node = 'n1' }";
+    let with =
+        |is_allowed| run(&scripted(script, ""), 1, crash, &[("budget.first-start", is_allowed)]);
+    assert_eq!(with("true").signature(), "sut/halt#half-made+first-start");
+    assert_eq!(with("false").report.verdict, Verdict::Pass);
+}
+
+#[test]
+fn damage_counts_only_once_it_is_read() {
+    let script = "[ -e padding ] || echo unread > padding; sync; exec FIXTURE mmap";
+    let with = |files: &str| {
+        let faults = format!(
+            "fault = [{{ disk = {{ at = '280ms', for = '1ms', node = 'n1', what = 'bit-rot', \
+             files = '{files}', count = 600 }} }},\n\
+             {{ crash = {{ at = '280ms', for = '1ms', node = 'n1', how = 'kill' }} }}]"
+        );
+        let budget = [("budget.data-loss", "1"), ("budget.silent-loss", "1")];
+        run(&scripted(script, ""), 1, &faults, &budget)
+    };
+    let is_read =
+        |run: &Run| run.events.iter().any(|own| matches!(own, EventKind::DamageRead { .. }));
+    let unread = with("padding");
+    assert!(!is_read(&unread) && unread.report.missed[0].reason.contains("no process read"));
+    let read = with("store");
+    assert!(is_read(&read) && read.report.missed.is_empty());
+    // The server refuses to start, which is allowed.
+    assert_eq!(read.report.verdict.signature(), None);
+}
+
+#[test]
+fn log_lines_are_triggers_and_coverage_points() {
+    let script = "(sleep 0.1; echo compacting the log) & exec FIXTURE rename";
+    let text = format!("command = ['sh', '-c', '{script}']{INTERFACE}");
+    let events = "log = { events = { compaction = 'compacting', never = 'snapshot' },";
+    let server =
+        load(&text.replace("FIXTURE", &fixture_path()).replace("log = {", events)).unwrap();
+    let crash = "[[fault]]\ncrash = { when = 'k:log compacting', for = '1ms', target = 'subject' }";
+    let report = run(&server, 1, crash, &[]).report;
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert!(report.application_coverage["app/compaction"] > 0);
+    assert_eq!(report.application_coverage["app/never"], 0);
+}
+
+#[test]
+fn replicas_must_agree_on_their_digest() {
+    let with = |script| {
+        run(&store(&shell("digest", script)), 1, "", &[THREE_NODES, ("limits.settle", "2s")])
+    };
+    assert_eq!(with("FIXTURE request 127.0.0.11 'GET /k0'").report.verdict, Verdict::Pass);
+    let diverged = with("echo state $(({id} / 3))");
+    assert!(diverged.signature().starts_with("convergence/"), "{}", diverged.signature());
+    assert!(diverged.message().contains("`state 1` at {n3}"), "{}", diverged.message());
+}
+
+#[test]
+fn stale_reads_are_allowed_only_if_declared_and_writes_must_still_survive() {
+    // This client answers its first reads with the initial state.
+    let client = r#"while read -r line; do
+        id=$(echo "$line" | sed 's/.*"id":\([0-9]*\).*/\1/')
+        case $line in
+        *'"put"'*) value=$(echo "$line" | sed 's/.*"value":"\([^"]*\).*/\1/'); key=${line#*key\":\"}
+                   FIXTURE request {ip} "PUT /${key%%\"*}/$value" >/dev/null 2>&1 && type=ok || type=info
+                   echo "{\"id\":$id,\"type\":\"$type\"}";;
+        *) key=${line#*key\":\"}; type=ok; value=
+           [ $id -lt 12 ] || value=$(FIXTURE request {ip} "GET /${key%%\"*}" 2>/dev/null) || type=fail
+           [ -n "$value" ] && value=\"$value\" || value=null
+           echo "{\"id\":$id,\"type\":\"$type\",\"value\":$value}";;
+        esac
+    done"#;
+    let signature = |mode: &str, is_declared: bool| {
+        let text = format!(
+            "command = ['FIXTURE', '{mode}']\nelection-timeout = '100ms'\nstale-reads = {is_declared}\n\
+             client.command = ['sh', '-c', '''{client}''']"
+        );
+        let settings = [("workload.keys", "1"), ("disk.survive", "0"), ("limits.settle", "2s")];
+        run(&load(&text.replace("FIXTURE", &fixture_path())).unwrap(), 1, "", &settings).signature()
+    };
+    assert!(signature("rename", false).starts_with("linearizable/"));
+    assert_eq!(signature("rename", true), "Pass");
+    assert_eq!(signature("rename-unsynced", true), "durability/acked-write-lost");
+}
+
+#[test]
+fn refusal_that_has_an_effect_is_a_mistake_in_the_description() {
+    let text = format!("command = [{:?}, 'rename']{INTERFACE}", fixture_path());
+    let server = load(&text.replace("ok = \"204\"", "ok = \"200\", refused = \"204\"")).unwrap();
+    let Verdict::Unknown(why) = run(&server, 1, "", &[]).report.verdict else { panic!() };
+    assert!(why.reason.contains("Remove this response from `refused`"), "{}", why.reason);
+}
+
+#[test]
+fn check_sees_the_files_of_the_workload_and_of_the_nodes() {
+    let with = |expected: &str| {
+        let workload =
+            shell("workload", "FIXTURE request {ip} 'PUT /own/{seconds}'; echo own > key");
+        let check =
+            format!("grep -q \"$(cat key)={expected}\" /squall/nodes/n1/store || ! echo lost it");
+        run(&store(&(workload + &shell("check", &format!("{check} || exit 1")))), 1, "", &[])
+    };
+    assert_eq!(with("1").report.verdict, Verdict::Pass);
+    let failed = with("2");
+    assert!(failed.signature().contains("check") && failed.message().contains("lost it"));
+    let failed = run(&store(&shell("workload", "echo watch broke; false")), 1, "", &[]);
+    assert!(failed.signature().contains("workload") && failed.message().contains("watch broke"));
+}
+
+#[test]
+fn antithesis_assertions_fail_the_run_or_count_as_coverage() {
+    let assertion = |kind: &str, must_hit: bool, condition: bool| {
+        let fields = serde_json::json!({
+            "assert_type": kind, "hit": true, "must_hit": must_hit, "condition": condition,
+            "message": format!("The {kind} thing"),
+        });
+        let line = serde_json::json!({ "antithesis_assert": fields });
+        format!("echo '{line}' > $ANTITHESIS_SDK_LOCAL_OUTPUT;")
+    };
+    let harmless = assertion("always", true, true) + &assertion("sometimes", true, true);
+    let report = run(&store(&shell("workload", &harmless)), 1, "", &[]).report;
+    assert_eq!(report.verdict, Verdict::Pass);
+    assert_eq!(report.application_coverage["app/the-sometimes-thing"], 1);
+    for (kind, must_hit) in [("always", true), ("reachability", false)] {
+        let server = scripted(&(assertion(kind, must_hit, false) + "exec FIXTURE rename"), "");
+        let signature = run(&server, 1, "", &[]).signature();
+        assert!(signature.contains(&format!("the-{kind}-thing")), "{signature}");
+    }
+}

@@ -1,0 +1,192 @@
+//! Tests of the trial, and of the scenario that is built from its findings.
+
+use std::collections::BTreeSet;
+
+use squall_simulator::build_plan;
+use squall_system::options::SECOND;
+
+use super::{Directory, INTERFACE, description, fixture_path, load, trial_error};
+use crate::Server;
+
+const OPTIONAL_OPERATIONS: &str = "\
+delete = { request = 'DELETE /{key}', ok = '204' }
+cas = { request = 'SWAP /{key}/v{expect}/{value}', ok = '204', mismatch = '409' }
+create = { request = 'SWAP /{key}/v/{value}', ok = '204', mismatch = '409' }
+";
+
+/// Describes three nodes, of which n1 has the data.
+fn cluster() -> String {
+    description(&["proxy", "{id}"]) + OPTIONAL_OPERATIONS
+}
+
+fn single_node(script: &str) -> String {
+    let script = script.replace("FIXTURE", &fixture_path());
+    format!("single-node = true\ncommand = ['sh', '-c', '''{script}''']{INTERFACE}")
+}
+
+fn tried(description: &str) -> Server {
+    load(description).unwrap().try_out(None).unwrap_or_else(|error| panic!("{error}"))
+}
+
+#[track_caller]
+fn assert_rejected(description: &str, expected: &[&str]) {
+    let error = trial_error(description);
+    assert!(expected.iter().all(|part| error.contains(part)), "{error}");
+}
+
+#[test]
+fn mistakes_in_operations_are_named_with_the_response() {
+    let correct = single_node("exec FIXTURE rename") + OPTIONAL_OPERATIONS;
+    assert_eq!(tried(&correct).notes().count(), 0);
+    for (from, to, expected) in [
+        ("port = 80", "port = 8", ["`port`", "have listened on 0.0.0.0:80"]),
+        ("ok = \"204\"", "ok = \"200\"", ["[put]", "response: 204"]),
+        ("200 {value}", "200{value}", ["is not read back exactly", "response: 200 1.1"]),
+        ("absent = \"404\"", "absent = \"410\"", ["[get]", "response: 404"]),
+        ("DELETE /{key}", "DELETE /x{key}", ["a deleted key does not count as absent", "GET /t1"]),
+        ("v{expect}", "{expect}", ["must succeed counts as a mismatch", "response: 409"]),
+        ("mismatch = '409'", "mismatch = '412'", ["whose comparison fails", "response: 409"]),
+        (
+            "ok = '204', mismatch = '409'",
+            "ok = ['204', '409'], mismatch = '412'",
+            ["must fail", "409"],
+        ),
+        (
+            "leading in",
+            "led in",
+            ["no node logged a line that matches `leader`", "leading in term"],
+        ),
+    ] {
+        assert_rejected(&correct.replace(from, to), &expected);
+    }
+}
+
+#[test]
+fn version_must_identify_a_value() {
+    let versioned = |capture: &str| {
+        let get = format!("\"VIEW /{{key}}\", ok = \"200 {{value}} {capture}\"");
+        let text = single_node("exec FIXTURE rename") + OPTIONAL_OPERATIONS;
+        text.replace("\"GET /{key}\", ok = \"200 {value}\"", &get)
+    };
+    tried(&versioned("{version}").replace("v{expect}", "{version}"));
+    let constant = versioned("{version}1.").replace("v{expect}", "{version}{expect}");
+    assert_rejected(&constant, &["gets an earlier {version}"]);
+}
+
+#[test]
+fn nodes_must_form_one_cluster_of_each_size() {
+    let server = tried(&cluster());
+    assert!(server.findings.serves_everywhere);
+    assert!(server.notes().any(|note| note.contains("did not recover from the loss of one node")));
+    let expected = ["is not visible at n", "the nodes did not form one cluster"];
+    assert_rejected(&description(&["rename"]), &expected);
+    let needs_peers = cluster().replace("\"{id}\"]", "\"{id}\", \"{nodes}\"]");
+    assert_rejected(&needs_peers, &["not a cluster of 1; if that is expected, set `min-nodes"]);
+}
+
+#[test]
+fn failure_shows_the_log_and_the_refused_files_of_the_failing_node() {
+    let script = "[ {id} = 2 ] || exec sleep 999; echo no licence; : > /var/licence; exit 1";
+    let text = single_node(script).replace("single-node = true", "");
+    assert_rejected(&text, &["the log of n2 ends with:\n  no licence", "refused: /var/licence"]);
+}
+
+#[test]
+fn data_in_the_temporary_directory_is_a_mistake_but_a_missing_sync_is_not() {
+    assert_rejected(
+        &single_node("cd /tmp; exec FIXTURE rename"),
+        &["keeps its data in /tmp/store"],
+    );
+    tried(&single_node("rm -f store; exec FIXTURE rename-unsynced"));
+}
+
+#[test]
+fn restart_and_every_setting_must_work() {
+    let once = single_node("mkdir first-start && exec FIXTURE rename");
+    assert_rejected(&once, &["not after all nodes have restarted", "File exists"]);
+    let settings = single_node("{guard} && exec FIXTURE rename") + "settings.guard = [true, false]";
+    assert_rejected(&settings, &["but not with guard = `false`"]);
+}
+
+#[test]
+fn broken_script_is_a_mistake() {
+    let with = |key: &str, script: &str| {
+        single_node("exec FIXTURE rename") + &format!("{key}.command = ['sh', '-c', '{script}']")
+    };
+    assert_rejected(
+        &with("init", "echo wrong port; false"),
+        &["`init` keeps failing", "wrong port"],
+    );
+    assert_rejected(&with("on-start", "unsael"), &["`on-start` failed", "unsael: not found"]);
+    assert_rejected(&with("ready", "false"), &["[ready] keeps failing"]);
+    for key in ["tasks.compact", "check"] {
+        let server = tried(&with(key, "echo oops; false"));
+        assert!(server.notes().any(|note| note.contains("oops")), "{key}");
+    }
+}
+
+#[test]
+fn missing_calls_are_noted() {
+    let server = tried(&single_node("FIXTURE watch; exec FIXTURE rename"));
+    let notes: Vec<&str> = server.notes().collect();
+    assert_eq!(notes, ["Squall does not simulate `inotify_init1`, so it failed with ENOSYS"]);
+}
+
+#[test]
+fn scenarios_allow_for_a_slow_start() {
+    let findings = |script| tried(&single_node(script)).findings;
+    let fast = findings("exec FIXTURE rename");
+    let slow = findings("sleep 10; exec FIXTURE rename");
+    assert!(fast.formation < SECOND && fast.timescale < SECOND, "{fast:?}");
+    assert!(slow.formation > 10 * SECOND && slow.timescale > SECOND, "{slow:?}");
+}
+
+#[test]
+fn result_is_cached_until_a_script_changes_and_the_version_covers_it() {
+    let directory = Directory::new();
+    let path = directory.write("cached.toml", &single_node(". {here}/start.sh"));
+    let cache = directory.0.join("cache");
+    let try_out = || Server::load(&path).unwrap().try_out(Some(&cache)).unwrap();
+    let script = format!("exec {} rename\n", fixture_path());
+    directory.write("start.sh", &script);
+    let first = try_out();
+
+    let entry = std::fs::read_dir(&cache).unwrap().next().unwrap().unwrap().path();
+    let text = std::fs::read_to_string(&entry).unwrap();
+    std::fs::write(&entry, text.replace("\"notes\":[]", "\"notes\":[\"cached\"]")).unwrap();
+    assert_eq!(try_out().notes().count(), 1);
+
+    directory.write("start.sh", &format!("# A change.\n{script}"));
+    let changed = try_out();
+    assert_eq!(changed.notes().count(), 0);
+    assert_ne!(changed.version(), first.version());
+}
+
+#[test]
+fn swarm_draws_the_themes_and_settings_that_the_description_allows() {
+    let drawn = |text: &str| {
+        let text = load(text).unwrap().adapt_scenario("swarm", "");
+        let scenario = squall_scenario::parse_scenario("swarm.toml", &text, &[])
+            .unwrap_or_else(|errors| panic!("{}", errors.render(false)));
+        let mut seen = BTreeSet::new();
+        for plan in (0..150).map(|seed| build_plan(&scenario, seed)) {
+            let theme = plan.scenario.theme.clone().unwrap();
+            seen.extend(plan.faults.iter().map(|own| format!("{theme}: {}", own.fault.kind())));
+            seen.insert(format!("{} nodes", plan.scenario.cluster.nodes));
+            seen.insert(format!("size {:?}", plan.scenario.system_options.get("size")));
+        }
+        seen
+    };
+    let full = drawn(&format!(
+        "{}settings.size = [1, 2]\ntasks.compact.request = 'PUT /{{size}}'\n",
+        cluster()
+    ));
+    let optional =
+        ["damage: disk", "first-start: crash", "aimed: task", "1 nodes", "size Some(Int(2))"];
+    assert!(optional.iter().all(|item| full.contains(*item)), "{full:?}");
+    assert!(!full.contains("pauses: disk") && full.contains("long-outages: crash"));
+    let plain =
+        drawn(&(cluster() + "min-nodes = 3\nfaults = { first-start = false, damage = false }"));
+    assert!(optional.iter().all(|item| !plain.contains(*item)), "{plain:?}");
+    assert!(!drawn(&single_node("exec FIXTURE rename")).contains("3 nodes"));
+}

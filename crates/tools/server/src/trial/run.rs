@@ -1,0 +1,376 @@
+//! One run of a trial, and the description of its problems.
+
+use std::collections::BTreeMap;
+
+use squall_history::{OpId, Outcome};
+use squall_scenario::Plan;
+use squall_simulator::RunReport;
+use squall_system::diagnostics::format_truncated;
+use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op};
+use squall_trace::{Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
+
+use crate::description::{Description, Interface};
+use crate::findings::Survey;
+use crate::operations::table_name;
+use crate::{Error, NOTE_PROGRAM};
+
+/// The number of lines of a log that an error shows.
+const SHOWN_LINES: usize = 15;
+
+/// The number of refused paths that an error shows.
+const SHOWN_PATHS: usize = 8;
+
+const MAX_SHOWN_BYTES: usize = 400;
+
+/// A run of a [trial](crate::Server::try_out).
+#[non_exhaustive]
+pub struct TrialRun {
+    /// The plan of the run.
+    pub plan: Plan,
+    /// All events of the run.
+    pub events: Vec<Event>,
+    /// The result of the run.
+    pub report: RunReport,
+}
+
+impl std::fmt::Debug for TrialRun {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TrialRun").field("verdict", &self.report.verdict).finish_non_exhaustive()
+    }
+}
+
+/// A request and its response.
+#[derive(Clone)]
+pub(super) struct Exchange {
+    pub(super) node: NodeId,
+    request: String,
+    pub(super) response: Option<String>,
+}
+
+/// The reason why a run could not complete.
+pub(super) enum Obstacle {
+    /// A server has exited, or could not be run.
+    Exit(NodeId, String),
+    /// The run was cut off, for example by a program that keeps failing.
+    Setup(String),
+    Stall(Violation),
+    Divergence(Violation),
+}
+
+impl TrialRun {
+    pub(super) fn violations(&self) -> &[Violation] {
+        match &self.report.verdict {
+            Verdict::Fail(violations) => violations,
+            Verdict::Pass | Verdict::Unknown(_) => &[],
+        }
+    }
+
+    fn time_of(&self, is_wanted: impl Fn(&EventKind) -> bool) -> Option<Nanos> {
+        self.events.iter().find(|event| is_wanted(&event.kind)).map(|event| event.at)
+    }
+
+    pub(super) fn start_of(&self, phase: Phase) -> Option<Nanos> {
+        self.time_of(|kind| matches!(kind, EventKind::Phase { name, .. } if *name == phase))
+    }
+
+    pub(super) fn formed_at(&self) -> Option<Nanos> {
+        self.time_of(|kind| matches!(kind, EventKind::Formed {}))
+    }
+
+    pub(super) fn has_been_ready(&self, id: NodeId) -> bool {
+        self.time_of(|kind| matches!(kind, EventKind::Ready { node } if *node == id)).is_some()
+    }
+
+    /// Returns the obstacle that the run has met before `phase` began, if any.
+    pub(super) fn obstacle_before(&self, phase: Phase) -> Option<Obstacle> {
+        let limit = self.start_of(phase).filter(|_| phase != Phase::Finished).unwrap_or(Nanos::MAX);
+        let mut events = self.events.iter().take_while(|event| event.at < limit);
+        let exit = events.find_map(|event| match &event.kind {
+            EventKind::Halt { reason: HaltReason::Stopped | HaltReason::Removed, .. } => None,
+            EventKind::Halt { node, detail, .. } => Some(Obstacle::Exit(*node, detail.to_string())),
+            _ => None,
+        });
+        let setup = match &self.report.verdict {
+            Verdict::Unknown(why) if self.report.end_time < limit => {
+                use UnknownCause::{Nondeterminism, RunLimit, UnfinishedProgram, Unsupported};
+                let is_setup = matches!(
+                    why.cause,
+                    Unsupported | UnfinishedProgram | RunLimit | Nondeterminism
+                );
+                is_setup.then(|| Obstacle::Setup(why.reason.clone()))
+            }
+            _ => None,
+        };
+        let mut violations = self.violations().iter().filter(|violation| violation.at < limit);
+        exit.or(setup).or_else(|| {
+            violations.find_map(|violation| match &*violation.check {
+                "liveness" => Some(Obstacle::Stall(violation.clone())),
+                // After a restart, replicas may differ because of a lost write.
+                "convergence" if phase != Phase::Finished => {
+                    Some(Obstacle::Divergence(violation.clone()))
+                }
+                _ => None,
+            })
+        })
+    }
+
+    fn log(&self) -> impl DoubleEndedIterator<Item = (NodeId, &str, &str)> {
+        self.events.iter().filter_map(|event| match &event.kind {
+            EventKind::Log { node, program, text } => Some((*node, &**program, &**text)),
+            _ => None,
+        })
+    }
+
+    /// Returns the remarks of the simulated kernel.
+    pub(super) fn kernel_notes(&self) -> impl Iterator<Item = &str> {
+        self.log().filter(|(_, program, _)| *program == NOTE_PROGRAM).map(|(_, _, text)| text)
+    }
+
+    /// Returns the names and messages of the operator's failed checks and assertions.
+    pub(super) fn failed_programs(&self) -> Vec<(String, String)> {
+        let failures = self.events.iter().filter_map(|event| match &event.kind {
+            EventKind::AssertionFailed { node: 0, name, message } => {
+                Some((name.to_string(), format_truncated(message, MAX_SHOWN_BYTES)))
+            }
+            _ => None,
+        });
+        failures.collect()
+    }
+
+    /// Returns the last failure of a program of the operator, unless it has ever succeeded.
+    pub(super) fn persistent_failure(&self, name: &str) -> Option<String> {
+        let mut failure = None;
+        for event in &self.events {
+            match &event.kind {
+                EventKind::ProgramExit { program, succeeded: true, .. } if program == name => {
+                    return None;
+                }
+                EventKind::ProgramExit { program, detail, .. } if program == name => {
+                    failure = Some(format_truncated(detail, MAX_SHOWN_BYTES));
+                }
+                _ => {}
+            }
+        }
+        failure
+    }
+
+    fn successes(&self) -> impl Iterator<Item = (&Event, OpId, NodeId)> {
+        self.events.iter().filter_map(|event| match &event.kind {
+            EventKind::Return { id, outcome, node } if matches!(**outcome, Outcome::Ok { .. }) => {
+                Some((event, *id, *node))
+            }
+            _ => None,
+        })
+    }
+
+    /// Returns the nodes that have served an operation before the restart, within a single round of
+    /// the final reads.
+    pub(super) fn serving_nodes(&self) -> NodeSet {
+        let limit = self.start_of(Phase::DurabilityCheck).unwrap_or(Nanos::MAX);
+        self.successes().filter(|(event, ..)| event.at < limit).map(|(_, _, node)| node).collect()
+    }
+
+    pub(super) fn first_success_after(&self, time: Nanos) -> Option<Nanos> {
+        self.successes().map(|(event, ..)| event.at).find(|at| *at > time)
+    }
+
+    pub(super) fn op(&self, id: OpId) -> Option<&Op> {
+        self.report.history.operations.iter().find(|own| own.id == id).map(|own| &own.op)
+    }
+
+    /// Returns the start and the end of the last attempt of each successful write.
+    fn writes(&self) -> Vec<(Nanos, Nanos)> {
+        let mut attempts = BTreeMap::new();
+        for event in &self.events {
+            if let EventKind::Attempt { id, .. } = event.kind {
+                attempts.insert(id, event.at);
+            }
+        }
+        let writes =
+            self.successes().filter(|(_, id, _)| self.op(*id).is_some_and(|op| !op.is_read()));
+        writes.map(|(event, id, _)| (attempts[&id], event.at)).collect()
+    }
+
+    pub(super) fn write_latency(&self) -> Nanos {
+        self.writes().iter().map(|(start, end)| end - start).min().unwrap_or(0)
+    }
+
+    /// Returns the time from the destruction of a node until the next successful write.
+    pub(super) fn failover_time(&self) -> Option<Nanos> {
+        let lost_at = self.time_of(|kind| {
+            matches!(kind, EventKind::FaultStart { kind: FaultKind::Destroy, .. })
+        })?;
+        self.writes().iter().find(|(start, _)| *start > lost_at).map(|(_, end)| end - lost_at)
+    }
+
+    /// Returns the last exchange of the selected operations, preferably one in which the server has
+    /// responded.
+    pub(super) fn last_exchange(&self, is_selected: impl Fn(OpId) -> bool) -> Option<Exchange> {
+        let mut exchanges: Vec<(OpId, Exchange)> = Vec::new();
+        for event in &self.events {
+            match &event.kind {
+                EventKind::WireRequest { node, id, text } if is_selected(*id) => {
+                    let request = text.to_string();
+                    exchanges.push((*id, Exchange { node: *node, request, response: None }));
+                }
+                EventKind::WireResponse { node, id, text } if is_selected(*id) => {
+                    let response = Some(text.to_string());
+                    match exchanges.iter_mut().rfind(|(own, sent)| own == id && sent.node == *node)
+                    {
+                        Some((_, exchange)) => exchange.response = response,
+                        None => {
+                            let request = "(not sent)".to_owned();
+                            exchanges.push((*id, Exchange { node: *node, request, response }));
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        // An explanation of Squall's own is in parentheses.
+        let rank =
+            |exchange: &Exchange| exchange.response.as_ref().map(|text| !text.starts_with('('));
+        exchanges.into_iter().map(|(_, exchange)| exchange).max_by_key(rank)
+    }
+
+    /// Returns the node whose server has exited last, if any.
+    fn exited_node(&self) -> Option<NodeId> {
+        self.events.iter().rev().find_map(|event| match &event.kind {
+            EventKind::ProgramExit { node: node @ 1.., .. } => Some(*node),
+            _ => None,
+        })
+    }
+}
+
+impl Obstacle {
+    pub(super) fn explain(self, description: &Description, run: TrialRun) -> Problem {
+        match self {
+            Obstacle::Exit(node, detail) => {
+                Problem::new(format!("on n{node}, {detail}"), run).with_log_of(node)
+            }
+            Obstacle::Setup(reason) => Problem::new(reason, run).with_log_of(0).with_log_of(1),
+            Obstacle::Divergence(violation) => {
+                let text = format!(
+                    "{}; [digest] must capture only what all replicas share, and the nodes must \
+                     form one cluster",
+                    violation.message
+                );
+                Problem::new(text, run)
+            }
+            Obstacle::Stall(violation) => explain_stall(description, &violation, run),
+        }
+    }
+}
+
+fn explain_stall(description: &Description, violation: &Violation, run: TrialRun) -> Problem {
+    let stuck = violation.ops.last().copied();
+    let table = stuck.and_then(|id| run.op(id)).map(table_name);
+    let interface = match (&description.interface, table) {
+        (Interface::Http(_), Some(table)) => format!(", `port` and [{table}]"),
+        (Interface::Program(..), Some(_)) => " and [client]".to_owned(),
+        _ if description.port > 0 => " and `port`".to_owned(),
+        _ => String::new(),
+    };
+    let is_unready = violation.kind.starts_with("not-ready");
+    let readiness = match is_unready && description.defines_readiness() {
+        true => ", and the condition for being ready",
+        false => "",
+    };
+    let reason = violation.message.split(", after ").next().unwrap_or_default();
+    let text = format!("{reason}; check `command`{interface}{readiness}");
+    let since = stuck.map_or(0, |id| id.number.saturating_sub(description.usual_nodes()));
+    let exchange = run.last_exchange(|id| id.client > 0 && id.number >= since);
+    let named = violation.nodes.first().copied();
+    let node = run.exited_node().or(named).or(exchange.as_ref().map(|own| own.node)).unwrap_or(1);
+    let failure = run.persistent_failure("ready").filter(|_| is_unready);
+    let mut problem = Problem::new(text, run).with_exchange(exchange).with_log_of(node);
+    problem.details.extend(failure.map(|failure| format!("[ready] keeps failing: {failure}")));
+    problem.shows_addresses = true;
+    problem
+}
+
+/// The reason why a trial has failed, with the evidence for it.
+pub(super) struct Problem {
+    text: String,
+    details: Vec<String>,
+    /// The machines whose logs are shown.
+    logs: Vec<NodeId>,
+    shows_addresses: bool,
+    run: Box<TrialRun>,
+}
+
+impl Problem {
+    pub(super) fn new(text: impl Into<String>, run: TrialRun) -> Self {
+        Problem {
+            text: text.into(),
+            details: Vec::new(),
+            logs: Vec::new(),
+            shows_addresses: false,
+            run: Box::new(run),
+        }
+    }
+
+    pub(super) fn in_context(self, context: &str) -> Self {
+        Problem { text: format!("{context}\n{}", self.text), ..self }
+    }
+
+    pub(super) fn with_log_of(mut self, node: NodeId) -> Self {
+        self.logs.push(node);
+        self
+    }
+
+    pub(super) fn with_exchange(mut self, exchange: Option<Exchange>) -> Self {
+        if let Some(Exchange { node, request, response }) = exchange {
+            let request = format_truncated(request, MAX_SHOWN_BYTES);
+            let response =
+                format_truncated(response.as_deref().unwrap_or("(none)"), MAX_SHOWN_BYTES);
+            self.details.push(format!("request to n{node}: {request}\nresponse: {response}"));
+        }
+        self
+    }
+
+    pub(super) fn into_error(self, description: &Description, survey: &Survey) -> Error {
+        let Problem { text, details, logs, shows_addresses, run } = self;
+        let usage = survey.borrow();
+        let mut lines = vec![text];
+        lines.extend(details);
+        if shows_addresses {
+            let addresses: Vec<String> =
+                usage.listening.iter().map(|own| own.to_string()).collect();
+            lines.push(match addresses.is_empty() {
+                true => "no server has listened on any TCP port".to_owned(),
+                false => format!("the servers have listened on {}", addresses.join(", ")),
+            });
+        }
+        for node in logs.iter().copied() {
+            let own =
+                run.log().filter(|(own, program, _)| *own == node && *program != NOTE_PROGRAM);
+            let mut tail: Vec<_> = own.rev().take(SHOWN_LINES).collect();
+            tail.reverse();
+            if !tail.is_empty() {
+                let machine =
+                    if node == 0 { "the operator".to_owned() } else { format!("n{node}") };
+                lines.push(format!("the log of {machine} ends with:"));
+            }
+            for (_, program, text) in tail {
+                let prefix =
+                    if program.is_empty() { String::new() } else { format!("[{program}] ") };
+                lines.push(format!("  {prefix}{}", format_truncated(text, MAX_SHOWN_BYTES)));
+            }
+        }
+        if !logs.is_empty() {
+            let notes: std::collections::BTreeSet<&str> = run.kernel_notes().collect();
+            lines.extend(notes.into_iter().map(|note| format!("note: {note}")));
+            let paths: Vec<&str> =
+                usage.refused.iter().take(SHOWN_PATHS).map(String::as_str).collect();
+            if !paths.is_empty() {
+                lines.push(format!(
+                    "note: only /squall and /tmp are writable, so changes to these paths were \
+                     refused: {}",
+                    paths.join(", ")
+                ));
+            }
+        }
+        Error::Trial { name: description.name.clone(), problem: lines.join("\n"), run }
+    }
+}

@@ -1,0 +1,341 @@
+//! The operations of a trial, which reach every outcome that a description has a pattern for.
+
+use squall_history::{OpId, Outcome};
+use squall_scenario::{ScriptedOp, Trigger, TriggerCondition, format_duration};
+use squall_system::{Nanos, NodeId, Op, Output, Value};
+use squall_trace::{EventKind, Phase, Query};
+
+use super::run::{Problem, TrialRun};
+use crate::description::{Description, Interface};
+use crate::operations::{Endpoint, escape, table_name};
+use crate::template::Placeholder;
+
+/// The time that replicas get to catch up with a write if reads may be stale, in multiples of the
+/// timescale. Other servers get one.
+const STALE_LAG: u64 = 3;
+
+/// The condition that a step waits for, in addition to the end of the previous one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    Nothing,
+    Formation,
+    Replication,
+}
+
+type Text = &'static str;
+
+struct Step {
+    op: Op,
+    to: Option<NodeId>,
+    wait: Wait,
+    /// The correct result and the meaning of any other, or `None` if the step may fail.
+    expected: Option<(Output, &'static str)>,
+}
+
+pub(super) struct Script<'a> {
+    description: &'a Description,
+    timescale: Nanos,
+    steps: Vec<Step>,
+    /// The condition for the next step.
+    wait: Wait,
+}
+
+const NOT_ABSENT: &str = "a key that has never been written does not count as absent; check \
+                          `absent` and `ok` in [get]";
+const NOT_READ: &str = "a written value is not read back exactly; check the requests of [put] and \
+                        [get], and that `ok` captures the value and nothing else";
+const NOT_SHARED: &str = "the nodes did not form one cluster";
+const NOT_SEPARATE: &str =
+    "an operation has affected another key; check how the requests use {key}";
+const NOT_REPLACED: &str = "[put] does not replace an existing value";
+const NOT_DELETED: &str =
+    "a deleted key does not count as absent; check [delete], and `absent` in [get]";
+const NOT_APPENDED: &str = "[append] does not append";
+const NOT_SWAPPED: &str = "a comparison that must succeed counts as a mismatch; check the request, and \
+                           that `ok` matches this response";
+const NOT_COMPARED: &str = "a comparison that must fail counts as a success; check the request, and \
+                            that `mismatch` matches this response";
+const NOT_STORED: &str = "a compare-and-swap has not had the effect that its result implies; check \
+                          the requests of [cas] and [create]";
+const RECREATED: Text = "t8";
+const FAILED: &str = "";
+
+impl<'a> Script<'a> {
+    pub(super) fn new(description: &'a Description, timescale: Nanos) -> Self {
+        let mut script = Script { description, timescale, steps: Vec::new(), wait: Wait::Nothing };
+        if description.has_clients() {
+            // The cluster has not formed until an operation has succeeded.
+            script.try_op(Op::Get { key: "t0".into() });
+            script.find_writer();
+            script.wait = Wait::Formation;
+            script.add_basics();
+            script.add_optional_operations();
+        }
+        script
+    }
+
+    fn push(&mut self, op: Op, to: Option<NodeId>, expected: Option<(Output, &'static str)>) {
+        let wait = std::mem::replace(&mut self.wait, Wait::Nothing);
+        self.steps.push(Step { op, to, wait, expected });
+    }
+
+    fn try_op(&mut self, op: Op) {
+        self.push(op, None, None);
+    }
+
+    /// Leads the client to a node that accepts writes. It moves on after every failure.
+    fn find_writer(&mut self) {
+        for _ in 0..self.description.usual_nodes() {
+            let value = format!("0.{}", self.steps.len());
+            self.try_op(Op::Put { key: "t0".into(), value: value.into() });
+        }
+    }
+
+    fn write(&mut self, op: Op) {
+        self.push(op, None, Some((Output::Done, FAILED)));
+    }
+
+    fn put(&mut self, key: Text, value: Text) {
+        self.write(Op::Put { key: key.into(), value: value.into() });
+    }
+
+    fn get(&mut self, key: Text, value: Option<Text>, otherwise: &'static str) {
+        let expected = Output::Value(value.map(Value::from));
+        self.push(Op::Get { key: key.into() }, None, Some((expected, otherwise)));
+    }
+
+    fn cas(&mut self, key: Text, expect: Option<Text>, value: Text, swaps: bool) {
+        let op = Op::Cas { key: key.into(), expect: expect.map(Value::from), value: value.into() };
+        let otherwise = if swaps { NOT_SWAPPED } else { NOT_COMPARED };
+        self.push(op, None, Some((Output::Swapped(swaps), otherwise)));
+    }
+
+    fn add_basics(&mut self) {
+        self.find_writer();
+        self.get("t1", None, NOT_ABSENT);
+        self.put("t1", "1.1");
+        self.wait = Wait::Replication;
+        self.get("t1", Some("1.1"), NOT_READ);
+        for node in 1..=self.description.usual_nodes() {
+            let expected = (Output::Value(Some("1.1".into())), NOT_SHARED);
+            self.push(Op::Get { key: "t1".into() }, Some(node), Some(expected));
+        }
+        self.find_writer();
+        // One key is a prefix of another, and one value needs escaping.
+        self.put("t12", "1.2_;");
+        self.put("t2", "1.3");
+        self.push(
+            Op::Put { key: "t2".into(), value: "1.4".into() },
+            None,
+            Some((Output::Done, NOT_REPLACED)),
+        );
+        self.put("t3", "1.5");
+        self.wait = Wait::Replication;
+        self.get("t", None, NOT_SEPARATE);
+        self.get("t1", Some("1.1"), NOT_SEPARATE);
+        self.get("t12", Some("1.2_;"), NOT_READ);
+        self.get("t2", Some("1.4"), NOT_REPLACED);
+    }
+
+    fn add_optional_operations(&mut self) {
+        let capabilities = self.description.capabilities();
+        let mut reads = Vec::new();
+        if capabilities.cas {
+            self.cas("t2", Some("1.4"), "1.6", true);
+            self.cas("t3", Some("1.4"), "1.7", false);
+            self.cas("t4", Some("1.4"), "1.8", false);
+            self.cas("t5", None, "1.9", true);
+            self.cas("t3", None, "1.10", false);
+            let results =
+                [("t2", Some("1.6")), ("t3", Some("1.5")), ("t4", None), ("t5", Some("1.9"))];
+            reads.extend(results.map(|(key, value)| (key, value, NOT_STORED)));
+        }
+        if capabilities.append {
+            self.write(Op::Append { key: "t6".into(), value: "1.11;".into() });
+            self.write(Op::Append { key: "t6".into(), value: "1.12;".into() });
+            reads.push(("t6", Some("1.11;1.12;"), NOT_APPENDED));
+        }
+        if capabilities.delete {
+            if self.versioned_get().is_some() {
+                self.recreate();
+            }
+            self.write(Op::Delete { key: "t1".into() });
+            self.write(Op::Delete { key: "t7".into() });
+            reads.extend([("t1", None, NOT_DELETED), ("t12", Some("1.2_;"), NOT_SEPARATE)]);
+        }
+        self.wait = Wait::Replication;
+        for (key, value, otherwise) in reads {
+            self.get(key, value, otherwise);
+        }
+    }
+
+    /// Returns the endpoint whose responses have the version for a compare-and-swap, if any.
+    fn versioned_get(&self) -> Option<&'a Endpoint> {
+        let Interface::Http(operations) = &self.description.interface else { return None };
+        operations.cas.as_ref().filter(|(cas, _)| cas.sends_version()).map(|_| &operations.get)
+    }
+
+    /// Creates a key twice, to see whether its version starts over.
+    fn recreate(&mut self) {
+        for value in ["1.13", "1.14"] {
+            self.put(RECREATED, value);
+            self.wait = Wait::Replication;
+            self.get(RECREATED, Some(value), NOT_READ);
+            self.write(Op::Delete { key: RECREATED.into() });
+        }
+    }
+
+    /// Returns whether two values of the recreated key have had the same version.
+    fn reuses_version(&self, run: &TrialRun) -> bool {
+        let Some(get) = self.versioned_get() else { return false };
+        let steps = (1..).zip(&self.steps);
+        let reads =
+            steps.filter(|(_, step)| step.op.is_read() && **step.op.key() == *RECREATED.as_bytes());
+        let version = |(number, _)| {
+            let response = run.last_exchange(|id| id == OpId { client: 1, number })?.response?;
+            Some(get.interpret(&response, &[])?.1.get(Placeholder::Version)?.to_owned())
+        };
+        matches!(&reads.filter_map(version).collect::<Vec<_>>()[..], [first, second] if first == second)
+    }
+
+    fn lag(&self) -> Nanos {
+        self.timescale * if self.description.has_stale_reads { STALE_LAG } else { 1 }
+    }
+
+    /// Returns the filter for the end of the step at this 1-based position.
+    fn end_of(position: usize) -> String {
+        format!("k:op.ok op:c1.{position}")
+    }
+
+    /// Returns a generous estimate of the time that the script takes in a cluster that has formed.
+    pub(super) fn duration(&self, latency: Nanos) -> Nanos {
+        let waits = self.steps.iter().filter(|step| step.wait != Wait::Nothing).count() as u64;
+        let tasks = if self.description.actions.tasks.is_empty() { 0 } else { 4 };
+        (waits + 1) * self.lag() + tasks * self.timescale + 3 * self.steps.len() as u64 * latency
+    }
+
+    pub(super) fn operations(&self) -> Vec<ScriptedOp> {
+        let condition = |filter: &str, after| {
+            let trigger = Trigger::Event(Query::parse(filter).expect("the filter is valid"));
+            Some(TriggerCondition { trigger, nth: 1, after, times: 1, cooldown: 0 })
+        };
+        let operation = |(position, step): (usize, &Step)| {
+            let when = match step.wait {
+                Wait::Nothing => None,
+                Wait::Formation => condition("k:cluster.formed", 0),
+                Wait::Replication => condition(&Script::end_of(position), self.lag()),
+            };
+            ScriptedOp { when, to: step.to, ..ScriptedOp::new(1, 0, step.op.clone()) }
+        };
+        self.steps.iter().enumerate().map(operation).collect()
+    }
+
+    /// Returns the faults that run every task for every node, once the operations have ended.
+    pub(super) fn task_faults(&self) -> String {
+        let event = match self.steps.len() {
+            0 => "k:cluster.formed".to_owned(),
+            last => Script::end_of(last),
+        };
+        let mut faults = String::new();
+        for name in self.description.actions.tasks.keys() {
+            for node in 1..=self.description.usual_nodes() {
+                let after = format_duration((node - 1) * self.timescale);
+                faults.push_str(&format!(
+                    "{{ optional = true, task = {{ name = '{name}', node = 'n{node}', \
+                     when = {{ event = '{event}', after = '{after}' }} }} }},"
+                ));
+            }
+        }
+        faults
+    }
+
+    /// Fails at the first step that has had the wrong result.
+    pub(super) fn judge(&self, run: TrialRun) -> Result<TrialRun, Problem> {
+        let mut writer = 0;
+        for (number, step) in (1..).zip(&self.steps) {
+            let Some((expected, otherwise)) = &step.expected else { continue };
+            let id = OpId { client: 1, number };
+            let Some((outcome, node)) = scripted_result(&run, id) else {
+                if run.obstacle_before(Phase::DurabilityCheck).is_some() {
+                    break;
+                }
+                let text = "the server was too slow to complete the trial's operations; check \
+                            `election-timeout`";
+                return Err(Problem::new(text, run));
+            };
+            let text = match outcome {
+                Outcome::Ok { output, .. } if output == expected => {
+                    writer = if step.op.is_read() { writer } else { node };
+                    continue;
+                }
+                Outcome::Ok { output: Output::Value(None), .. } if *otherwise == NOT_SHARED => {
+                    format!("a write at n{writer} is not visible at n{node}; {NOT_SHARED}")
+                }
+                Outcome::Ok { output, .. } => self.describe_mismatch(expected, output, otherwise),
+                Outcome::Failed(_) | Outcome::Unknown(_) => self.describe_failure(step, expected),
+            };
+            let exchange = run.last_exchange(|own| own == id);
+            return Err(Problem::new(text, run).with_exchange(exchange));
+        }
+        if self.reuses_version(&run) {
+            let text = "a key that is deleted and written again gets an earlier {version}, so the \
+                        version doesn't identify a value; remove either [delete] or [cas]";
+            return Err(Problem::new(text, run));
+        }
+        Ok(run)
+    }
+
+    fn describe_mismatch(&self, expected: &Output, output: &Output, meaning: &str) -> String {
+        let describe = |output: &Output| match output {
+            Output::Value(Some(value)) => format!("`{}`", escape(value)),
+            Output::Value(None) => "no value".to_owned(),
+            Output::Swapped(true) => "a success".to_owned(),
+            _ => "a mismatch".to_owned(),
+        };
+        let meaning = match self.description.interface {
+            Interface::Program(..) => {
+                format!(
+                    "{}; check the client program",
+                    meaning.split(';').next().unwrap_or(meaning)
+                )
+            }
+            Interface::None | Interface::Http(_) => meaning.to_owned(),
+        };
+        format!("expected {}, but got {}: {meaning}", describe(expected), describe(output))
+    }
+
+    fn describe_failure(&self, step: &Step, expected: &Output) -> String {
+        let table = table_name(&step.op);
+        let (case, key) = match (expected, &step.op) {
+            (Output::Value(None), _) => (" of a missing key", "absent"),
+            (Output::Swapped(false), _) => (" whose comparison fails", "mismatch"),
+            (_, Op::Delete { key }) if &**key == b"t7" => (" of a missing key", "ok"),
+            _ if matches!(step.expected, Some((_, NOT_REPLACED))) => (" of an existing key", "ok"),
+            _ => ("", "ok"),
+        };
+        match self.description.interface {
+            Interface::Program(..) => {
+                format!("the client program did not complete a {table}{case}")
+            }
+            Interface::None | Interface::Http(_) => format!(
+                "a {table}{case} did not complete; check the request of [{table}], and that `{key}` \
+                 matches the response"
+            ),
+        }
+    }
+}
+
+/// Returns the outcome of an operation and the node that has ended it, unless the script was cut off
+/// before that operation.
+fn scripted_result(run: &TrialRun, id: OpId) -> Option<(&Outcome, NodeId)> {
+    let script_end = run.start_of(Phase::Settle).unwrap_or(Nanos::MAX);
+    let mut events = run.events.iter();
+    events.find(|event| {
+        matches!(event.kind, EventKind::Invoke { id: own, .. } if own == id)
+            && event.at < script_end
+    })?;
+    events.find_map(|event| match &event.kind {
+        EventKind::Return { id: own, outcome, node } if *own == id => Some((&**outcome, *node)),
+        _ => None,
+    })
+}
