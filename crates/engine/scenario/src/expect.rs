@@ -31,15 +31,6 @@ pub enum SweepExpectation {
     },
 }
 
-impl SweepExpectation {
-    /// Returns `true` if the scenario requires or tolerates violations with this signature.
-    #[must_use]
-    pub fn allows_signature(&self, signature: &str) -> bool {
-        let SweepExpectation::Fail { signatures, also, .. } = self else { return false };
-        signatures.iter().chain(also).any(|pattern| signature_matches(pattern, signature))
-    }
-}
-
 /// Returns `true` if `signature` matches `pattern`, which is either an exact signature or a
 /// wildcard such as `linearizable/*`.
 #[must_use]

@@ -17,7 +17,7 @@ use squall_environment::network::MessageInfo;
 use squall_environment::{EventQueue, KeyedRng, Network, StreamKey};
 use squall_history::linearizability::{SearchLimits, has_violation};
 use squall_history::{History, OpId, Operation, Outcome};
-use squall_scenario::{DiskOptions, Plan, Scenario, TriggerCondition};
+use squall_scenario::{DiskOptions, Evidence, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
@@ -1099,6 +1099,21 @@ pub struct RunReport {
     /// The parameters that were randomly chosen for this seed, such as fault rates. Copied from
     /// [`squall_scenario::Plan::knobs`].
     pub knobs: Vec<(String, u64)>,
+}
+
+impl RunReport {
+    /// Returns the results that a scenario's expectations refer to.
+    #[must_use]
+    pub fn evidence(&self) -> Evidence {
+        let mut evidence = Evidence::default();
+        self.verdict
+            .violations()
+            .iter()
+            .for_each(|found| evidence.add_violation(&found.signature()));
+        self.coverage.iter().for_each(|reached| evidence.add_coverage(reached.point));
+        self.exercised.iter().for_each(|(check, exercised)| evidence.add_check(check, *exercised));
+        evidence
+    }
 }
 
 /// Details of a power failure for which the plan specified the resulting disk state. Used by the

@@ -6,14 +6,13 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use squall_scenario::SweepExpectation;
+use squall_scenario::{Case, Evidence, Requirement, SweepExpectation};
 use squall_trace::text::{format_log_line, shell_quote};
 
-use crate::expectation::Requirement;
 use crate::recording::{self, Recording, TRACE_FILE};
 use crate::scenario::ScenarioSource;
 
-use crate::{Scenario, Simulation, SimulationReport, Sut, Verdict, Violation, logging, seed};
+use crate::{Scenario, Simulation, SimulationReport, Sut, Verdict, logging, seed};
 
 /// Explains the abbreviations in failure messages.
 pub(crate) const NOTATION: &str = "n4 is node 4; op c1.2 is the 2nd operation of client 1";
@@ -78,17 +77,18 @@ impl Simulation {
         let (scenario, case) = simulation.load().map_err(|error| error.to_string())?;
         let (first, count) =
             case.as_ref().map_or((selection.first, selection.count), |case| (case.seed, 1));
-        // Skip the requirements when reproducing a single seed.
-        let mut unmet = match selection.is_reproduction && case.is_none() {
-            true => Vec::new(),
-            false => Requirement::all(&scenario, case.as_ref()),
-        };
+        let expectations =
+            case.as_ref().map_or_else(|| scenario.expectations(), Case::expectations);
+        let mut evidence = Evidence::default();
         let mut untested = Untested::default();
         for seed in (0..count).map_while(|n| first.checked_add(n)) {
             let report = simulation.run_scenario(&scenario, seed).checked();
             let report = report.map_err(|error| format!("invalid test setup: {error}"))?;
-            let is_new = |found: &&Violation| !scenario.expect.allows_signature(&found.signature());
-            let new = report.violations().iter().find(is_new);
+            evidence.merge(report.report.evidence());
+            // An unexpected violation in an earlier seed would have ended the test.
+            let unexpected = expectations.judge(&evidence).unexpected;
+            let new =
+                report.violations().iter().find(|found| unexpected.contains(&found.signature()));
             if new.is_some() || matches!(report.verdict(), Verdict::Unknown(_)) {
                 let note = new
                     .filter(|new| **new != report.violations()[0])
@@ -96,16 +96,26 @@ impl Simulation {
                 let message = self.failure_message(&report, &selection.command(seed));
                 return Err(note.unwrap_or_default() + &message);
             }
-            unmet.retain(|requirement| !requirement.is_met_by(&report.report));
             untested.add(&report);
         }
         untested.report(&scenario, self.sut.name())?;
-        let Some(requirement) = unmet.first() else { return Ok(()) };
+        // Skip the requirements when reproducing a single seed.
+        if selection.is_reproduction && case.is_none() {
+            return Ok(());
+        }
         let runs = match count {
             1 => format!("seed {first}"),
             _ => format!("any of the {count} seeds"),
         };
-        Err(format!("scenario `{}` {requirement}, which did not occur in {runs}", scenario.name))
+        for requirement in expectations.judge(&evidence).unmet {
+            let name = &scenario.name;
+            let message = format!("scenario `{name}` {requirement}, which did not occur in {runs}");
+            if requirement != Requirement::TimedRecovery {
+                return Err(message);
+            }
+            eprintln!("warning: {message}");
+        }
+        Ok(())
     }
 
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {

@@ -184,7 +184,6 @@ mod built_in;
 pub mod cli;
 pub mod demo;
 mod error;
-mod expectation;
 mod harness;
 mod logging;
 mod lookup;

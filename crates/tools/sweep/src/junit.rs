@@ -75,7 +75,7 @@ fn scenario_suite(
         ));
     }
     for name in &scenario.require {
-        let missing = (!scenario.coverage.contains_key(name)).then(|| {
+        let missing = scenario.unreached.contains(name).then(|| {
             let needs = scenario.unreachable.get(name);
             let needs = needs.map_or(String::new(), |need| format!("; it needs {need}"));
             format!(

@@ -54,7 +54,9 @@ pub use junit::render_junit;
 pub use knobs::enabled_knobs;
 pub use markdown::render_markdown;
 pub use merge::merge_records;
-pub use plan::{BinaryInfo, ChunkSpec, Expectations, PlannedScenario, SweepPlan, SweepPlanError};
+pub use plan::{
+    BinaryInfo, ChunkSpec, ExpectedFailures, PlannedScenario, SweepPlan, SweepPlanError,
+};
 pub use plan::{Seeds, VerifyPolicy};
 pub use record::{
     ChunkFooter, ChunkRecord, CounterDistribution, CoverageHits, CoverageTotals, Divergence,

@@ -6,12 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use squall_scenario::{RecoveryBounds, Scenario, SweepExpectation, signature_matches};
+use squall_scenario::{
+    Evidence, Judgement, RecoveryBounds, Requirement, Scenario, SweepExpectation,
+};
 use squall_trace::{CoveragePoint, Histogram};
 
 use crate::format::format_thousands;
 use crate::plan::{
-    ChunkSpec, Expectations, PlannedScenario, SWEEP_FORMAT_VERSION, Seeds, SweepPlan,
+    ChunkSpec, ExpectedFailures, PlannedScenario, SWEEP_FORMAT_VERSION, Seeds, SweepPlan,
 };
 use crate::record::{ChunkRecord, FindingVerdict, SeedFinding, add_digests};
 use crate::record_set::RecordSet;
@@ -137,7 +139,7 @@ fn summarize_scenario(
     planned: &PlannedScenario,
     sum: &ChunkRecord,
     completed: &[Range<u64>],
-    expectations: &Expectations,
+    expectations: &ExpectedFailures,
 ) -> ScenarioSummary {
     let scenario = planned.parse().expect("the plan's scenarios were validated");
     let footer = &sum.footer;
@@ -149,7 +151,8 @@ fn summarize_scenario(
         0 => (Vec::new(), Vec::new()),
         _ => recovery::check_recovery_bounds(scenario.recovery, &recoveries),
     };
-    if scenario.recovery.max.is_some() && footer.checks.get("recovery") == Some(&0) {
+    let judgement = scenario.expectations().judge(&evidence(sum));
+    if judgement.unmet.contains(&Requirement::TimedRecovery) {
         unchecked.push("max was not checked: no run timed all of its recoveries".to_owned());
     }
     let rerun = footer.slowest.zip(recovery::exceeded_bound(scenario.recovery, &recoveries));
@@ -169,11 +172,12 @@ fn summarize_scenario(
         pass: footer.pass,
         fail: footer.fail - expected,
         expected,
-        missed: missed_failure(&planned.name, sum, &scenario.expect),
+        missed: missed_failure(&planned.name, sum, &scenario.expect, &judgement),
         unknown: footer.unknown,
         digest: add_digests(&footer.digest, ""),
         counters: footer.counters.clone(),
         require: scenario.required_coverage.iter().map(|known| known.name().to_owned()).collect(),
+        unreached: judgement.unmet.iter().filter_map(coverage_name).collect(),
         unreachable: unreachable_coverage(&scenario, footer),
         coverage: footer.coverage.clone(),
         checks: footer.checks.clone(),
@@ -225,12 +229,38 @@ fn coverage_growth(
     (0..=end.max(1).ilog2()).rev().map(|halvings| step(end >> halvings)).collect()
 }
 
+/// Returns the results of a scenario's runs that its expectations refer to.
+fn evidence(sum: &ChunkRecord) -> Evidence {
+    let mut evidence = Evidence::default();
+    for signature in sum.findings.iter().flat_map(SeedFinding::signatures) {
+        evidence.add_violation(signature);
+    }
+    for point in sum.footer.coverage.keys().filter_map(|name| CoveragePoint::from_name(name)) {
+        evidence.add_coverage(point);
+    }
+    for (check, runs) in &sum.footer.checks {
+        evidence.add_check(check, *runs > 0);
+    }
+    evidence
+}
+
+fn coverage_name(requirement: &Requirement) -> Option<String> {
+    if let Requirement::Coverage(point) = requirement {
+        Some(point.name().to_owned())
+    } else {
+        None
+    }
+}
+
 /// Returns an error message if no run had one of the scenario's expected signatures.
-fn missed_failure(name: &str, sum: &ChunkRecord, expect: &SweepExpectation) -> Option<String> {
-    let SweepExpectation::Fail { signatures, within, .. } = expect else { return None };
-    let found = || sum.findings.iter().flat_map(SeedFinding::signatures);
-    let is_missed = |pattern: &&str| !found().any(|sig| signature_matches(pattern, sig));
-    let missed: Vec<&str> = signatures.iter().map(String::as_str).filter(is_missed).collect();
+fn missed_failure(
+    name: &str,
+    sum: &ChunkRecord,
+    expect: &SweepExpectation,
+    judgement: &Judgement,
+) -> Option<String> {
+    let SweepExpectation::Fail { within, .. } = expect else { return None };
+    let missed: Vec<&str> = judgement.missed_failures().collect();
     let names = missed.join(" and ");
     let runs = format_thousands(sum.footer.run);
     let hint = if sum.footer.run < *within { "; run more seeds" } else { "" };
@@ -340,7 +370,7 @@ fn to_ranges(numbers: &[u64]) -> Vec<(u64, u64)> {
 fn group_failures(
     plan: &SweepPlan,
     findings: &[&SeedFinding],
-    expectations: &Expectations,
+    expectations: &ExpectedFailures,
 ) -> Vec<FailureGroup> {
     let mut groups: BTreeMap<(bool, &str), Vec<&SeedFinding>> = BTreeMap::new();
     for finding in findings.iter().filter(|finding| finding.verdict == FindingVerdict::Fail) {

@@ -9,13 +9,13 @@
 //! is the canary. They are executed in the order 4, 0, 2, 1, 3, so that a sweep that stops early
 //! has covered every scenario.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use squall_scenario::{Scenario, SweepExpectation};
+use squall_scenario::{Evidence, Expectations, Scenario, SweepExpectation};
 use squall_system::Digest;
 use squall_trace::BuildInfo;
 
@@ -150,14 +150,12 @@ impl PlannedScenario {
 
 /// The expected failures, which don't cause a sweep to fail.
 #[derive(Clone, Debug)]
-pub struct Expectations {
-    /// The expected verdict of each scenario, by name.
-    scenarios: BTreeMap<String, SweepExpectation>,
-    /// The known failures, as pairs of a scenario name and a signature.
-    pub(crate) baseline: BTreeSet<(String, String)>,
+pub struct ExpectedFailures {
+    /// The expectations of each scenario, by name.
+    scenarios: BTreeMap<String, Expectations>,
 }
 
-impl Expectations {
+impl ExpectedFailures {
     /// Returns `true` if the run failed, and each of its violations is allowed by its scenario or is
     /// listed in the `--baseline` file.
     #[must_use]
@@ -165,21 +163,24 @@ impl Expectations {
         finding.verdict == FindingVerdict::Fail && self.first_new_signature(finding).is_none()
     }
 
-    fn first_new_signature<'a>(&self, finding: &'a SeedFinding) -> Option<&'a String> {
-        let expect = self.scenarios.get(&finding.scenario);
-        finding.signatures().find(|signature| {
-            !expect.is_some_and(|expect| expect.allows_signature(signature))
-                && !self.baseline.contains(&(finding.scenario.clone(), (*signature).clone()))
-        })
+    /// Allows a known failure of one scenario.
+    pub(crate) fn allow(&mut self, scenario: &str, signature: &str) {
+        self.scenarios.entry(scenario.to_owned()).or_default().allow(signature);
+    }
+
+    fn first_new_signature(&self, finding: &SeedFinding) -> Option<String> {
+        let mut evidence = Evidence::default();
+        finding.signatures().for_each(|signature| evidence.add_violation(signature));
+        let none = Expectations::default();
+        let expectations = self.scenarios.get(&finding.scenario).unwrap_or(&none);
+        expectations.judge(&evidence).unexpected.into_iter().next()
     }
 
     /// Names a failure after its first unexpected violation, so that a known violation earlier in
     /// the run doesn't hide it.
     #[must_use]
     pub fn lead_with_unexpected(&self, mut finding: SeedFinding) -> SeedFinding {
-        if let Some(new) =
-            self.first_new_signature(&finding).filter(|new| **new != finding.sig).cloned()
-        {
+        if let Some(new) = self.first_new_signature(&finding).filter(|new| *new != finding.sig) {
             finding.message = format!(
                 "this violation follows a known one, {}; to explain it, pass `--why {new}` to `inspect`",
                 finding.sig
@@ -210,15 +211,12 @@ impl SweepPlan {
     ///
     /// Panics if one of the plan's scenarios is invalid.
     #[must_use]
-    pub(crate) fn expectations(&self) -> Expectations {
+    pub(crate) fn expectations(&self) -> ExpectedFailures {
         let read = |planned: &PlannedScenario| {
             let scenario = planned.parse().expect("the plan's scenarios were validated");
-            (planned.name.clone(), scenario.expect)
+            (planned.name.clone(), scenario.expectations())
         };
-        Expectations {
-            scenarios: self.scenarios.iter().map(read).collect(),
-            baseline: BTreeSet::new(),
-        }
+        ExpectedFailures { scenarios: self.scenarios.iter().map(read).collect() }
     }
 
     /// Creates a plan and computes its ID. If `chunk` is `None`, the chunk size is derived from the

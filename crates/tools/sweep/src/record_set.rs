@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, BufRead};
 
-use crate::plan::{ChunkSpec, Expectations, SweepPlan};
+use crate::plan::{ChunkSpec, ExpectedFailures, SweepPlan};
 use crate::record::{ChunkRecord, RecordAssembler, RecordLine};
 use crate::summary::SweepSummary;
 
@@ -94,9 +94,11 @@ impl<'a> RecordSet<'a> {
     ///
     /// Panics if one of the plan's scenarios is invalid.
     #[must_use]
-    pub fn expectations(&self) -> Expectations {
+    pub fn expectations(&self) -> ExpectedFailures {
         let mut expectations = self.plan.expectations();
-        expectations.baseline.clone_from(&self.baseline);
+        for (scenario, signature) in &self.baseline {
+            expectations.allow(scenario, signature);
+        }
         expectations
     }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::{ChunkRecord, ChunkSpec, Expectations, RecordSet, SweepPlan};
+use crate::{ChunkRecord, ChunkSpec, ExpectedFailures, RecordSet, SweepPlan};
 
 /// The reason a sweep stopped before running all of its seeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct StopCondition {
     /// The number of chunks at the start of `order` that have completed and been examined for
     /// failures.
     prefix: usize,
-    expectations: Expectations,
+    expectations: ExpectedFailures,
     /// The distinct signatures of the unexpected failures in the chunks examined so far.
     signatures: BTreeSet<String>,
     /// The number of distinct failure signatures after which to stop, or 0 for no limit.

@@ -279,6 +279,9 @@ pub struct ScenarioSummary {
     pub counters: BTreeMap<String, CounterDistribution>,
     /// The coverage points that at least one seed must reach.
     pub require: Vec<String>,
+    /// The required coverage points that no run reached.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreached: Vec<String>,
     /// The coverage points that this scenario can't reach, each with the missing prerequisite.
     pub unreachable: BTreeMap<String, String>,
     /// Totals for each coverage point that was reached.
@@ -426,7 +429,10 @@ impl SweepSummary {
 
     /// Removes all coverage requirements and updates the conclusion.
     pub fn clear_required_coverage(&mut self) {
-        self.scenarios.iter_mut().for_each(|scenario| scenario.require.clear());
+        for scenario in &mut self.scenarios {
+            scenario.require.clear();
+            scenario.unreached.clear();
+        }
         self.conclusion = self.conclude();
     }
 
@@ -435,14 +441,7 @@ impl SweepSummary {
     #[must_use]
     pub fn missed_coverage(&self) -> Vec<(&ScenarioSummary, &str)> {
         let scenarios = self.scenarios.iter();
-        scenarios
-            .flat_map(|scenario| {
-                let missing = scenario.require.iter().map(String::as_str);
-                missing
-                    .filter(|name| !scenario.coverage.contains_key(*name))
-                    .map(move |name| (scenario, name))
-            })
-            .collect()
+        scenarios.flat_map(|one| one.unreached.iter().map(move |name| (one, &**name))).collect()
     }
 }
 

@@ -103,7 +103,7 @@ fn case(
         scenario.draws = draws(reader, &tree, stem, overrides);
     }
     let mut scenario = scenario?;
-    let Expectations { verdict: expect, required_checks, recovery_max } = expect?;
+    let ExpectTable { verdict: expect, required_checks, recovery_max } = expect?;
     if pinned {
         scenario.swarm = Vec::new();
     }
@@ -140,13 +140,13 @@ fn version(reader: &mut Reader, node: &Node) -> Option<()> {
 }
 
 /// The contents of a case's `expect` table.
-struct Expectations {
+struct ExpectTable {
     verdict: ExpectedCaseVerdict,
     required_checks: Vec<String>,
     recovery_max: Option<Nanos>,
 }
 
-fn expect(reader: &mut Reader, node: &Node) -> Option<Expectations> {
+fn expect(reader: &mut Reader, node: &Node) -> Option<ExpectTable> {
     let table = reader.table(node, "`expect`", &["verdict", "sig", "also", "checks", "recovery"]);
     let checks = reader.optional(table, "checks", |r, n| r.nonempty_list(n, Reader::nonempty));
     let recovery_max = reader.optional(table, "recovery", |reader, node| {
@@ -171,7 +171,7 @@ fn expect(reader: &mut Reader, node: &Node) -> Option<Expectations> {
             ExpectedCaseVerdict::Pass { former_signature: reader.optional(table, "sig", signature) }
         }
     };
-    Some(Expectations { verdict, required_checks: checks.unwrap_or_default(), recovery_max })
+    Some(ExpectTable { verdict, required_checks: checks.unwrap_or_default(), recovery_max })
 }
 
 fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseOrigin> {

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use clap::Args as ClapArgs;
-use squall_scenario::{Case, Plan};
+use squall_scenario::{Case, Plan, Requirement};
 use squall_simulator::RunReport;
 use squall_trace::Verdict;
 
@@ -167,8 +167,7 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
 /// Returns the signature that a case expects, if its run no longer has that failure.
 fn unreproduced_signature(case: &Case, report: &RunReport) -> Option<String> {
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
-    let is_gone = case::compare_verdict(&case.expect, &report.verdict)
-        == CaseOutcome::NotReproduced
+    let is_gone = case::outcome(case, report) == CaseOutcome::NotReproduced
         && !traces::has_panic_moved(case.expect.signature(), events, report);
     case.expect.signature().filter(|_| is_gone).map(str::to_owned)
 }
@@ -182,8 +181,8 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
     } else if !unreached.is_empty() {
         Some(format!("the case no longer reaches {}", unreached.join(", ")))
     } else {
-        let is_untimed = report.exercised.contains(&("recovery", false));
-        (is_untimed && plan.scenario.recovery.max.is_some()).then(|| {
+        let judgement = plan.scenario.expectations().judge(&report.evidence());
+        judgement.unmet.contains(&Requirement::TimedRecovery).then(|| {
             "`expect.recovery.max` was not checked, because a recovery was not timed".to_owned()
         })
     }

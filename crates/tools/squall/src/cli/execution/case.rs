@@ -2,16 +2,15 @@
 //!
 //! A case is a self-contained scenario plus a seed and an expected verdict.
 
-use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Scenario, signature_matches};
+use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Judgement, Requirement, Scenario};
 use squall_simulator::RunReport;
-use squall_trace::{Verdict, Violation};
+use squall_trace::Verdict;
 
 use crate::cli::execution::{record, rerun};
 use crate::cli::exit;
 use crate::cli::input::registry;
 use crate::cli::printing::format;
 use crate::cli::printing::output::CommandError;
-use crate::expectation::Requirement;
 
 /// The result of comparing a saved test case's actual verdict with its expected verdict.
 ///
@@ -69,28 +68,38 @@ pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, RunReport), CommandError>
     let report = registry::run(&plan, &mut |_| {});
     crate::error::check_setup(&report)?;
     let outcome = match rerun::hash_in_child(&record::trace_header(&plan, &[]))? == report.hash {
-        true => compare_verdict(&case.expect, &report.verdict),
+        true => outcome(case, &report),
         false => CaseOutcome::Nondeterministic,
     };
-    let is_idle = report.verdict == Verdict::Pass && !unreached_guards(case, &report).is_empty();
-    match outcome {
-        CaseOutcome::AsExpected if is_idle => Ok((CaseOutcome::NotReached, report)),
-        _ => Ok((outcome, report)),
+    Ok((outcome, report))
+}
+
+fn judge(case: &Case, report: &RunReport) -> Judgement {
+    case.expectations().judge(&report.evidence())
+}
+
+/// Compares a run with its case. A run can have several violations, so one of them must match the
+/// expected signature, and the case must list all of the others.
+pub(crate) fn outcome(case: &Case, report: &RunReport) -> CaseOutcome {
+    let judgement = judge(case, report);
+    match report.verdict {
+        Verdict::Unknown(_) => CaseOutcome::Unknown,
+        _ if judgement.missed_failures().next().is_some() => CaseOutcome::NotReproduced,
+        _ if !judgement.unexpected.is_empty() => CaseOutcome::Failed,
+        Verdict::Pass if !unreached_guards(case, report).is_empty() => CaseOutcome::NotReached,
+        Verdict::Pass | Verdict::Fail(_) => CaseOutcome::AsExpected,
     }
 }
 
 /// Returns the coverage points and checks that the case requires but its run did not reach. The
 /// names are in the form that `squall explain` accepts.
 pub(crate) fn unreached_guards(case: &Case, report: &RunReport) -> Vec<String> {
-    let unmet = Requirement::all(&case.scenario, Some(case))
-        .into_iter()
-        .filter(|one| !one.is_met_by(report));
     let name = |requirement| match requirement {
         Requirement::Coverage(point) => Some(format!("coverage/{}", point.name())),
         Requirement::Check(check) => Some(format!("check/{check}")),
-        Requirement::Failure(_) => None,
+        Requirement::Failure(_) | Requirement::TimedRecovery => None,
     };
-    unmet.filter_map(name).collect()
+    judge(case, report).unmet.into_iter().filter_map(name).collect()
 }
 
 /// Returns `true` if the case requires its run to reach any coverage point or to exercise any
@@ -109,9 +118,8 @@ pub(crate) fn add_guard(case: &mut Case, report: &RunReport) {
     }
     case.scenario.required_coverage = report.coverage.iter().map(|hit| hit.point).collect();
     let check = case.expect.signature().and_then(|signature| signature.split('/').next());
-    case.required_checks.extend(
-        check.filter(|check| Requirement::Check(check).is_met_by(report)).map(str::to_owned),
-    );
+    case.required_checks
+        .extend(check.filter(|check| report.exercised.contains(&(check, true))).map(str::to_owned));
 }
 
 /// Returns `true` if the case has a recorded trace hash, and the run has a different one.
@@ -120,45 +128,9 @@ pub(crate) fn has_drifted(case: &Case, report: &RunReport) -> bool {
     case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash)
 }
 
-/// Compares a verdict with the expected one. A run can have several violations, so one of them must
-/// match the expected signature, and the case must list all of the others.
-pub(crate) fn compare_verdict(expect: &ExpectedCaseVerdict, verdict: &Verdict) -> CaseOutcome {
-    match (expect, verdict) {
-        (_, Verdict::Unknown(_)) => CaseOutcome::Unknown,
-        (ExpectedCaseVerdict::Pass { .. }, Verdict::Pass) => CaseOutcome::AsExpected,
-        (ExpectedCaseVerdict::Pass { .. }, Verdict::Fail(_)) => CaseOutcome::Failed,
-        (ExpectedCaseVerdict::Fail { signature, .. }, Verdict::Fail(violations)) => {
-            if !violations.iter().any(|found| signature_matches(signature, &found.signature())) {
-                CaseOutcome::NotReproduced
-            } else if unlisted_signatures(expect, verdict).is_empty() {
-                CaseOutcome::AsExpected
-            } else {
-                CaseOutcome::Failed
-            }
-        }
-        (ExpectedCaseVerdict::Fail { .. }, Verdict::Pass) => CaseOutcome::NotReproduced,
-    }
-}
-
-/// Returns the signatures of the violations that a case doesn't list.
-pub(crate) fn unlisted_signatures(expect: &ExpectedCaseVerdict, verdict: &Verdict) -> Vec<String> {
-    let is_listed = |found: &String| match expect {
-        ExpectedCaseVerdict::Pass { .. } => false,
-        ExpectedCaseVerdict::Fail { signature, also } => {
-            also.iter().chain([signature]).any(|pattern| signature_matches(pattern, found))
-        }
-    };
-    verdict
-        .violations()
-        .iter()
-        .map(Violation::signature)
-        .filter(|found| !is_listed(found))
-        .collect()
-}
-
 /// Adds the other violations of a run to a case that is expected to fail.
 pub(crate) fn list_other_violations(case: &mut Case, report: &RunReport) {
-    let unlisted = unlisted_signatures(&case.expect, &report.verdict);
+    let unlisted = judge(case, report).unexpected;
     if let ExpectedCaseVerdict::Fail { also, .. } = &mut case.expect {
         also.extend(unlisted);
     }
@@ -166,7 +138,7 @@ pub(crate) fn list_other_violations(case: &mut Case, report: &RunReport) {
 
 /// Describes the violations that make a case fail although it doesn't list them.
 pub(crate) fn describe_unlisted(case: &Case, report: &RunReport) -> String {
-    let unlisted = unlisted_signatures(&case.expect, &report.verdict).join(", ");
+    let unlisted = judge(case, report).unexpected.join(", ");
     match case.expect {
         ExpectedCaseVerdict::Pass { .. } => format!("expected pass, got {unlisted}"),
         ExpectedCaseVerdict::Fail { .. } => {
@@ -223,6 +195,8 @@ pub(crate) fn hash_change_note(case: &Case, report: &RunReport) -> String {
 
 #[cfg(test)]
 mod tests {
+    use squall_trace::{UnknownCause, Violation};
+
     use super::*;
 
     fn failure(kinds: &[&str]) -> Verdict {
@@ -236,26 +210,36 @@ mod tests {
 
     #[test]
     fn verdict_is_compared_with_expectation() {
+        let simulation = crate::Simulation::new(crate::demo::sut(), "steady");
+        let run = simulation.set("limits.duration", "200ms").run(0).unwrap();
+        let compare = |expect: &ExpectedCaseVerdict, verdict| {
+            let case = Case {
+                title: String::new(),
+                expect: expect.clone(),
+                required_checks: Vec::new(),
+                scenario: Scenario::default(),
+                seed: 0,
+                recorded: None,
+            };
+            outcome(&case, &RunReport { verdict, ..run.report.clone() })
+        };
         let fail = |signature: &str| ExpectedCaseVerdict::Fail {
             signature: signature.to_owned(),
             also: vec!["linearizable/lost-update".to_owned()],
         };
         let pass = ExpectedCaseVerdict::Pass { former_signature: None };
         let stale = fail("linearizable/stale-read");
-        assert_eq!(
-            compare_verdict(&stale, &failure(&["lost-update", "stale-read"])),
-            CaseOutcome::AsExpected
-        );
-        assert_eq!(
-            compare_verdict(&fail("linearizable/*"), &failure(&["lost-update"])),
-            CaseOutcome::AsExpected
-        );
-        assert_eq!(compare_verdict(&stale, &failure(&["lost-update"])), CaseOutcome::NotReproduced);
-        assert_eq!(compare_verdict(&stale, &failure(&["stale-read", "new"])), CaseOutcome::Failed);
-        assert_eq!(compare_verdict(&stale, &Verdict::Pass), CaseOutcome::NotReproduced);
-        assert_eq!(compare_verdict(&pass, &Verdict::Pass), CaseOutcome::AsExpected);
-        assert_eq!(compare_verdict(&pass, &failure(&["stale-read"])), CaseOutcome::Failed);
-        let unknown = Verdict::unknown(squall_trace::UnknownCause::RunLimit, "");
-        assert_eq!(compare_verdict(&pass, &unknown), CaseOutcome::Unknown);
+        for (expect, verdict, expected) in [
+            (&stale, failure(&["lost-update", "stale-read"]), CaseOutcome::AsExpected),
+            (&fail("linearizable/*"), failure(&["lost-update"]), CaseOutcome::AsExpected),
+            (&stale, failure(&["lost-update"]), CaseOutcome::NotReproduced),
+            (&stale, failure(&["stale-read", "new"]), CaseOutcome::Failed),
+            (&stale, Verdict::Pass, CaseOutcome::NotReproduced),
+            (&pass, Verdict::Pass, CaseOutcome::AsExpected),
+            (&pass, failure(&["stale-read"]), CaseOutcome::Failed),
+            (&pass, Verdict::unknown(UnknownCause::RunLimit, ""), CaseOutcome::Unknown),
+        ] {
+            assert_eq!(compare(expect, verdict.clone()), expected, "{expect:?}, {verdict:?}");
+        }
     }
 }

@@ -216,6 +216,7 @@ fn required_coverage_determines_the_verdict() {
     assert_eq!(forgiven.conclusion, SweepVerdict::Pass);
     let mut requested = passing();
     requested.scenarios[0].require.push("all-down".to_owned());
+    requested.scenarios[0].unreached.push("all-down".to_owned());
     assert_eq!(requested.conclude(), SweepVerdict::Vacuous);
     assert!(requested.missed_coverage().iter().all(|(_, name)| *name == "all-down"));
 }

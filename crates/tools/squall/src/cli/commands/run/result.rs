@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use squall_scenario::Plan;
+use squall_scenario::{Judgement, Plan, Requirement};
 use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
@@ -23,7 +23,6 @@ use crate::cli::exit;
 use crate::cli::input::registry;
 use crate::cli::printing::format::{self, TEXT_COLUMN, format_count, format_thousands, wrap_text};
 use crate::cli::printing::output::{self, detail};
-use crate::expectation::Requirement;
 
 /// Maximum number of characters shown of a violation message.
 const MAX_MESSAGE_CHARS: usize = 400;
@@ -85,10 +84,11 @@ impl RunResult<'_> {
 
     /// Returns whether the run failed, and the scenario's `[expect]` table allows every violation.
     pub(crate) fn is_expected(&self) -> bool {
-        let Verdict::Fail(found) = &self.report.verdict else { return false };
-        found
-            .iter()
-            .all(|violation| self.plan.scenario.expect.allows_signature(&violation.signature()))
+        matches!(self.report.verdict, Verdict::Fail(_)) && self.judgement().unexpected.is_empty()
+    }
+
+    fn judgement(&self) -> Judgement {
+        self.plan.scenario.expectations().judge(&self.report.evidence())
     }
 
     /// Formats the result as human-readable text.
@@ -208,11 +208,11 @@ impl RunResult<'_> {
     /// Returns the scenario's keys that apply to a whole sweep, except those that this run satisfies.
     fn unevaluated_keys(&self) -> BTreeSet<&'static str> {
         let scenario = &self.plan.scenario;
-        let requirements = Requirement::all(scenario, None).into_iter();
-        let unmet = requirements.filter(|requirement| !requirement.is_met_by(self.report));
-        let keys = unmet.map(|requirement| match requirement {
-            Requirement::Failure(_) => "expect.signatures",
-            Requirement::Coverage(_) | Requirement::Check(_) => "require.coverage",
+        let keys = self.judgement().unmet.into_iter().filter_map(|requirement| match requirement {
+            Requirement::Failure(_) => Some("expect.signatures"),
+            Requirement::Coverage(_) | Requirement::Check(_) => Some("require.coverage"),
+            // This one applies to every run.
+            Requirement::TimedRecovery => None,
         });
         let has_percentiles = scenario.recovery != scenario.recovery.for_single_run();
         keys.chain(has_percentiles.then_some("expect.recovery")).collect()

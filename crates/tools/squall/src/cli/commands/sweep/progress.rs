@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{FormattedDuration, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use squall_sweep::workers::WorkerActivity;
-use squall_sweep::{ChunkRecord, Expectations, FindingVerdict, SeedFinding};
+use squall_sweep::{ChunkRecord, ExpectedFailures, FindingVerdict, SeedFinding};
 
 use super::args::ProgressArg;
 use crate::cli::printing::format;
@@ -39,7 +39,7 @@ pub(crate) struct SweepProgress {
     resumed: u64,
     /// The number of runs whose results have been saved.
     done: u64,
-    expectations: Expectations,
+    expectations: ExpectedFailures,
     signatures: BTreeSet<String>,
     failing: u64,
 }
@@ -56,7 +56,7 @@ impl SweepProgress {
     pub(crate) fn begin(
         how: ProgressArg,
         color: Color,
-        expectations: Expectations,
+        expectations: ExpectedFailures,
         (total, found): (u64, u64),
     ) -> Self {
         let terminal = std::io::stderr().is_terminal();
