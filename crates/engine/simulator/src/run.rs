@@ -354,6 +354,8 @@ impl<'a> Simulator<'a> {
 pub struct RunDivergence {
     /// The sequence number of the first event that differs.
     pub seq: u64,
+    /// The virtual time of the second run's event, or of that run's end.
+    pub at: Nanos,
     /// The first run's event, or `None` if that run had already ended.
     pub first: Option<Event>,
     /// The second run's event, or `None` if that run had already ended.
@@ -377,17 +379,37 @@ pub fn check_determinism<S: System + 'static>(
 fn compare_runs(plan: &Plan, program: &Rc<dyn Program>) -> Result<RunReport, Box<RunDivergence>> {
     let mut events = Vec::new();
     let report = run_program(plan, program, &mut |event| events.push(event.clone()));
-    let mut events = events.into_iter();
-    let mut divergence = None;
-    run_program(plan, program, &mut |event| {
-        let first = events.next();
-        if divergence.is_none() && first.as_ref() != Some(event) {
-            divergence = Some(RunDivergence { seq: event.seq, first, second: Some(event.clone()) });
-        }
-    });
-    let shorter = |event: Event| RunDivergence { seq: event.seq, first: Some(event), second: None };
-    match divergence.or_else(|| events.next().map(shorter)) {
+    let rerun = |observer: &mut dyn FnMut(&Event)| run_program(plan, program, observer);
+    match first_divergence(&mut events.into_iter(), rerun).1 {
         None => Ok(report),
         Some(divergence) => Err(Box::new(divergence)),
     }
+}
+
+/// Performs `run`, and compares each event that it passes to its argument with the next one of an
+/// earlier run. Returns the report of `run` and the first difference, if any.
+///
+/// Like the run hash, the comparison ignores text that may contain addresses or process IDs.
+pub fn first_divergence(
+    earlier: &mut dyn Iterator<Item = Event>,
+    run: impl FnOnce(&mut dyn FnMut(&Event)) -> RunReport,
+) -> (RunReport, Option<RunDivergence>) {
+    let hash = |event: &Event| {
+        let mut hash = RunHash::new();
+        hash.update(event);
+        hash
+    };
+    let mut compare = |seq, at, second: Option<&Event>| {
+        let first = earlier.next();
+        let is_same = first.as_ref().map(hash) == second.map(hash);
+        (!is_same).then(|| RunDivergence { seq, at, first, second: second.cloned() })
+    };
+    let mut divergence = None;
+    let report = run(&mut |event| {
+        if divergence.is_none() {
+            divergence = compare(event.seq, event.at, Some(event));
+        }
+    });
+    let divergence = divergence.or_else(|| compare(report.events, report.end_time, None));
+    (report, divergence)
 }

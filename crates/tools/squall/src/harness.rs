@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use squall_scenario::{Case, Evidence, Requirement, SweepExpectation};
+use squall_simulator::RunDivergence;
 use squall_trace::text::{format_log_line, shell_quote};
 
 use crate::recording::{self, Recording, TRACE_FILE};
@@ -264,17 +265,12 @@ fn print_diagnostics(report: &SimulationReport) {
 
 /// Runs a seed twice more, and shows the first event at which the two runs differ.
 fn describe_nondeterminism(report: &SimulationReport) -> String {
-    let [first, second] = [(); 2].map(|()| {
-        let mut events = Vec::new();
-        report.replay(|event| events.push(event.clone()));
-        events
-    });
     let mut text = "  The system is nondeterministic: a second run of this seed had different \
                     events.\n  Check for real clocks, unseeded randomness, hash map iteration and \
                     global state.\n"
         .to_owned();
-    if let Some((first, second)) =
-        first.iter().zip(&second).find(|(a, b)| !recording::is_same_event(a, b))
+    if let Some(RunDivergence { first: Some(first), second: Some(second), .. }) =
+        report.divergence()
     {
         let [first, second] = [first.to_json(), second.to_json()];
         let [first, second] = recording::differing_parts([&first, &second]);

@@ -178,16 +178,6 @@ fn explain(events: &[Event], report: &RunReport) -> Vec<String> {
     }
 }
 
-/// Returns whether two events are equal apart from the text that the run hash ignores.
-pub(crate) fn is_same_event(a: &Event, b: &Event) -> bool {
-    let [a, b] = [a, b].map(|event| {
-        let mut hash = squall_trace::RunHash::new();
-        hash.update(event);
-        hash
-    });
-    a == b
-}
-
 /// Shortens two lines of text so that each shows its start and the place where they first differ.
 pub(crate) fn differing_parts(lines: [&str; 2]) -> [String; 2] {
     const START: usize = 80;

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 #[cfg(feature = "html")]
 use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::Plan;
-use squall_simulator::{LivenessNote, RunReport};
+use squall_simulator::{LivenessNote, RunDivergence, RunReport};
 use squall_system::diagnostics::{LogFilter, LogRecord};
 
 use crate::recording::Recording;
@@ -190,6 +190,14 @@ impl SimulationReport {
             recording::run_and_explain(&|observer| self.sut.run(&self.plan, observer));
         let is_same = rerun.hash == self.report.hash;
         Some(if is_same { lines.join("\n") } else { self.nondeterminism_message() })
+    }
+
+    /// Runs the seed twice more, and returns the first event at which the two runs differ.
+    pub(crate) fn divergence(&self) -> Option<RunDivergence> {
+        let mut events = Vec::new();
+        self.replay(|event| events.push(event.clone()));
+        let rerun = |observer: &mut dyn FnMut(&Event)| self.sut.run(&self.plan, observer);
+        squall_simulator::first_divergence(&mut events.into_iter(), rerun).1
     }
 
     fn nondeterminism_message(&self) -> String {

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use serde::Serialize;
 use squall_scenario::{Plan, Scenario};
-use squall_simulator::RunReport;
+use squall_simulator::{RunDivergence, RunReport};
 use squall_system::Nanos;
 use squall_system::diagnostics::LogFilter;
 use squall_trace::{BuildInfo, Event, TraceHeader};
@@ -95,6 +95,14 @@ pub(crate) struct TraceDifference {
     pub(crate) now: Option<String>,
 }
 
+impl From<RunDivergence> for TraceDifference {
+    fn from(RunDivergence { seq, at, first, second }: RunDivergence) -> Self {
+        let recorded = first.as_ref().map(Event::to_json);
+        let now = second.as_ref().map(Event::to_json);
+        TraceDifference { seq, at, recorded, now }
+    }
+}
+
 impl TraceDifference {
     /// Returns the parts of the recorded and the current event that show the difference.
     pub(crate) fn excerpts(&self) -> [String; 2] {
@@ -130,25 +138,7 @@ pub(crate) fn run_compared(
     plan: &Plan,
     recorded: &mut dyn Iterator<Item = Event>,
 ) -> (RunReport, Option<TraceDifference>) {
-    let compare = |(seq, at), recorded: Option<Event>, now: Option<&Event>| {
-        let is_same = match (&recorded, now) {
-            (Some(recorded), Some(now)) => recording::is_same_event(recorded, now),
-            (recorded, now) => recorded.is_none() && now.is_none(),
-        };
-        (!is_same).then(|| TraceDifference {
-            seq,
-            at,
-            recorded: recorded.as_ref().map(Event::to_json),
-            now: now.map(Event::to_json),
-        })
-    };
-    let mut difference = None;
-    let report = registry::run(plan, &mut |event| {
-        if difference.is_none() {
-            difference = compare((event.seq, event.at), recorded.next(), Some(event));
-        }
-    });
-    let difference =
-        difference.or_else(|| compare((report.events, report.end_time), recorded.next(), None));
-    (report, difference)
+    let (report, divergence) =
+        squall_simulator::first_divergence(recorded, |observer| registry::run(plan, observer));
+    (report, divergence.map(TraceDifference::from))
 }
