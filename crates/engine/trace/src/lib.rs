@@ -53,6 +53,7 @@ mod json;
 mod kinds;
 pub mod line;
 pub mod logs;
+pub mod quantity;
 pub mod query;
 pub mod read;
 

@@ -33,10 +33,11 @@ use std::sync::LazyLock;
 use squall_history::OpId;
 use squall_history::line::{parse_op_id, parse_prefixed_number};
 use squall_system::diagnostics::LogRecord;
-use squall_system::{EntryKind, MessageKind, MessageName, Named, Nanos, RaftEvent, Role};
+use squall_system::{EntryKind, MessageKind, MessageName, Named, RaftEvent, Role};
 
 use crate::codec::{KindName, KindTable};
 use crate::event::{Event, EventKind};
+use crate::quantity::parse_duration;
 use crate::subject::{EventSubject, MessageId};
 use crate::text::{format_event_line, format_log_line};
 
@@ -314,28 +315,6 @@ impl Range {
     }
 }
 
-/// Parses a duration such as `1.5s`, `20ms`, `3us`, `7ns` or `2m` into nanoseconds, using exact
-/// integer arithmetic.
-///
-/// Returns `None` if `text` is malformed, has no unit, or overflows.
-#[must_use]
-pub fn parse_duration(text: &str) -> Option<Nanos> {
-    const UNITS: [(&str, u64); 5] =
-        [("ns", 1), ("us", 1_000), ("ms", 1_000_000), ("m", 60_000_000_000), ("s", 1_000_000_000)];
-    let unit = UNITS.iter().find(|(unit, _)| text.ends_with(unit));
-    let (unit, scale) = *unit?;
-    let digits = &text[..text.len() - unit.len()];
-    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if whole.is_empty() || !plain(whole) || !plain(fraction) || fraction.len() > 12 {
-        return None;
-    }
-    let divisor = 10_u128.pow(u32::try_from(fraction.len()).ok()?);
-    let fraction: u128 = if fraction.is_empty() { 0 } else { fraction.parse().ok()? };
-    let part = fraction * u128::from(scale) / divisor;
-    whole.parse::<u64>().ok()?.checked_mul(scale)?.checked_add(u64::try_from(part).ok()?)
-}
-
 impl Predicate {
     fn matches(&self, event: &Event) -> bool {
         let kind = &event.kind;
@@ -458,7 +437,7 @@ mod tests {
     use squall_history::OpId;
     use squall_system::{MessageKind, MessageSummary, RaftEvent, Role};
 
-    use super::{KindPrefilter, Query, parse_duration};
+    use super::{KindPrefilter, Query};
     use crate::event::{Event, EventKind};
     use crate::line::arbitrary::event;
     use crate::subject::MessageId;
@@ -544,19 +523,6 @@ mod tests {
             let error = Query::parse(query).expect_err(query);
             assert_eq!(error.offset, at, "{error}");
             assert!(error.message.contains(part), "{error}");
-        }
-    }
-
-    #[test]
-    fn durations_parse_without_rounding() {
-        assert_eq!(parse_duration("1.303029958s"), Some(1_303_029_958));
-        assert_eq!(parse_duration("20ms"), Some(20_000_000));
-        assert_eq!(parse_duration("3us"), Some(3_000));
-        assert_eq!(parse_duration("2m"), Some(120_000_000_000));
-        assert_eq!(parse_duration("7ns"), Some(7));
-        assert_eq!(parse_duration("7"), None);
-        for bad in ["", "s", ".5s", "-1s", "1.2.3s", "99999999999999999999s", "20000000000s"] {
-            assert_eq!(parse_duration(bad), None, "{bad}");
         }
     }
 

@@ -6,6 +6,7 @@
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::{Delay, Ppm};
+use squall_trace::quantity::scale_decimal;
 pub use squall_trace::text::format_ppm;
 
 /// A probability of 1, in parts per million.
@@ -14,14 +15,9 @@ pub const PPM_ONE: Ppm = 1_000_000;
 /// The longest duration that a scenario can specify: one year.
 pub const MAX_DURATION: Nanos = 365 * 24 * 3600 * 1_000_000_000;
 
-const UNITS: [(&str, u64); 6] = [
-    ("m", 60_000_000_000),
-    ("s", 1_000_000_000),
-    ("ms", 1_000_000),
-    ("us", 1_000),
-    ("µs", 1_000),
-    ("ns", 1),
-];
+/// The units in which durations are written, from the largest to the smallest.
+const UNITS: [(&str, u64); 5] =
+    [("m", 60_000_000_000), ("s", 1_000_000_000), ("ms", 1_000_000), ("us", 1_000), ("ns", 1)];
 
 /// Parses a duration such as `1.5s`.
 ///
@@ -29,10 +25,7 @@ const UNITS: [(&str, u64); 6] = [
 /// [`MAX_DURATION`].
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Nanos> {
-    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-    let (digits, unit) = text.split_at(split);
-    let (_, nanos) = UNITS.iter().find(|(name, _)| *name == unit.trim_start())?;
-    scaled(digits, u128::from(*nanos)).filter(|nanos| *nanos <= MAX_DURATION)
+    squall_trace::quantity::parse_duration(text).filter(|nanos| *nanos <= MAX_DURATION)
 }
 
 /// Formats a duration without losing precision. Uses a whole number of at most four digits if
@@ -69,38 +62,13 @@ pub fn parse_ppm(text: &str) -> Option<Ppm> {
     } else {
         (text, PPM_ONE.into())
     };
-    let parts = scaled(digits.trim_end(), whole)?;
+    let parts = scale_decimal(digits.trim_end(), whole)?;
     Ppm::try_from(parts).ok().filter(|parts| *parts <= PPM_ONE)
 }
 
 /// Serializes a seed. TOML integers are signed, so the largest seeds are written as strings.
 pub(crate) fn write_seed(seed: u64) -> Json {
     i64::try_from(seed).map_or_else(|_| seed.to_string().into(), Json::from)
-}
-
-/// Multiplies the decimal number in `digits` by `scale`. Returns `None` unless the product is an
-/// integer that fits in a `u64`.
-fn scaled(digits: &str, scale: u128) -> Option<u64> {
-    let (mantissa, exponent) = match digits.split_once(['e', 'E']) {
-        Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),
-        None => (digits, 0),
-    };
-    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-    let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if whole.is_empty() || mantissa.ends_with('.') || !plain(whole) || !plain(fraction) {
-        return None;
-    }
-    let fraction = fraction.trim_end_matches('0');
-    let number: u128 = format!("{whole}{fraction}").parse().ok()?;
-    let exponent = exponent.checked_sub(i32::try_from(fraction.len()).ok()?)?;
-    let power = 10_u128.checked_pow(exponent.unsigned_abs())?;
-    let product = number.checked_mul(scale)?;
-    let product = if exponent >= 0 {
-        product.checked_mul(power)?
-    } else {
-        product.is_multiple_of(power).then(|| product / power)?
-    };
-    u64::try_from(product).ok()
 }
 
 /// Serializes a delay distribution in scenario syntax.

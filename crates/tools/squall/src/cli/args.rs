@@ -78,11 +78,7 @@ impl OverrideArgs {
 
 /// Parses a duration with a unit, such as `500ms`, `90s`, `3m` or `2h`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let hours = text.strip_suffix('h').and_then(|hours| hours.parse::<u64>().ok());
-    let seconds = hours.and_then(|hours| hours.checked_mul(3600)).map(Duration::from_secs);
-    let shorter =
-        || squall_scenario::parse::quantity::parse_duration(text).map(Duration::from_nanos);
-    seconds.or_else(shorter).ok_or_else(|| {
+    squall_trace::quantity::parse_duration(text).map(Duration::from_nanos).ok_or_else(|| {
         format!(
             "invalid duration `{text}`: expected a number and a unit, such as 500ms, 90s or \
                  2h"

@@ -182,5 +182,5 @@ fn parse_time(text: &str) -> Result<Nanos, CommandError> {
             "invalid time `{text}`: expected a number and a unit, such as 1.4905s or 20ms"
         ))
     };
-    squall_trace::query::parse_duration(text).ok_or_else(expected)
+    squall_trace::quantity::parse_duration(text).ok_or_else(expected)
 }

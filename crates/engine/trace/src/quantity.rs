@@ -1,0 +1,71 @@
+//! Parsing of durations and other decimal quantities, for scenarios, filters and flags.
+//!
+//! All conversions use integer arithmetic on the decimal digits, so values are exact and identical
+//! on every platform.
+
+use squall_system::Nanos;
+
+const UNITS: [(&str, Nanos); 7] = [
+    ("h", 3_600_000_000_000),
+    ("m", 60_000_000_000),
+    ("s", 1_000_000_000),
+    ("ms", 1_000_000),
+    ("us", 1_000),
+    ("µs", 1_000),
+    ("ns", 1),
+];
+
+/// Parses a duration such as `7ns`, `3us`, `20ms`, `1.5s`, `2m` or `1h` into nanoseconds.
+///
+/// Returns `None` if the text is malformed, is not a whole number of nanoseconds, or overflows.
+#[must_use]
+pub fn parse_duration(text: &str) -> Option<Nanos> {
+    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
+    let (digits, unit) = text.split_at(split);
+    let (_, nanos) = UNITS.iter().find(|(name, _)| *name == unit.trim_start())?;
+    scale_decimal(digits, u128::from(*nanos))
+}
+
+/// Multiplies the decimal number in `digits` by `scale`. Returns `None` unless the product is an
+/// integer that fits in a `u64`.
+#[must_use]
+pub fn scale_decimal(digits: &str, scale: u128) -> Option<u64> {
+    let (mantissa, exponent) = match digits.split_once(['e', 'E']) {
+        Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),
+        None => (digits, 0),
+    };
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    if whole.is_empty() || mantissa.ends_with('.') || !plain(whole) || !plain(fraction) {
+        return None;
+    }
+    let fraction = fraction.trim_end_matches('0');
+    let number: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let exponent = exponent.checked_sub(i32::try_from(fraction.len()).ok()?)?;
+    let power = 10_u128.checked_pow(exponent.unsigned_abs())?;
+    let product = number.checked_mul(scale)?;
+    let product = if exponent >= 0 {
+        product.checked_mul(power)?
+    } else {
+        product.is_multiple_of(power).then(|| product / power)?
+    };
+    u64::try_from(product).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_parse_without_rounding() {
+        assert_eq!(parse_duration("1.303029958s"), Some(1_303_029_958));
+        assert_eq!(parse_duration("20ms"), Some(20_000_000));
+        assert_eq!(parse_duration("3us"), Some(3_000));
+        assert_eq!(parse_duration("2m"), Some(120_000_000_000));
+        assert_eq!(parse_duration("0.5h"), Some(1_800_000_000_000));
+        assert_eq!(parse_duration("7ns"), Some(7));
+        for bad in ["", "7", "s", ".5s", "-1s", "1.2.3s", "1.5ns", "20000000000s"] {
+            assert_eq!(parse_duration(bad), None, "{bad}");
+        }
+    }
+}
