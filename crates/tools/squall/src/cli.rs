@@ -14,6 +14,7 @@
 
 mod args;
 mod commands;
+mod context;
 mod execution;
 mod exit;
 mod input;
@@ -23,7 +24,8 @@ mod storage;
 use std::process::ExitCode;
 
 use crate::Sut;
-use input::registry;
+use input::registry::Systems;
+use printing::invocation;
 
 /// The output of `--version`: the Squall version, compiler, target and `Cargo.lock` hash. A seed is
 /// only guaranteed to produce the same run if all of these match.
@@ -45,9 +47,12 @@ const BUILD: &str = concat!(
 ///
 /// # Panics
 ///
-/// Panics if it is called twice, if `systems` is empty, or if two systems have the same name.
+/// Panics if `systems` is empty, or if two systems have the same name.
 #[must_use]
 pub fn main(systems: impl Into<Vec<Sut>>) -> ExitCode {
-    registry::register_systems(systems.into());
-    commands::dispatch(commands::Args::from_process())
+    let systems = Systems::new(systems.into());
+    if let Some(command) = systems.default_sut().command() {
+        invocation::set_command_name(command);
+    }
+    commands::dispatch(commands::Args::from_process(), systems)
 }

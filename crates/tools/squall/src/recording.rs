@@ -52,7 +52,7 @@ pub(crate) fn trace_header(sut: &Sut, plan: &Plan, overrides: &[(String, String)
 }
 
 /// A function that simulates one plan, and passes every event to its argument.
-pub(crate) type Run<'a> = &'a dyn Fn(&mut dyn FnMut(&Event)) -> RunReport;
+pub(crate) type Simulate<'a> = &'a dyn Fn(&mut dyn FnMut(&Event)) -> RunReport;
 
 /// A run whose trace has been written.
 pub(crate) struct Recording {
@@ -69,7 +69,7 @@ impl Recording {
         header: &TraceHeader,
         logs: Option<&LogFilter>,
         out: impl Write,
-        run: Run<'_>,
+        run: Simulate<'_>,
     ) -> io::Result<Recording> {
         let mut writer = TraceWriter::new(out, header)?;
         let mut trace = LoadedTrace {
@@ -131,7 +131,7 @@ impl Recording {
         logs: Option<&LogFilter>,
         (hash, signature): (u64, &str),
         create: impl Fn() -> io::Result<W>,
-        run: Run<'_>,
+        run: Simulate<'_>,
     ) -> io::Result<Option<(Recording, W)>> {
         const MAX_ATTEMPTS: usize = 10;
         for attempt in 0..MAX_ATTEMPTS {
@@ -161,7 +161,7 @@ impl Recording {
 }
 
 /// Performs `run`, and returns its report and the lines that explain its first violation.
-pub(crate) fn run_and_explain(run: Run<'_>) -> (RunReport, Vec<String>) {
+pub(crate) fn run_and_explain(run: Simulate<'_>) -> (RunReport, Vec<String>) {
     let mut events = Vec::new();
     let report =
         run(&mut |event| events.extend((event.seq < MAX_BUFFERED_EVENTS).then(|| event.clone())));

@@ -6,13 +6,13 @@ use std::sync::OnceLock;
 
 #[cfg(feature = "html")]
 use squall_report::{ReportInput, SuggestedCommands};
-use squall_scenario::Plan;
 use squall_simulator::{LivenessNote, RunDivergence, RunReport};
 use squall_system::diagnostics::{LogFilter, LogRecord};
 
+use crate::planned_run::PlannedRun;
 use crate::recording::Recording;
 use crate::trace::{Counters, CoveragePoint, Event, History};
-use crate::{Scenario, Sut, Verdict, Violation, logging, recording};
+use crate::{Scenario, Verdict, Violation, logging};
 
 /// The result of running one seed of a [`Simulation`](crate::Simulation).
 ///
@@ -21,17 +21,14 @@ use crate::{Scenario, Sut, Verdict, Violation, logging, recording};
 /// A run can produce millions of events, so they are not stored. The methods that need them run the
 /// seed again, which gives the same events as long as the system is deterministic.
 pub struct SimulationReport {
-    sut: Sut,
-    plan: Plan,
-    overrides: Vec<(String, String)>,
+    run: PlannedRun,
     pub(crate) report: RunReport,
     events: OnceLock<Vec<Event>>,
 }
 
 impl SimulationReport {
-    pub(crate) fn run(sut: Sut, plan: Plan, overrides: Vec<(String, String)>) -> Self {
-        let report = sut.run(&plan, &mut |_| {});
-        SimulationReport { sut, plan, overrides, report, events: OnceLock::new() }
+    pub(crate) fn new(run: PlannedRun) -> Self {
+        SimulationReport { report: run.report(), run, events: OnceLock::new() }
     }
 
     /// Returns this report, or an error if the system can't be simulated.
@@ -42,13 +39,13 @@ impl SimulationReport {
     /// Returns the seed of the run.
     #[must_use]
     pub fn seed(&self) -> u64 {
-        self.plan.seed
+        self.run.plan.seed
     }
 
     /// Returns the scenario, with the overrides and this seed's randomized options applied.
     #[must_use]
     pub fn scenario(&self) -> &Scenario {
-        &self.plan.scenario
+        &self.run.plan.scenario
     }
 
     /// Returns whether the run passed, failed or was inconclusive.
@@ -104,7 +101,7 @@ impl SimulationReport {
     /// `node.workarounds` to false to test the library itself.
     #[must_use]
     pub fn workarounds(&self) -> Vec<&'static str> {
-        self.sut.active_workarounds(&self.plan.scenario)
+        self.run.sut.active_workarounds(&self.run.plan.scenario)
     }
 
     /// Returns the settings and fault kinds that were skipped because the system does not support
@@ -162,7 +159,7 @@ impl SimulationReport {
     /// Runs the seed again and passes each event to `observer`. Returns false if the events differ
     /// from those of the original run, which means that the system is nondeterministic.
     pub fn replay(&self, mut observer: impl FnMut(&Event)) -> bool {
-        self.sut.run(&self.plan, &mut observer).hash == self.report.hash
+        self.run.observe(&mut observer).hash == self.report.hash
     }
 
     /// Runs the seed again and returns the system's `log`, `tracing` and `slog` records that match
@@ -186,8 +183,7 @@ impl SimulationReport {
     #[must_use]
     pub fn explain(&self) -> Option<String> {
         self.violations().first()?;
-        let (rerun, lines) =
-            recording::run_and_explain(&|observer| self.sut.run(&self.plan, observer));
+        let (rerun, lines) = self.run.explain();
         let is_same = rerun.hash == self.report.hash;
         Some(if is_same { lines.join("\n") } else { self.nondeterminism_message() })
     }
@@ -196,12 +192,11 @@ impl SimulationReport {
     pub(crate) fn divergence(&self) -> Option<RunDivergence> {
         let mut events = Vec::new();
         self.replay(|event| events.push(event.clone()));
-        let rerun = |observer: &mut dyn FnMut(&Event)| self.sut.run(&self.plan, observer);
-        squall_simulator::first_divergence(&mut events.into_iter(), rerun).1
+        self.run.compare(&mut events.into_iter()).1
     }
 
     fn nondeterminism_message(&self) -> String {
-        format!("{} is nondeterministic with seed {}", self.sut.name(), self.seed())
+        format!("{} is nondeterministic with seed {}", self.run.sut.name(), self.seed())
     }
 
     /// Runs the seed again and writes its trace as JSON lines, for `squall inspect` and
@@ -212,11 +207,8 @@ impl SimulationReport {
     /// Returns any error from writing to `out`. Also fails if the system is nondeterministic, in
     /// which case the trace that was written is of a different run and should be discarded.
     pub fn write_trace(&self, out: impl Write) -> io::Result<()> {
-        let header = recording::trace_header(&self.sut, &self.plan, &self.overrides);
         let logs = logging::filter_from_env().ok().flatten();
-        let rerun = Recording::new(&header, logs.as_ref(), out, &|observer| {
-            self.sut.run(&self.plan, observer)
-        })?;
+        let rerun = self.run.record(logs.as_ref(), out)?;
         match rerun.report.hash == self.report.hash {
             true => Ok(()),
             false => Err(io::Error::other(self.nondeterminism_message())),
@@ -228,14 +220,10 @@ impl SimulationReport {
         &self,
         create: impl Fn() -> io::Result<W>,
     ) -> io::Result<Option<Recording>> {
-        let header = recording::trace_header(&self.sut, &self.plan, &self.overrides);
         let logs = logging::filter_from_env().ok().flatten();
         let signature = self.report.verdict.signature();
         let expected = (self.report.hash, signature.as_deref().unwrap_or_default());
-        let recorded =
-            Recording::of_failure(&header, logs.as_ref(), expected, create, &|observer| {
-                self.sut.run(&self.plan, observer)
-            })?;
+        let recorded = self.run.record_failure(logs.as_ref(), expected, create)?;
         Ok(recorded.map(|(recording, _)| recording))
     }
 
@@ -260,7 +248,7 @@ impl SimulationReport {
 
 impl fmt::Display for SimulationReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "scenario `{}`, seed {}: ", self.plan.scenario.name, self.seed())?;
+        write!(f, "scenario `{}`, seed {}: ", self.run.plan.scenario.name, self.seed())?;
         match &self.report.verdict {
             Verdict::Pass => {
                 let skipped: Vec<&str> = self.skipped().map(|(item, _)| item).collect();
@@ -284,9 +272,9 @@ impl fmt::Display for SimulationReport {
 impl fmt::Debug for SimulationReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SimulationReport")
-            .field("sut", &self.sut)
-            .field("scenario", &self.plan.scenario.name)
-            .field("seed", &self.plan.seed)
+            .field("sut", &self.run.sut)
+            .field("scenario", &self.run.plan.scenario.name)
+            .field("seed", &self.run.plan.seed)
             .field("verdict", &self.report.verdict)
             .finish_non_exhaustive()
     }

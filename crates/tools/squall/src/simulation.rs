@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use squall_scenario::Case;
 
+use crate::planned_run::PlannedRun;
 use crate::recording::RUNS_DIRECTORY;
 use crate::scenario::{Assertion, ScenarioSource};
 use crate::{Error, Scenario, SimulationReport, Sut};
@@ -133,7 +134,6 @@ impl Simulation {
     }
 
     pub(crate) fn run_scenario(&self, scenario: &Scenario, seed: u64) -> SimulationReport {
-        let plan = squall_simulator::build_plan(scenario, seed);
-        SimulationReport::run(self.sut.clone(), plan, self.overrides.clone())
+        SimulationReport::new(PlannedRun::new(&self.sut, scenario, seed, &self.overrides))
     }
 }

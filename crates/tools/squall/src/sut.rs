@@ -16,7 +16,7 @@ use crate::{Error, InjectedBug};
 const WORKAROUNDS_KEY: &str = "workarounds";
 
 type FromScenario<T> = Arc<dyn Fn(&Scenario) -> T + Send + Sync>;
-type Runner = Arc<dyn Fn(&Plan, &mut dyn FnMut(&Event)) -> RunReport + Send + Sync>;
+pub(crate) type Runner = Arc<dyn Fn(&Plan, &mut dyn FnMut(&Event)) -> RunReport + Send + Sync>;
 
 /// A system under test: a [`System`] implementation with its name, configuration, custom models
 /// and injected bugs.
@@ -239,6 +239,24 @@ impl Sut {
             };
             Error::UnknownBug { id: id.to_owned(), help }
         })
+    }
+
+    /// Passes every run through `wrap`, whose last argument performs the run.
+    #[cfg(feature = "cli")]
+    pub(crate) fn around_runs(
+        mut self,
+        wrap: impl Fn(&Plan, &mut dyn FnMut(&Event), &Runner) -> RunReport
+        + Copy
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
+        let with_bugs = self.bugs.iter_mut().map(|(_, runner)| runner);
+        for runner in with_bugs.chain([&mut self.runner]) {
+            let inner = Arc::clone(runner);
+            *runner = Arc::new(move |plan, observer| wrap(plan, observer, &inner));
+        }
+        self
     }
 
     pub(crate) fn command(&self) -> Option<&str> {

@@ -28,9 +28,10 @@ use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, S
 use clap_complete::Shell;
 
 use crate::cli::args::parse_duration;
+use crate::cli::context::Context;
 use crate::cli::execution::{interrupt, supervisor};
 use crate::cli::exit;
-use crate::cli::input::registry;
+use crate::cli::input::registry::Systems;
 use crate::cli::printing::output::{self, Color, CommandError, Format};
 use crate::cli::printing::progress;
 use check::CheckArgs;
@@ -256,7 +257,7 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
 }
 
 /// Runs the selected subcommand, prints any error, and returns the exit code.
-pub(crate) fn dispatch(args: Args) -> ExitCode {
+pub(crate) fn dispatch(args: Args, systems: Systems) -> ExitCode {
     let color = args.color;
     if args.command.simulates()
         && let Some(code) = supervisor::supervise(args.hang_limit, args.command.run_format(), color)
@@ -267,37 +268,38 @@ pub(crate) fn dispatch(args: Args) -> ExitCode {
         output::eprint_line(&stop.message);
         return stop.code.into();
     }
+    let context = &Context { systems, color };
     let done = match args.command {
-        Command::Run(args) => run::run(&args, color),
-        Command::Replay(args) => replay::replay(&args, color),
-        Command::Shrink(args) => shrink::shrink(&args, color),
-        Command::CrashTest(args) => crash_test::crash_test(&args, color),
-        Command::Inspect(args) => inspect::inspect(&args, color),
-        Command::Report(args) => report::report(&args, color),
-        Command::Corpus(args) => corpus::corpus(&args, color),
-        Command::Init(args) => init::init(args, color),
-        Command::Conformance(args) => conformance::conformance(&args, color),
-        Command::Check(args) => check::check(&args, color),
-        Command::Export(args) => export::export(&args, color),
-        Command::List { what } => list::list(what, color),
-        Command::Schema { what } => list::schema(what),
-        Command::Explain { code } => explain::explain(&code),
+        Command::Run(args) => run::run(&args, context),
+        Command::Replay(args) => replay::replay(&args, context),
+        Command::Shrink(args) => shrink::shrink(&args, context),
+        Command::CrashTest(args) => crash_test::crash_test(&args, context),
+        Command::Inspect(args) => inspect::inspect(&args, context),
+        Command::Report(args) => report::report(&args, context),
+        Command::Corpus(args) => corpus::corpus(&args, context),
+        Command::Init(args) => init::init(args, context),
+        Command::Conformance(args) => conformance::conformance(&args, context),
+        Command::Check(args) => check::check(&args, context),
+        Command::Export(args) => export::export(&args, context),
+        Command::List { what } => list::list(what, context),
+        Command::Schema { what } => list::schema(what, context),
+        Command::Explain { code } => explain::explain(&code, context),
         Command::Completions { shell } => completions::completions(&Args::command(), shell),
         Command::Sweep { command, args } => match command {
-            None => sweep::sweep(&args, color),
-            Some(SweepCommand::Plan(args)) => sweep::plan(&args, color),
+            None => sweep::sweep(&args, context),
+            Some(SweepCommand::Plan(args)) => sweep::plan(&args, context),
             Some(SweepCommand::Merge(args)) => sweep::merge(&args, color),
             Some(SweepCommand::Status(args)) => sweep::status(&args),
         },
-        Command::Worker => sweep::worker(),
-        Command::Hash(args) => hash::print_hashes(&args, color),
+        Command::Worker => sweep::worker(context),
+        Command::Hash(args) => hash::print_hashes(&args, context),
     };
     let code = done.unwrap_or_else(|error: CommandError| {
         output::eprint_line(&error.message);
         error.code
     });
     if code == exit::NONDETERMINISM {
-        registry::server::explain_nondeterminism();
+        context.systems.explain_nondeterminism();
     }
     code.into()
 }

@@ -12,10 +12,11 @@ use squall_scenario::Plan;
 use squall_trace::{Inconclusive, TraceFooter, UnknownCause, Violation};
 
 use crate::cli::args::OutputArgs;
+use crate::cli::context::Context;
 use crate::cli::input::history::{self, CheckResult, HistoryArgs, HistoryVerdict};
 use crate::cli::input::traces;
 use crate::cli::printing::format;
-use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
+use crate::cli::printing::output::{self, CommandError, Format, Style};
 
 /// Arguments of `squall check`.
 #[derive(Debug, Args)]
@@ -30,14 +31,15 @@ pub(crate) struct CheckArgs {
 }
 
 /// Runs `squall check` and returns its exit code.
-pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandError> {
+    let hints = args.history.hints(&context.systems)?;
     let (path, bytes) = history::read_within(&args.target, &args.history)?;
-    let bytes = traces::expand_case(&path, bytes, color)?;
+    let bytes = traces::expand_case(&path, bytes, context)?;
     let found =
-        history::parse(&path, &bytes, &args.history.hints(), args.history.effort.input_limit())?;
+        history::parse(&path, &bytes, &hints, args.history.effort.input_limit(), &context.systems)?;
     let started = Instant::now();
     if !args.output.quiet {
-        output::eprint_line(&banner(&path, &found, color.on_stderr()));
+        output::eprint_line(&banner(&path, &found, context.color.on_stderr()));
     }
     history::print_warnings(&found);
     let mut explained = history::check_history(&found, args.history.effort.after_reading(&bytes));
@@ -45,7 +47,7 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
     if found.format == formats::HistoryFormat::Trace {
         let footer;
         (violations, footer) = check_trace(&path, &bytes, &found.history)?;
-        if (FormatHints { format: None, ..args.history.hints() }) == FormatHints::default() {
+        if (FormatHints { format: None, ..hints }) == FormatHints::default() {
             explained = with_run_verdict(explained, &violations, &footer, &found.history);
         } else {
             // The flags change the meaning of the history.
@@ -60,7 +62,7 @@ pub(crate) fn check(args: &CheckArgs, color: Color) -> Result<u8, CommandError> 
     let result =
         CheckResult { path: &path, input: &found, explained, violations, wall: started.elapsed() };
     let text = match args.output.result.format {
-        Format::Human => result.to_text(color.on_stdout()),
+        Format::Human => result.to_text(context.color.on_stdout()),
         Format::Json => result.to_json(),
     };
     output::print_result(&text)?;

@@ -4,7 +4,7 @@ use clap::Command;
 use clap_complete::Shell;
 
 use crate::cli::exit;
-use crate::cli::printing::format;
+use crate::cli::printing::invocation;
 use crate::cli::printing::output::{self, CommandError};
 
 /// Returns a copy of the command without its hidden subcommands.
@@ -19,7 +19,7 @@ pub(crate) fn completions(squall: &Command, shell: Shell) -> Result<u8, CommandE
     clap_complete::generate(
         shell,
         &mut without_hidden_commands(squall),
-        format::invocation_name(),
+        invocation::executable_name(),
         &mut text,
     );
     output::print_raw(&String::from_utf8_lossy(&text))?;

@@ -8,20 +8,20 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use clap::Args as ClapArgs;
-use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_subprocess::{PROTOCOL_LOG_TARGET, PROTOCOL_VERSION};
 use squall_system::diagnostics::DiagnosticsContext;
 use squall_system::{NodeId, RaftEventKinds, RestartContract};
 use squall_trace::{Verdict, Violation};
 
-use crate::cli::execution::record;
+use crate::cli::context::Context;
+use crate::cli::execution::record::TraceDifference;
 use crate::cli::exit;
 use crate::cli::input::find;
-use crate::cli::input::registry;
-use crate::cli::input::registry::subprocess::{self, PREFIX};
-use crate::cli::printing::format;
-use crate::cli::printing::output::{self, Color, CommandError, Style};
+use crate::cli::input::registry::subprocess::PREFIX;
+use crate::cli::printing::output::{self, CommandError, Style};
+use crate::cli::printing::{format, invocation};
+use crate::planned_run::PlannedRun;
 
 /// The number of characters of a protocol line to show.
 const MAX_LINE_CHARS: usize = 600;
@@ -35,18 +35,18 @@ pub(crate) struct ConformanceArgs {
 }
 
 /// Runs `squall conformance` and returns its exit code.
-pub(crate) fn conformance(args: &ConformanceArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn conformance(args: &ConformanceArgs, context: &Context) -> Result<u8, CommandError> {
     let command = args.command.join(" ");
     let command = command.strip_prefix(PREFIX).unwrap_or(&command);
     let print = |is_ok: bool, step: &str, text: &str| {
         let (word, style) = if is_ok { ("ok", Style::Success) } else { ("FAIL", Style::Failure) };
-        let label = output::label(word, style, color.on_stdout());
+        let label = output::label(word, style, context.color.on_stdout());
         // Only the first line is prose. The others quote the protocol and must stay intact.
         let (summary, details) = text.split_at(text.find('\n').unwrap_or(text.len()));
         let summary = format::wrap_text(&format!("{step}: {summary}"), 10, 10);
         output::print_result(&format!("{label}  {summary}{details}\n"))
     };
-    let sut = match subprocess::sut_for_command(command) {
+    let sut = match context.systems.subprocess(command) {
         Ok(sut) => sut,
         Err(error) if error.has_started() => {
             return print(false, "describe", &error.to_string()).map(|()| exit::FAIL);
@@ -72,8 +72,8 @@ pub(crate) fn conformance(args: &ConformanceArgs, color: Color) -> Result<u8, Co
             ("workload.pace", "{ closed = { think = '50ms' } }"),
         ];
         let overrides = overrides.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let plan = squall_simulator::build_plan(&find::built_in(name, &overrides, color)?, 1);
-        match check(&plan) {
+        let run = find::built_in(name, &overrides, context)?.plan(1, &overrides);
+        match check(&run) {
             Ok(report) => {
                 undeclared = undeclared.union(report.raft_events.difference(contract.raft_events));
                 let operations =
@@ -86,7 +86,7 @@ pub(crate) fn conformance(args: &ConformanceArgs, color: Color) -> Result<u8, Co
             }
             Err(problem) => {
                 print(false, name, &problem)?;
-                let reproduce = registry::reproduce_command(name, plan.seed, &overrides);
+                let reproduce = invocation::reproduce_command(name, run.plan.seed, &overrides);
                 output::print_result(&output::detail("reproduce", &reproduce))?;
                 return Ok(exit::FAIL);
             }
@@ -105,12 +105,12 @@ pub(crate) fn conformance(args: &ConformanceArgs, color: Color) -> Result<u8, Co
 
 /// Runs a plan twice. Returns an explanation if the program breaks the protocol, crashes, is
 /// nondeterministic or serves no requests.
-fn check(plan: &Plan) -> Result<RunReport, String> {
+fn check(run: &PlannedRun) -> Result<RunReport, String> {
     // The latest request to each node, and its response if there was one.
     let exchanges = Arc::new(Mutex::new(BTreeMap::<NodeId, Vec<String>>::new()));
     let sink = Arc::clone(&exchanges);
     let filter = PROTOCOL_LOG_TARGET.parse().expect("a target is a valid filter");
-    let context = DiagnosticsContext::current().with_log_sink(filter, move |record| {
+    let session = DiagnosticsContext::current().with_log_sink(filter, move |record| {
         let mut exchanges = sink.lock().unwrap_or_else(PoisonError::into_inner);
         let lines = exchanges.entry(record.turn.node).or_default();
         if record.message.starts_with('>') {
@@ -119,7 +119,7 @@ fn check(plan: &Plan) -> Result<RunReport, String> {
         lines.push(format::truncate(&record.message, MAX_LINE_CHARS));
     });
     let mut events = Vec::new();
-    let report = context.scope(|| registry::run(plan, &mut |event| events.push(event.clone())));
+    let report = session.scope(|| run.observe(&mut |event| events.push(event.clone())));
     if let Verdict::Fail(violations) = &report.verdict
         && let Some(violation) = violations.iter().find(|found| is_adapter_bug(found))
     {
@@ -133,11 +133,11 @@ fn check(plan: &Plan) -> Result<RunReport, String> {
         }
         return Err(text);
     }
-    if let (_, Some(difference)) = record::run_compared(plan, &mut events.into_iter()) {
+    if let (_, Some(divergence)) = run.compare(&mut events.into_iter()) {
         return Err(format!(
             "the program is nondeterministic; it must use `now` as its only clock and \
                  `seed` as its only source of randomness\n{}",
-            difference.to_text(false)
+            TraceDifference::from(divergence).to_text(false)
         ));
     }
     if report.counters.ok == 0 {

@@ -28,12 +28,15 @@ use squall_simulator::RunReport;
 use squall_trace::Verdict;
 use toml::Spanned;
 
+use crate::Sut;
 use crate::cli::args::OutputArgs;
+use crate::cli::context::Context;
 use crate::cli::execution::case::{self, CaseOutcome};
 use crate::cli::exit;
-use crate::cli::input::{find, registry, traces};
-use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
-use crate::cli::printing::{format, progress};
+use crate::cli::input::find;
+use crate::cli::input::traces::{self, RecordedRun};
+use crate::cli::printing::output::{self, CommandError, Format, Style};
+use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
 
 /// The name of the JSON Schema file for cases. If the corpus directory contains this file, new
@@ -75,14 +78,14 @@ const CORPUS_MARKER: &str = ".corpus";
 const CASE_SUFFIX: &str = ".case.toml";
 
 /// Runs `squall corpus` and returns its exit code.
-pub(crate) fn corpus(args: &CorpusArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn corpus(args: &CorpusArgs, context: &Context) -> Result<u8, CommandError> {
     match &args.command {
-        CorpusCommand::Add(what) => add(what, &args.dir, color),
+        CorpusCommand::Add(what) => add(what, &args.dir, context),
         CorpusCommand::Verify(what) => {
             let policy = if what.allow_drift { OnDrift::Allow } else { OnDrift::Fail };
-            verify(&what.output, policy, &args.dir, color)
+            verify(&what.output, policy, &args.dir, context)
         }
-        CorpusCommand::Update(what) => verify(what, OnDrift::Record, &args.dir, color),
+        CorpusCommand::Update(what) => verify(what, OnDrift::Record, &args.dir, context),
     }
 }
 
@@ -141,15 +144,15 @@ pub(crate) struct CorpusAddArgs {
 pub(crate) fn add(
     args: &CorpusAddArgs,
     directory: &Path,
-    color: Color,
+    context: &Context,
 ) -> Result<u8, CommandError> {
     let source = saved_runs::resolve(&args.target)?;
     let name = source.display().to_string();
-    let mut case = match find::is_case(&source)? {
-        true => case_from_case(args, &source, color)?,
-        false => case_from_trace(args, &source)?,
+    let (mut case, sut) = match find::is_case(&source)? {
+        true => case_from_case(args, &source, context)?,
+        false => case_from_trace(args, &source, context)?,
     };
-    let (outcome, report) = round_trip(&case, color)?;
+    let (outcome, report) = round_trip(&case, context)?;
     if let (ExpectedCaseVerdict::Fail { signature, .. }, CaseOutcome::NotReproduced) =
         (&case.expect, outcome)
     {
@@ -165,7 +168,7 @@ pub(crate) fn add(
             format!("cannot add {name} to the corpus: {}", describe(&case, outcome, &report));
         return Err(CommandError::new(outcome.exit_code(), message));
     }
-    record_run(&mut case, outcome, &report);
+    record_run(&mut case, &sut, outcome, &report);
     let path = directory.join(case_path(&case, &report));
     if path.exists() {
         return Err(CommandError::bad_input(format!("{} already exists", path.display())));
@@ -178,7 +181,7 @@ pub(crate) fn add(
     saved_runs::protect(&source);
     let mut text = format!(
         "{}  {}  {}\n",
-        output::label("added", Style::Success, color.on_stdout()),
+        output::label("added", Style::Success, context.color.on_stdout()),
         path.display(),
         case::format_expectation(&case.expect)
     );
@@ -202,11 +205,11 @@ pub(crate) fn add(
 ///
 /// Nothing is stored for a case that should pass but still fails, because fixing the bug will
 /// change its run. A case that should pass always names its system, so that no other can pass it.
-fn record_run(case: &mut Case, outcome: CaseOutcome, report: &RunReport) {
-    let origin = case::origin(&case.scenario, report.hash, report.events);
+fn record_run(case: &mut Case, sut: &Sut, outcome: CaseOutcome, report: &RunReport) {
+    let origin = case::origin(sut, report.hash, report.events);
     case.recorded = (outcome == CaseOutcome::AsExpected).then_some(origin);
     if matches!(case.expect, ExpectedCaseVerdict::Pass { .. }) && case.scenario.sut.is_none() {
-        case.scenario.sut = Some(registry::default_sut().name().to_owned());
+        case.scenario.sut = Some(sut.name().to_owned());
     }
     if report.verdict == Verdict::Pass {
         case::add_guard(case, report);
@@ -215,16 +218,21 @@ fn record_run(case: &mut Case, outcome: CaseOutcome, report: &RunReport) {
 
 /// Returns the command line that runs a `corpus` subcommand on `directory`.
 fn corpus_command(subcommand: &str, directory: &Path) -> String {
-    let command = format!("{} corpus {subcommand}", registry::command_name());
+    let command = format!("{} corpus {subcommand}", invocation::command_name());
     match directory == Path::new(DEFAULT_DIRECTORY) {
         true => command,
         false => format!("{command} --dir {}", format::quote_path(directory)),
     }
 }
 
-/// Builds a case from the trace at `path`.
-fn case_from_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandError> {
-    let (_, plan, footer) = traces::read_metadata(path)?;
+/// Builds a case from the trace at `path`, and returns it with its system.
+fn case_from_trace(
+    args: &CorpusAddArgs,
+    path: &Path,
+    context: &Context,
+) -> Result<(Case, Sut), CommandError> {
+    let RecordedRun { run, footer, .. } = traces::read(path, context)?;
+    let plan = &run.plan;
     let name = &plan.scenario.name;
     let seed = plan.seed;
     let expect = expectation(args, footer.signature.clone())?;
@@ -234,17 +242,20 @@ fn case_from_trace(args: &CorpusAddArgs, path: &Path) -> Result<Case, CommandErr
         None if reason.is_empty() => format!("{name} with seed {seed}"),
         None => reason,
     };
-    let run = (seed, plan.faults.as_slice());
-    let report = registry::run(&plan, &mut |_| {});
-    let recorded = case::origin(&plan.scenario, report.hash, report.events);
-    let mut case = Case::from_run(title, expect, &plan.scenario, run, recorded);
+    let report = run.report();
+    let recorded = case::origin(&run.sut, report.hash, report.events);
+    let mut case = Case::from_run(title, expect, &plan.scenario, (seed, &plan.faults), recorded);
     case::list_other_violations(&mut case, &report);
-    Ok(case)
+    Ok((case, run.sut))
 }
 
 /// Loads the case at `path` and applies the `--expect` and `--title` flags to it.
-fn case_from_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Case, CommandError> {
-    let mut case = find::load_case(path, &[], color)?;
+fn case_from_case(
+    args: &CorpusAddArgs,
+    path: &Path,
+    context: &Context,
+) -> Result<(Case, Sut), CommandError> {
+    let (mut case, run) = find::load_case(path, context)?;
     if args.expect.is_some() {
         case.expect = expectation(args, case.expect.signature().map(str::to_owned))?;
     }
@@ -256,11 +267,10 @@ fn case_from_case(args: &CorpusAddArgs, path: &Path, color: Color) -> Result<Cas
     if let Some(title) = &args.title {
         case.title.clone_from(title);
     }
-    let report =
-        registry::run(&squall_simulator::build_plan(&case.scenario, case.seed), &mut |_| {});
+    let report = run.report();
     case::list_other_violations(&mut case, &report);
-    case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));
-    Ok(case)
+    case.recorded = Some(case::origin(&run.sut, report.hash, report.events));
+    Ok((case, run.sut))
 }
 
 fn expectation(
@@ -280,9 +290,9 @@ fn expectation(
 
 /// Checks that a case survives serialization, by writing it as TOML, parsing the TOML and running
 /// the result. Fails if the trace hash differs from that of the original run.
-fn round_trip(case: &Case, color: Color) -> Result<(CaseOutcome, RunReport), CommandError> {
-    let read = find::parse_case("the new case", case.to_toml().as_bytes(), &[], color)?;
-    let (outcome, report) = case::run(&read)?;
+fn round_trip(case: &Case, context: &Context) -> Result<(CaseOutcome, RunReport), CommandError> {
+    let (read, run) = find::parse_case("the new case", case.to_toml().as_bytes(), &[], context)?;
+    let (outcome, report) = case::run(&read, &run)?;
     let hash = squall_trace::format_hash(report.hash);
     if case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash) {
         return Err(CommandError::bad_input(
@@ -366,7 +376,7 @@ fn verify(
     args: &OutputArgs,
     on_drift: OnDrift,
     directory: &Path,
-    color: Color,
+    context: &Context,
 ) -> Result<u8, CommandError> {
     let started = Instant::now();
     let entries = entries(directory)?;
@@ -378,14 +388,14 @@ fn verify(
     for (done, path) in entries.iter().enumerate() {
         progress::VERIFIED.set(done as u64, entries.len() as u64);
         let verified = match is_case(path) {
-            true => verify_case(path, on_drift, directory, color)?,
-            false => verify_trace(path, on_drift)?,
+            true => verify_case(path, on_drift, directory, context)?,
+            false => verify_trace(path, on_drift, context)?,
         };
         outcomes.push(verified.outcome);
         let is_routine = verified.outcome == CaseOutcome::AsExpected && !verified.is_updated;
         let text = match args.result.format {
             Format::Human if args.quiet && is_routine => continue,
-            Format::Human => render_text(&verified, color.on_stdout()),
+            Format::Human => render_text(&verified, context.color.on_stdout()),
             Format::Json => json_line(&verified),
         };
         output::print_result(&text)?;
@@ -395,7 +405,7 @@ fn verify(
     let text = match args.result.format {
         Format::Human => format!(
             "{}  {passed} of {} verified in {}\n",
-            output::label("corpus", Style::Plain, color.on_stdout()),
+            output::label("corpus", Style::Plain, context.color.on_stdout()),
             format::format_count(outcomes.len() as u64, "file", "files"),
             format::format_wall_time(started.elapsed()),
         ),
@@ -412,13 +422,13 @@ fn verify_case(
     path: &Path,
     on_drift: OnDrift,
     directory: &Path,
-    color: Color,
+    context: &Context,
 ) -> Result<VerifiedFile, CommandError> {
-    let mut case = find::load_case(path, &[], color)?;
-    let (mut outcome, report) = case::run(&case)?;
+    let (mut case, run) = find::load_case(path, context)?;
+    let (mut outcome, report) = case::run(&case, &run)?;
     let is_valid = outcome == CaseOutcome::AsExpected;
     let is_updated =
-        is_valid && on_drift == OnDrift::Record && update_case(path, &mut case, &report)?;
+        is_valid && on_drift == OnDrift::Record && update_case(path, &mut case, &run.sut, &report)?;
     if is_valid && on_drift == OnDrift::Fail && case::has_drifted(&case, &report) {
         outcome = CaseOutcome::Drifted;
     }
@@ -430,9 +440,10 @@ fn verify_case(
         CaseOutcome::NotReproduced if has_passed => {
             Some(format!("{} {quoted} --expect pass", corpus_command("add", directory)))
         }
-        _ => Some(format!("{} replay {quoted}", registry::command_name())),
+        _ => Some(format!("{} replay {quoted}", invocation::command_name())),
     };
-    let mut message = describe(&case, outcome, &report) + &case::hash_change_note(&case, &report);
+    let mut message =
+        describe(&case, outcome, &report) + &case::hash_change_note(&case, &run.sut, &report);
     if is_valid && has_passed && !case::has_guard(&case) {
         message.push_str("  (no required coverage or checks)");
     }
@@ -473,10 +484,15 @@ fn describe(case: &Case, outcome: CaseOutcome, report: &RunReport) -> String {
 ///
 /// If the case has no recorded hash, one is only added if `corpus add` created the case before its
 /// bug was fixed. Handwritten cases are left unchanged, because they don't pin a trace.
-fn update_case(path: &Path, case: &mut Case, report: &RunReport) -> Result<bool, CommandError> {
+fn update_case(
+    path: &Path,
+    case: &mut Case,
+    sut: &Sut,
+    report: &RunReport,
+) -> Result<bool, CommandError> {
     let text = String::from_utf8_lossy(&crate::lookup::read(path)?).into_owned();
     let updated = if case::has_drifted(case, report) {
-        let origin = case::origin(&case.scenario, report.hash, report.events);
+        let origin = case::origin(sut, report.hash, report.events);
         let updated = replace_origin(&text, &origin).ok_or_else(|| {
             CommandError::bad_input(format!(
                 "cannot update the `recorded` table in {}",
@@ -486,7 +502,7 @@ fn update_case(path: &Path, case: &mut Case, report: &RunReport) -> Result<bool,
         case.recorded = Some(origin);
         updated
     } else if let (None, Some(head)) = (&case.recorded, text.strip_suffix(&case.to_toml())) {
-        record_run(case, CaseOutcome::AsExpected, report);
+        record_run(case, sut, CaseOutcome::AsExpected, report);
         format!("{head}{}", case.to_toml())
     } else {
         return Ok(false);
@@ -517,10 +533,15 @@ fn replace_origin(text: &str, origin: &CaseOrigin) -> Option<String> {
     Some(text)
 }
 
-fn verify_trace(path: &Path, on_drift: OnDrift) -> Result<VerifiedFile, CommandError> {
-    let (code, actual) = traces::replay_quietly(path)?;
+fn verify_trace(
+    path: &Path,
+    on_drift: OnDrift,
+    context: &Context,
+) -> Result<VerifiedFile, CommandError> {
+    let (code, actual) = traces::replay_quietly(path, context)?;
     let has_changed = matches!(code, exit::NOT_REPRODUCED | exit::NONDETERMINISM);
-    let is_updated = has_changed && on_drift == OnDrift::Record && traces::record_again(path)?;
+    let is_updated =
+        has_changed && on_drift == OnDrift::Record && traces::record_again(path, context)?;
     let expect = "the recorded events".to_owned();
     let (outcome, message) = match code {
         _ if is_updated || !has_changed => (CaseOutcome::AsExpected, expect.clone()),
@@ -532,7 +553,7 @@ fn verify_trace(path: &Path, on_drift: OnDrift) -> Result<VerifiedFile, CommandE
             format!("expected {expect}, but the events differ between runs"),
         ),
     };
-    let replay = format!("{} replay {}", registry::command_name(), format::quote_path(path));
+    let replay = format!("{} replay {}", invocation::command_name(), format::quote_path(path));
     Ok(VerifiedFile {
         path: path.display().to_string(),
         expect,

@@ -13,18 +13,19 @@ use serde_json::{Value, json};
 use squall_scenario::{Crash, CrashMode, CrashPoint, Fault, FaultTarget, Plan};
 use squall_simulator::crash_test::{CrashTestOptions, CrashTestPlanError, CrashTestReport};
 use squall_sweep::Shard;
+use squall_trace::Event;
 
 use crate::cli::args::{OutputArgs, OverrideArgs, SeedArgs, parse_duration};
-use crate::cli::execution::record;
+use crate::cli::context::Context;
 use crate::cli::execution::signals::Signals;
 use crate::cli::exit;
 use crate::cli::input::find::{self, LoadedScenario};
-use crate::cli::input::registry;
-use crate::cli::printing::output::{self, Color, CommandError, Format, Style, label};
-use crate::cli::printing::{format, progress};
+use crate::cli::printing::output::{self, CommandError, Format, Style, label};
+use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::{destination, failures, saved_runs};
-use crate::lookup;
+use crate::planned_run::PlannedRun;
 use crate::seed::Seed;
+use crate::{Sut, lookup};
 
 /// Arguments of `squall crash-test`.
 #[derive(Debug, ClapArgs)]
@@ -71,23 +72,23 @@ struct SavedFailure {
 }
 
 /// Runs `squall crash-test` and returns its exit code.
-pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn crash_test(args: &CrashTestArgs, context: &Context) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     destination::prepare_output_path(
         &[args.out.as_deref()],
         &[lookup::path_of(&args.scenario).as_deref()],
     )?;
     let overrides = args.overrides.to_pairs();
-    let LoadedScenario { scenario, case, .. } =
-        find::load_scenario_or_case(&args.scenario, &overrides, color)?;
+    let LoadedScenario { sut, scenario, case, .. } =
+        find::load_scenario(&args.scenario, &overrides, context)?;
     let seed = args
         .seed
         .seed
         .or(case.as_ref().map(|case| Seed::from_case(case.seed)))
         .unwrap_or_else(Seed::random);
     let plan = squall_simulator::build_plan(&scenario, seed.value);
-    crate::error::check_setup(&registry::run(&plan, &mut |_| {}))?;
-    let mut run = registry::run;
+    crate::error::check_setup(&sut.run(&plan, &mut |_| {}))?;
+    let mut run = |plan: &Plan, observer: &mut dyn FnMut(&Event)| sut.run(plan, observer);
     let plan = squall_simulator::crash_test::limit_plan_operations(
         &plan,
         args.operations as usize,
@@ -95,7 +96,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
     )
     .map_err(|error| unsuitable_scenario(error, &args.scenario, seed.value, &overrides))?;
     if !args.output.quiet {
-        let label = label("testing", Style::Plain, color.on_stderr());
+        let label = label("testing", Style::Plain, context.color.on_stderr());
         output::eprint_line(&format!("{label}  {}", banner(&plan)));
     }
     let extent = CrashTestOptions {
@@ -116,14 +117,14 @@ pub(crate) fn crash_test(args: &CrashTestArgs, color: Color) -> Result<u8, Comma
     let kept = found
         .failures
         .iter()
-        .map(|(signature, (count, plan))| save_failure(signature, *count, plan));
+        .map(|(signature, (count, plan))| save_failure(signature, *count, &sut, plan));
     let kept = kept.collect::<Result<Vec<SavedFailure>, CommandError>>()?;
     let document = to_json(&plan, args, &found, &kept);
     if let Some(path) = &args.out {
         saved_runs::write_atomically(path, |out| writeln!(out, "{document:#}"))?;
     }
     output::print_result(&match args.output.result.format {
-        Format::Human => render_text(&found, &kept, started.elapsed(), color.on_stdout()),
+        Format::Human => render_text(&found, &kept, started.elapsed(), context.color.on_stdout()),
         Format::Json => format!("{document}\n"),
     })?;
     Ok(signals.exit_code().unwrap_or_else(|| exit_code(&found)))
@@ -138,7 +139,7 @@ fn unsuitable_scenario(
 ) -> CommandError {
     match error {
         CrashTestPlanError::AlreadyFails(signature) => {
-            let command = registry::reproduce_command(scenario, seed, overrides);
+            let command = invocation::reproduce_command(scenario, seed, overrides);
             let message = format!(
                 "the scenario fails even without an added crash: {signature}\n  \
                      {command}"
@@ -177,10 +178,14 @@ fn banner(plan: &Plan) -> String {
 }
 
 /// Reruns a failing plan to save its trace.
-fn save_failure(signature: &str, count: u64, plan: &Plan) -> Result<SavedFailure, CommandError> {
-    let header = record::trace_header(plan, &[]);
-    let hash = registry::run(plan, &mut |_| {}).hash;
-    let saved = failures::save(plan, &header, (hash, signature), None, None).trace;
+fn save_failure(
+    signature: &str,
+    count: u64,
+    sut: &Sut,
+    plan: &Plan,
+) -> Result<SavedFailure, CommandError> {
+    let run = PlannedRun { sut: sut.clone(), plan: plan.clone(), overrides: Vec::new() };
+    let saved = failures::save(&run, (run.report().hash, signature), None, None).trace;
     let trace =
         saved.ok_or_else(|| CommandError::environment(format!("cannot save {signature}")))?;
     let crashes = plan.faults.iter().filter(|fault| fault.id.starts_with("crash"));
@@ -231,7 +236,7 @@ fn render_text(
     };
     for SavedFailure { signature, count, crash, trace } in kept {
         let id = trace.parent().and_then(Path::file_name).unwrap_or_default();
-        let [id, program] = [id.to_string_lossy().into_owned(), registry::command_name()];
+        let [id, program] = [id.to_string_lossy().into_owned(), invocation::command_name()];
         let label = label("FAIL", Style::Failure, color);
         text.push_str(&format!(
             "{label}  {signature}  at {} of {points}\n          first: {crash}\n          \

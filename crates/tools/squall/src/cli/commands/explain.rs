@@ -7,42 +7,45 @@ use squall_scenario::RecoveryBounds;
 use squall_system::RaftVariation;
 use squall_trace::{CoveragePoint, EventKind};
 
+use crate::cli::context::Context;
 use crate::cli::exit;
-use crate::cli::input::{find, registry, signatures};
-use crate::cli::printing::output::{self, Color, CommandError};
-use crate::cli::printing::{format, keys};
+use crate::cli::input::{find, signatures};
+use crate::cli::printing::output::{self, CommandError};
+use crate::cli::printing::{format, invocation, keys};
 use crate::{InjectedBug, built_in};
 
 /// Runs `squall explain`.
-pub(crate) fn explain(word: &str) -> Result<u8, CommandError> {
-    output::print_result(&format::wrap_lines(&explanation(word)?))?;
+pub(crate) fn explain(word: &str, context: &Context) -> Result<u8, CommandError> {
+    output::print_result(&format::wrap_lines(&explanation(word, context)?))?;
     Ok(exit::PASS)
 }
 
-fn explanation(word: &str) -> Result<String, CommandError> {
+fn explanation(word: &str, context: &Context) -> Result<String, CommandError> {
     if let Some(text) = sweep_signature(word) {
         return Ok(text);
     }
     match word.split_once('/') {
         Some(("coverage", name)) => return coverage_point(name),
         Some(("bug", id)) => {
-            return Ok(match registry::injected_bugs().find(|(bug, _)| bug.id == id) {
+            return Ok(match context.systems.injected_bugs().find(|(bug, _)| bug.id == id) {
                 Some((bug, sut_flag)) => injected_bug(bug, &sut_flag),
-                None => injected_bug(registry::default_sut().injected_bug(id)?, ""),
+                None => injected_bug(context.systems.default_sut().injected_bug(id)?, ""),
             });
         }
         _ => {}
     }
     let text = error_code(word).or_else(|| exit_code(word)).or_else(|| check(word));
     let text = text.or_else(|| signature(word)).or_else(|| variation(word)).or_else(|| event(word));
-    let text = text.or_else(|| keys::scenario_key(word)).or_else(|| bare_name(word));
-    text.ok_or_else(|| unknown_term(word))
+    let text = text
+        .or_else(|| keys::scenario_key(word, context.systems.declared_options()))
+        .or_else(|| bare_name(word, context));
+    text.ok_or_else(|| unknown_term(word, context))
 }
 
 /// Explains a name that other commands print without its prefix: a coverage point, an injected bug,
 /// a kind of fault or violation, a node setting, a model or a built-in scenario.
-fn bare_name(word: &str) -> Option<String> {
-    let bug = || registry::injected_bugs().find(|(bug, _)| bug.id == word);
+fn bare_name(word: &str, context: &Context) -> Option<String> {
+    let bug = || context.systems.injected_bugs().find(|(bug, _)| bug.id == word);
     // A sweep names the variants of a fault as in `partition/halves`.
     let fault = word.split('/').next()?;
     let fault = || {
@@ -50,7 +53,9 @@ fn bare_name(word: &str) -> Option<String> {
         let mut disk = kinds.filter(|kind| kind.name() == word.trim_start_matches("disk/"));
         let disk =
             disk.next().map(|kind| format!("disk/{}: {}\n", kind.name(), kind.description()));
-        disk.or_else(|| keys::scenario_key(&format!("fault.{fault}")))
+        disk.or_else(|| {
+            keys::scenario_key(&format!("fault.{fault}"), context.systems.declared_options())
+        })
     };
     let violations = || {
         let all = signatures::all().into_iter().map(|(known, _)| known);
@@ -61,12 +66,12 @@ fn bare_name(word: &str) -> Option<String> {
         (!text.is_empty()).then_some(text)
     };
     let model = || {
-        let model = registry::models().into_iter().find(|model| model.name() == word)?;
+        let model = context.systems.models().into_iter().find(|model| model.name() == word)?;
         Some(format!("{word}: {}\n", model.description()))
     };
     let scenario = || {
         built_in::source_text(word)?;
-        let about = find::built_in(word, &[], Color::Never).ok()?.description;
+        let about = find::built_in(word, &[], context).ok()?.scenario.description;
         Some(format!("{word}: a built-in scenario. {}\n", format::one_line(&about)))
     };
     let meanings = [
@@ -74,7 +79,7 @@ fn bare_name(word: &str) -> Option<String> {
         bug().map(|(bug, sut_flag)| injected_bug(bug, &sut_flag)),
         violations(),
         fault(),
-        keys::scenario_key(&format!("node.{word}")),
+        keys::scenario_key(&format!("node.{word}"), context.systems.declared_options()),
         model(),
         scenario(),
     ];
@@ -160,7 +165,7 @@ fn signature(word: &str) -> Option<String> {
         .filter(|kind| required.is_some_and(|required| required.contains(*kind)))
         .map(|kind| kind.name())
         .collect();
-    let program = registry::command_name();
+    let program = invocation::command_name();
     Some(format!(
         "{signature}: {about}\n  check  {check}: {check_about}\n{}{}{}  next   use `{program} \
              inspect TRACE --why` to find the cause\n",
@@ -214,9 +219,10 @@ fn sweep_signature(word: &str) -> Option<String> {
     ))
 }
 
-fn unknown_term(word: &str) -> CommandError {
+fn unknown_term(word: &str, context: &Context) -> CommandError {
     let suffix = format!(".{word}");
-    let paths = keys::all_key_docs().into_iter().map(|key| key.path);
+    let paths =
+        keys::all_key_docs(context.systems.declared_options()).into_iter().map(|key| key.path);
     let keys: Vec<String> = paths.filter(|path| path.ends_with(&suffix)).take(3).collect();
     let hint = match signatures::hint(word) {
         _ if !keys.is_empty() => format!("; did you mean a key such as `{}`?", keys.join("` or `")),
@@ -233,7 +239,7 @@ fn unknown_term(word: &str) -> CommandError {
 
 fn injected_bug(bug: &InjectedBug, sut_flag: &str) -> String {
     let InjectedBug { id, description: about, origin, trigger, scenario, .. } = bug;
-    let program = registry::command_name();
+    let program = invocation::command_name();
     // Print each name in a form that `squall explain` accepts.
     let names = bug.expected.iter().map(|name| match name.contains('/') {
         true => (*name).to_owned(),
@@ -291,19 +297,22 @@ mod tests {
 
     #[test]
     fn every_term_has_an_explanation_that_fits_80_columns() {
-        registry::register_systems(vec![crate::demo::sut()]);
+        let context = Context::for_test();
         let mut words: Vec<String> = Vec::new();
         words.extend(squall_simulator::all_checks().map(|(check, _)| check.to_owned()));
         words.extend(squall_simulator::all_signatures().map(|(signature, _)| signature));
         words.extend(squall_sweep::WORKER_FAILURE_SIGNATURES.iter().map(|one| one.0.to_owned()));
-        words.extend(keys::all_key_docs().into_iter().map(|key| key.path));
+        words.extend(
+            keys::all_key_docs(context.systems.declared_options()).into_iter().map(|key| key.path),
+        );
         words.extend(EventKind::all().map(|(kind, _)| kind.to_owned()));
         words.extend(CoveragePoint::ALL.iter().map(|point| format!("coverage/{}", point.name())));
         words.extend(exit::EXIT_CODES.iter().map(|exit| exit.code.to_string()));
         words.push("S001".to_owned());
         assert!(words.len() > 400, "{words:?}");
         for word in words {
-            let text = explanation(&word).unwrap_or_else(|error| panic!("{}", error.message));
+            let text =
+                explanation(&word, &context).unwrap_or_else(|error| panic!("{}", error.message));
             assert!(text.contains(&word), "{word}: {text}");
             for line in format::wrap_lines(&text).lines() {
                 // Commands must stay copyable.

@@ -8,6 +8,7 @@ use clap::{Args, ValueEnum};
 use squall_history::formats::{FormatHints, HistoryFormat as FileFormat};
 use squall_history::{History, formats};
 
+use crate::cli::context::Context;
 use crate::cli::exit;
 use crate::cli::input::{history, traces};
 use crate::cli::printing::format;
@@ -45,15 +46,15 @@ pub(crate) enum ExportFormat {
 }
 
 /// Runs `squall export`.
-pub(crate) fn export(args: &ExportArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn export(args: &ExportArgs, context: &Context) -> Result<u8, CommandError> {
     let input =
         if args.target == "-" { PathBuf::from("-") } else { saved_runs::resolve(&args.target)? };
     destination::prepare_output_path(&[args.out.as_deref()], &[Some(&input)])?;
     match args.to {
-        ExportFormat::JepsenEdn => export_history(args, formats::write_jepsen_edn, color),
-        ExportFormat::Porcupine => export_history(args, formats::write_porcupine_json, color),
-        ExportFormat::History => export_history(args, formats::write_history_lines, color),
-        ExportFormat::Perfetto => export_perfetto(args, color),
+        ExportFormat::JepsenEdn => export_history(args, formats::write_jepsen_edn, context),
+        ExportFormat::Porcupine => export_history(args, formats::write_porcupine_json, context),
+        ExportFormat::History => export_history(args, formats::write_history_lines, context),
+        ExportFormat::Perfetto => export_perfetto(args, context),
     }
 }
 
@@ -61,22 +62,22 @@ pub(crate) fn export(args: &ExportArgs, color: Color) -> Result<u8, CommandError
 fn export_history(
     args: &ExportArgs,
     write: fn(&History, &mut dyn Write) -> io::Result<()>,
-    color: Color,
+    context: &Context,
 ) -> Result<u8, CommandError> {
     let (path, bytes) = history::read(&args.target)?;
-    let bytes = traces::expand_case(&path, bytes, color)?;
+    let bytes = traces::expand_case(&path, bytes, context)?;
     let hints = FormatHints { format: args.from, ..FormatHints::default() };
-    let found = history::parse(&path, &bytes, &hints, u64::MAX)?;
+    let found = history::parse(&path, &bytes, &hints, u64::MAX, &context.systems)?;
     let count =
         format::format_count(found.history.operations.len() as u64, "operation", "operations");
-    write_export(args, &count, &|out| write(&found.history, out), color)
+    write_export(args, &count, &|out| write(&found.history, out), context.color)
 }
 
 /// Exports the events of a trace for Perfetto.
-fn export_perfetto(args: &ExportArgs, color: Color) -> Result<u8, CommandError> {
-    let events = traces::read_events(&saved_runs::resolve(&args.target)?, color)?;
+fn export_perfetto(args: &ExportArgs, context: &Context) -> Result<u8, CommandError> {
+    let events = traces::read_events(&saved_runs::resolve(&args.target)?, context)?;
     let count = format::format_count(events.len() as u64, "event", "events");
-    write_export(args, &count, &|out| squall_report::write_perfetto(&events, out), color)
+    write_export(args, &count, &|out| squall_report::write_perfetto(&events, out), context.color)
 }
 
 fn write_export(

@@ -2,9 +2,10 @@
 
 use clap::Args as ClapArgs;
 
+use crate::cli::context::Context;
 use crate::cli::exit;
-use crate::cli::input::{find, registry};
-use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::input::find;
+use crate::cli::printing::output::{self, CommandError};
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct HashArgs {
@@ -22,10 +23,10 @@ fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
 }
 
 /// Prints each seed and the hash of its run.
-pub(crate) fn print_hashes(args: &HashArgs, color: Color) -> Result<u8, CommandError> {
-    let scenario = find::load_scenario(&args.scenario, &[], color)?;
+pub(crate) fn print_hashes(args: &HashArgs, context: &Context) -> Result<u8, CommandError> {
+    let loaded = find::load_scenario(&args.scenario, &[], context)?;
     for seed in args.seeds.0..args.seeds.1 {
-        let report = registry::run(&squall_simulator::build_plan(&scenario, seed), &mut |_| {});
+        let report = loaded.plan(seed, &[]).report();
         output::print_result(&format!("{seed} {:016x}\n", report.hash))?;
     }
     Ok(exit::PASS)

@@ -16,11 +16,12 @@ use std::process::Command;
 use std::{fs, io};
 
 use clap::{ArgGroup, Args};
+use squall_system::OptionSpec;
 
+use crate::cli::context::Context;
 use crate::cli::exit;
-use crate::cli::input::registry;
-use crate::cli::printing::format;
 use crate::cli::printing::output::{self, Color, CommandError, Style};
+use crate::cli::printing::{format, invocation};
 use crate::cli::storage::saved_runs;
 
 /// The opening question of interactive `squall init`, which offers six numbered choices.
@@ -101,16 +102,17 @@ const OPENRAFT: Application = application!("openraft": "src/log_store.rs", "src/
 const RAFT_RS: Application = application!("raft-rs": "src/server.rs", "src/storage.rs");
 
 /// Runs `squall init`.
-pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError> {
     let args = prompt_if_interactive(args)?;
     let named = args.system.as_ref().map(PathBuf::from);
     let directory = args.directory.clone().or(named).unwrap_or_else(|| PathBuf::from("."));
     let squall = args.squall.as_deref();
+    let options = context.systems.declared_options();
     let mut files = match &args.system {
-        Some(name) => system_files(name, &dependency_source(squall, "kit")?),
-        None if args.openraft => application_files(OPENRAFT, &directory, squall)?,
-        None if args.raft_rs => application_files(RAFT_RS, &directory, squall)?,
-        None if args.hashicorp => go_files(&directory, squall)?,
+        Some(name) => system_files(name, &dependency_source(squall, "kit")?, options),
+        None if args.openraft => application_files(OPENRAFT, &directory, squall, options)?,
+        None if args.raft_rs => application_files(RAFT_RS, &directory, squall, options)?,
+        None if args.hashicorp => go_files(&directory, squall, options)?,
         None if args.server => {
             let schema = format!("{:#}\n", squall_server::description_schema());
             vec![("server.toml", squall_server::EXAMPLE.to_owned()), ("server.schema.json", schema)]
@@ -118,7 +120,8 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
         None if args.histories => history_check_files(squall)?,
         None => {
             let text = include_str!("init/workflow.yml");
-            repository_files(squall.map(|address| workflow(text, address)).transpose()?)
+            let workflow = squall.map(|address| workflow(text, address)).transpose()?;
+            repository_files(workflow, options)
         }
     };
     files.retain(|(name, text)| {
@@ -133,7 +136,7 @@ pub(crate) fn init(args: InitArgs, color: Color) -> Result<u8, CommandError> {
             "{names} {is} already present with different contents; nothing was written"
         )));
     }
-    let mut text = write_all(&directory, &files, color)?;
+    let mut text = write_all(&directory, &files, context.color)?;
     let here = match directory == Path::new(".") {
         true => String::new(),
         false => format!("cd {} && ", format::quote_path(&directory)),
@@ -192,11 +195,9 @@ fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, Co
     Ok(text)
 }
 
-fn repository_files(workflow: Option<String>) -> Files {
-    let schema = serde_json::to_string_pretty(&squall_scenario::scenario_schema(
-        registry::declared_options(),
-    ))
-    .expect("a JSON value is serializable");
+fn repository_files(workflow: Option<String>, options: &[OptionSpec]) -> Files {
+    let schema = serde_json::to_string_pretty(&squall_scenario::scenario_schema(options))
+        .expect("a JSON value is serializable");
     let mut files = vec![
         (SCENARIO, include_str!("init/scenario.toml").to_owned()),
         ("scenarios/scenario.schema.json", schema + "\n"),
@@ -238,7 +239,7 @@ fn workflow(text: &str, address: &str) -> Result<String, CommandError> {
 }
 
 /// Returns the files for `--system`: the default ones, plus a crate named `name`.
-fn system_files(name: &str, [squall, kit]: &[String; 2]) -> Files {
+fn system_files(name: &str, [squall, kit]: &[String; 2], options: &[OptionSpec]) -> Files {
     let named = |text: &str| rename_crate(text, NAME, name);
     let manifest = named(include_str!("init/system/manifest.toml"))
         .replace("SDK_SOURCE", kit)
@@ -247,7 +248,7 @@ fn system_files(name: &str, [squall, kit]: &[String; 2]) -> Files {
         "# Remove `--set cluster.nodes=1` from the sweeps once your library can elect a leader.\n";
     let workflow = include_str!("init/system/workflow.yml");
     let workflow = workflow.replace("*.toml --seed", "*.toml --set cluster.nodes=1 --seed");
-    let mut files = repository_files(Some(format!("{note}{workflow}")));
+    let mut files = repository_files(Some(format!("{note}{workflow}")), options);
     let one = "# Change this to 3 once your library can elect a leader.\nnodes = 1\n";
     files[0].1 = files[0].1.replace("nodes = 3\n", one);
     files.extend([
@@ -264,13 +265,14 @@ fn application_files(
     (example, manifest, sources): Application,
     directory: &Path,
     squall: Option<&str>,
+    options: &[OptionSpec],
 ) -> Result<Files, CommandError> {
     let [squall, assert] = dependency_source(squall.or(own_checkout()), "assert")?;
     let command = "cargo run --profile test -F cli --example squall --";
     let workflow = include_str!("init/system/workflow.yml")
         .replace("cargo run --release -F cli --", command)
         .replace("run: cargo run", "run: CARGO_PROFILE_TEST_OPT_LEVEL=1 cargo run");
-    let mut files = repository_files(Some(workflow));
+    let mut files = repository_files(Some(workflow), options);
     files.push(("Cargo.toml", manifest.replace("SDK_SOURCE", &assert).replace("SOURCE", &squall)));
     files.extend(sources.iter().map(|(path, text)| (*path, (*text).to_owned())));
     // Like `cargo init`, name the package after its directory, unless a dependency has that name.
@@ -280,7 +282,11 @@ fn application_files(
 }
 
 /// Returns the files for `--hashicorp`: the default ones, plus a Go module.
-fn go_files(directory: &Path, squall: Option<&str>) -> Result<Files, CommandError> {
+fn go_files(
+    directory: &Path,
+    squall: Option<&str>,
+    options: &[OptionSpec],
+) -> Result<Files, CommandError> {
     let checkout = squall.or(own_checkout()).and_then(find_package).ok_or_else(|| {
         CommandError::bad_input("--hashicorp needs --squall <PATH>, a local checkout of Squall")
     })?;
@@ -297,7 +303,7 @@ fn go_files(directory: &Path, squall: Option<&str>) -> Result<Files, CommandErro
         let text = text.trim_start_matches("//go:build go1.26\n\n");
         text.replace("hashicorp-kv", &name).replace("seeds = 1\n", "seeds = 5\n")
     };
-    let mut files = repository_files(None);
+    let mut files = repository_files(None, options);
     files.extend(sources.map(|(path, text)| (path, adapt(text))));
     Ok(files)
 }
@@ -410,7 +416,7 @@ fn prompt_if_interactive(args: InitArgs) -> Result<InitArgs, CommandError> {
     let args = prompt(args, &mut io::stdin().lock(), &mut io::stderr())?;
     output::eprint_line(&format!(
         "\nEquivalent command: {} init{}\n",
-        registry::command_name(),
+        invocation::command_name(),
         flags(&args)
     ));
     Ok(args)
@@ -458,7 +464,7 @@ fn prompt(
         }
         "6" => {
             args.hashicorp = true;
-            let is_checkout = |text: &str| go_files(Path::new("."), Some(text)).map(drop);
+            let is_checkout = |text: &str| go_files(Path::new("."), Some(text), &[]).map(drop);
             let check = |text: &str| is_checkout(text).map_err(message_of);
             args.squall = Some(ask("Path of a checkout of Squall", &check)?);
         }

@@ -10,10 +10,12 @@ use squall_trace::logs::{EventOrLog, interleave};
 use squall_trace::text::{escape_controls, format_event_line, format_log_line};
 use squall_trace::{Checkpoint, Event, EventKind, Query};
 
+use crate::cli::context::Context;
 use crate::cli::execution::logs;
 use crate::cli::exit;
-use crate::cli::input::{registry, traces};
-use crate::cli::printing::output::{self, Color, CommandError, Format};
+use crate::cli::input::traces;
+use crate::cli::printing::invocation;
+use crate::cli::printing::output::{self, CommandError, Format};
 use crate::cli::storage::saved_runs;
 
 /// Arguments of `squall inspect`.
@@ -72,7 +74,7 @@ const CHUNK_BYTES: usize = 1 << 16;
 const SEQ_WIDTH: usize = 5;
 
 /// Runs `squall inspect` and returns its exit code.
-pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, CommandError> {
     // Validate the arguments first, because reading a large trace is slow.
     let query =
         Query::parse(args.query.as_deref().unwrap_or("")).map_err(CommandError::bad_input)?;
@@ -91,7 +93,7 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
     };
     let target = why.map(ExplainTarget::parse).transpose().map_err(CommandError::bad_input)?;
     let path = saved_runs::resolve(run)?;
-    let (events, records) = traces::read_with_logs(&path, args.log.as_ref(), color)?;
+    let (events, records) = traces::read_with_logs(&path, args.log.as_ref(), context)?;
     let limit = args.limit.unwrap_or(usize::MAX);
     match (at, target) {
         (Some(at), _) => output::print_result(&format_state(&events, at, args.format))?,
@@ -116,7 +118,7 @@ pub(crate) fn inspect(args: &InspectArgs, color: Color) -> Result<u8, CommandErr
             });
             let mut wanted = wanted.take(limit).peekable();
             if wanted.peek().is_none() {
-                let program = registry::command_name();
+                let program = invocation::command_name();
                 output::eprint_line(&format!(
                     "no events match; see `{program} list events` for the kinds to use in \
                          filters such as k:raft.role"

@@ -6,9 +6,11 @@ use std::fmt::Display;
 use clap::ValueEnum;
 use squall_trace::{CoveragePoint, EventKind};
 
+use crate::cli::context::Context;
 use crate::cli::exit;
-use crate::cli::input::{find, registry};
-use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::input::find;
+use crate::cli::input::registry::Systems;
+use crate::cli::printing::output::{self, CommandError};
 use crate::cli::printing::{format, keys};
 use crate::{built_in, lookup};
 
@@ -55,22 +57,24 @@ pub(crate) enum SchemaFormat {
 }
 
 /// Runs `squall list`.
-pub(crate) fn list(what: ListTopic, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn list(what: ListTopic, context: &Context) -> Result<u8, CommandError> {
     let text = match what {
-        ListTopic::Scenarios => scenarios(color),
-        ListTopic::Keys => keys::list_keys(),
+        ListTopic::Scenarios => scenarios(context),
+        ListTopic::Keys => keys::list_keys(context.systems.declared_options()),
         ListTopic::Checks => rows(squall_simulator::all_checks()),
         ListTopic::Faults => faults(),
         ListTopic::Coverage => {
             rows(CoveragePoint::ALL.iter().map(|point| (point.name(), point.description())))
         }
-        ListTopic::Bugs => bugs(),
+        ListTopic::Bugs => bugs(&context.systems),
         ListTopic::RaftEvents => raft_events(),
         ListTopic::Events => rows(EventKind::all()),
-        ListTopic::Models => {
-            rows(registry::models().into_iter().map(|model| (model.name(), model.description())))
+        ListTopic::Models => rows(
+            context.systems.models().into_iter().map(|model| (model.name(), model.description())),
+        ),
+        ListTopic::Systems => {
+            rows(context.systems.included().iter().map(|sut| (sut.name(), sut.version())))
         }
-        ListTopic::Systems => rows(registry::names_and_versions()),
     };
     output::print_listing(&text)?;
     Ok(exit::PASS)
@@ -96,9 +100,9 @@ fn faults() -> String {
     rows(items)
 }
 
-fn bugs() -> String {
+fn bugs(systems: &Systems) -> String {
     let mut items = Vec::new();
-    for (bug, sut_flag) in registry::injected_bugs() {
+    for (bug, sut_flag) in systems.injected_bugs() {
         items.push((bug.id, bug.description.to_owned()));
         items.push((
             "",
@@ -156,7 +160,7 @@ const SCENARIO_TOPICS: [(&str, &str); 8] = [
 
 /// Lists the built-in scenarios by topic, followed by the local ones. A local file is omitted if it
 /// is identical to the built-in scenario of the same name, as in a checkout of Squall itself.
-fn scenarios(color: Color) -> String {
+fn scenarios(context: &Context) -> String {
     let mut local = lookup::local_scenario_files();
     local.retain(|file| {
         let built_in = built_in::source_text(&lookup::stem(file)).map(str::as_bytes);
@@ -166,8 +170,10 @@ fn scenarios(color: Color) -> String {
     let built_in_row = |name: &str| {
         let about = match local.iter().find(|file| lookup::stem(file) == name) {
             Some(file) => format!("(shadowed by {})", file.display()),
-            None => find::built_in(name, &[], color)
-                .map_or_else(|_| "not supported by this binary".to_owned(), |s| s.description),
+            None => find::built_in(name, &[], context).map_or_else(
+                |_| "not supported by this binary".to_owned(),
+                |loaded| loaded.scenario.description,
+            ),
         };
         row(name, &about)
     };
@@ -180,8 +186,8 @@ fn scenarios(color: Color) -> String {
     let others = built_in::ALL.iter().map(|(name, _)| *name).filter(|name| !has_topic(name));
     sections.push(("Other", others.map(built_in_row).collect()));
     let local_rows = local.iter().map(|file| {
-        let about = match find::load_scenario(&file.display().to_string(), &[], color) {
-            Ok(scenario) => scenario.description,
+        let about = match find::load_scenario(&file.display().to_string(), &[], context) {
+            Ok(loaded) => loaded.scenario.description,
             Err(_) => format!("invalid; for details, use `squall run {}`", file.display()),
         };
         row(&lookup::stem(file), &about)
@@ -192,10 +198,11 @@ fn scenarios(color: Color) -> String {
 }
 
 /// Runs `squall schema`.
-pub(crate) fn schema(what: SchemaFormat) -> Result<u8, CommandError> {
+pub(crate) fn schema(what: SchemaFormat, context: &Context) -> Result<u8, CommandError> {
+    let options = context.systems.declared_options();
     let schema = match what {
-        SchemaFormat::Scenario => squall_scenario::scenario_schema(registry::declared_options()),
-        SchemaFormat::Case => squall_scenario::case_schema(registry::declared_options()),
+        SchemaFormat::Scenario => squall_scenario::scenario_schema(options),
+        SchemaFormat::Case => squall_scenario::case_schema(options),
         SchemaFormat::Trace => squall_trace::trace_schema(),
         SchemaFormat::Summary => squall_sweep::summary_schema(),
         SchemaFormat::Protocol => squall_subprocess::protocol_schema(),

@@ -15,21 +15,24 @@ use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
 use serde_json::json;
-use squall_scenario::{Case, ExpectedCaseVerdict, Scenario};
+use squall_scenario::{Case, ExpectedCaseVerdict};
 use squall_simulator::RunReport;
 use squall_trace::{TraceHeader, Verdict};
 
 use crate::cli::args::OutputArgs;
+use crate::cli::context::Context;
 use crate::cli::execution::breakpoint::Breakpoint;
 use crate::cli::execution::case::{self, CaseOutcome};
 use crate::cli::execution::logs::{self, LogArgs};
-use crate::cli::execution::{record, rerun};
+use crate::cli::execution::rerun;
 use crate::cli::exit;
+use crate::cli::input::find;
 use crate::cli::input::traces::{self, RecordedRun, ReplayResult};
-use crate::cli::input::{find, registry};
-use crate::cli::printing::format;
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style, detail};
+use crate::cli::printing::{format, invocation};
 use crate::cli::storage::saved_runs;
+use crate::planned_run::PlannedRun;
+use crate::{Sut, recording};
 
 /// Arguments of `squall replay`.
 #[derive(Debug, ClapArgs)]
@@ -51,24 +54,31 @@ pub(crate) struct ReplayArgs {
 }
 
 impl ReplayArgs {
-    /// Calls `run` with the requested log output and breakpoint.
+    /// Makes the nodes of `run` keep their data, if that was requested.
+    fn keep_data(&self, run: &mut PlannedRun, context: &Context) -> Result<(), CommandError> {
+        if let Some(directory) = &self.keep_data {
+            run.sut = context.systems.server_keeping_data(&run.plan.scenario, directory)?;
+        }
+        Ok(())
+    }
+
+    /// Calls `replay`, which simulates `run`, with the requested log output and breakpoint.
     fn debug<T>(
         &self,
-        scenario: &Scenario,
-        header: impl FnOnce() -> TraceHeader,
-        run: impl FnOnce() -> Result<T, CommandError>,
+        run: &PlannedRun,
+        replay: impl FnOnce() -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         self.log.activate()?;
-        if let Some(directory) = &self.keep_data {
-            registry::server::keep_data(scenario, directory)?;
-        }
         match self.break_at {
             Some(seq) => {
                 let found: Result<Breakpoint, String> =
-                    rerun::ask_child(&header(), rerun::Job::Locate(seq))?;
-                found.map_err(CommandError::bad_input)?.session(seq)?.scope(|| logs::printing(run))
+                    rerun::ask_child(run, rerun::Job::Locate(seq))?;
+                found
+                    .map_err(CommandError::bad_input)?
+                    .session(seq)?
+                    .scope(|| logs::printing(replay))
             }
-            None => logs::printing(run),
+            None => logs::printing(replay),
         }
     }
 
@@ -82,25 +92,19 @@ impl ReplayArgs {
 }
 
 /// Runs `squall replay` and returns its exit code.
-pub(crate) fn replay(args: &ReplayArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, CommandError> {
     let path = saved_runs::resolve(&args.target)?;
     if find::is_case(&path)? {
-        return replay_case(args, &path, color);
+        return replay_case(args, &path, context);
     }
-    let recorded = traces::read(&path)?;
-    let name = &recorded.plan.scenario.name;
-    let seed = recorded.plan.seed;
-    args.announce(
-        name,
-        seed,
-        &format::format_count(recorded.footer.events, "event", "events"),
-        color,
-    );
-    let header = || record::trace_header(&recorded.plan, &recorded.header.overrides);
-    let result = args.debug(&recorded.plan.scenario, header, || traces::compare(&recorded))?;
+    let mut recorded = traces::read(&path, context)?;
+    let events = format::format_count(recorded.footer.events, "event", "events");
+    args.announce(&recorded.run.plan.scenario.name, recorded.run.plan.seed, &events, context.color);
+    args.keep_data(&mut recorded.run, context)?;
+    let result = args.debug(&recorded.run, || traces::compare(&recorded))?;
     logs::print_backtrace(&result.report);
     output::print_result(&match args.output.result.format {
-        Format::Human => result.to_text(color.on_stdout()),
+        Format::Human => result.to_text(context.color.on_stdout()),
         Format::Json => result.to_json(&path),
     })?;
     Ok(result.code)
@@ -123,7 +127,7 @@ impl ReplayResult<'_> {
         let now = case::verdict_label(report);
         let built = describe_build_change(recorded);
         let TraceHeader { name, seed, overrides, .. } = &recorded.header;
-        let again = detail("reproduce", &registry::reproduce_command(name, *seed, overrides));
+        let again = detail("reproduce", &invocation::reproduce_command(name, *seed, overrides));
         if *code == exit::FAIL {
             let label = output::verdict(&report.verdict, color);
             return format!(
@@ -179,7 +183,7 @@ fn report_json(report: &RunReport) -> serde_json::Value {
 /// Describes how the build that recorded the trace differs from the current one.
 fn describe_build_change(recorded: &RecordedRun) -> String {
     let then = &recorded.header.build;
-    let now = record::build_info(&recorded.plan.scenario);
+    let now = recording::build_info(&recorded.run.sut);
     let parts = |build: &squall_trace::BuildInfo| {
         let squall_trace::BuildInfo {
             squall,
@@ -207,12 +211,11 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
 }
 
 /// Runs a case and prints the result. A failure produces exit code 100 even if the case expects it.
-fn replay_case(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, CommandError> {
-    let case = find::load_case(path, &[], color)?;
-    args.announce(&case.scenario.name, case.seed, &case.title, color);
-    let header =
-        || record::trace_header(&squall_simulator::build_plan(&case.scenario, case.seed), &[]);
-    let (mut outcome, report) = args.debug(&case.scenario, header, || case::run(&case))?;
+fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, CommandError> {
+    let (case, mut run) = find::load_case(path, context)?;
+    args.announce(&case.scenario.name, case.seed, &case.title, context.color);
+    args.keep_data(&mut run, context)?;
+    let (mut outcome, report) = args.debug(&run, || case::run(&case, &run))?;
     logs::print_backtrace(&report);
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
     if outcome == CaseOutcome::NotReproduced
@@ -225,16 +228,22 @@ fn replay_case(args: &ReplayArgs, path: &Path, color: Color) -> Result<u8, Comma
         _ => outcome.exit_code(),
     };
     output::print_result(&match args.output.result.format {
-        Format::Human => render_text(&case, outcome, &report, color.on_stdout()),
+        Format::Human => render_text(&case, &run.sut, outcome, &report, context.color.on_stdout()),
         Format::Json => json_line(&case, (code, outcome), &report, path),
     })?;
     Ok(code)
 }
 
-fn render_text(case: &Case, outcome: CaseOutcome, report: &RunReport, color: bool) -> String {
+fn render_text(
+    case: &Case,
+    sut: &Sut,
+    outcome: CaseOutcome,
+    report: &RunReport,
+    color: bool,
+) -> String {
     let expect = case::format_expectation(&case.expect);
     let now = case::verdict_label(report);
-    let moved = case::hash_change_note(case, report);
+    let moved = case::hash_change_note(case, sut, report);
     let hash = squall_trace::format_hash(report.hash);
     let same = match (&case.recorded, moved.is_empty()) {
         (Some(_), true) => format!("same hash {hash}"),

@@ -9,10 +9,12 @@ use squall_history::linearizability::linearizations;
 use squall_report::ReportInput;
 use squall_system::diagnostics::LogFilter;
 
+use crate::cli::context::Context;
 use crate::cli::execution::{logs, record};
 use crate::cli::exit;
 use crate::cli::input::history::{self, HistoryArgs, HistoryVerdict};
-use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::input::registry::Systems;
+use crate::cli::printing::output::{self, CommandError};
 use crate::cli::storage::{destination, html, saved_runs};
 
 /// Arguments of `squall report`.
@@ -35,21 +37,21 @@ pub(crate) struct ReportArgs {
 }
 
 /// Runs `squall report` and prints the path of the report.
-pub(crate) fn report(args: &ReportArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn report(args: &ReportArgs, context: &Context) -> Result<u8, CommandError> {
+    let hints = args.history.hints(&context.systems)?;
     let (path, bytes) = history::read_within(&args.target, &args.history)?;
     let name = path.display().to_string();
     let is_case = squall_scenario::is_case_file(&name, &bytes);
-    let hints = args.history.hints();
     // With history options, a trace is shown as the history that `squall check` would see.
     let is_plain = matches!(hints, FormatHints { model: None, initial: None, keyed: None, .. });
     let format = hints.format.or_else(|| detect_format(&bytes).ok());
     let subject = if is_case && hints == FormatHints::default() {
         record::set_log_filter(args.log.as_ref());
-        html::from_case(&path, &bytes, color)?
+        html::from_case(&path, &bytes, context)?
     } else if is_plain && format == Some(HistoryFormat::Trace) {
-        html::from_trace(&*bytes, &path, args.log.as_ref())?
+        html::from_trace(&*bytes, &path, args.log.as_ref(), context)?
     } else {
-        from_history(&path, &bytes, &args.history)?
+        from_history(&path, &bytes, &args.history, &context.systems)?
     };
     let sibling = match path.starts_with(saved_runs::DIRECTORY) {
         true if is_case => html::page_of_case(&path),
@@ -70,11 +72,13 @@ fn from_history(
     path: &Path,
     bytes: &[u8],
     args: &HistoryArgs,
+    systems: &Systems,
 ) -> Result<ReportInput, CommandError> {
     /// The time limit for finding linearization points. It is short because the points are only an
     /// illustration.
     const MAX_ORDER_TIME: Duration = Duration::from_secs(10);
-    let found = history::parse(path, bytes, &args.hints(), args.effort.input_limit())?;
+    let found =
+        history::parse(path, bytes, &args.hints(systems)?, args.effort.input_limit(), systems)?;
     history::print_warnings(&found);
     let effort = args.effort.after_reading(bytes);
     let verdict = history::check_history(&found, effort);

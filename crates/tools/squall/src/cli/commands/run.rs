@@ -6,7 +6,6 @@
 
 mod result;
 
-use std::cell::LazyCell;
 use std::path::Path;
 use std::time::Instant;
 
@@ -16,19 +15,19 @@ use squall_simulator::RunReport;
 use squall_trace::Verdict;
 
 use crate::cli::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
+use crate::cli::context::Context;
 use crate::cli::execution::case::{self, CaseOutcome};
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun, shrinking};
 use crate::cli::exit;
-use crate::cli::input::find::{self, LoadedScenario};
-use crate::cli::input::{registry, traces};
-use crate::cli::printing::dry_run;
+use crate::cli::input::{find, traces};
 use crate::cli::printing::format::{self, TEXT_COLUMN};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
+use crate::cli::printing::{dry_run, invocation};
 use crate::cli::storage::failures::{self, SavedFailure};
 use crate::cli::storage::{destination, saved_runs};
 use crate::lookup;
-use crate::recording::run_and_explain;
+use crate::planned_run::PlannedRun;
 use crate::seed::Seed;
 
 use result::{RunResult, Verification};
@@ -82,67 +81,68 @@ impl RunArgs {
 }
 
 /// Runs `squall run` and returns its exit code.
-pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError> {
     args.log.activate()?;
     let overrides = args.overrides();
-    let LoadedScenario { scenario, case, is_built_in } =
-        find::load_scenario_or_case(&args.scenario, &overrides, color)?;
-    let saved_seed = case.as_ref().map(|case| Seed::from_case(case.seed));
+    let loaded = find::load_scenario(&args.scenario, &overrides, context)?;
+    let saved_seed = loaded.case.as_ref().map(|case| Seed::from_case(case.seed));
     let seed = args.seed.seed.or(saved_seed).unwrap_or_else(Seed::random);
-    let plan = squall_simulator::build_plan(&scenario, seed.value);
-    // Build the header lazily: it is large for a long run, and a passing run doesn't need it.
-    let header = LazyCell::new(|| record::trace_header(&plan, &overrides));
+    let run = loaded.plan(seed.value, &overrides);
     let format = args.output.result.format;
     if args.dry_run {
-        return dry_run::print_dry_run(format, &plan, &header);
+        return dry_run::print_dry_run(format, &run);
     }
     destination::prepare_output_path(
         &[args.trace_path()],
         &[lookup::path_of(&args.scenario).as_deref()],
     )?;
     if !args.output.quiet {
-        output::eprint_line(&banner(&plan, seed, is_built_in, args.detail.verbose, color));
+        output::eprint_line(&banner(
+            &run,
+            seed,
+            loaded.is_built_in,
+            args.detail.verbose,
+            context.color,
+        ));
     }
     let started = Instant::now();
-    let traced = args
-        .trace_path()
-        .map(|path| logs::printing(|| record::run_traced_to_file(path, &plan, &header)));
+    let traced =
+        args.trace_path().map(|path| logs::printing(|| record::run_traced_to_file(path, &run)));
     let (report, explanation) = match traced.transpose()? {
         Some(recording) => (recording.report.clone(), recording.explanation()),
-        None => (logs::printing(|| registry::run(&plan, &mut |_| {})), Vec::new()),
+        None => (logs::printing(|| run.report()), Vec::new()),
     };
     saved_runs::mark_unsaved();
     crate::error::check_setup(&report)?;
     let wall = started.elapsed();
     logs::print_backtrace(&report);
-    let reproduce = registry::reproduce_command(&args.scenario, plan.seed, &overrides);
+    let reproduce = invocation::reproduce_command(&args.scenario, seed.value, &overrides);
     let trace = args.trace_path().filter(|path| !destination::is_stdio(path)).map(Path::to_owned);
     let mut failure = SavedFailure { is_same: true, explanation, trace, page: None };
     let mut verified = Verification::Skipped;
     if let Some(signature) = report.verdict.signature() {
         if args.trace.is_none() {
             let found = (report.hash, &*signature);
-            failure = failures::save(&plan, &header, found, None, Some(&reproduce));
+            failure = failures::save(&run, found, None, Some(&reproduce));
         } else if args.trace_path().is_none() {
-            let (rerun, explanation) = run_and_explain(&|observer| registry::run(&plan, observer));
+            let (rerun, explanation) = run.explain();
             failure.is_same = rerun.hash == report.hash;
             failure.explanation = explanation;
         }
-        if !failure.is_same || !args.no_verify && rerun::hash_in_child(&header)? != report.hash {
-            let difference = rerun::first_difference_from_child(&plan, &header)?;
+        if !failure.is_same || !args.no_verify && rerun::hash_in_child(&run)? != report.hash {
+            let difference = rerun::first_difference_from_child(&run)?;
             verified = Verification::Diverged(difference.unwrap_or_default());
         } else if !args.no_verify {
             verified = Verification::FreshProcess;
         }
     }
-    let saved = case.filter(|case| overrides.is_empty() && case.seed == plan.seed);
+    let saved = loaded.case.filter(|case| overrides.is_empty() && case.seed == seed.value);
     let result = RunResult {
-        plan: &plan,
-        overrides: &overrides,
+        run: &run,
         reproduce,
         report: &report,
         unreproduced: saved.as_ref().and_then(|case| unreproduced_signature(case, &report)),
-        unmet: unmet_expectation(&plan, saved.as_ref(), &report),
+        unmet: unmet_expectation(&run.plan, saved.as_ref(), &report),
         explanation: failure.explanation,
         verified,
         trace: failure.trace,
@@ -151,11 +151,11 @@ pub(crate) fn run(args: &RunArgs, color: Color) -> Result<u8, CommandError> {
         is_verbose: args.detail.verbose,
     };
     output::print_result(&match format {
-        Format::Human => result.to_text(color.on_stdout()),
+        Format::Human => result.to_text(context.color.on_stdout()),
         Format::Json => format!("{}\n", result.to_json()),
     })?;
     if let (true, exit::FAIL, Some(trace)) = (args.shrink, result.exit_code(), &result.trace) {
-        let small = shrinking::shrink_saved_trace(trace, args.output.quiet, color)?;
+        let small = shrinking::shrink_saved_trace(trace, args.output.quiet, context)?;
         match format {
             Format::Human => output::print_result(&small)?,
             Format::Json => output::eprint_line(small.trim_end()),
@@ -188,14 +188,19 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
     }
 }
 
-fn banner(plan: &Plan, seed: Seed, is_built_in: bool, is_verbose: bool, color: Color) -> String {
-    let scenario = &plan.scenario;
-    let build = record::build_info(scenario);
+fn banner(
+    run: &PlannedRun,
+    seed: Seed,
+    is_built_in: bool,
+    is_verbose: bool,
+    color: Color,
+) -> String {
+    let scenario = &run.plan.scenario;
     let line = |label, text: &str| {
         format!("{}  {text}", output::label(label, Style::Plain, color.on_stderr()))
     };
     let origin = if is_built_in { " (built in)" } else { "" };
-    let system = format!("{} {}", build.system, build.system_version);
+    let system = format!("{} {}", run.sut.name(), run.sut.version());
     let about = format!("{}{origin}  seed {seed}  {system}", scenario.name);
     let mut lines = vec![line("run", &format::wrap_text(&about, TEXT_COLUMN, TEXT_COLUMN))];
     if is_verbose {
@@ -206,7 +211,7 @@ fn banner(plan: &Plan, seed: Seed, is_built_in: bool, is_verbose: bool, color: C
             squall_trace::text::format_time(scenario.limits.duration),
         );
         lines.push(line("cluster", &size));
-        let sampled = format::format_sampled_settings(plan).join("\n          ");
+        let sampled = format::format_sampled_settings(&run.plan).join("\n          ");
         lines.extend((!sampled.is_empty()).then(|| line("sampled", &sampled)));
     }
     lines.join("\n")

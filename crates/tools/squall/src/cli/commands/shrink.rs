@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use clap::Args as ClapArgs;
 
 use crate::cli::args::OutputArgs;
+use crate::cli::context::Context;
 use crate::cli::execution::shrinking::{self, Budget, SHRUNK_CASE_FILE};
 use crate::cli::execution::signals::Signals;
 use crate::cli::exit;
-use crate::cli::printing::output::{self, Color, CommandError, Format};
+use crate::cli::printing::output::{self, CommandError, Format};
 use crate::cli::storage::{destination, saved_runs};
 
 /// Arguments of `squall shrink`.
@@ -30,7 +31,7 @@ pub(crate) struct ShrinkArgs {
 }
 
 /// Runs `squall shrink` and returns its exit code.
-pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn shrink(args: &ShrinkArgs, context: &Context) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let source = saved_runs::resolve_unshrunk(&args.target)?;
     let path = args.out.clone().unwrap_or_else(|| default_output_path(&source));
@@ -42,10 +43,10 @@ pub(crate) fn shrink(args: &ShrinkArgs, color: Color) -> Result<u8, CommandError
         args.budget.unwrap_or_default(),
         &signals,
         quiet,
-        color,
+        context,
     )?;
     let text = match args.output.result.format {
-        Format::Human => shrinking::render_text(&result, color.on_stdout()),
+        Format::Human => shrinking::render_text(&result, context.color.on_stdout()),
         Format::Json => format!("{}\n", shrinking::to_json(&result)),
     };
     output::print_result(&text)?;

@@ -26,10 +26,11 @@ pub(crate) use merge::{merge, status};
 pub(crate) use plan::write as plan;
 pub(crate) use worker::worker;
 
+use crate::cli::context::Context;
 use crate::cli::execution::signals::Signals;
 use crate::cli::execution::supervisor;
 use crate::cli::exit;
-use crate::cli::input::registry;
+use crate::cli::input::find;
 use crate::cli::printing::format;
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
 use crate::cli::storage::saved_runs;
@@ -54,18 +55,18 @@ const WORKERS: squall_sweep::workers::WorkerLauncher = squall_sweep::workers::Wo
 };
 
 /// Runs `squall sweep` and returns its exit code.
-pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> {
+pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let (plan, words) = match &args.plan {
         Some(path) => {
             let plan = store::read_plan_file(path)?;
-            check_same_build(&plan)?;
+            check_same_build(&plan, context)?;
             plan::check_same_programs(&plan)?;
             let words = format!("plan {}, {} runs", plan.plan, plan.run_count());
             (plan, words)
         }
         None => {
-            let new = plan::plan(&args.what, color)?;
+            let new = plan::plan(&args.what, context)?;
             let words = new.describe();
             (new.plan, words)
         }
@@ -86,7 +87,13 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     if args.result.format == Format::Json {
         output::print_result(&result::start_json_line(&plan, shard, jobs))?;
     }
-    output::eprint_line(&banner(&plan, &words, shard, args.detail.verbose.then_some(jobs), color));
+    output::eprint_line(&banner(
+        &plan,
+        &words,
+        shard,
+        args.detail.verbose.then_some(jobs),
+        context.color,
+    ));
     let sink = RecordSink::open(args, &plan)?;
     let mut set = RecordSet::new(&plan);
     args.reports.apply_baseline(&mut set)?;
@@ -103,20 +110,20 @@ pub(crate) fn sweep(args: &SweepArgs, color: Color) -> Result<u8, CommandError> 
     let mut stop = StopCondition::new(args.signatures_max(), shard.chunks(&plan), &set);
     let journal = sink.crash_record(shard);
     let pool = WorkerPool::start(WORKERS, &plan, journal, stop.missing_chunks(&set), jobs);
-    run(args, color, &sink, pool, &mut set, &mut stop, &signals)?;
+    run(args, context.color, &sink, pool, &mut set, &mut stop, &signals)?;
     if let Err(changed) = plan::check_same_programs(&plan) {
         sink.discard(&shard.chunks(&plan))?;
         return Err(changed);
     }
-    result::finish_sweep(args, color, &sink, &set, &stop, &signals)
+    result::finish_sweep(args, context, &sink, &set, &stop, &signals)
 }
 
 /// Checks that a sweep plan was created by this build of Squall, with the same options for the
 /// system under test. Otherwise, the same seeds could produce different runs.
-fn check_same_build(plan: &SweepPlan) -> Result<(), CommandError> {
+fn check_same_build(plan: &SweepPlan, context: &Context) -> Result<(), CommandError> {
     let build = plan::build_id()?;
     if plan.build == build {
-        return plan.scenarios.iter().try_for_each(check_same_options);
+        return plan.scenarios.iter().try_for_each(|planned| check_same_options(planned, context));
     }
     Err(CommandError::bad_input(format!(
         "the plan was created by build {} of squall {}, but this binary is build {build}; use the \
@@ -129,10 +136,10 @@ fn check_same_build(plan: &SweepPlan) -> Result<(), CommandError> {
 /// sweep plan was created.
 pub(super) fn check_same_options(
     planned: &squall_sweep::PlannedScenario,
+    context: &Context,
 ) -> Result<(), CommandError> {
-    let scenario = planned.parse().map_err(CommandError::bad_input)?;
-    registry::check(&scenario)?;
-    let now = registry::node_config_text(&scenario);
+    let loaded = find::planned_scenario(planned, context)?;
+    let now = loaded.sut.config_text(&loaded.scenario);
     if now == planned.options {
         return Ok(());
     }

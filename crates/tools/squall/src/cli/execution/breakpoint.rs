@@ -8,14 +8,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 
 use serde::{Deserialize, Serialize};
-use squall_scenario::Plan;
 use squall_system::diagnostics::DiagnosticsContext;
 use squall_trace::EventKind;
 use squall_trace::text::format_event_line;
 
 use crate::cli::execution::supervisor;
-use crate::cli::input::registry;
 use crate::cli::printing::output::{self, CommandError};
+use crate::planned_run::PlannedRun;
 
 /// The point at which to stop in the debugger: the call into a node that handles or produces a
 /// given event.
@@ -28,16 +27,16 @@ pub(crate) struct Breakpoint {
 }
 
 impl Breakpoint {
-    /// Runs `plan` in this process, and finds the call into a node that handles or produces the
+    /// Simulates `run` in this process, and finds the call into a node that handles or produces the
     /// event `seq`. Returns an error message if there is no such call.
-    pub(crate) fn locate(plan: &Plan, seq: u64) -> Result<Breakpoint, String> {
+    pub(crate) fn locate(run: &PlannedRun, seq: u64) -> Result<Breakpoint, String> {
         let (sender, turns) = mpsc::channel();
         let session = DiagnosticsContext::current().with_turn_hook(move |turn| {
             let _ = sender.send(*turn);
         });
         let mut found = None;
         let report = session.scope(|| {
-            registry::run(plan, &mut |event| {
+            run.observe(&mut |event| {
                 if event.seq == seq {
                     found = Some(event.clone());
                 }

@@ -2,15 +2,16 @@
 //!
 //! A case is a self-contained scenario plus a seed and an expected verdict.
 
-use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Judgement, Requirement, Scenario};
+use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Judgement, Requirement};
 use squall_simulator::RunReport;
 use squall_trace::Verdict;
 
-use crate::cli::execution::{record, rerun};
+use crate::cli::execution::rerun;
 use crate::cli::exit;
-use crate::cli::input::registry;
 use crate::cli::printing::format;
 use crate::cli::printing::output::CommandError;
+use crate::planned_run::PlannedRun;
+use crate::{Sut, recording};
 
 /// The result of comparing a saved test case's actual verdict with its expected verdict.
 ///
@@ -63,11 +64,10 @@ impl CaseOutcome {
 
 /// Runs a case, repeats it in a fresh process to check determinism, and compares the verdict with
 /// the expected one.
-pub(crate) fn run(case: &Case) -> Result<(CaseOutcome, RunReport), CommandError> {
-    let plan = squall_simulator::build_plan(&case.scenario, case.seed);
-    let report = registry::run(&plan, &mut |_| {});
+pub(crate) fn run(case: &Case, run: &PlannedRun) -> Result<(CaseOutcome, RunReport), CommandError> {
+    let report = run.report();
     crate::error::check_setup(&report)?;
-    let outcome = match rerun::hash_in_child(&record::trace_header(&plan, &[]))? == report.hash {
+    let outcome = match rerun::hash_in_child(run)? == report.hash {
         true => outcome(case, &report),
         false => CaseOutcome::Nondeterministic,
     };
@@ -149,8 +149,8 @@ pub(crate) fn describe_unlisted(case: &Case, report: &RunReport) -> String {
 
 /// Returns the provenance to store in a case file: the Squall and system versions, and the run's
 /// trace hash and event count.
-pub(crate) fn origin(scenario: &Scenario, hash: u64, events: u64) -> CaseOrigin {
-    let build = record::build_info(scenario);
+pub(crate) fn origin(sut: &Sut, hash: u64, events: u64) -> CaseOrigin {
+    let build = recording::build_info(sut);
     CaseOrigin {
         squall: build.squall,
         system: format!("{} {}", build.system, build.system_version),
@@ -179,8 +179,8 @@ pub(crate) fn verdict_label(report: &RunReport) -> String {
 
 /// Returns a further line of output if the trace hash differs from the one stored in the case, and
 /// an empty string otherwise.
-pub(crate) fn hash_change_note(case: &Case, report: &RunReport) -> String {
-    let now = origin(&case.scenario, report.hash, report.events);
+pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> String {
+    let now = origin(sut, report.hash, report.events);
     let cause = match &case.recorded {
         Some(then) if then.system != now.system && then.hash != now.hash => {
             format!("the system changed from {} to {}", then.system, now.system)
@@ -195,6 +195,7 @@ pub(crate) fn hash_change_note(case: &Case, report: &RunReport) -> String {
 
 #[cfg(test)]
 mod tests {
+    use squall_scenario::Scenario;
     use squall_trace::{UnknownCause, Violation};
 
     use super::*;

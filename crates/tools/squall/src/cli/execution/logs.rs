@@ -10,8 +10,9 @@ use squall_system::diagnostics::{Level, LogFilter};
 use squall_trace::text::{format_event_line, format_log_line};
 use squall_trace::{Event, EventKind, LoadedTrace};
 
+use crate::cli::context::Context;
 use crate::cli::execution::record;
-use crate::cli::input::registry;
+use crate::cli::input::find;
 use crate::cli::printing::output::{self, CommandError};
 use crate::logging;
 
@@ -100,14 +101,14 @@ pub(crate) fn print_backtrace(report: &RunReport) {
 /// The trace may have been recorded with a narrower filter or without logs, so this function
 /// repeats the run. If the run can't be reproduced, it prints a warning and filters the stored
 /// records instead.
-pub(crate) fn select(trace: &mut LoadedTrace, filter: &LogFilter, path: &Path) {
+pub(crate) fn select(trace: &mut LoadedTrace, filter: &LogFilter, path: &Path, context: &Context) {
     trace.logs.retain(|record| filter.accepts(record.level, &record.target));
     if filter.max_level().is_none() {
         return;
     }
     let (session, records) = logging::collecting(Some(filter));
-    let plan = record::plan(path, &trace.header).ok();
-    let hash = plan.map(|plan| session.scope(|| registry::run(&plan, &mut |_| {})).hash);
+    let run = find::recorded_run(path, &trace.header, context).ok();
+    let hash = run.map(|run| session.scope(|| run.report()).hash);
     if hash.is_some() && hash == trace.footer.as_ref().map(|footer| footer.hash) {
         trace.logs = records.try_iter().collect();
     } else {

@@ -5,15 +5,14 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use serde::Serialize;
-use squall_scenario::{Plan, Scenario};
-use squall_simulator::{RunDivergence, RunReport};
+use squall_simulator::RunDivergence;
 use squall_system::Nanos;
 use squall_system::diagnostics::LogFilter;
-use squall_trace::{BuildInfo, Event, TraceHeader};
+use squall_trace::Event;
 
-use crate::cli::input::registry;
 use crate::cli::printing::output::{self, CommandError, Style};
 use crate::cli::storage::saved_runs;
+use crate::planned_run::PlannedRun;
 use crate::recording::{self, Recording};
 
 /// The log filter that was passed to `--log`.
@@ -32,50 +31,19 @@ pub(crate) fn set_log_filter(filter: Option<&LogFilter>) {
     }
 }
 
-/// Builds the trace header for a plan.
-pub(crate) fn trace_header(plan: &Plan, overrides: &[(String, String)]) -> TraceHeader {
-    recording::trace_header(registry::sut_for(&plan.scenario), plan, overrides)
+/// Simulates `run` and writes its trace to `out`.
+pub(crate) fn run_traced(run: &PlannedRun, out: impl Write) -> std::io::Result<Recording> {
+    run.record(log_filter(), out)
 }
 
-/// Reconstructs the plan from a trace header. `file` is the name to use in error messages.
-///
-/// # Errors
-///
-/// Fails if this build can't parse the scenario or doesn't include its system under test.
-pub(crate) fn plan(file: &Path, header: &TraceHeader) -> Result<Plan, CommandError> {
-    let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", file.display()));
-    let mut plan = Plan::from_trace_header(header).map_err(bad)?;
-    registry::select_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;
-    registry::check(&plan.scenario)?;
-    Ok(plan)
-}
-
-/// Returns the build information for this binary and the scenario's system under test.
-pub(crate) fn build_info(scenario: &Scenario) -> BuildInfo {
-    recording::build_info(registry::sut_for(scenario))
-}
-
-/// Runs `plan` and writes its trace to `out`.
-pub(crate) fn run_traced(
-    plan: &Plan,
-    header: &TraceHeader,
-    out: impl Write,
-) -> std::io::Result<Recording> {
-    Recording::new(header, log_filter(), out, &|observer| registry::run(plan, observer))
-}
-
-/// Runs `plan` and writes its trace to `path`, which is compressed if its name ends in `.zst`.
-pub(crate) fn run_traced_to_file(
-    path: &Path,
-    plan: &Plan,
-    header: &TraceHeader,
-) -> Result<Recording, CommandError> {
+/// Simulates `run` and writes its trace to `path`, which is compressed if its name ends in `.zst`.
+pub(crate) fn run_traced_to_file(path: &Path, run: &PlannedRun) -> Result<Recording, CommandError> {
     saved_runs::write_atomically(path, |out| {
         if path.extension().is_none_or(|extension| extension != "zst") {
-            return run_traced(plan, header, out);
+            return run_traced(run, out);
         }
         let mut encoder = squall_trace::zstd_encoder(out)?;
-        let recording = run_traced(plan, header, &mut encoder)?;
+        let recording = run_traced(run, &mut encoder)?;
         encoder.finish().map(|_| recording)
     })
 }
@@ -130,15 +98,4 @@ impl TraceDifference {
             now,
         )
     }
-}
-
-/// Runs a plan and compares each event with the next line of `recorded`. Returns the run's report
-/// and the first difference, if any.
-pub(crate) fn run_compared(
-    plan: &Plan,
-    recorded: &mut dyn Iterator<Item = Event>,
-) -> (RunReport, Option<TraceDifference>) {
-    let (report, divergence) =
-        squall_simulator::first_divergence(recorded, |observer| registry::run(plan, observer));
-    (report, divergence.map(TraceDifference::from))
 }

@@ -12,18 +12,18 @@ use std::process::Stdio;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_system::Nanos;
-use squall_trace::{TraceHeader, TraceReader};
+use squall_trace::TraceReader;
 
+use crate::cli::context::Context;
 use crate::cli::execution::breakpoint::Breakpoint;
-use crate::cli::execution::record::{self, TraceDifference};
+use crate::cli::execution::record::TraceDifference;
 use crate::cli::execution::supervisor;
 use crate::cli::exit;
-use crate::cli::input::registry;
+use crate::cli::input::find;
 use crate::cli::printing::output::{self, CommandError};
-use crate::recording::run_and_explain;
+use crate::planned_run::PlannedRun;
 
 /// A request to rerun one plan, which determines the reply.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -66,18 +66,18 @@ pub(crate) fn failure_time(report: &RunReport) -> Nanos {
 }
 
 /// Performs `job` in this process, for the plan whose trace header is on stdin.
-pub(crate) fn serve(job: Job) -> Result<u8, CommandError> {
+pub(crate) fn serve(job: Job, context: &Context) -> Result<u8, CommandError> {
     let reader = TraceReader::new(BufReader::new(io::stdin())).map_err(CommandError::bad_input)?;
-    let plan = record::plan(Path::new("stdin"), reader.header())?;
+    let run = find::recorded_run(Path::new("stdin"), reader.header(), context)?;
     std::thread::spawn(|| {
         let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
         std::process::exit(exit::ENVIRONMENT.into());
     });
     let reply = match job {
-        Job::Hash => json!(registry::run(&plan, &mut |_| {}).hash),
-        Job::Locate(seq) => json!(Breakpoint::locate(&plan, seq)),
+        Job::Hash => json!(run.report().hash),
+        Job::Locate(seq) => json!(Breakpoint::locate(&run, seq)),
         Job::Explain => {
-            let (report, explanation) = run_and_explain(&|observer| registry::run(&plan, observer));
+            let (report, explanation) = run.explain();
             let at = failure_time(&report);
             let violations = violations(&report);
             json!(Rerun { hash: report.hash, at, explanation, violations })
@@ -86,7 +86,7 @@ pub(crate) fn serve(job: Job) -> Result<u8, CommandError> {
             let print = |event: &squall_trace::Event| {
                 output::print_raw(&format!("\n{}\n", event.to_json()))
             };
-            json!(registry::run(&plan, &mut |event| drop(print(event))).hash)
+            json!(run.observe(&mut |event| drop(print(event))).hash)
         }
     };
     // The system under test may have printed an incomplete line.
@@ -97,13 +97,13 @@ pub(crate) fn serve(job: Job) -> Result<u8, CommandError> {
 /// Starts a worker for `job`, passes the lines of its output to `read`, and then stops it.
 fn with_worker<T>(
     job: Job,
-    header: &TraceHeader,
+    run: &PlannedRun,
     read: impl FnOnce(&mut dyn Iterator<Item = String>) -> T,
 ) -> io::Result<(T, std::process::ExitStatus)> {
     let mut command = supervisor::new_process()?;
     let mut child = command.arg("__worker").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let mut request = format!("{}\n", json!(job));
-    header.write_json(&mut request);
+    run.header().write_json(&mut request);
     writeln!(child.stdin.as_mut().expect("stdin was piped"), "{request}")?;
     let lines = BufReader::new(child.stdout.take().expect("stdout was piped")).split(b'\n');
     let result =
@@ -114,32 +114,27 @@ fn with_worker<T>(
 
 /// Performs `job` in a fresh process and returns the reply.
 pub(crate) fn ask_child<T: DeserializeOwned>(
-    header: &TraceHeader,
+    run: &PlannedRun,
     job: Job,
 ) -> Result<T, CommandError> {
-    let (reply, status) = with_worker(job, header, |lines| lines.last()).map_err(child_error)?;
+    let (reply, status) = with_worker(job, run, |lines| lines.last()).map_err(child_error)?;
     let failed = |_| child_error(format!("the child process failed with {status}"));
     serde_json::from_str(&reply.unwrap_or_default()).map_err(failed)
 }
 
 /// Returns the hash of the run in a fresh process.
-pub(crate) fn hash_in_child(header: &TraceHeader) -> Result<u64, CommandError> {
-    ask_child(header, Job::Hash)
+pub(crate) fn hash_in_child(run: &PlannedRun) -> Result<u64, CommandError> {
+    ask_child(run, Job::Hash)
 }
 
-/// Runs `plan` both here and in a fresh process, and returns the first difference.
+/// Simulates `run` both here and in a fresh process, and returns the first difference.
 pub(crate) fn first_difference_from_child(
-    plan: &Plan,
-    header: &TraceHeader,
+    run: &PlannedRun,
 ) -> Result<Option<TraceDifference>, CommandError> {
-    let compared = with_worker(Job::Events, header, |lines| {
-        record::run_compared(
-            plan,
-            &mut lines.filter_map(|line| squall_trace::parse_line(&line).ok()?),
-        )
-        .1
+    let compared = with_worker(Job::Events, run, |lines| {
+        run.compare(&mut lines.filter_map(|line| squall_trace::parse_line(&line).ok()?)).1
     });
-    Ok(compared.map_err(child_error)?.0)
+    Ok(compared.map_err(child_error)?.0.map(TraceDifference::from))
 }
 
 fn child_error(error: impl std::fmt::Display) -> CommandError {

@@ -16,14 +16,18 @@ use squall_simulator::shrink::{
 use squall_trace::{UnknownCause, Verdict};
 
 use crate::cli::args::parse_duration;
+use crate::cli::context::Context;
 use crate::cli::execution::case::{self, CaseOutcome};
 use crate::cli::execution::signals::Signals;
 use crate::cli::exit;
-use crate::cli::input::{find, registry, traces};
-use crate::cli::printing::output::{self, Color, CommandError, Style};
-use crate::cli::printing::{format, progress};
+use crate::cli::input::find;
+use crate::cli::input::registry::subprocess;
+use crate::cli::input::traces::{self, RecordedRun};
+use crate::cli::printing::output::{self, CommandError, Style};
+use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::{destination, html, saved_runs};
-use crate::lookup;
+use crate::planned_run::PlannedRun;
+use crate::{Sut, lookup};
 
 /// The maximum number of faults to list in the output. The same limit applies separately to
 /// operations.
@@ -65,6 +69,7 @@ pub(crate) const SHRUNK_CASE_FILE: &str = "shrunk.case.toml";
 struct FailingRun {
     title: String,
     signature: String,
+    sut: Sut,
     plan: Plan,
     /// The `[node]` keys that were given with `--set`.
     overridden_keys: Vec<String>,
@@ -89,7 +94,7 @@ pub(crate) struct ShrinkOutput {
 pub(crate) fn shrink_saved_trace(
     trace: &Path,
     quiet: bool,
-    color: Color,
+    context: &Context,
 ) -> Result<String, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
     let name = lookup::stem(Path::new(&lookup::stem(trace)));
@@ -97,8 +102,8 @@ pub(crate) fn shrink_saved_trace(
         true => SHRUNK_CASE_FILE.to_owned(),
         false => format!("{name}-{SHRUNK_CASE_FILE}"),
     });
-    let found = shrink_and_save(trace, path, Budget::default(), &signals, quiet, color)?;
-    Ok(render_text(&found, color.on_stdout()))
+    let found = shrink_and_save(trace, path, Budget::default(), &signals, quiet, context)?;
+    Ok(render_text(&found, context.color.on_stdout()))
 }
 
 /// Shrinks until the case is minimal, the budget is used up or a signal arrives, then verifies and
@@ -109,9 +114,9 @@ pub(crate) fn shrink_and_save(
     budget: Budget,
     signals: &Signals,
     quiet: bool,
-    color: Color,
+    context: &Context,
 ) -> Result<ShrinkOutput, CommandError> {
-    let mut failure = load_failure(source, color)?;
+    let mut failure = load_failure(source, context)?;
     // Only a file can be replaced by a better case later.
     let is_file =
         !destination::is_stdio(&path) && !path.metadata().is_ok_and(|found| !found.is_file());
@@ -119,7 +124,7 @@ pub(crate) fn shrink_and_save(
     let mut written = started;
     let mut write_error = None;
     if !quiet {
-        let label = output::label("shrink", Style::Plain, color.on_stderr());
+        let label = output::label("shrink", Style::Plain, context.color.on_stderr());
         let name = &failure.plan.scenario.name;
         let seed = failure.plan.seed;
         output::eprint_line(&format!("{label}  {name}  seed {seed}  {}", failure.signature));
@@ -133,7 +138,8 @@ pub(crate) fn shrink_and_save(
         }
         if is_file && progress.is_new_best && written.elapsed() > SAVE_INTERVAL {
             written = Instant::now();
-            let case = candidate_case(&failure.title, progress.signature, progress.best);
+            let case =
+                candidate_case(&failure.sut, &failure.title, progress.signature, progress.best);
             write_error = write(&path, &case, &[]).err();
         }
         write_error.is_none() && !signals.received() && started.elapsed() < search
@@ -150,20 +156,16 @@ pub(crate) fn shrink_and_save(
         return Err(stop);
     }
     let mut shrunk = shrunk.map_err(|now| not_reproduced_error(&failure.signature, &now))?;
-    let is_subprocess = failure
-        .plan
-        .scenario
-        .sut
-        .as_ref()
-        .is_some_and(|name| name.starts_with(registry::subprocess::PREFIX));
+    let is_subprocess =
+        failure.plan.scenario.sut.as_ref().is_some_and(|name| name.starts_with(subprocess::PREFIX));
     if is_subprocess && signals.received() {
         // The signal also reaches the nodes, which then appear to have crashed.
         shrunk.other_failures.retain(|(signature, _)| !signature.starts_with("sut/"));
     }
     failure.signature.clone_from(&shrunk.signature);
-    let case = verified_case(&failure, &shrunk, color)?;
+    let case = verified_case(&failure, &shrunk, context)?;
     let text = write(&path, &case, &shrunk.timing_notes)?;
-    let page = is_file.then(|| html::save_for_case(&path, &text, source, color)).flatten();
+    let page = is_file.then(|| html::save_for_case(&path, &text, source, context)).flatten();
     if is_file {
         saved_runs::mark_shrunk(&path);
     }
@@ -190,8 +192,8 @@ fn run_shrink_candidate(
     plan: &Plan,
     observer: &mut dyn FnMut(&squall_trace::Event),
 ) -> squall_simulator::RunReport {
-    let mut report = registry::run(plan, observer);
-    if plan.scenario.cluster.nodes < registry::contract(&plan.scenario).min_voters {
+    let mut report = failure.sut.run(plan, observer);
+    if plan.scenario.cluster.nodes < failure.sut.contract(&plan.scenario).min_voters {
         report.verdict = Verdict::unknown(
             UnknownCause::UnsuitableScenario,
             "the cluster has fewer voters than the system requires",
@@ -217,45 +219,51 @@ fn not_reproduced_error(signature: &str, now: &str) -> CommandError {
 }
 
 /// Loads the failing plan and its signature from a trace or case.
-fn load_failure(source: &Path, color: Color) -> Result<FailingRun, CommandError> {
+fn load_failure(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
     let name = source.display().to_string();
     if find::is_case(source)? {
-        let Case { title, expect, scenario, seed, .. } = find::load_case(source, &[], color)?;
+        let (Case { title, expect, .. }, run) = find::load_case(source, context)?;
         let ExpectedCaseVerdict::Fail { signature, .. } = expect else {
             return Err(CommandError::bad_input(format!(
                 "cannot use {name}: this command needs a failing run, but the case is \
                      expected to pass"
             )));
         };
-        let plan = registry::with_minimum_voters(&squall_simulator::build_plan(&scenario, seed))
-            .into_owned();
-        let report = registry::run(&plan, &mut |_| {});
+        let report = run.report();
+        let plan = run.sut.with_minimum_voters(&run.plan).into_owned();
         let now = report
             .verdict
             .signature()
             .filter(|now| squall_scenario::signature_matches(&signature, now));
         let signature = now.unwrap_or(signature);
-        return Ok(FailingRun { title, signature, plan, overridden_keys: Vec::new() });
+        return Ok(FailingRun {
+            title,
+            signature,
+            sut: run.sut,
+            plan,
+            overridden_keys: Vec::new(),
+        });
     }
-    let (header, plan, footer) = traces::read_metadata(source)?;
+    let RecordedRun { run, footer, .. } = traces::read(source, context)?;
+    let PlannedRun { sut, plan, overrides } = run;
     let Some(signature) = footer.signature else {
         return Err(CommandError::bad_input(format!(
             "cannot use {name}: the run did not fail, and this command needs a failure"
         )));
     };
     let title = case::title(&footer.reason);
-    let keys = header.overrides.iter();
+    let keys = overrides.iter();
     let keys = keys.filter_map(|(key, _)| Some(key.strip_prefix("node.")?.to_owned()));
-    Ok(FailingRun { title, signature, plan, overridden_keys: keys.collect() })
+    Ok(FailingRun { title, signature, sut, plan, overridden_keys: keys.collect() })
 }
 
 /// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
 /// has no recorded trace hash.
-fn candidate_case(title: &str, signature: &str, candidate: &ShrinkCandidate) -> Case {
+fn candidate_case(sut: &Sut, title: &str, signature: &str, candidate: &ShrinkCandidate) -> Case {
     let expect = ExpectedCaseVerdict::Fail { signature: signature.to_owned(), also: Vec::new() };
     let plan = squall_simulator::build_plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
-    let recorded = case::origin(&candidate.scenario, 0, 0);
+    let recorded = case::origin(sut, 0, 0);
     let case = Case::from_run(title.to_owned(), expect, &candidate.scenario, run, recorded);
     Case { recorded: None, ..case }
 }
@@ -265,11 +273,12 @@ fn candidate_case(title: &str, signature: &str, candidate: &ShrinkCandidate) -> 
 fn verified_case(
     failure: &FailingRun,
     shrunk: &ShrinkResult,
-    color: Color,
+    context: &Context,
 ) -> Result<Case, CommandError> {
-    let case = candidate_case(&failure.title, &failure.signature, &shrunk.best);
-    let mut case = find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], color)?;
-    let (outcome, report) = case::run(&case)?;
+    let case = candidate_case(&failure.sut, &failure.title, &failure.signature, &shrunk.best);
+    let (mut case, run) =
+        find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], context)?;
+    let (outcome, report) = case::run(&case, &run)?;
     case::list_other_violations(&mut case, &report);
     if !matches!(outcome, CaseOutcome::AsExpected | CaseOutcome::Failed) {
         let code = outcome.exit_code();
@@ -286,7 +295,7 @@ fn verified_case(
         case.title = case::title(&first.message);
         case.scenario.description.clone_from(&case.title);
     }
-    case.recorded = Some(case::origin(&case.scenario, report.hash, report.events));
+    case.recorded = Some(case::origin(&run.sut, report.hash, report.events));
     Ok(case)
 }
 
@@ -320,9 +329,9 @@ fn save_other_failures(
             continue;
         }
         let title = format!("{signature}, found while shrinking {}", failure.signature);
-        let mut case = candidate_case(&title, signature, candidate);
-        let plan = squall_simulator::build_plan(&case.scenario, case.seed);
-        case::list_other_violations(&mut case, &registry::run(&plan, &mut |_| {}));
+        let mut case = candidate_case(&failure.sut, &title, signature, candidate);
+        let run = PlannedRun::new(&failure.sut, &case.scenario, case.seed, &[]);
+        case::list_other_violations(&mut case, &run.report());
         write(&to, &case, &[])?;
         written.push((signature.clone(), to));
     }
@@ -399,7 +408,7 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
     }
     let path = result.path.display().to_string();
     let quoted = format::shell_quote(&path);
-    let program = registry::command_name();
+    let program = invocation::command_name();
     text.push_str(&format!("{}  {path}\n", label("case")));
     if let Some(page) = &result.html_report {
         text.push_str(&format!("{}  {}\n", label("report"), page.display()));

@@ -2,12 +2,17 @@
 
 use std::path::Path;
 
-use squall_scenario::{Case, Scenario, SweepExpectation};
+use squall_scenario::{Case, Plan, Scenario, SweepExpectation};
+use squall_sweep::PlannedScenario;
+use squall_trace::TraceHeader;
 
-use crate::built_in;
-use crate::cli::input::{registry, signatures};
-use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::context::Context;
+use crate::cli::input::signatures;
+use crate::cli::printing::invocation;
+use crate::cli::printing::output::{self, CommandError};
 use crate::lookup::{self, ScenarioFile};
+use crate::planned_run::PlannedRun;
+use crate::{Sut, built_in};
 
 /// Parses a `--set` argument of the form `key=value`.
 pub(crate) fn parse_override(text: &str) -> Result<(String, String), String> {
@@ -23,38 +28,35 @@ pub(crate) fn parse_override(text: &str) -> Result<(String, String), String> {
 
 /// A validated scenario, loaded from a scenario file, a case file or the built-in set.
 pub(crate) struct LoadedScenario {
+    /// The system that the scenario selects.
+    pub(crate) sut: Sut,
     pub(crate) scenario: Scenario,
     /// The case that the scenario came from, if any.
     pub(crate) case: Option<Case>,
     pub(crate) is_built_in: bool,
 }
 
-/// Finds, parses and validates a scenario. If `name` refers to a case, returns the case's scenario.
-pub(crate) fn load_scenario(
-    name: &str,
-    overrides: &[(String, String)],
-    color: Color,
-) -> Result<Scenario, CommandError> {
-    load_scenario_or_case(name, overrides, color).map(|subject| subject.scenario)
+impl LoadedScenario {
+    /// Plans one seed. `overrides` are those that the scenario was loaded with.
+    pub(crate) fn plan(&self, seed: u64, overrides: &[(String, String)]) -> PlannedRun {
+        PlannedRun::new(&self.sut, &self.scenario, seed, overrides)
+    }
 }
 
 /// Finds, parses and validates a scenario or case, and records where it came from.
-pub(crate) fn load_scenario_or_case(
+pub(crate) fn load_scenario(
     name: &str,
     overrides: &[(String, String)],
-    color: Color,
+    context: &Context,
 ) -> Result<LoadedScenario, CommandError> {
     let ScenarioFile { file, bytes, is_built_in } = ScenarioFile::find(name)?;
     if squall_scenario::is_case_file(&file, &bytes) {
-        let case = parse_case(&file, &bytes, overrides, color)?;
-        return Ok(LoadedScenario {
-            scenario: case.scenario.clone(),
-            case: Some(case),
-            is_built_in,
-        });
+        let (case, run) = parse_case(&file, &bytes, overrides, context)?;
+        let scenario = case.scenario.clone();
+        return Ok(LoadedScenario { sut: run.sut, scenario, case: Some(case), is_built_in });
     }
     if squall_server::is_description(&bytes) {
-        let program = registry::command_name();
+        let program = invocation::command_name();
         return Err(CommandError::bad_input(format!(
             "{file} describes a server, not a scenario; test it with `{program} sweep --sut \
              server:{file}`"
@@ -62,15 +64,15 @@ pub(crate) fn load_scenario_or_case(
     }
     let is_built_in_source = built_in::is_built_in_source(&bytes);
     let adapted = is_built_in_source
-        .then(|| adapt_to_server(&file, &bytes, overrides, color))
+        .then(|| adapt_to_server(&file, &bytes, overrides, context))
         .transpose()?
         .flatten();
-    let mut scenario =
-        parse(&file, adapted.as_ref().map_or(&bytes, |text| text.as_bytes()), overrides, color)?;
-    if !registry::sut_for(&scenario).meets_built_in_expectations() && is_built_in_source {
-        built_in::relax_expectations(&mut scenario);
+    let mut loaded =
+        parse(&file, adapted.as_ref().map_or(&bytes, |text| text.as_bytes()), overrides, context)?;
+    if !loaded.sut.meets_built_in_expectations() && is_built_in_source {
+        built_in::relax_expectations(&mut loaded.scenario);
     }
-    Ok(LoadedScenario { scenario, case: None, is_built_in })
+    Ok(LoadedScenario { is_built_in, ..loaded })
 }
 
 /// Returns the text of a built-in scenario for the server that `overrides` select, if they select
@@ -79,18 +81,17 @@ fn adapt_to_server(
     file: &str,
     bytes: &[u8],
     overrides: &[(String, String)],
-    color: Color,
+    context: &Context,
 ) -> Result<Option<String>, CommandError> {
     let sut: Vec<_> = overrides.iter().filter(|(key, _)| key == "sut").cloned().collect();
     if sut.is_empty() {
         return Ok(None);
     }
     let scenario = squall_scenario::parse_scenario_bytes(file, bytes, &sut)
-        .map_err(|errors| CommandError::diagnostics(&errors, color))?;
-    let loaded = registry::server::load(&scenario, color)?;
-    let Some(loaded) = loaded else { return Ok(None) };
+        .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
+    let Some(server) = context.systems.server(&scenario, context.color)? else { return Ok(None) };
     let text = String::from_utf8_lossy(bytes);
-    Ok(Some(loaded.server.adapt_scenario(&scenario.name, &text)))
+    Ok(Some(server.adapt_scenario(&scenario.name, &text)))
 }
 
 /// Parses a built-in scenario and applies `overrides` to it.
@@ -101,10 +102,10 @@ fn adapt_to_server(
 pub(crate) fn built_in(
     stem: &str,
     overrides: &[(String, String)],
-    color: Color,
-) -> Result<Scenario, CommandError> {
+    context: &Context,
+) -> Result<LoadedScenario, CommandError> {
     let text = built_in::source_text(stem).expect("the built-in scenario exists");
-    parse(&built_in::display_file_name(stem), text.as_bytes(), overrides, color)
+    parse(&built_in::display_file_name(stem), text.as_bytes(), overrides, context)
 }
 
 /// Parses a scenario and checks that this binary can run it. `file` is the name to use in error
@@ -113,55 +114,83 @@ pub(crate) fn parse(
     file: &str,
     bytes: &[u8],
     overrides: &[(String, String)],
-    color: Color,
-) -> Result<Scenario, CommandError> {
+    context: &Context,
+) -> Result<LoadedScenario, CommandError> {
     let mut scenario = squall_scenario::parse_scenario_bytes(file, bytes, overrides)
-        .map_err(|errors| CommandError::diagnostics(&errors, color))?;
-    let server = registry::server::load(&scenario, color)?;
-    registry::check(&scenario)?;
-    check_settings(file, bytes, overrides, &scenario, color)?;
+        .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
+    let server = context.systems.server(&scenario, context.color)?;
+    let sut = context.systems.select(&scenario, context.color)?;
+    check_settings(file, bytes, overrides, &scenario, &sut, context)?;
     validate_check_names(file, bytes, &scenario)?;
-    if let Some(loaded) = server {
-        loaded.server.check_scenario(&scenario).map_err(CommandError::bad_input)?;
-        loaded.server.notes().for_each(|note| output::eprint_line(&format!("note: {note}")));
+    if let Some(server) = server {
+        server.check_scenario(&scenario).map_err(CommandError::bad_input)?;
+        server.notes().for_each(|note| output::eprint_line(&format!("note: {note}")));
     }
-    scenario.add_declared_options(&registry::contract(&scenario).settings);
-    Ok(scenario)
+    scenario.add_declared_options(&sut.contract(&scenario).settings);
+    Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false })
 }
 
-/// Reads and validates a case file, applying `overrides` to its scenario.
+/// Reads and validates a case file. Returns the case and its run.
 pub(crate) fn load_case(
     path: &Path,
-    overrides: &[(String, String)],
-    color: Color,
-) -> Result<Case, CommandError> {
-    parse_case(&path.display().to_string(), &lookup::read(path)?, overrides, color)
+    context: &Context,
+) -> Result<(Case, PlannedRun), CommandError> {
+    parse_case(&path.display().to_string(), &lookup::read(path)?, &[], context)
 }
 
-/// Parses and validates a case. `file` is the name to use in error messages.
+/// Parses and validates a case, and returns it with its run. `file` is the name to use in error
+/// messages.
 pub(crate) fn parse_case(
     file: &str,
     bytes: &[u8],
     overrides: &[(String, String)],
-    color: Color,
-) -> Result<Case, CommandError> {
+    context: &Context,
+) -> Result<(Case, PlannedRun), CommandError> {
     let case = squall_scenario::parse_case_bytes(file, bytes, overrides);
-    let mut case = case.map_err(|errors| CommandError::diagnostics(&errors, color))?;
+    let mut case = case.map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
     if let Some((system, _)) = case.recorded.as_ref().and_then(|run| run.system.split_once(' ')) {
-        registry::select_recorded_system(&mut case.scenario, system)
+        context
+            .systems
+            .name_recorded_system(&mut case.scenario, system)
             .map_err(|error| CommandError::bad_input(format!("{file}: {error}")))?;
     }
-    registry::check(&case.scenario)?;
-    check_settings(file, bytes, overrides, &case.scenario, color)?;
-    case.scenario.add_declared_options(&registry::contract(&case.scenario).settings);
+    let sut = context.systems.select(&case.scenario, context.color)?;
+    check_settings(file, bytes, overrides, &case.scenario, &sut, context)?;
+    case.scenario.add_declared_options(&sut.contract(&case.scenario).settings);
     let is_check = |name: &&String| squall_simulator::all_checks().any(|(check, _)| check == *name);
     if let Some(name) = case.required_checks.iter().find(|name| !is_check(name)) {
-        let program = registry::command_name();
+        let program = invocation::command_name();
         return Err(CommandError::bad_input(format!(
             "{file}: unknown check `{name}` in `expect.checks`; see `{program} list checks`"
         )));
     }
-    Ok(case)
+    let run = PlannedRun::new(&sut, &case.scenario, case.seed, overrides);
+    Ok((case, run))
+}
+
+/// Reconstructs a run from the header of its trace. `file` is the name to use in error messages.
+///
+/// Fails if this build can't parse the scenario or doesn't include its system under test.
+pub(crate) fn recorded_run(
+    file: &Path,
+    header: &TraceHeader,
+    context: &Context,
+) -> Result<PlannedRun, CommandError> {
+    let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", file.display()));
+    let mut plan = Plan::from_trace_header(header).map_err(bad)?;
+    context.systems.name_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;
+    let sut = context.systems.select(&plan.scenario, context.color)?;
+    Ok(PlannedRun { sut, plan, overrides: header.overrides.clone() })
+}
+
+/// Returns a scenario of a sweep plan with its system.
+pub(crate) fn planned_scenario(
+    planned: &PlannedScenario,
+    context: &Context,
+) -> Result<LoadedScenario, CommandError> {
+    let scenario = planned.parse().map_err(CommandError::bad_input)?;
+    let sut = context.systems.select(&scenario, context.color)?;
+    Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false })
 }
 
 /// Checks that the system under test supports the node settings in a scenario or case.
@@ -170,11 +199,12 @@ fn check_settings(
     bytes: &[u8],
     overrides: &[(String, String)],
     scenario: &Scenario,
-    color: Color,
+    sut: &Sut,
+    context: &Context,
 ) -> Result<(), CommandError> {
-    let contract = registry::contract(scenario);
+    let contract = sut.contract(scenario);
     let effective = squall_simulator::EffectivePlan::restrict_settings(scenario, contract);
-    let is_known = |key: &str| built_in::mentions_key(key) || registry::has_option(key);
+    let is_known = |key: &str| built_in::mentions_key(key) || context.systems.has_option(key);
     squall_scenario::check_settings(
         file,
         bytes,
@@ -183,7 +213,7 @@ fn check_settings(
         &contract,
         &is_known,
     )
-    .map_err(|errors| CommandError::diagnostics(&errors, color))
+    .map_err(|errors| CommandError::diagnostics(&errors, context.color))
 }
 
 /// Checks that every signature in `[expect]` and every check named in `[exempt]` exists. A

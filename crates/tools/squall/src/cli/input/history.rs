@@ -22,9 +22,9 @@ use squall_trace::{Inconclusive, UnknownCause, Violation, text};
 
 use crate::cli::args::parse_duration;
 use crate::cli::exit;
-use crate::cli::input::registry;
+use crate::cli::input::registry::Systems;
 use crate::cli::printing::output::{self, CommandError, Style, detail};
-use crate::cli::printing::{format, progress};
+use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
 
 /// The baseline memory usage of the process, in bytes, independent of the size of the history.
@@ -99,6 +99,7 @@ pub(crate) fn parse(
     bytes: &[u8],
     hints: &FormatHints,
     memory_max: u64,
+    systems: &Systems,
 ) -> Result<ImportedHistory, CommandError> {
     let available = memory_max.saturating_sub(bytes.len() as u64);
     let read =
@@ -106,9 +107,8 @@ pub(crate) fn parse(
     read(hints)
         .or_else(|problem| {
             // Detection only knows the built-in models, so try the custom ones in turn.
-            let custom = registry::models()
-                .into_iter()
-                .skip(squall_system::model::built_in_models().count());
+            let custom =
+                systems.models().into_iter().skip(squall_system::model::built_in_models().count());
             let mut custom =
                 custom.filter(|_| hints.model.is_none()).map(formats::HistoryModel::Object);
             let read_as = |model| read(&FormatHints { model: Some(model), ..hints.clone() }).ok();
@@ -219,8 +219,8 @@ pub(crate) struct HistoryArgs {
     pub(crate) from: Option<FileFormat>,
     /// The model to check against: register, cas-register, kv, mutex, queue, set, counter, lock or
     /// multi-register (see `squall list models`). Detected by default.
-    #[arg(long, value_name = "MODEL", value_parser = parse_model)]
-    pub(crate) model: Option<HistoryModel>,
+    #[arg(long, value_name = "MODEL")]
+    model: Option<String>,
     /// The initial value of every key in EDN, such as 0 or [1 2]. By default, keys start out absent.
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     pub(crate) initial: Option<String>,
@@ -241,15 +241,23 @@ pub(crate) struct HistoryArgs {
 
 impl HistoryArgs {
     /// Returns the parsing hints given on the command line.
-    pub(crate) fn hints(&self) -> FormatHints {
+    pub(crate) fn hints(&self, systems: &Systems) -> Result<FormatHints, CommandError> {
+        // The names of the models depend on the binary's systems, which clap doesn't know.
+        let model = self.model.as_deref().map(|name| {
+            parse_model(name, systems).map_err(|problem| {
+                CommandError::bad_input(format!(
+                    "invalid value '{name}' for '--model <MODEL>': {problem}"
+                ))
+            })
+        });
         let keyed = (self.keyed || self.plain).then_some(self.keyed);
-        FormatHints {
+        Ok(FormatHints {
             format: self.from,
-            model: self.model,
+            model: model.transpose()?,
             initial: self.initial.clone(),
             keyed,
             nil_is_absent: self.nil_is_absent,
-        }
+        })
     }
 }
 
@@ -257,9 +265,9 @@ pub(crate) fn parse_format(text: &str) -> Result<FileFormat, String> {
     parse_named(text, &FileFormat::ALL, FileFormat::name)
 }
 
-fn parse_model(text: &str) -> Result<HistoryModel, String> {
+fn parse_model(text: &str, systems: &Systems) -> Result<HistoryModel, String> {
     let text = if text == "fifo-queue" { "queue" } else { text };
-    let custom = registry::models().into_iter().map(HistoryModel::Object);
+    let custom = systems.models().into_iter().map(HistoryModel::Object);
     let custom = custom.filter(|model| HistoryModel::all().all(|built_in| built_in != *model));
     parse_named(text, &HistoryModel::all().chain(custom).collect::<Vec<_>>(), HistoryModel::name)
         .map_err(|expected| match HistoryModel::unsupported_message(text) {
@@ -390,7 +398,7 @@ impl CheckResult<'_> {
             out += &detail("hint", "if keys have an initial value, pass it with --initial VALUE");
         }
         out += &detail("notation", "c1.2 is the 2nd operation of client (or process) 1");
-        let meaning = format!("{} explain {}", registry::command_name(), violation.signature());
+        let meaning = format!("{} explain {}", invocation::command_name(), violation.signature());
         out + &detail("explain", &meaning)
     }
 

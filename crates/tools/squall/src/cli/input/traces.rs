@@ -3,15 +3,16 @@
 use std::fs::File;
 use std::path::Path;
 
-use squall_scenario::Plan;
 use squall_simulator::RunReport;
 use squall_trace::{LoadedTrace, TraceFooter, TraceHeader};
 
+use crate::cli::context::Context;
 use crate::cli::execution::record::{self, TraceDifference};
 use crate::cli::execution::{case, logs, rerun};
 use crate::cli::exit;
-use crate::cli::input::{find, registry};
-use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::input::find;
+use crate::cli::printing::output::{self, CommandError};
+use crate::planned_run::PlannedRun;
 
 use squall_system::diagnostics::{LogFilter, LogRecord};
 use squall_trace::Event;
@@ -19,7 +20,7 @@ use squall_trace::Event;
 /// A complete trace that has been read and validated.
 pub(crate) struct RecordedRun {
     pub(crate) header: TraceHeader,
-    pub(crate) plan: Plan,
+    pub(crate) run: PlannedRun,
     pub(crate) footer: TraceFooter,
     /// The event lines, without the header, footer and checkpoints.
     events: Vec<Event>,
@@ -35,8 +36,8 @@ pub(crate) struct ReplayResult<'a> {
 
 /// Replays the trace at `path` without printing, and returns the exit code and the current verdict
 /// or signature.
-pub(crate) fn replay_quietly(path: &Path) -> Result<(u8, String), CommandError> {
-    let recorded = read(path)?;
+pub(crate) fn replay_quietly(path: &Path, context: &Context) -> Result<(u8, String), CommandError> {
+    let recorded = read(path, context)?;
     let result = compare(&recorded)?;
     Ok((result.code, case::verdict_label(&result.report)))
 }
@@ -46,28 +47,22 @@ pub(crate) fn replay_quietly(path: &Path) -> Result<(u8, String), CommandError> 
 ///
 /// The file is only overwritten if the new run is deterministic, and has the same verdict and
 /// signature as the old one.
-pub(crate) fn record_again(path: &Path) -> Result<bool, CommandError> {
-    let RecordedRun { header, plan, footer, .. } = read(path)?;
-    let header = record::trace_header(&plan, &header.overrides);
-    let report = registry::run(&plan, &mut |_| {});
+pub(crate) fn record_again(path: &Path, context: &Context) -> Result<bool, CommandError> {
+    let RecordedRun { run, footer, .. } = read(path, context)?;
+    let report = run.report();
     let is_equivalent = footer.verdict == report.verdict.name()
         && footer.signature == report.verdict.signature()
-        && rerun::hash_in_child(&header)? == report.hash;
+        && rerun::hash_in_child(&run)? == report.hash;
     if is_equivalent {
-        record::run_traced_to_file(path, &plan, &header)?;
+        record::run_traced_to_file(path, &run)?;
     }
     Ok(is_equivalent)
 }
 
-/// Reads a complete trace and returns everything except its events.
-pub(crate) fn read_metadata(path: &Path) -> Result<(TraceHeader, Plan, TraceFooter), CommandError> {
-    read(path).map(|recorded| (recorded.header, recorded.plan, recorded.footer))
-}
-
 /// Reads a trace for replay. Fails if it is corrupt or truncated.
-pub(crate) fn read(path: &Path) -> Result<RecordedRun, CommandError> {
+pub(crate) fn read(path: &Path, context: &Context) -> Result<RecordedRun, CommandError> {
     let (LoadedTrace { header, events, footer, .. }, lines) = load(open(path)?, path)?;
-    let plan = record::plan(path, &header)?;
+    let run = find::recorded_run(path, &header, context)?;
     let footer = footer.ok_or_else(|| {
         let name = path.display();
         let line = lines + 1;
@@ -75,7 +70,7 @@ pub(crate) fn read(path: &Path) -> Result<RecordedRun, CommandError> {
             "{name}: line {line}: the trace is truncated (its footer is missing)"
         ))
     })?;
-    Ok(RecordedRun { header, plan, footer, events })
+    Ok(RecordedRun { header, run, footer, events })
 }
 
 fn open(path: &Path) -> Result<File, CommandError> {
@@ -99,7 +94,8 @@ pub(crate) fn load(
 /// Reruns the recorded plan and compares the events.
 pub(crate) fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
     let mut lines = recorded.events.iter().cloned();
-    let (report, difference) = record::run_compared(&recorded.plan, &mut lines);
+    let (report, difference) = recorded.run.compare(&mut lines);
+    let difference = difference.map(TraceDifference::from);
     crate::error::check_setup(&report)?;
     let code = match difference {
         None => exit::for_verdict(&report.verdict),
@@ -115,8 +111,7 @@ pub(crate) fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, Comman
         Some(_) => {
             let was = &recorded.footer.signature;
             let is_gone = was.is_some() && *was != report.verdict.signature();
-            let header = record::trace_header(&recorded.plan, &recorded.header.overrides);
-            let agrees = rerun::hash_in_child(&header)? == report.hash;
+            let agrees = rerun::hash_in_child(&recorded.run)? == report.hash;
             if is_gone && agrees { exit::NOT_REPRODUCED } else { exit::NONDETERMINISM }
         }
     };
@@ -140,8 +135,8 @@ pub(crate) fn has_panic_moved(recorded: Option<&str>, events: u64, report: &RunR
 
 /// Reads the events of a trace, or runs a case to produce them. A truncated trace is read as far as
 /// possible, with a warning.
-pub(crate) fn read_events(path: &Path, color: Color) -> Result<Vec<Event>, CommandError> {
-    read_with_logs(path, None, color).map(|(events, _)| events)
+pub(crate) fn read_events(path: &Path, context: &Context) -> Result<Vec<Event>, CommandError> {
+    read_with_logs(path, None, context).map(|(events, _)| events)
 }
 
 /// Like [`read_events`], but also returns log records. These are the records that `filter` accepts or, if
@@ -149,16 +144,15 @@ pub(crate) fn read_events(path: &Path, color: Color) -> Result<Vec<Event>, Comma
 pub(crate) fn read_with_logs(
     path: &Path,
     filter: Option<&LogFilter>,
-    color: Color,
+    context: &Context,
 ) -> Result<(Vec<Event>, Vec<LogRecord>), CommandError> {
     let name = path.display();
     if find::is_case(path)? {
-        let case = find::load_case(path, &[], color)?;
+        let (_, run) = find::load_case(path, context)?;
         let mut events = Vec::new();
-        let plan = squall_simulator::build_plan(&case.scenario, case.seed);
         let (session, records) = crate::logging::collecting(filter);
         let session = session.with_message_contents();
-        session.scope(|| registry::run(&plan, &mut |event| events.push(event.clone())));
+        session.scope(|| run.observe(&mut |event| events.push(event.clone())));
         return Ok((events, records.try_iter().collect()));
     }
     let (mut trace, lines) = load(open(path)?, path)?;
@@ -166,18 +160,20 @@ pub(crate) fn read_with_logs(
         output::eprint_line(&format!("warning: {name} is truncated after line {lines}"));
     }
     if let Some(filter) = filter {
-        logs::select(&mut trace, filter, path);
+        logs::select(&mut trace, filter, path, context);
     }
     Ok((trace.events, trace.logs))
 }
 
 /// Runs a case and returns its serialized trace.
-pub(crate) fn record_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<u8>, CommandError> {
-    let case = find::parse_case(name, bytes, &[], color)?;
-    let plan = squall_simulator::build_plan(&case.scenario, case.seed);
-    let header = record::trace_header(&plan, &[]);
+pub(crate) fn record_case(
+    name: &str,
+    bytes: &[u8],
+    context: &Context,
+) -> Result<Vec<u8>, CommandError> {
+    let (_, run) = find::parse_case(name, bytes, &[], context)?;
     let mut trace = Vec::new();
-    record::run_traced(&plan, &header, &mut trace)
+    record::run_traced(&run, &mut trace)
         .map_err(|error| CommandError::environment(format!("cannot record the trace: {error}")))?;
     Ok(trace)
 }
@@ -186,11 +182,11 @@ pub(crate) fn record_case(name: &str, bytes: &[u8], color: Color) -> Result<Vec<
 pub(crate) fn expand_case(
     path: &Path,
     bytes: Vec<u8>,
-    color: Color,
+    context: &Context,
 ) -> Result<Vec<u8>, CommandError> {
     let name = path.display().to_string();
     if squall_scenario::is_case_file(&name, &bytes) {
-        record_case(&name, &bytes, color)
+        record_case(&name, &bytes, context)
     } else {
         Ok(bytes)
     }

@@ -2,15 +2,13 @@
 //! without running the simulation.
 
 use serde_json::Value;
-use squall_scenario::Plan;
 use squall_simulator::{EffectivePlan, PlannedOp};
 use squall_sweep::caveats::Caveat;
-use squall_trace::TraceHeader;
 
 use crate::cli::exit;
-use crate::cli::input::registry;
 use crate::cli::printing::format;
 use crate::cli::printing::output::{self, CommandError, Format};
+use crate::planned_run::PlannedRun;
 
 /// Number of operations shown per client. The full sequence is unbounded, because clients keep
 /// sending requests until the fault phase ends.
@@ -18,23 +16,19 @@ const OPERATIONS_SHOWN: u64 = 3;
 
 /// Prints the planned faults and each client's first operations. In JSON format, prints the trace
 /// header instead.
-pub(crate) fn print_dry_run(
-    format: Format,
-    plan: &Plan,
-    header: &TraceHeader,
-) -> Result<u8, CommandError> {
+pub(crate) fn print_dry_run(format: Format, run: &PlannedRun) -> Result<u8, CommandError> {
     let mut text = String::new();
     match format {
-        Format::Json => header.write_json(&mut text),
-        Format::Human => text.push_str(&render_text(plan)),
+        Format::Json => run.header().write_json(&mut text),
+        Format::Human => text.push_str(&render_text(run)),
     }
     text.push('\n');
     output::print_listing(&text)?;
     Ok(exit::PASS)
 }
 
-fn render_text(plan: &Plan) -> String {
-    let scope = EffectivePlan::new(plan, registry::contract(&plan.scenario));
+fn render_text(PlannedRun { sut, plan, .. }: &PlannedRun) -> String {
+    let scope = EffectivePlan::new(plan, sut.contract(&plan.scenario));
     let plan = &*scope.plan;
     let faults = format::format_count(plan.faults.len() as u64, "fault", "faults");
     let name = &plan.scenario.name;
@@ -60,11 +54,9 @@ fn render_text(plan: &Plan) -> String {
         text.push_str(&format!("\n  {from}-{to}  {what}{skipped}"));
     }
     for client in 1..=plan.scenario.cluster.clients {
-        for operation in squall_simulator::planned_operations(
-            &registry::sut_for(&plan.scenario).bind_models(plan),
-            client,
-            OPERATIONS_SHOWN,
-        ) {
+        for operation in
+            squall_simulator::planned_operations(&sut.bind_models(plan), client, OPERATIONS_SHOWN)
+        {
             text.push_str(&format!("\n  {}", format_operation(&operation)));
         }
     }

@@ -1,6 +1,6 @@
 //! Helpers for formatting numbers, values and wrapped text.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde_json::Value;
 
@@ -50,12 +50,6 @@ pub(crate) fn slugify(text: &str) -> String {
     text.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
 }
 
-/// Returns the name that this binary was invoked as.
-pub(crate) fn invocation_name() -> String {
-    let path = PathBuf::from(std::env::args_os().next().unwrap_or_default());
-    path.file_stem().map_or("squall".into(), |name| name.to_string_lossy().into_owned())
-}
-
 /// The maximum label width, in columns, for aligning wrapped lines with the text after the label.
 /// Lines with a wider label get a fixed indent instead.
 const MAX_NAME: usize = 40;
@@ -79,7 +73,8 @@ fn wrap_line(line: &str) -> String {
         column if column > MAX_NAME || column == from && is_named => (words, from + 4),
         column => (text, column),
     };
-    let is_command = [&*invocation_name(), "cargo"].contains(&text.split(' ').next().unwrap_or(""));
+    let is_command = [&*super::invocation::executable_name(), "cargo"]
+        .contains(&text.split(' ').next().unwrap_or(""));
     match width(line) <= COLUMNS || is_command {
         true => line.to_owned(),
         false => format!("{head}{}", wrap_text(words, from, indent)),

@@ -1,8 +1,8 @@
 //! The documentation of the scenario keys, which is derived from the scenario schema.
 
 use serde_json::Value;
+use squall_system::OptionSpec;
 
-use crate::cli::input::registry;
 use crate::cli::printing::format;
 
 /// The maximum number of enum values to list in a key's documentation. For a larger enum, only the
@@ -36,28 +36,29 @@ impl KeyDoc {
     }
 }
 
-/// Returns every scenario key, with each table before the keys that it contains.
-pub(crate) fn all_key_docs() -> Vec<KeyDoc> {
-    let schema = squall_scenario::scenario_schema(registry::declared_options());
+/// Returns every scenario key, with each table before the keys that it contains. `options` are the
+/// system's own keys in `[node]`.
+pub(crate) fn all_key_docs(options: &[OptionSpec]) -> Vec<KeyDoc> {
+    let schema = squall_scenario::scenario_schema(options);
     let mut keys = Vec::new();
     collect_keys(&schema, &schema, "", &mut keys);
     keys
 }
 
 /// Formats all keys except the parameters of individual faults and operations.
-pub(crate) fn list_keys() -> String {
+pub(crate) fn list_keys(options: &[OptionSpec]) -> String {
     let is_detail = |key: &KeyDoc| {
         let table = key.path.split('.').next().unwrap_or_default();
         PER_KIND_TABLES.contains(&table) && key.path.matches('.').count() > 1
     };
-    all_key_docs().iter().filter(|key| !is_detail(key)).map(KeyDoc::text).collect()
+    all_key_docs(options).iter().filter(|key| !is_detail(key)).map(KeyDoc::text).collect()
 }
 
 /// Formats a key and all keys nested in it, or returns `None` if the key doesn't exist.
-pub(crate) fn scenario_key(path: &str) -> Option<String> {
+pub(crate) fn scenario_key(path: &str, options: &[OptionSpec]) -> Option<String> {
     let below = format!("{path}.");
     let is_meant = |key: &&KeyDoc| key.path == path || key.path.starts_with(&below);
-    let text: String = all_key_docs().iter().filter(is_meant).map(KeyDoc::text).collect();
+    let text: String = all_key_docs(options).iter().filter(is_meant).map(KeyDoc::text).collect();
     (!text.is_empty()).then_some(text)
 }
 

@@ -2,13 +2,9 @@
 
 use std::path::PathBuf;
 
-use squall_scenario::Plan;
-use squall_trace::TraceHeader;
-
 use crate::cli::execution::record;
-use crate::cli::input::registry;
 use crate::cli::storage::{html, saved_runs};
-use crate::recording::Recording;
+use crate::planned_run::PlannedRun;
 
 /// The result of [`save`].
 #[derive(Default)]
@@ -23,19 +19,13 @@ pub(crate) struct SavedFailure {
 /// Reruns a failure that has the given hash and signature, and saves its trace and its HTML report
 /// at the two `paths`, or else in a new run directory. A file that can't be written is only a warning.
 pub(crate) fn save(
-    plan: &Plan,
-    header: &TraceHeader,
+    run: &PlannedRun,
     (hash, signature): (u64, &str),
     paths: Option<(PathBuf, PathBuf)>,
     reproduce: Option<&str>,
 ) -> SavedFailure {
-    let recorded = Recording::of_failure(
-        header,
-        record::log_filter(),
-        (hash, signature),
-        || squall_trace::zstd_encoder(Vec::new()),
-        &|observer| registry::run(plan, observer),
-    );
+    let create = || squall_trace::zstd_encoder(Vec::new());
+    let recorded = run.record_failure(record::log_filter(), (hash, signature), create);
     let Ok(Some((recording, encoder))) = recorded else { return SavedFailure::default() };
     let is_same = !recording.has_diverged;
     let explanation = recording.explanation();

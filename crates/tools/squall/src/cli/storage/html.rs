@@ -8,10 +8,11 @@ use squall_scenario::Plan;
 use squall_system::diagnostics::LogFilter;
 use squall_trace::TraceHeader;
 
+use crate::cli::context::Context;
 use crate::cli::execution::logs;
-use crate::cli::input::{find, registry, traces};
-use crate::cli::printing::format;
-use crate::cli::printing::output::{Color, CommandError};
+use crate::cli::input::{find, traces};
+use crate::cli::printing::output::CommandError;
+use crate::cli::printing::{format, invocation};
 use crate::cli::storage::{destination, saved_runs};
 
 pub(crate) use crate::recording::REPORT_FILE as PAGE;
@@ -25,13 +26,13 @@ pub(crate) fn save_for_case(
     path: &Path,
     text: &str,
     source: &Path,
-    color: Color,
+    context: &Context,
 ) -> Option<PathBuf> {
     let file = page_of_case(path);
     if destination::is_same_file(&file, source) {
         return None;
     }
-    save(&from_case(path, text.as_bytes(), color).inspect_err(CommandError::warn).ok()?, file)
+    save(&from_case(path, text.as_bytes(), context).inspect_err(CommandError::warn).ok()?, file)
 }
 
 /// Returns the default path of a case's report.
@@ -59,18 +60,19 @@ pub(crate) fn from_trace(
     input: impl Read,
     path: &Path,
     log: Option<&LogFilter>,
+    context: &Context,
 ) -> Result<ReportInput, CommandError> {
     let mut recording = traces::load(input, path)?.0;
     if let Some(filter) = log {
-        logs::select(&mut recording, filter, path);
+        logs::select(&mut recording, filter, path, context);
     }
     let TraceHeader { name, seed, overrides, .. } = &recording.header;
     // The name in the header doesn't identify the scenario if the run came from a case or a file.
-    let named = find::load_scenario(name, overrides, Color::Never).ok();
+    let named = find::load_scenario(name, overrides, context).ok();
     let recorded = Plan::from_trace_header(&recording.header).ok();
-    let plan = named.map(|scenario| squall_simulator::build_plan(&scenario, *seed));
+    let plan = named.map(|named| squall_simulator::build_plan(&named.scenario, *seed));
     let reproduce = (plan.is_some() && plan == recorded)
-        .then(|| registry::reproduce_command(name, *seed, overrides));
+        .then(|| invocation::reproduce_command(name, *seed, overrides));
     Ok(ReportInput::from_trace(recording, commands(path, reproduce.as_deref())))
 }
 
@@ -78,14 +80,14 @@ pub(crate) fn from_trace(
 pub(crate) fn from_case(
     path: &Path,
     bytes: &[u8],
-    color: Color,
+    context: &Context,
 ) -> Result<ReportInput, CommandError> {
-    let trace = traces::record_case(&path.display().to_string(), bytes, color)?;
+    let trace = traces::record_case(&path.display().to_string(), bytes, context)?;
     let commands =
         SuggestedCommands { reproduce: command("run", path), inspect: command("inspect", path) };
     Ok(ReportInput::from_trace(traces::load(&*trace, path)?.0, commands))
 }
 
 fn command(name: &str, path: &Path) -> String {
-    format!("{} {name} {}", registry::command_name(), format::quote_path(path))
+    format!("{} {name} {}", invocation::command_name(), format::quote_path(path))
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use squall_scenario::{Judgement, Plan, Requirement};
+use squall_scenario::{Judgement, Requirement};
 use squall_simulator::{
     Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
@@ -16,13 +16,15 @@ use squall_sweep::caveats::{Caveat, WORKAROUNDS, render_caveats};
 use squall_system::RaftEventKind;
 use squall_trace::{UnknownCause, Verdict, Violation};
 
+use crate::InjectedBug;
 use crate::cli::execution::case;
 use crate::cli::execution::record::TraceDifference;
 use crate::cli::execution::rerun::failure_time;
 use crate::cli::exit;
-use crate::cli::input::registry;
 use crate::cli::printing::format::{self, TEXT_COLUMN, format_count, format_thousands, wrap_text};
+use crate::cli::printing::invocation;
 use crate::cli::printing::output::{self, detail};
+use crate::planned_run::PlannedRun;
 
 /// Maximum number of characters shown of a violation message.
 const MAX_MESSAGE_CHARS: usize = 400;
@@ -52,8 +54,7 @@ pub(crate) enum Verification {
 
 /// The result of a run, with everything needed to print it.
 pub(crate) struct RunResult<'a> {
-    pub(crate) plan: &'a Plan,
-    pub(crate) overrides: &'a [(String, String)],
+    pub(crate) run: &'a PlannedRun,
     pub(crate) report: &'a RunReport,
     /// The signature that the case expects, if its run no longer has that failure.
     pub(crate) unreproduced: Option<String>,
@@ -87,8 +88,12 @@ impl RunResult<'_> {
         matches!(self.report.verdict, Verdict::Fail(_)) && self.judgement().unexpected.is_empty()
     }
 
+    fn injected_bug(&self) -> Option<&InjectedBug> {
+        self.run.sut.injected_bug(self.run.plan.scenario.injected_bug.as_ref()?).ok()
+    }
+
     fn judgement(&self) -> Judgement {
-        self.plan.scenario.expectations().judge(&self.report.evidence())
+        self.run.plan.scenario.expectations().judge(&self.report.evidence())
     }
 
     /// Formats the result as human-readable text.
@@ -194,7 +199,7 @@ impl RunResult<'_> {
             others.remove(&first.signature());
             caveats.extend(Caveat::list("also violated", others));
         } else {
-            let bug = self.plan.scenario.injected_bug.iter();
+            let bug = self.run.plan.scenario.injected_bug.iter();
             let undetected = bug.map(|bug| format!("the injected bug `{bug}` was not detected"));
             let notes = self.report.availability.notes.iter().map(ToString::to_string);
             caveats.splice(..0, undetected.chain(notes).map(Caveat::sentence));
@@ -207,7 +212,7 @@ impl RunResult<'_> {
 
     /// Returns the scenario's keys that apply to a whole sweep, except those that this run satisfies.
     fn unevaluated_keys(&self) -> BTreeSet<&'static str> {
-        let scenario = &self.plan.scenario;
+        let scenario = &self.run.plan.scenario;
         let keys = self.judgement().unmet.into_iter().filter_map(|requirement| match requirement {
             Requirement::Failure(_) => Some("expect.signatures"),
             Requirement::Coverage(_) | Requirement::Check(_) => Some("require.coverage"),
@@ -236,7 +241,7 @@ impl RunResult<'_> {
     /// Lists the checks that had nothing to verify, because the run produced none of the events
     /// that they examine.
     fn unexercised_checks(&self) -> Vec<Caveat> {
-        let exempt = &self.plan.scenario.exempt;
+        let exempt = &self.run.plan.scenario.exempt;
         let idle = self.report.exercised.iter().filter(|(_, exercised)| !exercised);
         let (exempted, unexpected): (Vec<&str>, Vec<&str>) =
             idle.map(|(check, _)| *check).partition(|check| exempt.contains_key(*check));
@@ -247,7 +252,7 @@ impl RunResult<'_> {
     }
 
     fn workarounds(&self) -> Vec<&'static str> {
-        registry::sut_for(&self.plan.scenario).active_workarounds(&self.plan.scenario)
+        self.run.sut.active_workarounds(&self.run.plan.scenario)
     }
 
     /// Lists the required faults and operations that had no effect, with a hint on how to mark them
@@ -280,7 +285,7 @@ impl RunResult<'_> {
         if self.is_expected() {
             head += "          the scenario expects this failure\n";
         }
-        if let Some(bug) = registry::injected_bug(&self.plan.scenario) {
+        if let Some(bug) = self.injected_bug() {
             let injected = format!("injected bug: {}: {}", bug.id, bug.description);
             head += &format!("          {}\n", wrap_text(&injected, TEXT_COLUMN, TEXT_COLUMN + 2));
         }
@@ -335,7 +340,7 @@ impl RunResult<'_> {
         let mut text = String::new();
         if let Some(path) = &self.trace {
             let path = format::quote_path(path);
-            let program = registry::command_name();
+            let program = invocation::command_name();
             let has_failed = !self.report.verdict.violations().is_empty();
             if !has_failed {
                 text += &detail("trace", &path);
@@ -354,7 +359,7 @@ impl RunResult<'_> {
     /// Returns the result as a JSON object.
     pub(crate) fn to_json(&self) -> Value {
         let report = self.report;
-        let scenario = &self.plan.scenario;
+        let scenario = &self.run.plan.scenario;
         let violations = report.verdict.violations();
         let reason = if let Verdict::Unknown(why) = &report.verdict {
             Some(why.reason.clone())
@@ -380,15 +385,15 @@ impl RunResult<'_> {
             .chain(own.map(|(name, hits)| (name.clone(), json!({ "hits": hits, "faults": [] }))));
         let known = report.counters.entries().into_iter().map(|(name, count)| (name, Some(count)));
         let counters = known.chain(report.counters.unreported().map(|name| (name, None)));
-        let set = self.overrides.iter().map(|(key, value)| format!("{key}={value}"));
+        let set = self.run.overrides.iter().map(|(key, value)| format!("{key}={value}"));
         json!({
             "type": "run",
             "v": "2.0",
             "squall": crate::VERSION,
             "scenario": scenario.name,
-            "seed": self.plan.seed,
+            "seed": self.run.plan.seed,
             "set": set.collect::<Vec<_>>(),
-            "injected_bug": registry::injected_bug(scenario).map(|bug| bug.id),
+            "injected_bug": self.injected_bug().map(|bug| bug.id),
             "verdict": report.verdict.name(),
             "exit": self.exit_code(),
             "reason": reason,

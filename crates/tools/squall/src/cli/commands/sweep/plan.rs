@@ -10,11 +10,14 @@ use squall_system::Digest;
 
 use super::args::{PlanArgs, PlanContentArgs};
 use super::worker::WorkerFault;
-use crate::cli::execution::{record, supervisor};
+use crate::cli::context::Context;
+use crate::cli::execution::supervisor;
 use crate::cli::exit;
-use crate::cli::input::{find, registry};
-use crate::cli::printing::output::{self, Color, CommandError};
+use crate::cli::input::find::{self, LoadedScenario};
+use crate::cli::printing::invocation;
+use crate::cli::printing::output::{self, CommandError};
 use crate::cli::storage::{destination, saved_runs};
+use crate::recording;
 use crate::seed::Seed;
 
 /// The default number of seeds.
@@ -44,8 +47,8 @@ pub(crate) struct NewPlan {
 }
 
 /// Runs `squall sweep plan`.
-pub(crate) fn write(args: &PlanArgs, color: Color) -> Result<u8, CommandError> {
-    let asked = plan(&args.what, color)?;
+pub(crate) fn write(args: &PlanArgs, context: &Context) -> Result<u8, CommandError> {
+    let asked = plan(&args.what, context)?;
     let text = asked.plan.to_json();
     let file = args.out.as_deref().filter(|path| !destination::is_stdio(path));
     let inputs = args.what.input_files();
@@ -82,35 +85,35 @@ impl NewPlan {
 }
 
 /// Loads the scenarios and creates a plan for this build.
-pub(crate) fn plan(what: &PlanContentArgs, color: Color) -> Result<NewPlan, CommandError> {
+pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan, CommandError> {
     let set = what.overrides.to_pairs();
     let mut version = None;
     let planned = what.scenarios.iter().map(|argument| {
-        let scenario = find::load_scenario(argument, &set, color)?;
-        version.get_or_insert_with(|| record::build_info(&scenario));
-        let options = registry::node_config_text(&scenario);
+        let LoadedScenario { sut, scenario, .. } = find::load_scenario(argument, &set, context)?;
+        version.get_or_insert_with(|| recording::build_info(&sut));
+        let options = sut.config_text(&scenario);
         let planned = PlannedScenario::new(argument, &scenario).with_options(options);
         Ok(PlannedScenario { program: program_hashes(&scenario), ..planned })
     });
     let planned = planned.collect::<Result<Vec<PlannedScenario>, CommandError>>()?;
     let (seeds, description) = seeds(what)?;
-    let canary = canary(what, color)?;
+    let canary = canary(what, context)?;
     WorkerFault::parse(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
     let version = version.expect("there is at least one scenario");
-    let program = BinaryInfo { command: registry::command_name(), version, build: build_id()? };
+    let program = BinaryInfo { command: invocation::command_name(), version, build: build_id()? };
     let verify = what.verify.into();
     let plan = SweepPlan::new(&program, planned, &set, seeds, what.chunk, verify, canary);
     let plan = plan.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
     Ok(NewPlan { plan, seeds: description })
 }
 
-fn canary(what: &PlanContentArgs, color: Color) -> Result<PlannedScenario, CommandError> {
-    let scenario: Scenario = match &what.canary {
-        Some(argument) => find::load_scenario(argument, &[], color)?,
-        None if registry::default_sut().meets_built_in_expectations() => {
-            find::built_in(CANARY, &[], color)?
+fn canary(what: &PlanContentArgs, context: &Context) -> Result<PlannedScenario, CommandError> {
+    let LoadedScenario { scenario, .. } = match &what.canary {
+        Some(argument) => find::load_scenario(argument, &[], context)?,
+        None if context.systems.default_sut().meets_built_in_expectations() => {
+            find::built_in(CANARY, &[], context)?
         }
-        None => find::parse("lost-writes.toml", DEMO_CANARY.as_bytes(), &[], color)?,
+        None => find::parse("lost-writes.toml", DEMO_CANARY.as_bytes(), &[], context)?,
     };
     Ok(PlannedScenario::new(&scenario.name.clone(), &scenario))
 }

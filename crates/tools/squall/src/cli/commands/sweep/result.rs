@@ -14,10 +14,11 @@ use squall_sweep::{
 use super::args::SweepArgs;
 use super::{RecordSink, reports, store, traces};
 use crate::cli::args::DetailArgs;
+use crate::cli::context::Context;
 use crate::cli::execution::signals::Signals;
 use crate::cli::exit;
 use crate::cli::printing::format;
-use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
+use crate::cli::printing::output::{self, CommandError, Format, Style};
 use crate::cli::storage::html;
 
 /// Returns the first line of JSON output, which describes the sweep.
@@ -84,7 +85,7 @@ pub(crate) fn print_speed(runs: u64, wall: Duration, used: &[WorkerUsage]) {
 /// the exit code.
 pub(crate) fn finish_sweep(
     args: &SweepArgs,
-    color: Color,
+    context: &Context,
     sink: &RecordSink,
     set: &RecordSet<'_>,
     stop: &StopCondition,
@@ -105,7 +106,7 @@ pub(crate) fn finish_sweep(
         output::eprint_line(" stopped  by a signal; completed chunks have been saved");
     }
     if let (RecordSink::Store(store), false) = (sink, args.worker) {
-        let saved = traces::save(store, set, &summary, args, color, signals);
+        let saved = traces::save(store, set, &summary, args, context, signals);
         if saved.hash_mismatches > 0 {
             summary.conclusion = SweepVerdict::Nondeterminism;
             summary.repeated += saved.hash_mismatches;
@@ -117,8 +118,8 @@ pub(crate) fn finish_sweep(
     args.reports.write(&summary, !args.worker);
     let render = |color| format_sweep_summary(&summary, args.result.format, args.detail, color);
     match sink {
-        RecordSink::Stdout => output::eprint_line(render(color.on_stderr()).trim_end()),
-        RecordSink::Store(_) => output::print_result(&render(color.on_stdout()))?,
+        RecordSink::Stdout => output::eprint_line(render(context.color.on_stderr()).trim_end()),
+        RecordSink::Store(_) => output::print_result(&render(context.color.on_stdout()))?,
     }
     Ok(exit_code(&summary, args.worker))
 }

@@ -13,10 +13,11 @@ use squall_sweep::{RecordSet, SweepPlan, SweepSummary};
 
 use super::args::SweepArgs;
 use super::store::ResultsDir;
+use crate::cli::context::Context;
+use crate::cli::execution::shrinking;
 use crate::cli::execution::signals::Signals;
-use crate::cli::execution::{record, shrinking};
-use crate::cli::printing::format;
-use crate::cli::printing::output::{self, Color};
+use crate::cli::input::find;
+use crate::cli::printing::{format, output};
 use crate::cli::storage::{failures, saved_runs};
 
 /// The subdirectory of the results directory that holds the traces.
@@ -43,7 +44,7 @@ pub(crate) fn save(
     set: &RecordSet<'_>,
     summary: &SweepSummary,
     args: &SweepArgs,
-    color: Color,
+    context: &Context,
     signals: &Signals,
 ) -> SavedTraces {
     // A signal to the process group also kills the nodes of a subprocess system. That changes the
@@ -65,7 +66,7 @@ pub(crate) fn save(
         && let Some(hash) = hash(set, scenario, *seed)
         && !is_saved_below(run)
     {
-        record_failure(set.plan(), scenario, *seed, (hash, sig), None);
+        record_failure(set.plan(), scenario, *seed, (hash, sig), None, context);
     }
     let mut saved = SavedTraces::default();
     for signature in summary.failures().take(MAX_TRACES) {
@@ -76,7 +77,8 @@ pub(crate) fn save(
         let page = format!("{name}-{seed}.html");
         if !path.is_file() || set.plan().tests_external_program() {
             let paths = Some((path.clone(), path.with_file_name(&page)));
-            let failure = record_failure(set.plan(), name, seed, (hash, &signature.sig), paths);
+            let failure =
+                record_failure(set.plan(), name, seed, (hash, &signature.sig), paths, context);
             if !failure.is_same && report_signal() {
                 // The signal may have killed the system under test.
                 let _ = [failure.trace, failure.page].map(|file| file.map(std::fs::remove_file));
@@ -106,7 +108,7 @@ pub(crate) fn save(
         }
         if args.shrink {
             // An error while shrinking doesn't change the sweep's verdict.
-            match shrinking::shrink_saved_trace(&path, true, color) {
+            match shrinking::shrink_saved_trace(&path, true, context) {
                 Ok(small) => output::eprint_line(small.trim_end()),
                 Err(error) => error.warn(),
             }
@@ -143,16 +145,11 @@ fn record_failure(
     seed: u64,
     expected: (u64, &str),
     paths: Option<(PathBuf, PathBuf)>,
+    context: &Context,
 ) -> failures::SavedFailure {
     let planned = sweep.scenarios.iter().find(|planned| planned.name == scenario);
-    let parsed = planned.expect("the scenario of a finding is in the plan").parse();
-    let plan = squall_simulator::build_plan(&parsed.expect("the plan was validated"), seed);
+    let planned = planned.expect("the scenario of a finding is in the plan");
+    let loaded = find::planned_scenario(planned, context).expect("the plan was validated");
     let reproduce = squall_sweep::text::format_reproduce_command(sweep, scenario, seed);
-    failures::save(
-        &plan,
-        &record::trace_header(&plan, &sweep.set),
-        expected,
-        paths,
-        Some(&reproduce),
-    )
+    failures::save(&loaded.plan(seed, &sweep.set), expected, paths, Some(&reproduce))
 }

@@ -5,7 +5,7 @@
 //! that the parent knows which seed was running if it dies, and then prints the record. The parent
 //! handles all files, messages and timeouts.
 
-use std::cell::{LazyCell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
 use std::io::{BufRead, Write};
@@ -20,32 +20,33 @@ use squall_sweep::{
     ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
 };
 
-use crate::cli::execution::record::{self, TraceDifference};
+use crate::cli::context::Context;
+use crate::cli::execution::record::TraceDifference;
 use crate::cli::execution::{rerun, signals, supervisor};
 use crate::cli::exit;
-use crate::cli::input::registry;
+use crate::cli::input::find::{self, LoadedScenario};
 use crate::cli::printing::format;
 use crate::cli::printing::output::CommandError;
 
 /// Serves requests until stdin is closed.
-pub(crate) fn worker() -> Result<u8, CommandError> {
+pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
     signals::ignore().map_err(CommandError::environment)?;
     let mut text = String::new();
     io::stdin().read_line(&mut text).map_err(CommandError::bad_input)?;
     if let Ok(job) = serde_json::from_str(&text) {
-        return rerun::serve(job);
+        return rerun::serve(job, context);
     }
     prefer_for_oom_kill();
     supervisor::exit_with_parent();
     std::panic::set_hook(Box::new(record_panic));
     let lines = io::stdin().lock().lines().map_while(Result::ok);
     let plan = SweepPlan::from_json(&text).map_err(CommandError::bad_input)?;
-    let scenario = |planned: &squall_sweep::PlannedScenario| {
-        let scenario = planned.parse().map_err(CommandError::bad_input)?;
-        registry::check(&scenario)?;
-        Ok::<Scenario, CommandError>(scenario)
-    };
-    let mismatch = plan.scenarios.iter().try_for_each(super::check_same_options).err();
+    let scenario = |planned| find::planned_scenario(planned, context);
+    let mismatch = plan
+        .scenarios
+        .iter()
+        .try_for_each(|planned| super::check_same_options(planned, context))
+        .err();
     let worker = Worker {
         scenarios: plan.scenarios.iter().map(scenario).collect::<Result<_, _>>()?,
         canary: scenario(&plan.canary)?,
@@ -108,8 +109,8 @@ fn record_panic(panic: &std::panic::PanicHookInfo<'_>) {
 
 struct Worker<'a> {
     plan: &'a SweepPlan,
-    scenarios: Vec<Scenario>,
-    canary: Scenario,
+    scenarios: Vec<LoadedScenario>,
+    canary: LoadedScenario,
     fault: WorkerFault,
 }
 
@@ -142,15 +143,16 @@ impl Worker<'_> {
     fn run(
         &self,
         chunk: u64,
-        scenario: &Scenario,
+        loaded: &LoadedScenario,
         index: u64,
         seed: u64,
     ) -> Result<RunRecord, CommandError> {
-        let plan = squall_simulator::build_plan(scenario, seed);
-        let mut run = RunRecord::new(seed, squall_sweep::enabled_knobs(&plan));
+        let scenario = &loaded.scenario;
+        let planned = loaded.plan(seed, &self.plan.set);
+        let mut run = RunRecord::new(seed, squall_sweep::enabled_knobs(&planned.plan));
         let done = catch_unwind(AssertUnwindSafe(|| {
             self.fault.trigger(seed);
-            registry::run(&plan, &mut |_| {})
+            planned.report()
         }));
         let Ok(report) = done else {
             let mut panicked =
@@ -162,14 +164,13 @@ impl Worker<'_> {
         };
         crate::error::check_setup(&report)?;
         let hash = self.fault.hash(seed, report.hash);
-        let header = LazyCell::new(|| record::trace_header(&plan, &self.plan.set));
         run.finding = finding(chunk, scenario, seed, &report);
         run.repeated = match &run.finding {
             None => self.plan.verify.should_verify(index),
             Some(found) => found.verdict == FindingVerdict::Fail,
         };
         if run.repeated {
-            let again: rerun::Rerun = rerun::ask_child(&header, rerun::Job::Explain)?;
+            let again: rerun::Rerun = rerun::ask_child(&planned, rerun::Job::Explain)?;
             let is_same = again.hash == hash;
             // A violation counts even if only one of the two runs has it.
             let second = failure(chunk, scenario, seed, &again.violations);
@@ -190,8 +191,7 @@ impl Worker<'_> {
                     found.t = Some(again.at);
                     found.explanation = again.explanation;
                 } else {
-                    found.diverged =
-                        rerun::first_difference_from_child(&plan, &header)?.map(divergence);
+                    found.diverged = rerun::first_difference_from_child(&planned)?.map(divergence);
                 }
             }
         }
@@ -200,16 +200,16 @@ impl Worker<'_> {
             found.knobs.clone_from(&run.knobs);
         }
         copy_report(&mut run, hash, &report);
-        let workarounds = registry::sut_for(&plan.scenario).active_workarounds(&plan.scenario);
+        let workarounds = planned.sut.active_workarounds(&planned.plan.scenario);
         run.skipped.extend(workarounds.into_iter().map(|key| (key.into(), WORKAROUNDS)));
         Ok(run)
     }
 
     /// Runs one seed of the canary, a scenario that must fail if the checks work.
     fn run_canary(&self, chunk: u64, seed: u64) -> RunRecord {
-        let report = registry::run(&squall_simulator::build_plan(&self.canary, seed), &mut |_| {});
+        let report = self.canary.plan(seed, &[]).report();
         let mut run = RunRecord::new(seed, BTreeSet::new());
-        run.finding = finding(chunk, &self.canary, seed, &report);
+        run.finding = finding(chunk, &self.canary.scenario, seed, &report);
         copy_report(&mut run, report.hash, &report);
         run
     }

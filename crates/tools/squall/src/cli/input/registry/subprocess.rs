@@ -1,8 +1,7 @@
 //! Support for `--sut 'exec:PATH ARGUMENTS'`, which tests a subprocess adapter written in any
 //! language.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use squall_scenario::Scenario;
 use squall_subprocess::{
@@ -10,28 +9,27 @@ use squall_subprocess::{
     SystemDescription,
 };
 use squall_system::Model;
+use squall_trace::{UnknownCause, Verdict};
 
+use super::{Systems, supervised};
 use crate::{InjectedBug, Sut};
 
 /// The prefix that marks a system name as a command line.
 pub(crate) const PREFIX: &str = "exec:";
 
-/// A cache of the systems and data models that subprocess adapters have declared, keyed by command
-/// line.
-type Known = BTreeMap<String, (&'static Sut, &'static [SubprocessModel])>;
-
-fn known() -> MutexGuard<'static, Known> {
-    static KNOWN: Mutex<Known> = Mutex::new(BTreeMap::new());
-    KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
+impl Systems {
+    /// Returns the system under test for a command line. Only the first call starts the command, to
+    /// query its name and contract.
+    pub(crate) fn subprocess(&self, command: &str) -> Result<Sut, DescribeError> {
+        let mut known = self.subprocesses.borrow_mut();
+        if !known.contains_key(command) {
+            known.insert(command.to_owned(), supervised(describe(command)?));
+        }
+        Ok(known[command].clone())
+    }
 }
 
-/// Returns the system under test for a command line. The first call starts the command to query its
-/// name and contract, and later calls use the cached result.
-pub(crate) fn sut_for_command(command: &str) -> Result<&'static Sut, DescribeError> {
-    let mut known = known();
-    if let Some((sut, _)) = known.get(command) {
-        return Ok(sut);
-    }
+fn describe(command: &str) -> Result<Sut, DescribeError> {
     let mut words = command.split_whitespace().map(str::to_owned);
     let path = words.next().unwrap_or_default();
     let description = SystemDescription::query(SubprocessCommand::new(path, words.collect()));
@@ -50,14 +48,12 @@ pub(crate) fn sut_for_command(command: &str) -> Result<&'static Sut, DescribeErr
         .with_injected_bugs::<SubprocessNode, _>(bugs, move |id, scenario| {
             with_bug(Some(*id), scenario)
         });
-    // The leak is bounded by the number of distinct commands in one invocation.
-    let sut = &*Box::leak(Box::new(sut));
-    known.insert(command.to_owned(), (sut, models));
-    Ok(sut)
-}
-
-/// Returns and clears the first error from a subprocess that implements a data model. If there is
-/// an error, the verdict of the run that used the model is invalid.
-pub(super) fn take_model_error() -> Option<String> {
-    known().values().flat_map(|(_, models)| *models).find_map(SubprocessModel::take_error)
+    Ok(sut.around_runs(move |plan, observer, run| {
+        let mut report = run(plan, observer);
+        // The verdict is invalid if the subprocess that implements the run's model has failed.
+        if let Some(error) = models.iter().find_map(SubprocessModel::take_error) {
+            report.verdict = Verdict::unknown(UnknownCause::ModelError, error);
+        }
+        report
+    }))
 }

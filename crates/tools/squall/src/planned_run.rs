@@ -1,0 +1,83 @@
+//! One seed of a scenario, together with the system that runs it.
+
+use std::io::{self, Write};
+
+use squall_scenario::{Plan, Scenario};
+use squall_simulator::{RunDivergence, RunReport};
+use squall_system::diagnostics::LogFilter;
+use squall_trace::{Event, TraceHeader};
+
+use crate::Sut;
+use crate::recording::{self, Recording};
+
+/// Everything that determines a run. Each of the methods that simulate it starts from scratch, so
+/// they all see the same events as long as the system is deterministic.
+#[derive(Clone)]
+pub(crate) struct PlannedRun {
+    /// The system, for which the plan's scenario has passed [`Sut::validate`].
+    pub(crate) sut: Sut,
+    pub(crate) plan: Plan,
+    /// The overrides that have been applied to the scenario, which a trace records.
+    pub(crate) overrides: Vec<(String, String)>,
+}
+
+impl PlannedRun {
+    pub(crate) fn new(
+        sut: &Sut,
+        scenario: &Scenario,
+        seed: u64,
+        overrides: &[(String, String)],
+    ) -> Self {
+        let plan = squall_simulator::build_plan(scenario, seed);
+        PlannedRun { sut: sut.clone(), plan, overrides: overrides.to_vec() }
+    }
+
+    /// Simulates the run.
+    pub(crate) fn report(&self) -> RunReport {
+        self.observe(&mut |_| {})
+    }
+
+    /// Simulates the run, and passes each event to `observer`.
+    pub(crate) fn observe(&self, observer: &mut dyn FnMut(&Event)) -> RunReport {
+        self.sut.run(&self.plan, observer)
+    }
+
+    /// Simulates the run, and also returns the lines that explain its first violation.
+    pub(crate) fn explain(&self) -> (RunReport, Vec<String>) {
+        recording::run_and_explain(&|observer| self.observe(observer))
+    }
+
+    /// Simulates the run, and also returns its first difference from the `earlier` events.
+    pub(crate) fn compare(
+        &self,
+        earlier: &mut dyn Iterator<Item = Event>,
+    ) -> (RunReport, Option<RunDivergence>) {
+        squall_simulator::first_divergence(earlier, |observer| self.observe(observer))
+    }
+
+    /// Returns the header of the run's trace, which is large for a long run.
+    pub(crate) fn header(&self) -> TraceHeader {
+        recording::trace_header(&self.sut, &self.plan, &self.overrides)
+    }
+
+    /// Simulates the run and writes its trace to `out`, with the log records that match `logs`.
+    pub(crate) fn record(
+        &self,
+        logs: Option<&LogFilter>,
+        out: impl Write,
+    ) -> io::Result<Recording> {
+        Recording::new(&self.header(), logs, out, &|observer| self.observe(observer))
+    }
+
+    /// Records a run that has failed with the `expected` hash and signature; see
+    /// [`Recording::of_failure`].
+    pub(crate) fn record_failure<W: Write>(
+        &self,
+        logs: Option<&LogFilter>,
+        expected: (u64, &str),
+        create: impl Fn() -> io::Result<W>,
+    ) -> io::Result<Option<(Recording, W)>> {
+        let simulate = |observer: &mut dyn FnMut(&Event)| self.observe(observer);
+        Recording::of_failure(&self.header(), logs, expected, create, &simulate)
+    }
+}
