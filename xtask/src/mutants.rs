@@ -241,7 +241,7 @@ fn sweep(
     let count = (budget as u64 * 200 + 200).to_string();
     let sweep =
         cmd!(sh, "{squall} sweep {scenario} --seed {seed} --seeds {count} --chunk 1 --max-fail 1")
-            .args(["-j1", "--verify=none", "--wall-limit=60s", "--format=json", "--out"])
+            .args(["-j1", "--verify=none", "--format=json", "--out"])
             .arg(out)
             .env("SQUALL_MUTANT", &mutant.name);
     let log = out.with_extension("log");

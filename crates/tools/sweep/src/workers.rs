@@ -1,4 +1,8 @@
-//! Runs chunks on a pool of worker processes, and handles workers that crash or hang.
+//! Worker processes, and the pool of them that runs the chunks of a sweep.
+//!
+//! A worker runs seeds for a sweep, or repeats a run to verify it in a fresh process. It speaks the
+//! [`protocol`], and watches its own calls into nodes: if one exceeds the hang limit, it exits, and
+//! its parent diagnoses that like any other [`Death`].
 //!
 //! Each thread of a [`WorkerPool`] drives one long-lived child process. If a child dies, the seeds
 //! of its chunk are rerun one per process to find the culprit. A crash record on disk does the same
@@ -12,25 +16,31 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 pub mod crash_record;
+pub mod death;
 pub mod isolate;
 pub mod pool;
+pub mod protocol;
 pub mod worker;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::process::Command;
+use std::time::Duration;
 
 use squall_scenario::Scenario;
 
 pub use crash_record::CrashRecord;
+pub use death::Death;
 pub use pool::WorkerUsage;
 pub use pool::{PoolEvent, WorkerActivity, WorkerPool};
 
-/// The callbacks that connect a worker pool to a particular binary.
+/// The way to start a particular binary as a worker.
 #[derive(Clone, Copy, Debug)]
 pub struct WorkerLauncher {
-    /// Creates the command that starts the binary. The pool appends the `__worker` argument.
+    /// Creates the command that starts the binary. The worker's arguments are appended to it.
     pub command: fn() -> io::Result<Command>,
+    /// The wall-clock time after which a worker gives up on a call into a node.
+    pub hang_limit: Duration,
     /// Computes the labels for a seed's random choices. Used for runs whose process died before
     /// reporting them.
     pub knobs: fn(&Scenario, u64) -> BTreeSet<String>,

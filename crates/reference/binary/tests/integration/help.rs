@@ -122,7 +122,7 @@ fn completions_cover_visible_commands() {
     let tmp = TestDir::empty("completions");
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         let script = tmp.run(&["completions", shell]).stdout;
-        assert!(script.contains("wall-limit") && !script.contains("__worker"), "{shell}");
+        assert!(script.contains("max-fail") && !script.contains("__worker"), "{shell}");
     }
 }
 

@@ -256,12 +256,13 @@ fn interrupted_export_leaves_no_partial_file() {
 }
 
 #[test]
-fn hash_child_exits_when_stdin_closes() {
+fn worker_exits_when_stdin_closes() {
     let tmp = TestDir::empty("interrupted-again");
     let header = header("interrupted-again-header");
     let mut running = RunGuard::start(&tmp, "interrupted-again", &["__worker"]);
     let mut stdin = running.child.stdin.take().expect("stdin was piped");
-    writeln!(stdin, "\"Hash\"\n{header}").expect("cannot write to the child");
+    let request = serde_json::json!({ "Rerun": { "header": header, "job": "Hash" } });
+    writeln!(stdin, "{request}").expect("cannot write to the child");
     let until = Instant::now() + Duration::from_secs(60);
     while !running.is_busy_after("") {
         assert!(Instant::now() < until, "the child never started running");

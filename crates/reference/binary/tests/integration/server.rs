@@ -87,6 +87,16 @@ fn misplaced_description_leads_to_the_right_command() {
 }
 
 #[test]
+fn hang_limit_applies_to_servers() {
+    // The counter keeps the runner from proving that the loop is endless.
+    let spin = r#""sh", "-c", "i=0; while :; do i=$((i + 1)); done""#;
+    let program = format!("{:?}", example("raftkv-fixture"));
+    let tmp = directory("server-hang", |text| text.replacen(&program, spin, 1));
+    let result = tmp.run(&["run", "s.toml", "--sut=server:raftkv.toml", "--hang-limit=300ms"]);
+    assert!(result.code == 100 && result.stdout.contains("sut/hung"), "{result:?}");
+}
+
+#[test]
 #[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
 fn no_server_survives_a_killed_squall() {
     let marker = format!("--cluster-name=orphan-{}", std::process::id());

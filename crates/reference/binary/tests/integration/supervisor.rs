@@ -29,9 +29,14 @@ fn fatal_bugs_fail_the_run() {
 #[test]
 fn fatal_bugs_fail_a_sweep() {
     let tmp = TestDir::empty("supervisor-sweep");
-    for bug in ["overflow", "exit"] {
-        let result = run(&tmp, bug, &format!("sweep steady --seeds 0..1 --out {bug}"));
-        assert!(result.code == 100 && result.stdout.contains("sut/aborted"), "{result:?}");
+    for (bug, limit, signature) in [
+        ("hang", "100ms", "sut/hung"),
+        ("overflow", "10m", "sut/aborted"),
+        ("exit", "10m", "sut/aborted"),
+    ] {
+        let line = format!("sweep steady --seeds 0..1 --out {bug} --hang-limit {limit}");
+        let result = run(&tmp, bug, &line);
+        assert!(result.code == 100 && result.stdout.contains(signature), "{result:?}");
     }
 }
 

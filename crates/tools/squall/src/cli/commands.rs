@@ -19,6 +19,7 @@ mod report;
 mod run;
 mod shrink;
 mod sweep;
+mod worker;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -69,7 +70,8 @@ pub(crate) struct Args {
     )]
     color: Color,
     /// Report sut/hung if one call into a node takes longer than this in wall-clock time.
-    #[arg(long, global = true, hide = true, value_name = "DURATION", default_value = "30s")]
+    // The default exceeds the server runner's limit on CPU time, whose diagnosis is more specific.
+    #[arg(long, global = true, hide = true, value_name = "DURATION", default_value = "1m")]
     #[arg(value_parser = parse_duration)]
     hang_limit: Duration,
 }
@@ -107,7 +109,7 @@ fn with_variables(command: clap::Command) -> clap::Command {
 
 /// Lets a variable such as `SQUALL_MAX_FAIL` set the flag `--max-fail`.
 fn with_variable(arg: Arg) -> Arg {
-    let Some(flag) = arg.get_long().filter(|_| !arg.is_hide_set()) else { return arg };
+    let Some(flag) = arg.get_long() else { return arg };
     let variable = format!("SQUALL_{}", flag.replace('-', "_").to_uppercase());
     // CI systems often represent an unset variable as an empty one.
     if std::env::var_os(&variable).is_none_or(|value| value.is_empty()) {
@@ -185,7 +187,7 @@ enum Command {
     /// Print trace hashes for comparison with another process (internal)
     #[command(name = "__hash", hide = true)]
     Hash(HashArgs),
-    /// Run batches of seeds for a parent `sweep` process (internal)
+    /// Simulate runs for a parent process (internal)
     #[command(name = "__worker", hide = true)]
     Worker,
 }
@@ -268,7 +270,7 @@ pub(crate) fn dispatch(args: Args, systems: Systems) -> ExitCode {
         output::eprint_line(&stop.message);
         return stop.code.into();
     }
-    let context = &Context { systems, color };
+    let context = &Context { systems, color, hang_limit: args.hang_limit };
     let done = match args.command {
         Command::Run(args) => run::run(&args, context),
         Command::Replay(args) => replay::replay(&args, context),
@@ -291,7 +293,7 @@ pub(crate) fn dispatch(args: Args, systems: Systems) -> ExitCode {
             Some(SweepCommand::Merge(args)) => sweep::merge(&args, color),
             Some(SweepCommand::Status(args)) => sweep::status(&args),
         },
-        Command::Worker => sweep::worker(context),
+        Command::Worker => worker::worker(context),
         Command::Hash(args) => hash::print_hashes(&args, context),
     };
     let code = done.unwrap_or_else(|error: CommandError| {

@@ -1,5 +1,10 @@
 //! The values that every command receives.
 
+use std::time::Duration;
+
+use squall_sweep::workers::WorkerLauncher;
+
+use crate::cli::execution::supervisor;
 use crate::cli::input::registry::Systems;
 use crate::cli::printing::output::Color;
 
@@ -7,12 +12,28 @@ use crate::cli::printing::output::Color;
 pub(crate) struct Context {
     pub(crate) systems: Systems,
     pub(crate) color: Color,
+    /// The wall-clock time after which a call into a node counts as hung.
+    pub(crate) hang_limit: Duration,
+}
+
+impl Context {
+    /// Returns the way to start this binary as a worker.
+    pub(crate) fn workers(&self) -> WorkerLauncher {
+        WorkerLauncher {
+            command: supervisor::new_process,
+            hang_limit: self.hang_limit,
+            knobs: |scenario, seed| {
+                squall_sweep::enabled_knobs(&squall_simulator::build_plan(scenario, seed))
+            },
+        }
+    }
 }
 
 #[cfg(test)]
 impl Context {
     /// Creates the context of a binary that only includes the demo system.
     pub(crate) fn for_test() -> Self {
-        Context { systems: Systems::new(vec![crate::demo::sut()]), color: Color::Never }
+        let systems = Systems::new(vec![crate::demo::sut()]);
+        Context { systems, color: Color::Never, hang_limit: Duration::MAX }
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod breakpoint;
 pub(crate) mod case;
+pub(crate) mod chunks;
 pub(crate) mod interrupt;
 pub(crate) mod logs;
 pub(crate) mod record;

@@ -5,18 +5,16 @@
 //! reported as `sut/aborted`. A seed that succeeds on either attempt gets its normal result.
 //!
 //! A process that is killed from outside proves nothing about the seed. If that happens on the
-//! final attempt, the run is inconclusive. This includes the OOM killer, which is indistinguishable
-//! from any other SIGKILL.
+//! final attempt, the run is inconclusive.
 
 use std::io;
-use std::process::ExitStatus;
 
 use crate::record::RunRecord;
-use crate::{ChunkRecord, ChunkSpec, FindingVerdict, SeedFinding, SweepPlan};
-
-use crate::workers::WorkerLauncher;
 use crate::workers::crash_record::CrashRecord;
-use crate::workers::worker::{SharedChild, WorkerHandle, WorkerReply};
+use crate::workers::protocol::SeedsRequest;
+use crate::workers::worker::{SeedsOutcome, SharedChild, WorkerHandle};
+use crate::workers::{Death, WorkerLauncher};
+use crate::{ChunkRecord, ChunkSpec, FindingVerdict, SeedFinding, SweepPlan};
 
 /// The number of times a seed's process may die before the seed is no longer retried.
 const MAX_ATTEMPTS: usize = 2;
@@ -27,8 +25,6 @@ pub struct IsolationContext<'a> {
     pub journal: &'a CrashRecord,
     /// Returns whether the sweep has been canceled.
     pub stopped: &'a dyn Fn() -> bool,
-    /// Returns whether the given seed's process was killed for exceeding the time limit.
-    pub hung: &'a dyn Fn(u64) -> bool,
 }
 
 /// Runs each seed of a chunk in its own process, and calls `on_seed` as each one starts. Returns
@@ -95,40 +91,23 @@ fn run_seed(
     context: &IsolationContext<'_>,
     on_seed: &mut dyn FnMut(u64, SharedChild),
 ) -> io::Result<SeedResult> {
-    let seed = plan.seed_at(plan.chunk_spec(chunk).expect("the chunk is in the plan"), index);
     let mut deaths = 0;
     loop {
         if (context.stopped)() {
             return Ok(SeedResult::Canceled);
         }
-        let mut worker = WorkerHandle::spawn(program, plan)?;
+        let mut worker = WorkerHandle::for_sweep(program, plan)?;
         let child = worker.child();
-        let reply = worker
-            .run_seeds(chunk, (index, index + 1), &mut |seed| on_seed(seed, child.clone()))?;
-        let status = match reply {
-            WorkerReply::Record(part) => return Ok(SeedResult::Record(part)),
-            WorkerReply::Died(_) if (context.stopped)() => return Ok(SeedResult::Canceled),
-            WorkerReply::Died(_) if (context.hung)(seed) => {
-                let cause = "the run did not finish within --wall-limit".to_owned();
-                return Ok(SeedResult::Died(Some("sut/hung"), cause));
-            }
-            WorkerReply::Died(status) => status,
+        let seeds = SeedsRequest { chunk, from: index, to: index + 1 };
+        let reply = worker.run_seeds(seeds, &mut |seed| on_seed(seed, child.clone()))?;
+        let death = match reply {
+            SeedsOutcome::Record(part) => return Ok(SeedResult::Record(part)),
+            SeedsOutcome::Died(_) if (context.stopped)() => return Ok(SeedResult::Canceled),
+            SeedsOutcome::Died(death) => death,
         };
         deaths += 1;
-        if deaths == MAX_ATTEMPTS {
-            let cause = describe_exit(status);
-            return Ok(match was_killed_externally(status) {
-                true => SeedResult::Died(
-                    None,
-                    format!(
-                        "the worker process was killed by an external signal on every attempt: {cause}"
-                    ),
-                ),
-                false => SeedResult::Died(
-                    Some("sut/aborted"),
-                    format!("the worker process crashed: {cause}"),
-                ),
-            });
+        if deaths == MAX_ATTEMPTS || death == Death::Hung {
+            return Ok(SeedResult::Died(death.signature(), death.describe(program.hang_limit)));
         }
     }
 }
@@ -152,33 +131,4 @@ fn record_for_dead_process(
     sig.unwrap_or_default().clone_into(&mut finding.sig);
     finding.knobs.clone_from(&knobs);
     RunRecord { finding: Some(finding), ..RunRecord::new(seed, knobs) }
-}
-
-/// Returns whether a process was killed by a signal that normally comes from outside: SIGHUP,
-/// SIGINT, SIGQUIT, SIGKILL or SIGTERM.
-fn was_killed_externally(status: ExitStatus) -> bool {
-    #[cfg(unix)]
-    if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {
-        return matches!(signal, 1 | 2 | 3 | 9 | 15);
-    }
-    false
-}
-
-/// Describes the signal or exit code that ended a process.
-fn describe_exit(status: ExitStatus) -> String {
-    #[cfg(unix)]
-    if let Some(signal) = std::os::unix::process::ExitStatusExt::signal(&status) {
-        return match signal {
-            4 => "SIGILL".to_owned(),
-            6 => "SIGABRT".to_owned(),
-            7 | 10 => "SIGBUS".to_owned(),
-            8 => "SIGFPE".to_owned(),
-            9 => "SIGKILL (possibly out of memory)".to_owned(),
-            11 => "SIGSEGV".to_owned(),
-            24 => "SIGXCPU".to_owned(),
-            31 => "SIGSYS".to_owned(),
-            other => format!("signal {other}"),
-        };
-    }
-    format!("{status}")
 }

@@ -1,6 +1,6 @@
 //! The worker pool: one thread per worker process, all taking chunks from a shared queue.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
 use std::sync::{Arc, Mutex, mpsc};
@@ -10,7 +10,8 @@ use std::{fs, io, thread};
 use super::{WorkerLauncher, isolate};
 use crate::workers::crash_record::CrashRecord;
 use crate::workers::isolate::IsolationContext;
-use crate::workers::worker::{SharedChild, WorkerHandle, WorkerReply};
+use crate::workers::protocol::SeedsRequest;
+use crate::workers::worker::{SeedsOutcome, SharedChild, WorkerHandle};
 use crate::{ChunkRecord, SweepPlan};
 
 /// The unit of CPU time in `/proc` (`USER_HZ` is 100 on Linux).
@@ -59,8 +60,6 @@ struct Shared {
     /// Set to abandon the chunks in flight.
     killed: AtomicBool,
     activity: Mutex<Vec<WorkerActivity>>,
-    /// The (chunk, seed) pairs that were killed for exceeding the time limit.
-    hung: Mutex<BTreeSet<(u64, u64)>>,
 }
 
 /// A pool of worker processes that run the chunks of a sweep.
@@ -91,7 +90,6 @@ impl WorkerPool {
             closing: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             activity: Mutex::new(vec![WorkerActivity::default(); jobs]),
-            hung: Mutex::default(),
         });
         let threads = (0..jobs)
             .map(|number| {
@@ -124,19 +122,6 @@ impl WorkerPool {
         }
     }
 
-    /// Kills each worker whose current seed has been running for longer than `limit`.
-    pub fn kill_hung(&self, limit: Duration) {
-        for busy in self.shared.activity().iter_mut() {
-            let late = |at: &&(String, u64, Instant)| at.2.elapsed() > limit;
-            let Some((_, seed, _)) = busy.current_run.as_ref().filter(late) else { continue };
-            self.shared.hung().extend(busy.chunk.map(|chunk| (chunk, *seed)));
-            busy.current_run = None;
-            if let Some(child) = &busy.child {
-                let _ = child.lock().expect("lock poisoned").kill();
-            }
-        }
-    }
-
     /// Marks a chunk as no longer in flight, so that a later crash isn't blamed on it. Call this
     /// after saving the chunk's results.
     pub fn mark_saved(&self, chunk: u64) {
@@ -161,10 +146,6 @@ impl WorkerPool {
 impl Shared {
     fn activity(&self) -> std::sync::MutexGuard<'_, Vec<WorkerActivity>> {
         self.activity.lock().expect("lock poisoned")
-    }
-
-    fn hung(&self) -> std::sync::MutexGuard<'_, BTreeSet<(u64, u64)>> {
-        self.hung.lock().expect("lock poisoned")
     }
 
     fn next(&self) -> Option<u64> {
@@ -224,14 +205,15 @@ impl Shared {
         if !self.journal.begin_chunk(chunk) {
             let worker = match slot.take() {
                 Some(worker) => slot.insert(worker),
-                None => slot.insert(WorkerHandle::spawn(self.program, &self.plan)?),
+                None => slot.insert(WorkerHandle::for_sweep(self.program, &self.plan)?),
             };
             let child = worker.child();
             self.activity()[number].child = Some(child.clone());
-            let places = self.plan.seed_index_range(work);
-            let answer = worker
-                .run_seeds(chunk, places, &mut |seed| on_seed_started(seed, child.clone()))?;
-            if let WorkerReply::Record(record) = answer {
+            let (from, to) = self.plan.seed_index_range(work);
+            let seeds = SeedsRequest { chunk, from, to };
+            let answer =
+                worker.run_seeds(seeds, &mut |seed| on_seed_started(seed, child.clone()))?;
+            if let SeedsOutcome::Record(record) = answer {
                 return Ok(Some(*record));
             }
             *slot = None;
@@ -241,12 +223,7 @@ impl Shared {
         }
         let _ = events.send(PoolEvent::Died { chunk });
         self.activity()[number].seeds_started = 0;
-        let context = IsolationContext {
-            journal: &self.journal,
-            stopped: &|| self.killed(),
-            hung: &|seed| self.hung().contains(&(chunk, seed)),
-        };
-        self.hung().retain(|(of, _)| *of != chunk);
+        let context = IsolationContext { journal: &self.journal, stopped: &|| self.killed() };
         isolate::run_seeds_in_isolation(
             self.program,
             &self.plan,

@@ -1,14 +1,15 @@
 //! The parent's side of the protocol with one worker process.
 
 use std::io::{self, BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, ChildStdout, ExitStatus, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::record::{RecordAssembler, RecordLine};
 use crate::{ChunkRecord, SweepPlan};
 
-use crate::workers::WorkerLauncher;
+use crate::workers::protocol::{Reply, Request, SeedsRequest};
+use crate::workers::{Death, WorkerLauncher};
 
 /// How long to wait for a worker to exit after closing its stdin, before killing it.
 const GRACE: Duration = Duration::from_secs(1);
@@ -25,17 +26,17 @@ pub struct WorkerHandle {
     stdout: BufReader<ChildStdout>,
 }
 
-/// The outcome of a request to a worker.
+/// The outcome of a request for seeds.
 #[derive(Debug)]
-pub enum WorkerReply {
+pub enum SeedsOutcome {
     /// The worker completed the seeds and returned their record.
     Record(Box<ChunkRecord>),
     /// The worker exited before completing the request.
-    Died(ExitStatus),
+    Died(Death),
 }
 
 impl WorkerHandle {
-    /// Starts a worker process and sends it the plan.
+    /// Starts a worker process.
     ///
     /// # Errors
     ///
@@ -44,18 +45,63 @@ impl WorkerHandle {
     /// # Panics
     ///
     /// Panics if the child's stdin or stdout pipe is missing, which indicates a bug.
-    pub fn spawn(program: WorkerLauncher, plan: &SweepPlan) -> io::Result<Self> {
+    pub fn spawn(program: WorkerLauncher) -> io::Result<Self> {
+        let hang_limit = format!("--hang-limit={}ns", program.hang_limit.as_nanos());
         let mut child = (program.command)()
             .and_then(|mut command| {
-                command.arg("__worker").stdin(Stdio::piped()).stdout(Stdio::piped());
+                command
+                    .args(["__worker", &hang_limit])
+                    .stdin(Stdio::piped())
+                    .stdout(Stdio::piped());
                 command.stderr(Stdio::null()).spawn()
             })
             .map_err(|error| io::Error::other(format!("cannot start a worker: {error}")))?;
-        let mut stdin = child.stdin.take().expect("stdin was piped");
+        let stdin = child.stdin.take();
         let stdout = BufReader::new(child.stdout.take().expect("stdout was piped"));
-        // If the worker has already died, the first request will detect it.
-        let _ = stdin.write_all(plan.to_json().as_bytes());
-        Ok(WorkerHandle { child: Arc::new(Mutex::new(child)), stdin: Some(stdin), stdout })
+        Ok(WorkerHandle { child: Arc::new(Mutex::new(child)), stdin, stdout })
+    }
+
+    /// Starts a worker process for the seeds of a sweep.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the process can't be started.
+    pub fn for_sweep(program: WorkerLauncher, plan: &SweepPlan) -> io::Result<Self> {
+        let mut worker = WorkerHandle::spawn(program)?;
+        worker.send(&Request::Plan(plan.to_json()));
+        Ok(worker)
+    }
+
+    /// Sends a request. If the worker has died, [`WorkerHandle::receive`] reports that.
+    pub fn send(&mut self, request: &Request) {
+        if let Some(stdin) = &mut self.stdin {
+            let _ = stdin.write_all(request.to_line().as_bytes());
+        }
+    }
+
+    /// Blocks until the worker replies or dies.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the worker reports an error, or can't be waited for. If the user's input is to blame,
+    /// the kind is [`io::ErrorKind::InvalidInput`].
+    ///
+    /// # Panics
+    ///
+    /// Panics if another thread panicked while holding the process handle.
+    pub fn receive(&mut self) -> io::Result<Result<Reply, Death>> {
+        let mut lines = (&mut self.stdout).split(b'\n').map_while(Result::ok);
+        match lines.find_map(|line| Reply::from_line(&line)) {
+            Some(Reply::Error { is_invalid_input: true, message }) => {
+                Err(io::Error::new(io::ErrorKind::InvalidInput, message))
+            }
+            Some(Reply::Error { message, .. }) => Err(io::Error::other(message)),
+            Some(reply) => Ok(Ok(reply)),
+            None => match self.child.lock().expect("lock poisoned").wait() {
+                Ok(status) => Ok(Err(Death::of(status))),
+                Err(error) => Err(io::Error::other(format!("cannot wait for a worker: {error}"))),
+            },
+        }
     }
 
     /// Returns the worker's process ID.
@@ -74,54 +120,36 @@ impl WorkerHandle {
         self.child.clone()
     }
 
-    /// Runs the seeds at indexes `from..to` of a chunk, and blocks until they complete or the
-    /// worker dies. The callback receives each seed as it starts.
+    /// Runs some seeds of a chunk, and blocks until they complete or the worker dies. The callback
+    /// receives each seed as it starts.
     ///
     /// # Errors
     ///
-    /// Fails if the worker reports a fatal error or can't be waited for.
+    /// Fails if [`WorkerHandle::receive`] does, or if the reply doesn't fit the request.
     pub fn run_seeds(
         &mut self,
-        chunk: u64,
-        (from, to): (u64, u64),
+        seeds: SeedsRequest,
         on_seed_started: &mut dyn FnMut(u64),
-    ) -> io::Result<WorkerReply> {
-        let request = format!("{chunk} {from} {to}\n");
-        let is_sent =
-            self.stdin.as_mut().is_some_and(|stdin| stdin.write_all(request.as_bytes()).is_ok());
-        if !is_sent {
-            return self.reap();
-        }
-        let mut assembler = RecordAssembler::default();
-        let mut line = String::new();
+    ) -> io::Result<SeedsOutcome> {
+        self.send(&Request::Seeds(seeds));
         loop {
-            line.clear();
-            if self.stdout.read_line(&mut line).unwrap_or(0) == 0 || !line.ends_with('\n') {
-                break;
-            }
-            let text = line.trim_end_matches('\n');
-            if let Some(seed) = text.strip_prefix("seed ").and_then(|seed| seed.parse().ok()) {
-                on_seed_started(seed);
-            } else if let Some(message) = text.strip_prefix("stop error: ") {
-                return Err(io::Error::other(message));
-            } else if let Some(message) = text.strip_prefix("invalid error: ") {
-                return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
-            } else if let RecordLine::Complete(record) = assembler.push_line(text) {
-                return Ok(WorkerReply::Record(record));
-            }
+            let record = match self.receive()? {
+                Err(death) => return Ok(SeedsOutcome::Died(death)),
+                Ok(Reply::Started(seed)) => {
+                    on_seed_started(seed);
+                    continue;
+                }
+                Ok(Reply::Record(text)) => {
+                    let mut assembler = RecordAssembler::default();
+                    text.lines().map(|line| assembler.push_line(line)).last()
+                }
+                Ok(_) => None,
+            };
+            return match record {
+                Some(RecordLine::Complete(record)) => Ok(SeedsOutcome::Record(record)),
+                _ => Err(io::Error::other("a worker sent an invalid reply")),
+            };
         }
-        self.reap()
-    }
-
-    /// Waits for a worker that has closed its pipes, and returns its exit status.
-    fn reap(&mut self) -> io::Result<WorkerReply> {
-        let mut child = self.child.lock().expect("lock poisoned");
-        let lost = |error| io::Error::other(format!("cannot wait for a worker: {error}"));
-        let status = match child.try_wait().map_err(lost)? {
-            Some(status) => status,
-            None => child.wait().map_err(lost)?,
-        };
-        Ok(WorkerReply::Died(status))
     }
 }
 

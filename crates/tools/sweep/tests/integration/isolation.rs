@@ -8,10 +8,12 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 use std::{fs, io};
 
 use squall_sweep::record::RunRecord;
 use squall_sweep::workers::isolate::{self, IsolationContext};
+use squall_sweep::workers::protocol::Reply;
 use squall_sweep::workers::{CrashRecord, WorkerLauncher};
 use squall_sweep::{ChunkRecord, PlannedScenario, Seeds, Shard, SweepPlan, VerifyPolicy};
 use squall_trace::BuildInfo;
@@ -20,8 +22,10 @@ use squall_trace::BuildInfo;
 /// a `dies-SEED-*` file exists for a seed, the script deletes that file and aborts instead.
 const WORKER: &str = r#"
 read -r plan
-while read -r chunk from to; do
-    echo "seed $from"
+while read -r request; do
+    from=${request#*\"from\":}
+    from=${from%%,*}
+    cat "$0/started-$from"
     for file in "$0/dies-$from-"*; do
         if [ -e "$file" ]; then rm "$file"; kill -ABRT $$; fi
     done
@@ -34,7 +38,8 @@ thread_local! {
     static DIRECTORY: RefCell<PathBuf> = RefCell::default();
 }
 
-const PROGRAM: WorkerLauncher = WorkerLauncher { command: worker, knobs: |_, _| BTreeSet::new() };
+const PROGRAM: WorkerLauncher =
+    WorkerLauncher { command: worker, hang_limit: Duration::MAX, knobs: |_, _| BTreeSet::new() };
 
 fn worker() -> io::Result<Command> {
     let mut command = Command::new("sh");
@@ -75,10 +80,11 @@ fn run_isolated(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -
     for seed in 0..3 {
         let mut record = ChunkRecord::new(&plan.plan, 0, "calm", seed);
         record.push_run(RunRecord::new(seed, BTreeSet::new()));
-        write(&format!("record-{seed}"), &record.to_json_lines());
+        write(&format!("started-{seed}"), &Reply::Started(seed).to_line());
+        write(&format!("record-{seed}"), &Reply::Record(record.to_json_lines()).to_line());
     }
     let crash_record = CrashRecord::open(&directory, Shard::UNSHARDED);
-    let context = IsolationContext { journal: &crash_record, stopped: &|| false, hung: &|_| false };
+    let context = IsolationContext { journal: &crash_record, stopped: &|| false };
     let file = directory.join("inflight-0-1");
     let mut on_seed_started = |seed, _| watch(seed, read(&file));
     let record = isolate::run_seeds_in_isolation(PROGRAM, &plan, 0, &context, &mut on_seed_started);

@@ -292,7 +292,7 @@ fn expectation(
 /// the result. Fails if the trace hash differs from that of the original run.
 fn round_trip(case: &Case, context: &Context) -> Result<(CaseOutcome, RunReport), CommandError> {
     let (read, run) = find::parse_case("the new case", case.to_toml().as_bytes(), &[], context)?;
-    let (outcome, report) = case::run(&read, &run)?;
+    let (outcome, report) = case::run(&read, &run, context)?;
     let hash = squall_trace::format_hash(report.hash);
     if case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash) {
         return Err(CommandError::bad_input(
@@ -425,7 +425,7 @@ fn verify_case(
     context: &Context,
 ) -> Result<VerifiedFile, CommandError> {
     let (mut case, run) = find::load_case(path, context)?;
-    let (mut outcome, report) = case::run(&case, &run)?;
+    let (mut outcome, report) = case::run(&case, &run, context)?;
     let is_valid = outcome == CaseOutcome::AsExpected;
     let is_updated =
         is_valid && on_drift == OnDrift::Record && update_case(path, &mut case, &run.sut, &report)?;

@@ -17,6 +17,7 @@ use clap::Args as ClapArgs;
 use serde_json::json;
 use squall_scenario::{Case, ExpectedCaseVerdict};
 use squall_simulator::RunReport;
+use squall_sweep::workers::protocol::Job;
 use squall_trace::{TraceHeader, Verdict};
 
 use crate::cli::args::OutputArgs;
@@ -66,13 +67,14 @@ impl ReplayArgs {
     fn debug<T>(
         &self,
         run: &PlannedRun,
+        context: &Context,
         replay: impl FnOnce() -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         self.log.activate()?;
         match self.break_at {
             Some(seq) => {
                 let found: Result<Breakpoint, String> =
-                    rerun::ask_child(run, rerun::Job::Locate(seq))?;
+                    rerun::ask_child(run, Job::Locate(seq), context)?;
                 found
                     .map_err(CommandError::bad_input)?
                     .session(seq)?
@@ -101,7 +103,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     let events = format::format_count(recorded.footer.events, "event", "events");
     args.announce(&recorded.run.plan.scenario.name, recorded.run.plan.seed, &events, context.color);
     args.keep_data(&mut recorded.run, context)?;
-    let result = args.debug(&recorded.run, || traces::compare(&recorded))?;
+    let result = args.debug(&recorded.run, context, || traces::compare(&recorded, context))?;
     logs::print_backtrace(&result.report);
     output::print_result(&match args.output.result.format {
         Format::Human => result.to_text(context.color.on_stdout()),
@@ -215,7 +217,7 @@ fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, 
     let (case, mut run) = find::load_case(path, context)?;
     args.announce(&case.scenario.name, case.seed, &case.title, context.color);
     args.keep_data(&mut run, context)?;
-    let (mut outcome, report) = args.debug(&run, || case::run(&case, &run))?;
+    let (mut outcome, report) = args.debug(&run, context, || case::run(&case, &run, context))?;
     logs::print_backtrace(&report);
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
     if outcome == CaseOutcome::NotReproduced

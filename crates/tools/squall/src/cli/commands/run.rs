@@ -106,12 +106,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         ));
     }
     let started = Instant::now();
-    let traced =
-        args.trace_path().map(|path| logs::printing(|| record::run_traced_to_file(path, &run)));
-    let (report, explanation) = match traced.transpose()? {
-        Some(recording) => (recording.report.clone(), recording.explanation()),
-        None => (logs::printing(|| run.report()), Vec::new()),
-    };
+    let (report, explanation) = execute(&run, args.trace_path())?;
     saved_runs::mark_unsaved();
     crate::error::check_setup(&report)?;
     let wall = started.elapsed();
@@ -129,8 +124,10 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
             failure.is_same = rerun.hash == report.hash;
             failure.explanation = explanation;
         }
-        if !failure.is_same || !args.no_verify && rerun::hash_in_child(&run)? != report.hash {
-            let difference = rerun::first_difference_from_child(&run)?;
+        if !failure.is_same
+            || !args.no_verify && rerun::hash_in_child(&run, context)? != report.hash
+        {
+            let difference = rerun::first_difference_from_child(&run, context)?;
             verified = Verification::Diverged(difference.unwrap_or_default());
         } else if !args.no_verify {
             verified = Verification::FreshProcess;
@@ -162,6 +159,19 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         }
     }
     Ok(result.exit_code())
+}
+
+/// Executes the run, and returns its report. With a `trace` to write, it also returns the lines that
+/// explain a failure.
+fn execute(
+    run: &PlannedRun,
+    trace: Option<&Path>,
+) -> Result<(RunReport, Vec<String>), CommandError> {
+    let Some(path) = trace else {
+        return Ok((logs::printing(|| run.report()), Vec::new()));
+    };
+    let recording = logs::printing(|| record::run_traced_to_file(path, run))?;
+    Ok((recording.report.clone(), recording.explanation()))
 }
 
 /// Returns the signature that a case expects, if its run no longer has that failure.

@@ -12,7 +12,6 @@ mod reports;
 mod result;
 mod store;
 mod traces;
-mod worker;
 
 use std::path::Path;
 use std::sync::mpsc::RecvTimeoutError;
@@ -24,11 +23,10 @@ use squall_sweep::{ChunkRecord, ChunkSpec, RecordSet, Shard, SweepPlan};
 pub(crate) use args::{MergeArgs, PlanArgs, SweepArgs, SweepStatusArgs};
 pub(crate) use merge::{merge, status};
 pub(crate) use plan::write as plan;
-pub(crate) use worker::worker;
 
 use crate::cli::context::Context;
+use crate::cli::execution::chunks;
 use crate::cli::execution::signals::Signals;
-use crate::cli::execution::supervisor;
 use crate::cli::exit;
 use crate::cli::input::find;
 use crate::cli::printing::format;
@@ -45,14 +43,6 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// The interval between progress updates and deadline checks.
 const TICK: Duration = Duration::from_millis(100);
-
-/// Tells the worker pool how to start this binary as a worker.
-const WORKERS: squall_sweep::workers::WorkerLauncher = squall_sweep::workers::WorkerLauncher {
-    command: supervisor::new_process,
-    knobs: |scenario, seed| {
-        squall_sweep::enabled_knobs(&squall_simulator::build_plan(scenario, seed))
-    },
-};
 
 /// Runs `squall sweep` and returns its exit code.
 pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandError> {
@@ -109,7 +99,8 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
     sink.load(&mut set)?;
     let mut stop = StopCondition::new(args.signatures_max(), shard.chunks(&plan), &set);
     let journal = sink.crash_record(shard);
-    let pool = WorkerPool::start(WORKERS, &plan, journal, stop.missing_chunks(&set), jobs);
+    let pool =
+        WorkerPool::start(context.workers(), &plan, journal, stop.missing_chunks(&set), jobs);
     run(args, context.color, &sink, pool, &mut set, &mut stop, &signals)?;
     if let Err(changed) = plan::check_same_programs(&plan) {
         sink.discard(&shard.chunks(&plan))?;
@@ -123,31 +114,14 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
 fn check_same_build(plan: &SweepPlan, context: &Context) -> Result<(), CommandError> {
     let build = plan::build_id()?;
     if plan.build == build {
-        return plan.scenarios.iter().try_for_each(|planned| check_same_options(planned, context));
+        return plan.scenarios.iter().try_for_each(|planned| {
+            chunks::check_same_options(planned, &find::planned_scenario(planned, context)?)
+        });
     }
     Err(CommandError::bad_input(format!(
         "the plan was created by build {} of squall {}, but this binary is build {build}; use the \
              same binary for planning and for every shard",
         plan.build, plan.squall
-    )))
-}
-
-/// Checks that the configuration of the system under test for a scenario hasn't changed since the
-/// sweep plan was created.
-pub(super) fn check_same_options(
-    planned: &squall_sweep::PlannedScenario,
-    context: &Context,
-) -> Result<(), CommandError> {
-    let loaded = find::planned_scenario(planned, context)?;
-    let now = loaded.sut.config_text(&loaded.scenario);
-    if now == planned.options {
-        return Ok(());
-    }
-    Err(CommandError::bad_input(format!(
-        "the system's options have changed since the plan was created: they were {} and are \
-             now {now}; create a new plan, and make sure that the `Debug` output of the options \
-             doesn't depend on addresses or hash map order",
-        planned.options
     )))
 }
 
@@ -330,7 +304,6 @@ fn run(
             Err(RecvTimeoutError::Disconnected) => break,
         }
         progress.tick(&pool.activity());
-        pool.kill_hung(args.wall_limit);
         if stop.failure_limit_reached(set) || broken.is_some() {
             pool.kill();
         } else if signals.received() {

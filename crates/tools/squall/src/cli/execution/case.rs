@@ -6,6 +6,7 @@ use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict, Judgement, Requirem
 use squall_simulator::RunReport;
 use squall_trace::Verdict;
 
+use crate::cli::context::Context;
 use crate::cli::execution::rerun;
 use crate::cli::exit;
 use crate::cli::printing::format;
@@ -64,10 +65,14 @@ impl CaseOutcome {
 
 /// Runs a case, repeats it in a fresh process to check determinism, and compares the verdict with
 /// the expected one.
-pub(crate) fn run(case: &Case, run: &PlannedRun) -> Result<(CaseOutcome, RunReport), CommandError> {
+pub(crate) fn run(
+    case: &Case,
+    run: &PlannedRun,
+    context: &Context,
+) -> Result<(CaseOutcome, RunReport), CommandError> {
     let report = run.report();
     crate::error::check_setup(&report)?;
-    let outcome = match rerun::hash_in_child(run)? == report.hash {
+    let outcome = match rerun::hash_in_child(run, context)? == report.hash {
         true => outcome(case, &report),
         false => CaseOutcome::Nondeterministic,
     };

@@ -1,44 +1,23 @@
 //! Reruns in a fresh process, which verify that a run is deterministic.
 //!
 //! Process-wide state, such as the seeds of hash maps, is the same for all runs in one process, so
-//! only another process can reveal a dependency on it. That process is a worker, as in a sweep. It
-//! reads a [`Job`] and a trace header from stdin, writes its reply to stdout as JSON Lines, and
-//! exits as soon as stdin is closed.
-
-use std::io::{self, BufRead, BufReader, Write};
-use std::path::Path;
-use std::process::Stdio;
+//! only another process can reveal a dependency on it. That process is a worker, as in a sweep.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use squall_simulator::RunReport;
+use squall_sweep::workers::protocol::{Job, Reply, Request};
+use squall_sweep::workers::worker::WorkerHandle;
 use squall_system::Nanos;
-use squall_trace::TraceReader;
 
 use crate::cli::context::Context;
 use crate::cli::execution::breakpoint::Breakpoint;
 use crate::cli::execution::record::TraceDifference;
-use crate::cli::execution::supervisor;
-use crate::cli::exit;
-use crate::cli::input::find;
-use crate::cli::printing::output::{self, CommandError};
+use crate::cli::printing::output::CommandError;
 use crate::planned_run::PlannedRun;
 
-/// A request to rerun one plan, which determines the reply.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) enum Job {
-    /// The run hash.
-    Hash,
-    /// A [`Rerun`].
-    Explain,
-    /// Every event.
-    Events,
-    /// The [`Breakpoint`] for the event with this sequence number, or an error message.
-    Locate(u64),
-}
-
-/// The outcome of a run in a fresh process.
+/// The answer to [`Job::Explain`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Rerun {
     pub(crate) hash: u64,
@@ -65,76 +44,63 @@ pub(crate) fn failure_time(report: &RunReport) -> Nanos {
     first.map(|found| found.at).filter(|at| *at > 0).unwrap_or(report.end_time)
 }
 
-/// Performs `job` in this process, for the plan whose trace header is on stdin.
-pub(crate) fn serve(job: Job, context: &Context) -> Result<u8, CommandError> {
-    let reader = TraceReader::new(BufReader::new(io::stdin())).map_err(CommandError::bad_input)?;
-    let run = find::recorded_run(Path::new("stdin"), reader.header(), context)?;
-    std::thread::spawn(|| {
-        let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
-        std::process::exit(exit::ENVIRONMENT.into());
-    });
-    let reply = match job {
+/// Performs `job` in this process, which is the worker, and returns the answer. Earlier replies are
+/// passed to `send`.
+pub(crate) fn perform(job: Job, run: &PlannedRun, send: &dyn Fn(Reply)) -> Value {
+    match job {
         Job::Hash => json!(run.report().hash),
-        Job::Locate(seq) => json!(Breakpoint::locate(&run, seq)),
+        Job::Locate(seq) => json!(Breakpoint::locate(run, seq)),
         Job::Explain => {
             let (report, explanation) = run.explain();
             let at = failure_time(&report);
             let violations = violations(&report);
             json!(Rerun { hash: report.hash, at, explanation, violations })
         }
-        Job::Events => {
-            let print = |event: &squall_trace::Event| {
-                output::print_raw(&format!("\n{}\n", event.to_json()))
-            };
-            json!(run.observe(&mut |event| drop(print(event))).hash)
-        }
-    };
-    // The system under test may have printed an incomplete line.
-    output::print_raw(&format!("\n{reply}\n"))?;
-    Ok(exit::PASS)
+        Job::Events => json!(run.observe(&mut |event| send(Reply::Event(event.to_json()))).hash),
+    }
 }
 
-/// Starts a worker for `job`, passes the lines of its output to `read`, and then stops it.
-fn with_worker<T>(
-    job: Job,
+fn start_worker(
     run: &PlannedRun,
-    read: impl FnOnce(&mut dyn Iterator<Item = String>) -> T,
-) -> io::Result<(T, std::process::ExitStatus)> {
-    let mut command = supervisor::new_process()?;
-    let mut child = command.arg("__worker").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    let mut request = format!("{}\n", json!(job));
-    run.header().write_json(&mut request);
-    writeln!(child.stdin.as_mut().expect("stdin was piped"), "{request}")?;
-    let lines = BufReader::new(child.stdout.take().expect("stdout was piped")).split(b'\n');
-    let result =
-        read(&mut lines.map_while(Result::ok).map(|line| String::from_utf8_lossy(&line).into()));
-    // Waiting closes stdin.
-    Ok((result, child.wait()?))
+    job: Job,
+    context: &Context,
+) -> Result<WorkerHandle, CommandError> {
+    let mut worker = WorkerHandle::spawn(context.workers()).map_err(child_error)?;
+    let mut header = String::new();
+    run.header().write_json(&mut header);
+    worker.send(&Request::Rerun { header, job });
+    Ok(worker)
 }
 
-/// Performs `job` in a fresh process and returns the reply.
+/// Performs `job` in a fresh process and returns the answer.
 pub(crate) fn ask_child<T: DeserializeOwned>(
     run: &PlannedRun,
     job: Job,
+    context: &Context,
 ) -> Result<T, CommandError> {
-    let (reply, status) = with_worker(job, run, |lines| lines.last()).map_err(child_error)?;
-    let failed = |_| child_error(format!("the child process failed with {status}"));
-    serde_json::from_str(&reply.unwrap_or_default()).map_err(failed)
+    match start_worker(run, job, context)?.receive().map_err(child_error)? {
+        Ok(Reply::Answer(answer)) => serde_json::from_value(answer).map_err(child_error),
+        Ok(_) => Err(child_error("the worker sent an invalid reply")),
+        Err(death) => Err(child_error(death.describe(context.hang_limit))),
+    }
 }
 
 /// Returns the hash of the run in a fresh process.
-pub(crate) fn hash_in_child(run: &PlannedRun) -> Result<u64, CommandError> {
-    ask_child(run, Job::Hash)
+pub(crate) fn hash_in_child(run: &PlannedRun, context: &Context) -> Result<u64, CommandError> {
+    ask_child(run, Job::Hash, context)
 }
 
 /// Simulates `run` both here and in a fresh process, and returns the first difference.
 pub(crate) fn first_difference_from_child(
     run: &PlannedRun,
+    context: &Context,
 ) -> Result<Option<TraceDifference>, CommandError> {
-    let compared = with_worker(Job::Events, run, |lines| {
-        run.compare(&mut lines.filter_map(|line| squall_trace::parse_line(&line).ok()?)).1
+    let mut worker = start_worker(run, Job::Events, context)?;
+    let events = std::iter::from_fn(|| match worker.receive() {
+        Ok(Ok(Reply::Event(line))) => squall_trace::parse_line(&line).ok()?,
+        _ => None,
     });
-    Ok(compared.map_err(child_error)?.0.map(TraceDifference::from))
+    Ok(run.compare(&mut events.fuse()).1.map(TraceDifference::from))
 }
 
 fn child_error(error: impl std::fmt::Display) -> CommandError {

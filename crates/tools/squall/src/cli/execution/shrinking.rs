@@ -278,7 +278,7 @@ fn verified_case(
     let case = candidate_case(&failure.sut, &failure.title, &failure.signature, &shrunk.best);
     let (mut case, run) =
         find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], context)?;
-    let (outcome, report) = case::run(&case, &run)?;
+    let (outcome, report) = case::run(&case, &run, context)?;
     case::list_other_violations(&mut case, &report);
     if !matches!(outcome, CaseOutcome::AsExpected | CaseOutcome::Failed) {
         let code = outcome.exit_code();

@@ -3,9 +3,11 @@
 //!
 //! A command that runs simulations restarts itself as a child process, with the same arguments and
 //! standard streams. The child records the current run in a temporary file. If the child dies
-//! during a run, the parent reports `sut/aborted`. If one call into a node takes too long, a
-//! watchdog thread terminates the child, and the parent reports `sut/hung`. Sweeps supervise their
-//! workers separately.
+//! during a run, the parent reports `sut/aborted`. Sweeps and reruns use workers instead, whose
+//! parent knows the current run from their replies.
+//!
+//! Every child and every worker has the same watchdog thread. It ends the process if one call into a
+//! node takes longer than `--hang-limit`, and the parent then reports `sut/hung`.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,7 +16,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt, parent_id};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
@@ -23,6 +25,8 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use signal_hook::iterator::Signals;
 use squall_scenario::Plan;
+use squall_sweep::workers::Death;
+use squall_sweep::workers::death::HUNG_EXIT_CODE;
 
 use crate::cli::exit::{self, SIGNAL_EXIT_BASE};
 use crate::cli::printing::format;
@@ -34,7 +38,6 @@ const STATUS_VARIABLE: &str = "_SQUALL_STATUS_FILE";
 /// The values of the status file's first byte. The rest of the file is a [`RunName`].
 const IDLE: u8 = b'-';
 const RUNNING: u8 = b'R';
-const HUNG: u8 = b'H';
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -77,7 +80,8 @@ pub(crate) fn supervise(hang_limit: Duration, format: Option<Format>, color: Col
         if let Ok(file) = File::options().write(true).open(&path) {
             // Both processes have the file open, so no way of ending them can leave it behind.
             let _ = fs::remove_file(path);
-            start_watchdog(STATUS.get_or_init(|| file), hang_limit);
+            STATUS.get_or_init(|| file);
+            start_watchdog(hang_limit);
         }
         return None;
     }
@@ -92,10 +96,15 @@ pub(crate) fn supervise(hang_limit: Duration, format: Option<Format>, color: Col
     let _ = fs::remove_file(path);
     let status = status.ok()?;
     let code = status.code().or(status.signal().map(|signal| SIGNAL_EXIT_BASE + signal));
-    let Some((signature, cause, run)) = diagnose(status, &file, hang_limit) else {
+    let death = Death::of(status);
+    let run = current_run(&file);
+    // A hang can also occur outside of a run, for example while a server is being tried out.
+    let is_blamed = run.is_some() || death == Death::Hung;
+    let Some(signature) = death.signature().filter(|_| is_blamed) else {
         return Some(code.map_or(exit::ENVIRONMENT, |code| code as u8));
     };
-    let text = describe_failure(signature, &cause, &run, format, color);
+    let text =
+        describe_failure(signature, &death.describe(hang_limit), run.as_ref(), format, color);
     match format {
         Some(_) => drop(output::print_result(&text)),
         None => output::eprint_line(text.trim_end()),
@@ -122,48 +131,24 @@ fn run_child(status_file: &Path) -> io::Result<ExitStatus> {
     child.wait()
 }
 
-/// Returns the failure's signature, its cause and the affected run. Returns `None` unless a node
-/// hung or caused the child process to exit.
-fn diagnose(
-    status: ExitStatus,
-    file: &File,
-    hang_limit: Duration,
-) -> Option<(&'static str, String, RunName)> {
-    use Signal::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGINT, SIGSEGV, SIGSYS, SIGTERM};
+/// Returns the run that the child had in progress, if any.
+fn current_run(file: &File) -> Option<RunName> {
     let contents = io::read_to_string(file).ok()?;
-    let (state, run) = contents.as_bytes().split_first()?;
+    let run = contents.as_bytes().strip_prefix(&[RUNNING])?;
     // An earlier, longer name may follow the current one.
-    let run = serde_json::Deserializer::from_slice(run).into_iter().next()?.ok()?;
-    let signal = status.signal().and_then(|signal| Signal::try_from(signal).ok());
-    let was_interrupted =
-        |code| [SIGINT, SIGTERM].iter().any(|s| code == SIGNAL_EXIT_BASE + *s as i32);
-    let (signature, cause) = match (*state, signal, status.code()) {
-        (HUNG, ..) => (
-            "sut/hung",
-            format!(
-                "a call into a node did not return within {hang_limit:?}; if the node is only \
-                 slow, raise --hang-limit"
-            ),
-        ),
-        (RUNNING, Some(signal @ (SIGABRT | SIGBUS | SIGFPE | SIGILL | SIGSEGV | SIGSYS)), _) => {
-            ("sut/aborted", format!("the process crashed with {signal} during the run"))
-        }
-        (RUNNING, _, Some(code)) if !was_interrupted(code) => {
-            ("sut/aborted", format!("the process exited with code {code} during the run"))
-        }
-        _ => return None,
-    };
-    Some((signature, cause, run))
+    serde_json::Deserializer::from_slice(run).into_iter().next()?.ok()
 }
 
 fn describe_failure(
     signature: &str,
     cause: &str,
-    RunName { scenario, seed }: &RunName,
+    run: Option<&RunName>,
     format: Option<Format>,
     color: Color,
 ) -> String {
     if format == Some(Format::Json) {
+        let scenario = run.map(|run| &run.scenario);
+        let seed = run.map(|run| run.seed);
         let result = serde_json::json!({
             "type": "run", "v": "2.0", "squall": crate::VERSION, "scenario": scenario, "seed": seed,
             "verdict": "fail", "exit": exit::FAIL, "sig": signature, "reason": cause,
@@ -174,46 +159,28 @@ fn describe_failure(
     let label = output::label("FAIL", Style::Failure, is_colored);
     let advice = "No trace was saved. To find the cause, run the same command in a debugger.";
     let cause = format::wrap_text(cause, 2, 2);
-    format!("{label}  {signature}  {scenario}  seed {seed}\n\n  {cause}\n\n  {advice}\n")
+    let run = run.map_or(String::new(), |run| format!("  {}  seed {}", run.scenario, run.seed));
+    format!("{label}  {signature}{run}\n\n  {cause}\n\n  {advice}\n")
 }
 
-static IS_HANG_LIMIT_WAIVED: AtomicBool = AtomicBool::new(false);
-
-/// Turns off the hang limit, for a system that detects its own hangs.
-pub(crate) fn waive_hang_limit() {
-    IS_HANG_LIMIT_WAIVED.store(true, Ordering::Relaxed);
-}
-
-/// Starts a watchdog thread that exits the child if a node hangs or the supervisor dies.
-fn start_watchdog(status: &'static File, hang_limit: Duration) {
+/// Starts a thread that ends this process if a call that the current thread makes into a node
+/// exceeds `hang_limit`, or if the parent process dies.
+pub(crate) fn start_watchdog(hang_limit: Duration) {
     static CALLS: AtomicU64 = AtomicU64::new(0);
     squall_system::panics::set_call_counter(&CALLS);
-    let supervisor = parent_id();
+    let parent = parent_id();
     thread::spawn(move || {
         // Counting intervals instead of reading the clock ignores time spent suspended.
         let mut previous = 0;
         let mut stuck_for = Duration::ZERO;
-        while parent_id() == supervisor {
+        while parent_id() == parent {
             thread::sleep(POLL_INTERVAL);
             let calls = CALLS.load(Ordering::Relaxed);
             let is_stuck = calls == std::mem::replace(&mut previous, calls) && calls % 2 == 1;
             stuck_for = if is_stuck { stuck_for + POLL_INTERVAL } else { Duration::ZERO };
-            let is_waived = || IS_HANG_LIMIT_WAIVED.load(Ordering::Relaxed) || is_being_debugged();
-            if stuck_for > hang_limit && !is_waived() {
-                let _ = status.write_at(&[HUNG], 0);
-                break;
+            if stuck_for > hang_limit && !is_being_debugged() {
+                signal_hook::low_level::exit(HUNG_EXIT_CODE);
             }
-        }
-        signal_hook::low_level::exit(exit::ENVIRONMENT.into());
-    });
-}
-
-/// Exits this process soon after its parent has died, even in the middle of a run.
-pub(crate) fn exit_with_parent() {
-    let parent = parent_id();
-    thread::spawn(move || {
-        while parent_id() == parent {
-            thread::sleep(POLL_INTERVAL);
         }
         signal_hook::low_level::exit(exit::ENVIRONMENT.into());
     });

@@ -3,10 +3,7 @@
 /// The failure signatures for a run that crashes or hangs its process, each with a description.
 const WORKER_SIGNATURES: &[(&str, &str)] = &[
     ("sut/aborted", "a node aborted the process, overflowed the stack or called `exit`"),
-    (
-        "sut/hung",
-        "a call into a node exceeded --hang-limit, or a sweep's seed exceeded --wall-limit",
-    ),
+    ("sut/hung", "a call into a node exceeded --hang-limit"),
 ];
 
 /// Returns every signature that a single run can fail with, and its description.

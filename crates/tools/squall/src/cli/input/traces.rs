@@ -38,7 +38,7 @@ pub(crate) struct ReplayResult<'a> {
 /// or signature.
 pub(crate) fn replay_quietly(path: &Path, context: &Context) -> Result<(u8, String), CommandError> {
     let recorded = read(path, context)?;
-    let result = compare(&recorded)?;
+    let result = compare(&recorded, context)?;
     Ok((result.code, case::verdict_label(&result.report)))
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn record_again(path: &Path, context: &Context) -> Result<bool, Comma
     let report = run.report();
     let is_equivalent = footer.verdict == report.verdict.name()
         && footer.signature == report.verdict.signature()
-        && rerun::hash_in_child(&run)? == report.hash;
+        && rerun::hash_in_child(&run, context)? == report.hash;
     if is_equivalent {
         record::run_traced_to_file(path, &run)?;
     }
@@ -92,7 +92,10 @@ pub(crate) fn load(
 }
 
 /// Reruns the recorded plan and compares the events.
-pub(crate) fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, CommandError> {
+pub(crate) fn compare<'a>(
+    recorded: &'a RecordedRun,
+    context: &Context,
+) -> Result<ReplayResult<'a>, CommandError> {
     let mut lines = recorded.events.iter().cloned();
     let (report, difference) = recorded.run.compare(&mut lines);
     let difference = difference.map(TraceDifference::from);
@@ -111,7 +114,7 @@ pub(crate) fn compare(recorded: &RecordedRun) -> Result<ReplayResult<'_>, Comman
         Some(_) => {
             let was = &recorded.footer.signature;
             let is_gone = was.is_some() && *was != report.verdict.signature();
-            let agrees = rerun::hash_in_child(&recorded.run)? == report.hash;
+            let agrees = rerun::hash_in_child(&recorded.run, context)? == report.hash;
             if is_gone && agrees { exit::NOT_REPRODUCED } else { exit::NONDETERMINISM }
         }
     };

@@ -27,7 +27,7 @@ fn is_stdout_reserved() -> bool {
 }
 
 /// An error that ends a command, with the exit code to use.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct CommandError {
     pub(crate) code: u8,
     /// The complete text for stderr, including the `error:` prefix.

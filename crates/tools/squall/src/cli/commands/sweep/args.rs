@@ -106,10 +106,6 @@ pub(crate) struct SweepArgs {
     /// Stop starting new chunks after this much wall-clock time, such as 3m.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) budget: Option<Duration>,
-    /// Kill any run that exceeds this wall-clock time, and report it as sut/hung. This catches a
-    /// node that is stuck in a single call. Livelocks are caught by limits.steps-max instead.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10m")]
-    pub(crate) wall_limit: Duration,
     /// Stop after this many distinct failure signatures, or 0 for no limit. Defaults to 10, or to
     /// no limit with --plan or --worker.
     #[arg(long, value_name = "N")]

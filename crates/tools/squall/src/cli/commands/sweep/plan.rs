@@ -9,8 +9,8 @@ use squall_sweep::{BinaryInfo, PlannedScenario, Seeds, SweepPlan};
 use squall_system::Digest;
 
 use super::args::{PlanArgs, PlanContentArgs};
-use super::worker::WorkerFault;
 use crate::cli::context::Context;
+use crate::cli::execution::chunks::WorkerFault;
 use crate::cli::execution::supervisor;
 use crate::cli::exit;
 use crate::cli::input::find::{self, LoadedScenario};

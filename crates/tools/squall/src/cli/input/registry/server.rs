@@ -8,7 +8,6 @@ use squall_server::{Error, Server, TrialRun};
 use super::{Systems, supervised};
 use crate::Sut;
 use crate::cli::execution::logs;
-use crate::cli::execution::supervisor;
 use crate::cli::printing::invocation;
 use crate::cli::printing::output::{self, Color, CommandError};
 use crate::cli::storage::saved_runs;
@@ -33,8 +32,6 @@ impl Systems {
         if let Some(known) = self.servers.borrow().get(path) {
             return Ok(Some(known.clone()));
         }
-        // The server runner has its own limits, which tell a long computation from a hang.
-        supervisor::waive_hang_limit();
         let server = try_out(Path::new(path), color)?;
         self.servers.borrow_mut().insert(path.to_owned(), server.clone());
         Ok(Some(server))

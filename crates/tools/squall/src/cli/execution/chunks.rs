@@ -1,14 +1,7 @@
-//! The hidden `squall __worker` command, which runs seeds for a sweep's worker pool.
-//!
-//! The first line on stdin is the plan. Each following line is a request, `CHUNK FROM TO`, where
-//! `FROM..TO` are indexes into the plan's seeds. The worker prints `seed N` before each run, so
-//! that the parent knows which seed was running if it dies, and then prints the record. The parent
-//! handles all files, messages and timeouts.
+//! Runs the seeds of a sweep's chunks in a worker process, and summarizes their results.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
-use std::io;
-use std::io::{BufRead, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, abort};
 
@@ -16,81 +9,35 @@ use squall_scenario::Scenario;
 use squall_simulator::RunReport;
 use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::RunRecord;
+use squall_sweep::workers::protocol::{Job, SeedsRequest};
 use squall_sweep::{
-    ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, SeedFinding, SweepPlan,
+    ChunkRecord, ChunkSpec, CoverageHits, Divergence, FindingVerdict, PlannedScenario, SeedFinding,
+    SweepPlan,
 };
 
 use crate::cli::context::Context;
 use crate::cli::execution::record::TraceDifference;
-use crate::cli::execution::{rerun, signals, supervisor};
-use crate::cli::exit;
+use crate::cli::execution::rerun;
 use crate::cli::input::find::{self, LoadedScenario};
 use crate::cli::printing::format;
 use crate::cli::printing::output::CommandError;
 
-/// Serves requests until stdin is closed.
-pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
-    signals::ignore().map_err(CommandError::environment)?;
-    let mut text = String::new();
-    io::stdin().read_line(&mut text).map_err(CommandError::bad_input)?;
-    if let Ok(job) = serde_json::from_str(&text) {
-        return rerun::serve(job, context);
+/// Checks that the configuration of the system under test for a scenario hasn't changed since the
+/// sweep plan was created.
+pub(crate) fn check_same_options(
+    planned: &PlannedScenario,
+    loaded: &LoadedScenario,
+) -> Result<(), CommandError> {
+    let now = loaded.sut.config_text(&loaded.scenario);
+    if now == planned.options {
+        return Ok(());
     }
-    prefer_for_oom_kill();
-    supervisor::exit_with_parent();
-    std::panic::set_hook(Box::new(record_panic));
-    let lines = io::stdin().lock().lines().map_while(Result::ok);
-    let plan = SweepPlan::from_json(&text).map_err(CommandError::bad_input)?;
-    let scenario = |planned| find::planned_scenario(planned, context);
-    let mismatch = plan
-        .scenarios
-        .iter()
-        .try_for_each(|planned| super::check_same_options(planned, context))
-        .err();
-    let worker = Worker {
-        scenarios: plan.scenarios.iter().map(scenario).collect::<Result<_, _>>()?,
-        canary: scenario(&plan.canary)?,
-        fault: WorkerFault::parse(plan.worker_fault.as_deref()).map_err(CommandError::bad_input)?,
-        plan: &plan,
-    };
-    for line in lines {
-        let numbers: Vec<u64> = line.split(' ').map_while(|word| word.parse().ok()).collect();
-        let [chunk, from, to] = numbers[..] else {
-            return Err(CommandError::bad_input(format!(
-                "invalid request `{line}`: expected CHUNK FROM TO"
-            )));
-        };
-        // Exiting would look like a crash of the system under test.
-        if let Some(error) = &mismatch {
-            send_error(error);
-            continue;
-        }
-        match worker.run_chunk(chunk, from, to) {
-            Ok(record) => send(&record.to_json_lines()),
-            Err(error) => send_error(&error),
-        }
-    }
-    Ok(exit::PASS)
-}
-
-/// Tells the parent process to stop the sweep, and whether its input is to blame.
-fn send_error(error: &CommandError) {
-    let word = if error.code == exit::BAD_INPUT { "invalid" } else { "stop" };
-    send(&format!("{word} {}\n", format::one_line(&error.message)));
-}
-
-/// Writes `text` to the parent process, or exits if the parent has terminated.
-fn send(text: &str) {
-    let mut stdout = io::stdout().lock();
-    if stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()).is_err() {
-        std::process::exit(i32::from(exit::ENVIRONMENT));
-    }
-}
-
-/// Asks the Linux OOM killer to prefer this worker over the parent, which owns the results. Has no
-/// effect on other platforms.
-fn prefer_for_oom_kill() {
-    let _ = std::fs::write("/proc/self/oom_score_adj", "500");
+    Err(CommandError::bad_input(format!(
+        "the system's options have changed since the plan was created: they were {} and are \
+             now {now}; create a new plan, and make sure that the `Debug` output of the options \
+             doesn't depend on addresses or hash map order",
+        planned.options
+    )))
 }
 
 thread_local! {
@@ -99,7 +46,7 @@ thread_local! {
 
 /// Saves the message and location of a panic in Squall itself. Panics in the system under test are
 /// caught by the simulator.
-fn record_panic(panic: &std::panic::PanicHookInfo<'_>) {
+pub(crate) fn record_panic(panic: &std::panic::PanicHookInfo<'_>) {
     let payload = panic.payload();
     let message = payload.downcast_ref::<&str>().map(ToString::to_string);
     let message = message.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_default();
@@ -107,24 +54,48 @@ fn record_panic(panic: &std::panic::PanicHookInfo<'_>) {
     PANIC.set(format!("{} at {}", format::one_line(&message), location.unwrap_or_default()));
 }
 
-struct Worker<'a> {
-    plan: &'a SweepPlan,
+/// A sweep plan whose scenarios are ready to run.
+pub(crate) struct ChunkRunner<'a> {
+    context: &'a Context,
+    plan: SweepPlan,
     scenarios: Vec<LoadedScenario>,
     canary: LoadedScenario,
     fault: WorkerFault,
 }
 
-impl Worker<'_> {
-    /// Runs the seeds at indexes `from..to` of a chunk (a batch of seeds). If the chunk is the
-    /// sweep's self-test, which is expected to fail, stops at the first failure.
-    fn run_chunk(&self, chunk: u64, from: u64, to: u64) -> Result<ChunkRecord, CommandError> {
+impl<'a> ChunkRunner<'a> {
+    /// Loads a sweep plan from its JSON text.
+    pub(crate) fn new(text: &str, context: &'a Context) -> Result<Self, CommandError> {
+        let plan = SweepPlan::from_json(text).map_err(CommandError::bad_input)?;
+        let load = |planned| {
+            let loaded = find::planned_scenario(planned, context)?;
+            check_same_options(planned, &loaded).map(|()| loaded)
+        };
+        Ok(ChunkRunner {
+            context,
+            scenarios: plan.scenarios.iter().map(load).collect::<Result<_, _>>()?,
+            canary: find::planned_scenario(&plan.canary, context)?,
+            fault: WorkerFault::parse(plan.worker_fault.as_deref())
+                .map_err(CommandError::bad_input)?,
+            plan,
+        })
+    }
+
+    /// Runs the requested seeds, and passes each to `on_start` first. If the chunk is the sweep's
+    /// self-test, which is expected to fail, stops at the first failure.
+    pub(crate) fn run_seeds(
+        &self,
+        seeds: SeedsRequest,
+        on_start: &dyn Fn(u64),
+    ) -> Result<ChunkRecord, CommandError> {
+        let SeedsRequest { chunk, from, to } = seeds;
         let work = self.plan.chunk_spec(chunk).ok_or_else(|| {
             CommandError::bad_input("the requested chunk of seeds is not part of the sweep plan")
         })?;
         let mut record = self.plan.empty_record(chunk, from);
         for index in from..to {
             let seed = self.plan.seed_at(work, index);
-            send(&format!("seed {seed}\n"));
+            on_start(seed);
             record.push_run(match work {
                 ChunkSpec::Seeds { scenario, .. } => {
                     self.run(chunk, &self.scenarios[scenario], index, seed)?
@@ -170,7 +141,7 @@ impl Worker<'_> {
             Some(found) => found.verdict == FindingVerdict::Fail,
         };
         if run.repeated {
-            let again: rerun::Rerun = rerun::ask_child(&planned, rerun::Job::Explain)?;
+            let again: rerun::Rerun = rerun::ask_child(&planned, Job::Explain, self.context)?;
             let is_same = again.hash == hash;
             // A violation counts even if only one of the two runs has it.
             let second = failure(chunk, scenario, seed, &again.violations);
@@ -191,7 +162,8 @@ impl Worker<'_> {
                     found.t = Some(again.at);
                     found.explanation = again.explanation;
                 } else {
-                    found.diverged = rerun::first_difference_from_child(&planned)?.map(divergence);
+                    found.diverged =
+                        rerun::first_difference_from_child(&planned, self.context)?.map(divergence);
                 }
             }
         }
@@ -331,9 +303,14 @@ impl WorkerFault {
             Some((WorkerFaultKind::Kill, at)) if at == seed => {
                 let _ = Command::new("sh").args(["-c", "kill -KILL $PPID"]).status();
             }
-            Some((WorkerFaultKind::Hang, at)) if at == seed => loop {
-                std::thread::park();
-            },
+            Some((WorkerFaultKind::Hang, at)) if at == seed => {
+                // The watchdog only times calls into nodes.
+                let _ = squall_system::panics::catch_panic(|| {
+                    loop {
+                        std::thread::park();
+                    }
+                });
+            }
             Some((WorkerFaultKind::Panic, at)) if at == seed => {
                 panic!("injected panic at seed {seed}")
             }

@@ -1,0 +1,90 @@
+//! The hidden `squall __worker` command, which simulates runs on behalf of its parent process.
+//!
+//! The messages are declared in [`squall_sweep::workers::protocol`]. The parent handles all files and
+//! all output for the user.
+
+use std::io::{self, BufRead, Write};
+use std::path::Path;
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+use std::time::Duration;
+
+use squall_sweep::workers::protocol::{Job, Reply, Request};
+use squall_trace::TraceReader;
+
+use crate::cli::context::Context;
+use crate::cli::execution::chunks::{self, ChunkRunner};
+use crate::cli::execution::{rerun, signals, supervisor};
+use crate::cli::exit;
+use crate::cli::input::find;
+use crate::cli::printing::output::CommandError;
+
+/// The time that the worker has to exit by itself once stdin is closed. If it takes longer, it is in
+/// the middle of a run that nobody is waiting for.
+const EXIT_GRACE: Duration = Duration::from_millis(200);
+
+/// Serves requests until stdin is closed.
+pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
+    signals::ignore().map_err(CommandError::environment)?;
+    prefer_for_oom_kill();
+    supervisor::start_watchdog(context.hang_limit);
+    std::panic::set_hook(Box::new(chunks::record_panic));
+    let mut sweep = Err(CommandError::bad_input("the worker has not received a sweep plan"));
+    for line in read_lines() {
+        match serde_json::from_str(&line).map_err(CommandError::bad_input)? {
+            Request::Plan(text) => sweep = ChunkRunner::new(&text, context),
+            Request::Seeds(seeds) => {
+                let on_start = |seed| send(Reply::Started(seed));
+                let runner = sweep.as_ref().map_err(CommandError::clone);
+                let record = runner.and_then(|runner| runner.run_seeds(seeds, &on_start));
+                send_result(record.map(|record| Reply::Record(record.to_json_lines())));
+            }
+            Request::Rerun { header, job } => send_result(rerun(&header, job, context)),
+        }
+    }
+    Ok(exit::PASS)
+}
+
+fn rerun(header: &str, job: Job, context: &Context) -> Result<Reply, CommandError> {
+    let line = format!("{header}\n");
+    let reader = TraceReader::new(line.as_bytes()).map_err(CommandError::bad_input)?;
+    let run = find::recorded_run(Path::new("stdin"), reader.header(), context)?;
+    Ok(Reply::Answer(rerun::perform(job, &run, &send)))
+}
+
+/// Reads stdin on another thread, which ends the process soon after stdin is closed.
+fn read_lines() -> Receiver<String> {
+    let (sender, lines) = mpsc::channel();
+    thread::spawn(move || {
+        for line in io::stdin().lock().lines().map_while(Result::ok) {
+            let _ = sender.send(line);
+        }
+        drop(sender);
+        thread::sleep(EXIT_GRACE);
+        signal_hook::low_level::exit(exit::ENVIRONMENT.into());
+    });
+    lines
+}
+
+/// Sends the last reply to a request. An error is a reply too, because exiting would look like a
+/// crash of the system under test.
+fn send_result(result: Result<Reply, CommandError>) {
+    send(result.unwrap_or_else(|CommandError { code, message }| Reply::Error {
+        is_invalid_input: code == exit::BAD_INPUT,
+        message: message.strip_prefix("error: ").unwrap_or(&message).to_owned(),
+    }));
+}
+
+/// Writes a reply to the parent process, or exits if the parent has terminated.
+fn send(reply: Reply) {
+    let mut stdout = io::stdout().lock();
+    if stdout.write_all(reply.to_line().as_bytes()).and_then(|()| stdout.flush()).is_err() {
+        std::process::exit(exit::ENVIRONMENT.into());
+    }
+}
+
+/// Asks the Linux OOM killer to prefer this worker over the parent, which owns the results. Has no
+/// effect on other platforms.
+fn prefer_for_oom_kill() {
+    let _ = std::fs::write("/proc/self/oom_score_adj", "500");
+}

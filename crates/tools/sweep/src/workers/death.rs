@@ -1,0 +1,90 @@
+//! The diagnosis of a process that has ended in the middle of a run.
+//!
+//! A node that runs in Squall's own process can take that process down in ways that no panic
+//! handler sees. Its parent then only has the exit status, and every parent interprets it here.
+
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::time::Duration;
+
+/// The code with which a process exits if a call into a node has exceeded the hang limit. `timeout`
+/// uses the same code.
+pub const HUNG_EXIT_CODE: i32 = 124;
+
+/// The codes with which a process exits after it has handled SIGINT or SIGTERM.
+const INTERRUPTED_EXIT_CODES: [i32; 2] = [130, 143];
+
+/// The signals that normally come from outside: SIGHUP, SIGINT, SIGQUIT, SIGKILL, SIGTERM and
+/// SIGXFSZ.
+const EXTERNAL_SIGNALS: [i32; 6] = [1, 2, 3, 9, 15, 25];
+
+/// The reason why a process ended during a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Death {
+    /// A call into a node exceeded the hang limit.
+    Hung,
+    /// A node aborted the process, overflowed its stack or called `exit`.
+    Aborted(ExitStatus),
+    /// The process was ended from outside, which proves nothing about the run. This includes the OOM
+    /// killer, which is indistinguishable from any other SIGKILL.
+    Killed(ExitStatus),
+}
+
+impl Death {
+    /// Diagnoses the exit status of a process that had a run in progress.
+    #[must_use]
+    pub fn of(status: ExitStatus) -> Death {
+        match (status.code(), status.signal()) {
+            (Some(HUNG_EXIT_CODE), _) => Death::Hung,
+            (Some(code), _) if INTERRUPTED_EXIT_CODES.contains(&code) => Death::Killed(status),
+            (_, Some(signal)) if EXTERNAL_SIGNALS.contains(&signal) => Death::Killed(status),
+            _ => Death::Aborted(status),
+        }
+    }
+
+    /// Returns the signature of the failure, or `None` if the run isn't to blame.
+    #[must_use]
+    pub fn signature(self) -> Option<&'static str> {
+        match self {
+            Death::Hung => Some("sut/hung"),
+            Death::Aborted(_) => Some("sut/aborted"),
+            Death::Killed(_) => None,
+        }
+    }
+
+    /// Describes the death of a process that had the given hang limit.
+    #[must_use]
+    pub fn describe(self, hang_limit: Duration) -> String {
+        let (status, verb) = match self {
+            Death::Hung => {
+                return format!(
+                    "a call into a node did not return within {hang_limit:?}; if the node is only \
+                     slow, raise --hang-limit"
+                );
+            }
+            Death::Aborted(status) => (status, "crashed with"),
+            Death::Killed(status) => (status, "was killed from outside by"),
+        };
+        match (status.signal(), status.code().unwrap_or_default()) {
+            (Some(signal), _) => {
+                format!("the process {verb} {} during the run", signal_name(signal))
+            }
+            (None, code) => format!("the process exited with code {code} during the run"),
+        }
+    }
+}
+
+fn signal_name(signal: i32) -> String {
+    let name = match signal {
+        4 => "SIGILL",
+        6 => "SIGABRT",
+        7 | 10 => "SIGBUS",
+        8 => "SIGFPE",
+        9 => "SIGKILL (possibly out of memory)",
+        11 => "SIGSEGV",
+        24 => "SIGXCPU",
+        31 => "SIGSYS",
+        other => return format!("signal {other}"),
+    };
+    name.to_owned()
+}

@@ -1,0 +1,95 @@
+//! The messages between a parent process and its workers.
+//!
+//! The parent writes one [`Request`] per line to the worker's stdin, as JSON, and the worker exits
+//! when stdin is closed. The worker writes each [`Reply`] to stdout on a line of its own, after a
+//! marker, because the system under test may print there too.
+
+use serde::{Deserialize, Serialize};
+
+const REPLY_MARKER: &str = "squall-worker: ";
+
+/// A message from the parent to a worker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Request {
+    /// Sets the sweep plan that later requests for seeds refer to. Holds its JSON text, and has no
+    /// reply.
+    Plan(String),
+    /// Runs some seeds of a chunk. The replies are a [`Reply::Started`] for each seed, and then a
+    /// [`Reply::Record`].
+    Seeds(SeedsRequest),
+    /// Repeats one run. The last reply is a [`Reply::Answer`].
+    Rerun {
+        /// The header of the run's trace.
+        header: String,
+        /// The information to return about the run.
+        job: Job,
+    },
+}
+
+/// A range of seeds within one chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeedsRequest {
+    /// The number of the chunk.
+    pub chunk: u64,
+    /// The index of the first seed to run.
+    pub from: u64,
+    /// The index after the last seed to run.
+    pub to: u64,
+}
+
+/// The purpose of a rerun, which determines its answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Job {
+    /// Returns the run hash.
+    Hash,
+    /// Returns the run hash, the violations and their explanation.
+    Explain,
+    /// Sends every event as a [`Reply::Event`], and returns the run hash.
+    Events,
+    /// Returns the call into a node that handles or produces the event with this sequence number.
+    Locate(u64),
+}
+
+/// A message from a worker to its parent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    /// The worker starts to run this seed.
+    Started(u64),
+    /// The results of the requested seeds, as the JSON lines of a [`ChunkRecord`](crate::ChunkRecord).
+    Record(String),
+    /// One event of a rerun, as a line of a trace.
+    Event(String),
+    /// The result of a [`Job`].
+    Answer(serde_json::Value),
+    /// The request has failed for a reason other than the outcome of a run. No further replies to it
+    /// follow.
+    Error {
+        /// Whether the user's input is to blame, as opposed to the environment.
+        is_invalid_input: bool,
+        /// A description of the problem.
+        message: String,
+    },
+}
+
+impl Request {
+    /// Formats the request as a line, including its newline.
+    #[must_use]
+    pub fn to_line(&self) -> String {
+        format!("{}\n", serde_json::json!(self))
+    }
+}
+
+impl Reply {
+    /// Formats the reply as a line. It starts with a newline too, because the system under test may
+    /// have printed an incomplete line.
+    #[must_use]
+    pub fn to_line(&self) -> String {
+        format!("\n{REPLY_MARKER}{}\n", serde_json::json!(self))
+    }
+
+    /// Parses a line of a worker's output. Returns `None` if it is not a complete reply.
+    #[must_use]
+    pub fn from_line(line: &[u8]) -> Option<Reply> {
+        serde_json::from_slice(line.strip_prefix(REPLY_MARKER.as_bytes())?).ok()
+    }
+}
