@@ -48,8 +48,8 @@ pub fn merge_records(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> Sw
     for mut record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
         match plan.chunk_spec(record.footer.chunk).expect("the chunk is in the plan") {
             ChunkSpec::Canary => canary = Some(summarize_canary(&record)),
-            ChunkSpec::Seeds { scenario, from, to } => {
-                completed[scenario].push(from..to);
+            ChunkSpec::Seeds { scenario, from, .. } => {
+                completed[scenario].push(from..from + record.footer.run);
                 let findings = record.findings.into_iter();
                 record.findings =
                     findings.map(|found| expectations.lead_with_unexpected(found)).collect();

@@ -126,7 +126,8 @@ impl StopCondition {
             let done: Vec<u64> =
                 self.order.iter().copied().filter(|chunk| set.contains(*chunk)).collect();
             let reason = format!("the --budget of {budget} ran out");
-            let reason = (done.len() < all).then_some(reason);
+            let (planned, completed) = self.run_counts(set.plan(), set);
+            let reason = (done.len() < all || completed < planned).then_some(reason);
             return (done, reason);
         }
         (self.order.clone(), None)

@@ -25,6 +25,8 @@ pub struct IsolationContext<'a> {
     pub journal: &'a CrashRecord,
     /// Returns whether the sweep has been canceled.
     pub stopped: &'a dyn Fn() -> bool,
+    /// Returns whether the time budget ends the chunk after this many of its seeds.
+    pub is_out_of_time: &'a dyn Fn(u64) -> bool,
 }
 
 /// Runs each seed of a chunk in its own process, and calls `on_seed` as each one starts. Returns
@@ -65,7 +67,8 @@ pub fn run_seeds_in_isolation(
             SeedResult::Canceled => return Ok(None),
         }
         context.journal.end_isolated(chunk, index);
-        if work == ChunkSpec::Canary && record.first_failure().is_some() {
+        let is_caught = work == ChunkSpec::Canary && record.first_failure().is_some();
+        if is_caught || (context.is_out_of_time)(record.footer.run) {
             break;
         }
     }
@@ -98,7 +101,7 @@ fn run_seed(
         }
         let mut worker = WorkerHandle::for_sweep(program, plan)?;
         let child = worker.child();
-        let seeds = SeedsRequest { chunk, from: index, to: index + 1 };
+        let seeds = SeedsRequest { chunk, from: index, to: index + 1, time_left: None };
         let reply = worker.run_seeds(seeds, &mut |seed| on_seed(seed, child.clone()))?;
         let death = match reply {
             SeedsOutcome::Record(part) => return Ok(SeedResult::Record(part)),

@@ -12,7 +12,7 @@ use crate::workers::crash_record::CrashRecord;
 use crate::workers::isolate::IsolationContext;
 use crate::workers::protocol::SeedsRequest;
 use crate::workers::worker::{SeedsOutcome, SharedChild, WorkerHandle};
-use crate::{ChunkRecord, SweepPlan};
+use crate::{ChunkRecord, ChunkSpec, SweepPlan};
 
 /// The unit of CPU time in `/proc` (`USER_HZ` is 100 on Linux).
 const TICK_MILLIS: u64 = 10;
@@ -25,6 +25,8 @@ const PAGE_KIB: u64 = 4;
 pub enum PoolEvent {
     /// A chunk completed with this record.
     Done(Box<ChunkRecord>),
+    /// The deadline passed in the middle of a chunk. The record only covers its first seeds.
+    Partial(Box<ChunkRecord>),
     /// A worker died while running a chunk, in this or an earlier attempt at the sweep. Each of the
     /// chunk's seeds will be rerun in its own process.
     Died {
@@ -55,6 +57,8 @@ struct Shared {
     plan: SweepPlan,
     journal: CrashRecord,
     chunks: Mutex<VecDeque<u64>>,
+    /// The time after which no further seed starts.
+    deadline: Option<Instant>,
     /// Set to stop starting new chunks.
     closing: AtomicBool,
     /// Set to abandon the chunks in flight.
@@ -72,13 +76,15 @@ pub struct WorkerPool {
 }
 
 impl WorkerPool {
-    /// Starts up to `jobs` workers, which take chunks from the front of `chunks`.
+    /// Starts up to `jobs` workers, which take chunks from the front of `chunks`. After the
+    /// `deadline`, each of them only finishes its current seed.
     pub fn start(
         program: WorkerLauncher,
         plan: &SweepPlan,
         crash_record: CrashRecord,
         chunks: VecDeque<u64>,
         jobs: usize,
+        deadline: Option<Instant>,
     ) -> Self {
         let jobs = jobs.min(chunks.len());
         let (sender, events) = mpsc::channel();
@@ -87,6 +93,7 @@ impl WorkerPool {
             plan: plan.clone(),
             journal: crash_record,
             chunks: Mutex::new(chunks),
+            deadline,
             closing: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             activity: Mutex::new(vec![WorkerActivity::default(); jobs]),
@@ -149,7 +156,7 @@ impl Shared {
     }
 
     fn next(&self) -> Option<u64> {
-        if self.closing.load(Ordering::Relaxed) {
+        if self.closing.load(Ordering::Relaxed) || is_past(self.deadline) {
             return None;
         }
         self.chunks.lock().expect("lock poisoned").pop_front()
@@ -169,7 +176,7 @@ impl Shared {
             };
             begin(&mut self.activity());
             let done = match self.run(number, chunk, &mut worker, events) {
-                Ok(Some(record)) => events.send(PoolEvent::Done(Box::new(record))),
+                Ok(Some(record)) => events.send(self.event_for(Box::new(record))),
                 Ok(None) => break,
                 Err(error) => events.send(PoolEvent::Error(error)),
             };
@@ -185,6 +192,15 @@ impl Shared {
         used
     }
 
+    fn event_for(&self, record: Box<ChunkRecord>) -> PoolEvent {
+        match self.plan.chunk_spec(record.footer.chunk) {
+            Some(ChunkSpec::Seeds { from, to, .. }) if record.footer.run < to - from => {
+                PoolEvent::Partial(record)
+            }
+            _ => PoolEvent::Done(record),
+        }
+    }
+
     /// Runs a chunk on the worker in `slot`. If the worker dies, reruns each seed in its own
     /// process. Returns `None` if the chunk was abandoned.
     fn run(
@@ -196,6 +212,8 @@ impl Shared {
     ) -> Result<Option<ChunkRecord>, io::Error> {
         let work = self.plan.chunk_spec(chunk).expect("the chunk is in the plan");
         let (planned, _) = self.plan.scenario_of_chunk(work);
+        // A self-test that is cut short would look like one that failed.
+        let deadline = self.deadline.filter(|_| work != ChunkSpec::Canary);
         let mut on_seed_started = |seed, child| {
             let mut busy = self.activity();
             busy[number].current_run = Some((planned.name.clone(), seed, Instant::now()));
@@ -210,7 +228,8 @@ impl Shared {
             let child = worker.child();
             self.activity()[number].child = Some(child.clone());
             let (from, to) = self.plan.seed_index_range(work);
-            let seeds = SeedsRequest { chunk, from, to };
+            let time_left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
+            let seeds = SeedsRequest { chunk, from, to, time_left };
             let answer =
                 worker.run_seeds(seeds, &mut |seed| on_seed_started(seed, child.clone()))?;
             if let SeedsOutcome::Record(record) = answer {
@@ -222,8 +241,13 @@ impl Shared {
             return Ok(None);
         }
         let _ = events.send(PoolEvent::Died { chunk });
-        self.activity()[number].seeds_started = 0;
-        let context = IsolationContext { journal: &self.journal, stopped: &|| self.killed() };
+        // The seed that killed the worker must be reached again, however late it is.
+        let started = std::mem::take(&mut self.activity()[number].seeds_started);
+        let context = IsolationContext {
+            journal: &self.journal,
+            stopped: &|| self.killed(),
+            is_out_of_time: &|done| done >= started && is_past(deadline),
+        };
         isolate::run_seeds_in_isolation(
             self.program,
             &self.plan,
@@ -232,6 +256,10 @@ impl Shared {
             &mut on_seed_started,
         )
     }
+}
+
+fn is_past(deadline: Option<Instant>) -> bool {
+    deadline.is_some_and(|at| Instant::now() >= at)
 }
 
 /// The resource usage of one worker process.

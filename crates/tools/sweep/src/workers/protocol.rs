@@ -4,6 +4,8 @@
 //! when stdin is closed. The worker writes each [`Reply`] to stdout on a line of its own, after a
 //! marker, because the system under test may print there too.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 const REPLY_MARKER: &str = "squall-worker: ";
@@ -35,6 +37,9 @@ pub struct SeedsRequest {
     pub from: u64,
     /// The index after the last seed to run.
     pub to: u64,
+    /// The wall-clock time after which the worker starts no further seed. The first seed always
+    /// runs.
+    pub time_left: Option<Duration>,
 }
 
 /// The purpose of a rerun, which determines its answer.

@@ -99,9 +99,19 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
     sink.load(&mut set)?;
     let mut stop = StopCondition::new(args.signatures_max(), shard.chunks(&plan), &set);
     let journal = sink.crash_record(shard);
-    let pool =
-        WorkerPool::start(context.workers(), &plan, journal, stop.missing_chunks(&set), jobs);
+    let deadline = args.budget.and_then(|budget| Instant::now().checked_add(budget));
+    let pool = WorkerPool::start(
+        context.workers(),
+        &plan,
+        journal,
+        stop.missing_chunks(&set),
+        jobs,
+        deadline,
+    );
     run(args, context.color, &sink, pool, &mut set, &mut stop, &signals)?;
+    if deadline.is_some_and(|at| Instant::now() >= at) {
+        stop.request_stop(StopReason::Budget);
+    }
     if let Err(changed) = plan::check_same_programs(&plan) {
         sink.discard(&shard.chunks(&plan))?;
         return Err(changed);
@@ -250,7 +260,7 @@ impl RecordSink {
 }
 
 /// Runs the sweep's main loop until all workers have exited. Saves results as they arrive, and
-/// stops the workers on a signal or when the time budget or failure limit is reached.
+/// stops the workers on a signal or when the failure limit is reached.
 fn run(
     args: &SweepArgs,
     color: Color,
@@ -268,27 +278,18 @@ fn run(
         progress.println(&format!(" resumed  {found} of {total} runs were already complete"));
     }
     stop.completed_chunks(set).for_each(|record| progress.count_resumed_failures(&record));
-    let started = Instant::now();
-    let mut deadline = None;
+    let mut signaled = None;
     let mut broken = None;
     loop {
         match pool.events.recv_timeout(TICK) {
-            Ok(PoolEvent::Done(record)) => {
-                let chunk = record.footer.chunk;
-                // After the first error, discard all further records.
-                if broken.is_none() {
-                    broken = sink.put(&record).err();
-                }
-                if broken.is_none() {
-                    pool.mark_saved(chunk);
-                    progress.on_chunk_complete(
-                        &record,
-                        plan.chunk_spec(chunk) == Some(ChunkSpec::Canary),
-                    );
-                    result::print_findings_json(args, plan, &record)?;
-                    set.insert(*record);
-                }
-            }
+            // After the first error, discard all further records.
+            Ok(PoolEvent::Done(_) | PoolEvent::Partial(_)) if broken.is_some() => {}
+            Ok(PoolEvent::Done(record)) => match sink.put(&record) {
+                Ok(()) => count(*record, args, &pool, &mut progress, set)?,
+                Err(error) => broken = Some(error),
+            },
+            // These seeds count toward this result, but a resumed sweep runs the whole chunk again.
+            Ok(PoolEvent::Partial(record)) => count(*record, args, &pool, &mut progress, set)?,
             Ok(PoolEvent::Died { chunk }) => {
                 progress.println(&format!(
                     "warning: a worker died in chunk {chunk}; rerunning its seeds one at a \
@@ -309,12 +310,9 @@ fn run(
         } else if signals.received() {
             stop.request_stop(StopReason::Signal);
             pool.stop_starting_chunks();
-            if deadline.get_or_insert_with(Instant::now).elapsed() > GRACE {
+            if signaled.get_or_insert_with(Instant::now).elapsed() > GRACE {
                 pool.kill();
             }
-        } else if args.budget.is_some_and(|budget| started.elapsed() >= budget) {
-            stop.request_stop(StopReason::Budget);
-            pool.stop_starting_chunks();
         }
     }
     let used = pool.join();
@@ -323,4 +321,20 @@ fn run(
         result::print_speed(runs, wall, &used);
     }
     broken.map_or(Ok(()), Err)
+}
+
+/// Adds a record to the sweep's results, and shows its failures.
+fn count(
+    record: ChunkRecord,
+    args: &SweepArgs,
+    pool: &WorkerPool,
+    progress: &mut SweepProgress,
+    set: &mut RecordSet<'_>,
+) -> Result<(), CommandError> {
+    let chunk = record.footer.chunk;
+    pool.mark_saved(chunk);
+    progress.on_chunk_complete(&record, set.plan().chunk_spec(chunk) == Some(ChunkSpec::Canary));
+    result::print_findings_json(args, set.plan(), &record)?;
+    set.insert(record);
+    Ok(())
 }

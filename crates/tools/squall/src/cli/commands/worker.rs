@@ -7,7 +7,7 @@ use std::io::{self, BufRead, Write};
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use squall_sweep::workers::protocol::{Job, Reply, Request};
 use squall_trace::TraceReader;
@@ -30,13 +30,13 @@ pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
     supervisor::start_watchdog(context.hang_limit);
     std::panic::set_hook(Box::new(chunks::record_panic));
     let mut sweep = Err(CommandError::bad_input("the worker has not received a sweep plan"));
-    for line in read_lines() {
+    for (line, received) in read_lines() {
         match serde_json::from_str(&line).map_err(CommandError::bad_input)? {
             Request::Plan(text) => sweep = ChunkRunner::new(&text, context),
             Request::Seeds(seeds) => {
                 let on_start = |seed| send(Reply::Started(seed));
                 let runner = sweep.as_ref().map_err(CommandError::clone);
-                let record = runner.and_then(|runner| runner.run_seeds(seeds, &on_start));
+                let record = runner.and_then(|runner| runner.run_seeds(seeds, received, &on_start));
                 send_result(record.map(|record| Reply::Record(record.to_json_lines())));
             }
             Request::Rerun { header, job } => send_result(rerun(&header, job, context)),
@@ -52,12 +52,13 @@ fn rerun(header: &str, job: Job, context: &Context) -> Result<Reply, CommandErro
     Ok(Reply::Answer(rerun::perform(job, &run, &send)))
 }
 
-/// Reads stdin on another thread, which ends the process soon after stdin is closed.
-fn read_lines() -> Receiver<String> {
+/// Reads stdin on another thread, which ends the process soon after stdin is closed. Each line
+/// comes with the time of its arrival.
+fn read_lines() -> Receiver<(String, Instant)> {
     let (sender, lines) = mpsc::channel();
     thread::spawn(move || {
         for line in io::stdin().lock().lines().map_while(Result::ok) {
-            let _ = sender.send(line);
+            let _ = sender.send((line, Instant::now()));
         }
         drop(sender);
         thread::sleep(EXIT_GRACE);

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, abort};
+use std::time::Instant;
 
 use squall_scenario::Scenario;
 use squall_simulator::RunReport;
@@ -82,13 +83,15 @@ impl<'a> ChunkRunner<'a> {
     }
 
     /// Runs the requested seeds, and passes each to `on_start` first. If the chunk is the sweep's
-    /// self-test, which is expected to fail, stops at the first failure.
+    /// self-test, which is expected to fail, stops at the first failure. The time limit counts
+    /// from when the request was `received`.
     pub(crate) fn run_seeds(
         &self,
         seeds: SeedsRequest,
+        received: Instant,
         on_start: &dyn Fn(u64),
     ) -> Result<ChunkRecord, CommandError> {
-        let SeedsRequest { chunk, from, to } = seeds;
+        let SeedsRequest { chunk, from, to, time_left } = seeds;
         let work = self.plan.chunk_spec(chunk).ok_or_else(|| {
             CommandError::bad_input("the requested chunk of seeds is not part of the sweep plan")
         })?;
@@ -102,7 +105,8 @@ impl<'a> ChunkRunner<'a> {
                 }
                 ChunkSpec::Canary => self.run_canary(chunk, seed),
             });
-            if work == ChunkSpec::Canary && record.first_failure().is_some() {
+            let is_caught = work == ChunkSpec::Canary && record.first_failure().is_some();
+            if is_caught || time_left.is_some_and(|limit| received.elapsed() >= limit) {
                 break;
             }
         }
