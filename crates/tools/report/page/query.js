@@ -1,5 +1,6 @@
 // Parses searches in the filter syntax of `squall inspect`, for example `node:n1 type:Append
-// -type:AppendResp term:>=2 t:1.2s..1.5s "text"`. This mirrors `squall_trace::query`.
+// -type:AppendResp term:>=2 t:1.2s..1.5s "text"`. This mirrors `squall_trace::query`, and both
+// must pass the cases in tests/integration/filters.txt.
 
 /**
  * Compiles a filter to a predicate on event positions. Throws an Error if the filter is invalid.
@@ -16,14 +17,17 @@ function parseQuery(run, text) {
 }
 
 /** Returns the system's log records that match a filter. They have the kind `log`. */
-function matchingLogs({ about: { logs = [] } }, text) {
+function matchingLogs({ about }, text) {
+  const { logs = [] } = about;
   const texts = logs.map((record) => `${record.node} ${record.text}`);
-  const test = parseQuery({ events: logs, time: logs.map(({ t }) => t), texts }, text);
+  const test = parseQuery({ about, events: logs, time: logs.map(({ t }) => t), texts }, text);
   return logs.filter((_, at) => test(at));
 }
 
 const ID_TERMS = {
   node: [/^n\d+$/, 'a node, as in node:n1'],
+  from: [/^n\d+$/, 'a node, as in from:n1'],
+  to: [/^n\d+$/, 'a node, as in to:n3'],
   client: [/^c\d+$/, 'a client, as in client:c2'],
   op: [/^c\d+\.\d+$/, 'an operation ID, as in op:c2.4'],
   msg: [/^n\d+>n\d+#\d+$/, 'a message ID, as in msg:n1>n3#88'],
@@ -38,22 +42,49 @@ function parseTerm(run, word) {
   }
   const [key, value] = [word.slice(0, colon), word.slice(colon + 1)];
   const event = (test) => (pos) => test(run.events[pos]);
-  if (key in ID_TERMS) {
+  if (Object.hasOwn(ID_TERMS, key)) {
     const [form, expected] = ID_TERMS[key];
     if (!form.test(value)) throw new Error(`invalid condition ${word}: expected ${expected}`);
     if (key === 'node') return event((event) => involvesNode(event, value));
+    if (key === 'from') return event((event) => endsOf(event)[0] === value);
+    if (key === 'to') return event((event) => endsOf(event)[1] === value);
     if (key === 'client') return event(({ op }) => op?.split('.')[0] === value);
     if (key === 'op') return event(({ op, ops }) => op === value || Boolean(ops?.includes(value)));
     return event((event) => event[key] === value);
   }
-  if (key === 'k') return event(({ k }) => k === value || k.startsWith(`${value}.`));
-  if (key === 'type') return event(({ type }) => type?.toLowerCase() === value.toLowerCase());
-  if (key === 'name') return event(({ name, type }) => (name ?? type) === value.replaceAll('"', ''));
+  const { kinds, types, roles, entries } = run.about.filter;
+  const known = (what, names, isMatch = (name) => name === value) => {
+    const found = names.find(isMatch);
+    if (!found) throw new Error(`unknown ${what} ${value}; expected one of: ${names.join(', ')}`);
+    return found;
+  };
+  if (key === 'k') {
+    const isInFamily = (kind) => kind === value || kind.startsWith(`${value}.`);
+    known('event kind', [...kinds, 'log'], isInFamily);
+    return event(({ k }) => isInFamily(k));
+  }
+  if (key === 'type') {
+    const wanted = known('message type', types, (name) => name.toLowerCase() === value.toLowerCase());
+    return event(({ type }) => type === wanted);
+  }
+  if (key === 'name') {
+    const wanted = value.replaceAll('"', '');
+    if (!wanted) throw new Error(`invalid condition ${word}: expected a message name, as in name:MsgAppend`);
+    return event((event) => isMessage(event) && (event.name ?? event.type) === wanted);
+  }
+  if (key === 'role') {
+    known('role', roles);
+    return event(({ role }) => role === value);
+  }
+  if (key === 'entry') {
+    known('kind of entry', entries);
+    return event(({ entry }) => entry === value);
+  }
   const read = key === 't' ? parseDuration : parseNumber;
-  const number = { seq: (event) => event.seq, t: (event) => event.t, term: (event) => event.term,
+  const number = { __proto__: null, seq: (event) => event.seq, t: (event) => event.t, term: (event) => event.term,
     index: logIndexOf }[key];
   if (!number) {
-    throw new Error(`unknown key ${key}; expected one of: node, client, op, msg, fault, k, type, name, term, index, seq, t`);
+    throw new Error(`unknown key ${key}; expected one of: node, from, to, client, op, msg, fault, k, type, name, role, entry, term, index, seq, t`);
   }
   const [from, to] = parseRange(value, read, word);
   return event((event) => number(event) >= from && number(event) <= to);
@@ -65,15 +96,21 @@ const lineOf = (run, pos) => `${exactTime(run.time[pos])} ${run.texts[pos]}`;
 /** Returns true if an event involves the node, including as the sender or receiver of a message. */
 function involvesNode(event, id) {
   if (event.k === 'op.attempt') return event.to === id;
-  if (event.k === 'check.violation') return event.nodes.includes(id);
+  if (event.k === 'check.violation' || event.k === 'fault.start') return Boolean(event.nodes?.includes(id));
   if (event.k === 'admin.invoke') return event.to === id || Boolean(event.changes?.some((change) => change[1] === id));
-  if (event.msg) return event.msg.split('#')[0].split('>').includes(id);
-  return event.node === id;
+  return isMessage(event) ? endsOf(event).includes(id) : event.node === id;
 }
+
+/** Returns true for the events of a message. In other events, `msg` is a text. */
+const isMessage = ({ k }) => k.startsWith('msg.');
+
+/** Returns the sender and the receiver of a message event, or nothing for other events. */
+const endsOf = (event) => (isMessage(event) ? event.msg.split('#')[0].split('>') : []);
 
 /** Returns the log index that an event carries, if any. */
 function logIndexOf(event) {
   if (event.k === 'msg.send') return event.d.index;
+  if (event.k === 'raft.truncate') return event.from;
   return event.k.startsWith('raft.') ? event.index : undefined;
 }
 
@@ -83,11 +120,12 @@ const parseNumber = (text) => (/^\+?\d+$/.test(text) ? Number(text) : NaN);
  * Parses a duration such as `1.5s`, `20ms` or `2m` into nanoseconds. Returns NaN if it is invalid.
  */
 function parseDuration(text) {
-  const [, whole, part = '', unit] = /^(\d+)(?:\.(\d*))?(ns|us|ms|s|m)$/.exec(text) ?? [];
+  const [, whole, part = '', unit] = /^(\d+)(?:\.(\d+))?(ns|us|µs|ms|s|m|h)$/.exec(text) ?? [];
   if (!unit) return NaN;
-  const scale = { ns: 0, us: 3, ms: 6, s: 9, m: 9 }[unit];
-  const nanos = Number(whole + part.padEnd(scale, '0').slice(0, scale));
-  return unit === 'm' ? nanos * 60 : nanos;
+  const scale = { ns: 1, us: 1e3, µs: 1e3, ms: 1e6, s: 1e9, m: 60e9, h: 3600e9 }[unit];
+  const product = BigInt(whole + part) * BigInt(scale);
+  const divisor = 10n ** BigInt(part.length);
+  return product % divisor === 0n ? Number(product / divisor) : NaN;
 }
 
 /** Parses a number, range or comparison into inclusive [low, high] bounds. */
@@ -95,7 +133,7 @@ function parseRange(text, read, word) {
   const [, sign, rest] = /^(>=|<=|>|<)?(.*)$/.exec(text);
   const ends = sign ? { '>=': [read(rest), Infinity], '<=': [0, read(rest)], '>': [read(rest) + 1, Infinity],
     '<': [0, read(rest) - 1] }[sign] : rest.includes('..') ? openRange(rest, read) : [read(rest), read(rest)];
-  if (ends.some(Number.isNaN)) {
+  if (ends.some((end) => Number.isNaN(end) || end < 0)) {
     throw new Error(`invalid condition ${word}: expected a value, a range a..b, or a comparison such as >=a`);
   }
   return ends;

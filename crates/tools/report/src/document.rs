@@ -12,7 +12,7 @@ use squall_history::linearizability::{
     Counterexample, DetailedVerdict, Linearization, SearchLimits, explain, linearizations,
 };
 use squall_history::{History, HistoryBuilder, OpId};
-use squall_system::{Nanos, NodeId, NodeSet};
+use squall_system::{EntryKind, MessageKind, Nanos, NodeId, NodeSet, Role};
 use squall_trace::logs::{EventOrLog, interleave};
 use squall_trace::{Event, EventKind, Violation, format_hash, text, write_line};
 
@@ -133,6 +133,13 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
             "keyed": history.is_keyed,
             "faults": history.faults,
         })),
+        // The names that an event filter can refer to.
+        "filter": {
+            "kinds": EventKind::all().map(|(kind, _)| kind).collect::<Vec<_>>(),
+            "types": MessageKind::ALL.map(MessageKind::name).to_vec(),
+            "roles": Role::ALL.map(Role::name),
+            "entries": EntryKind::ALL.map(EntryKind::name),
+        },
         "plan": header.map(|header| serde_json::to_string_pretty(&header.scenario).unwrap_or_default()),
     })
 }

@@ -73,6 +73,23 @@ fn states_are_exact_at_the_events_that_remain_after_the_violation() {
     states_agree(&mut browser, &input.events, times);
 }
 
+#[test]
+#[ignore = "needs Chromium"]
+fn search_box_matches_the_shared_table() {
+    let mut browser = Browser::start("filters");
+    let input = ReportInput { events: crate::filters::events(), ..complete(failing()) };
+    browser.open(&write(&input, "filters"), "");
+    for (filter, expected) in crate::filters::cases() {
+        let isolated = |seq| format!("squall.filter({}) > 0", json!(format!("seq:{seq} {filter}")));
+        let tests: Vec<String> = input.events.iter().map(|event| isolated(event.seq)).collect();
+        let matches = format!("[{}].flatMap((hit, seq) => (hit ? [seq] : []))", tests.join(", "));
+        let found = browser.evaluate(&format!(
+            "(() => {{ try {{ return {matches}; }} catch {{ return null; }} }})()"
+        ));
+        assert_eq!(found, json!(expected), "{filter}");
+    }
+}
+
 /// Removes the violations, after which a report would omit routine events.
 fn complete(input: ReportInput) -> ReportInput {
     ReportInput { violations: Vec::new(), ..input }
@@ -124,7 +141,8 @@ fn searches_agree(browser: &mut Browser, events: &[Event]) {
         "msg:n1>n2#3",
         "t:>300ms index:>12",
     ];
-    for text in queries {
+    let shared = crate::filters::cases().filter_map(|(text, matches)| matches.map(|_| text));
+    for text in queries.into_iter().chain(shared) {
         let query = Query::parse(text).expect("the filter is valid");
         let expected = events.iter().filter(|event| query.matches(event)).count();
         let found = browser.evaluate(&format!("squall.filter({})", json!(text)));
