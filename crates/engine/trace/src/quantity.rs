@@ -40,7 +40,9 @@ pub fn scale_decimal(digits: &str, scale: u128) -> Option<u64> {
         return None;
     }
     let fraction = fraction.trim_end_matches('0');
-    let number: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let append =
+        |number: u128, digit: u8| number.checked_mul(10)?.checked_add((digit - b'0').into());
+    let number = whole.bytes().chain(fraction.bytes()).try_fold(0, append)?;
     let exponent = exponent.checked_sub(i32::try_from(fraction.len()).ok()?)?;
     let power = 10_u128.checked_pow(exponent.unsigned_abs())?;
     let product = number.checked_mul(scale)?;

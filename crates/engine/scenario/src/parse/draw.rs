@@ -184,8 +184,9 @@ fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueL
     const HELP: &str = "each [[draw]] entry is checked on its own, so keys that depend on each other \
         belong in the same entry";
     let has_other_tables = root.get("draw").is_some_and(|tables| tables.items().len() > 1);
+    let affected = affected_by(lines, root);
     for nth in 0..lines[0].1.len() {
-        let mut tree = root.clone();
+        let mut tree = affected.clone();
         let mut trial = Reader::new();
         for (key, values) in lines {
             overrides::put(&mut trial, &mut tree, &key.name, key.span, values[nth].clone());
@@ -204,6 +205,24 @@ fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueL
                 diagnostic.help.clone().or_else(|| has_other_tables.then(|| HELP.to_owned()));
         }
     }
+}
+
+/// Returns a copy of a valid scenario without the parts that drawing `lines` cannot invalidate.
+///
+/// A `[[swarm]]` entry depends on the cluster, because it may name nodes and clients. A random
+/// restart also depends on the settings that it changes.
+fn affected_by(lines: &ValueLists<'_>, root: &Node) -> Node {
+    let changes_cluster = lines.iter().any(|(key, _)| key.name.starts_with("cluster."));
+    let copy = |field: &Field| {
+        if field.name != "swarm" || changes_cluster {
+            return field.clone();
+        }
+        let restarts = field.node.items().iter().filter(|entry| entry.get("restart").is_some());
+        let node = Node { span: field.node.span, value: Value::List(restarts.cloned().collect()) };
+        Field { name: field.name.clone(), span: field.span, node }
+    };
+    let fields = root.fields().iter().filter(|field| field.name != "draw").map(copy);
+    Node { span: root.span, value: Value::Table(fields.collect()) }
 }
 
 fn json(value: &Value) -> Option<Json> {
