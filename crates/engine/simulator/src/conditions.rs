@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use squall_checker::CoverageTracker;
 use squall_scenario::{Trigger, TriggerCondition};
 use squall_system::{Nanos, NodeId, RaftEvent};
-use squall_trace::query::KindPrefilter;
+use squall_trace::query::{KindPrefilter, Query};
 use squall_trace::{Event, EventKind, FaultId, MessageId};
 
 /// A scenario step, such as starting a fault, that is performed when its trigger condition is met.
@@ -31,6 +31,14 @@ struct PendingTrigger {
     /// The number of times the coverage point was hit before the time `from`. These hits don't
     /// count toward the trigger.
     before: u32,
+}
+
+impl PendingTrigger {
+    /// Returns whether `event` counts toward this trigger, whose filter is `query`.
+    #[inline]
+    fn matches(&self, query: &Query, event: &Event) -> bool {
+        event.at >= self.from && self.prefilter.may_match(&event.kind) && query.matches(event)
+    }
 }
 
 /// An action whose trigger has fired.
@@ -82,7 +90,7 @@ pub(crate) struct Conditions {
     /// Quickly rejects events whose type cannot match any pending trigger.
     prefilter: KindPrefilter,
     /// The total number of coverage point hits at the time the conditions were last evaluated.
-    hits: Option<u64>,
+    hits: u64,
     triggered: VecDeque<Triggered>,
     causes: Vec<(Action, TriggeringEvent)>,
 }
@@ -106,29 +114,35 @@ impl Conditions {
             }
             Trigger::Coverage(point) => before = coverage.hit_count(*point),
         }
-        self.hits = None;
         self.waiting.push(PendingTrigger { action, when, prefilter, from, seen: 0, before });
     }
 
     /// Evaluates the conditions against an event. The coverage tracker must already have observed
     /// it.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn observe(&mut self, event: &Event, coverage: &CoverageTracker) {
-        if !self.waiting.is_empty() && self.may_match(event, coverage) {
+        if !self.waiting.is_empty() {
+            self.evaluate(event, coverage);
+        }
+    }
+
+    /// Applies two cheap tests, which rule out most events, before it counts an event.
+    fn evaluate(&mut self, event: &Event, coverage: &CoverageTracker) {
+        let hits = coverage.total_hits();
+        let has_new_hits = std::mem::replace(&mut self.hits, hits) != hits;
+        let may_match = self.prefilter.may_match(&event.kind);
+        let is_affected = |waiting: &PendingTrigger| match &waiting.when.trigger {
+            Trigger::Event(query) => may_match && waiting.matches(query, event),
+            Trigger::Coverage(point) => coverage.hit_count(*point) != waiting.before + waiting.seen,
+        };
+        if (has_new_hits || may_match) && self.waiting.iter().any(is_affected) {
             self.count(event, coverage);
         }
     }
 
-    /// Returns `false` if the event cannot affect any condition. This cheap test rules out the vast
-    /// majority of events.
-    #[inline]
-    fn may_match(&self, event: &Event, coverage: &CoverageTracker) -> bool {
-        self.hits != Some(coverage.total_hits()) || self.prefilter.may_match(&event.kind)
-    }
-
+    #[cold]
     fn count(&mut self, event: &Event, coverage: &CoverageTracker) {
-        let Conditions { waiting, triggered, causes, hits, .. } = self;
-        *hits = Some(coverage.total_hits());
+        let Conditions { waiting, triggered, causes, .. } = self;
         // The conditions that this event has triggered and whose later repetitions must observe a
         // cooldown.
         let mut spaced: Vec<TriggerCondition> = Vec::new();
@@ -140,10 +154,7 @@ impl Conditions {
             }
             let counts = event.at >= waiting.from;
             match trigger {
-                Trigger::Event(query) => {
-                    let is_candidate = counts && waiting.prefilter.may_match(&event.kind);
-                    waiting.seen += u32::from(is_candidate && query.matches(event));
-                }
+                Trigger::Event(query) => waiting.seen += u32::from(waiting.matches(query, event)),
                 Trigger::Coverage(point) if counts => {
                     waiting.seen = coverage.hit_count(*point) - waiting.before;
                 }
