@@ -330,16 +330,20 @@ impl AvailabilityMeter {
     #[inline]
     pub fn set_membership(&mut self, event: &Event, membership: Membership) {
         if membership != self.membership {
-            self.advance(event.at);
-            self.end(JOINT, false);
-            self.waits[JOINT].pending = u64::from(!membership.outgoing.is_empty());
-            let members = |of: Membership| of.possible_voters().union(of.learners);
-            self.removed =
-                self.removed.union(members(self.membership)).difference(members(membership));
-            self.membership = membership;
-            self.last_event = event.seq;
-            self.update_quorum(event.at);
+            self.change_membership(event, membership);
         }
+    }
+
+    #[cold]
+    fn change_membership(&mut self, event: &Event, membership: Membership) {
+        self.advance(event.at);
+        self.end(JOINT, false);
+        self.waits[JOINT].pending = u64::from(!membership.outgoing.is_empty());
+        let members = |of: Membership| of.possible_voters().union(of.learners);
+        self.removed = self.removed.union(members(self.membership)).difference(members(membership));
+        self.membership = membership;
+        self.last_event = event.seq;
+        self.update_quorum(event.at);
     }
 
     /// Returns the nodes whose removal is committed, and which no request has tried to add again.

@@ -421,7 +421,11 @@ impl Specification {
                 let link = element(&mut self.links[id.from], id.to);
                 match link.get_mut((id.number % LINK_CAPACITY) as usize) {
                     Some(slot) => *slot = message,
-                    None => link.resize((id.number % LINK_CAPACITY) as usize + 1, message),
+                    None => {
+                        // Reserving the whole buffer avoids copying it as it grows.
+                        link.reserve_exact(LINK_CAPACITY as usize - link.len());
+                        link.resize((id.number % LINK_CAPACITY) as usize + 1, message);
+                    }
                 }
             }
             EventKind::Receive { message: id, .. } => {
@@ -602,7 +606,12 @@ fn in_flight(links: &mut PerNode<Vec<Vec<Message>>>, id: MessageId) -> Option<&m
 fn element<T: Default>(items: &mut Vec<T>, id: u64) -> &mut T {
     let index = id as usize;
     if items.len() <= index {
-        items.resize_with(index + 1, T::default);
+        extend_to(items, index + 1);
     }
     &mut items[index]
+}
+
+#[cold]
+fn extend_to<T: Default>(items: &mut Vec<T>, len: usize) {
+    items.resize_with(len, T::default);
 }
