@@ -33,8 +33,12 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
 }
 
 /// Appends an integer as a LEB128 varint.
+#[inline]
 pub fn put_varint(out: &mut Vec<u8>, value: u64) {
-    encode_into(out, &value);
+    match value {
+        ..0x80 => out.push(value as u8),
+        _ => encode_into(out, &value),
+    }
 }
 
 /// Appends a length-prefixed byte string.

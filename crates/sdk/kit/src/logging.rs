@@ -29,14 +29,19 @@ impl Drain for Simulator {
             slog::Level::Trace => Level::Trace,
         };
         if diagnostics::enabled(level, record.module()) {
-            let mut fields = Fields(Vec::new());
-            // A value that cannot be formatted is left out.
-            let _ = context.serialize(record, &mut fields);
-            let _ = record.kv().serialize(record, &mut fields);
-            diagnostics::log(level, record.module(), format_args!("{}{fields}", record.msg()));
+            forward(level, record, context);
         }
         Ok(())
     }
+}
+
+#[cold]
+fn forward(level: Level, record: &Record<'_>, context: &OwnedKVList) {
+    let mut fields = Fields(Vec::new());
+    // A value that cannot be formatted is left out.
+    let _ = context.serialize(record, &mut fields);
+    let _ = record.kv().serialize(record, &mut fields);
+    diagnostics::log(level, record.module(), format_args!("{}{fields}", record.msg()));
 }
 
 /// The key-value pairs of a record, in the order in which `slog` visits them: last to first.

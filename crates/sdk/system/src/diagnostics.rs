@@ -31,7 +31,7 @@
 //! # Ok::<(), diagnostics::ParseFilterError>(())
 //! ```
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -45,6 +45,9 @@ const MAX_LOG_MESSAGE_BYTES: usize = 16 * 1024;
 
 thread_local! {
     static CURRENT: RefCell<Option<DiagnosticsContext>> = const { RefCell::new(None) };
+    /// Whether `CURRENT` has a log sink. This flag is checked for every log record, and is cheaper
+    /// to read than `CURRENT`.
+    static HAS_SINKS: Cell<bool> = const { Cell::new(false) };
 }
 
 crate::named! {
@@ -204,11 +207,11 @@ impl DiagnosticsContext {
 
         impl Drop for Restore {
             fn drop(&mut self) {
-                CURRENT.set(self.0.take());
+                set_current(self.0.take());
             }
         }
 
-        let _restore = Restore(CURRENT.replace(Some(self.clone())));
+        let _restore = Restore(set_current(Some(self.clone())));
         run()
     }
 
@@ -265,15 +268,22 @@ impl fmt::Debug for DiagnosticsContext {
     }
 }
 
+/// Sets the thread's current context, and returns the previous one.
+fn set_current(context: Option<DiagnosticsContext>) -> Option<DiagnosticsContext> {
+    HAS_SINKS.set(context.as_ref().is_some_and(|context| !context.sinks.is_empty()));
+    CURRENT.replace(context)
+}
+
 fn current_turn(level: Level, target: &str) -> Option<Turn> {
     // A destructor may log while the thread's local storage is being destroyed.
     CURRENT.try_with(|context| context.borrow().as_ref()?.accepting_turn(level, target)).ok()?
 }
 
 /// Returns whether [`log`] would keep a record with this level and target.
+#[inline]
 #[must_use]
 pub fn enabled(level: Level, target: &str) -> bool {
-    current_turn(level, target).is_some()
+    HAS_SINKS.get() && current_turn(level, target).is_some()
 }
 
 /// Logs a message for the node that is currently executing. Messages longer than 16 KiB are
