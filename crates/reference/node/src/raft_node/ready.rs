@@ -262,6 +262,7 @@ impl RaftNode {
         }
     }
 
+    #[inline(never)]
     fn send_each(&mut self, messages: &mut Vec<Message>, effects: &Effects) {
         if self.config.batch_appends {
             // When batching, the library can add entries to an empty append whose previous index
@@ -272,10 +273,7 @@ impl RaftNode {
             });
         }
         messages.sort_by_key(|message| message.to);
-        // Messages are large. Allocating the box first lets each one be copied only once.
-        let boxes = (0..messages.len()).map(|_| Box::new_uninit());
-        for (empty, message) in boxes.zip(messages.drain(..)) {
-            let message = Box::write(empty, message);
+        for message in messages.drain(..).map(Box::new) {
             let to = message.to;
             assert!(
                 to != self.id && to != 0,
