@@ -77,32 +77,34 @@ impl<T> EventQueue<T> {
     ///
     /// Panics if `at` is earlier than [`EventQueue::now`], if 2^26 events are pending, or after
     /// 2^38 pushes.
-    #[inline]
+    #[inline(always)]
     pub fn push(&mut self, at: Nanos, item: T) {
+        // Only this part is inlined, so that the payload is built in its slot and not copied.
+        let slot = self.add_key(at);
+        assert!(self.slots[slot].is_none(), "slot {slot} is still occupied");
+        self.slots[slot] = Some(item);
+    }
+
+    /// Adds the key of an event at time `at`, and returns the index of the empty slot for its payload.
+    fn add_key(&mut self, at: Nanos) -> usize {
         assert!(
             at >= self.now,
             "cannot schedule an event at {at}: the time is already {}",
             self.now
         );
-        let slot = match self.free.pop() {
-            Some(slot) => {
-                assert!(self.slots[slot as usize].is_none(), "slot {slot} is still occupied");
-                self.slots[slot as usize] = Some(item);
-                slot
-            }
-            None => {
-                let slot = self.slots.len() as u32;
-                assert!(slot >> SLOT_BITS == 0, "more than 2^26 events are pending");
-                self.slots.push(Some(item));
-                self.wheel.add_slot();
-                slot
-            }
-        };
+        let slot = self.free.pop().unwrap_or_else(|| {
+            let slot = self.slots.len() as u32;
+            assert!(slot >> SLOT_BITS == 0, "more than 2^26 events are pending");
+            self.slots.push(None);
+            self.wheel.add_slot();
+            slot
+        });
         let key = Key::new(at, self.pushed, slot);
         if !self.wheel.push(self.now, key) {
             self.heap.push(Reverse(key));
         }
         self.pushed += 1;
+        slot as usize
     }
 
     /// Removes the earliest event, advances the clock to its time, and returns both.
@@ -118,8 +120,8 @@ impl<T> EventQueue<T> {
         assert!(key.at() >= self.now, "time went backward from {} to {}", self.now, key.at());
         self.now = key.at();
         self.free.push(key.slot());
-        let item = self.slots[key.slot() as usize].take().expect("every key has a payload");
         self.assert_slots();
+        let item = self.slots[key.slot() as usize].take().expect("every key has a payload");
         Some((key.at(), item))
     }
 

@@ -321,8 +321,10 @@ impl Cluster {
 
     /// Delivers a message to its receiver. The message is held back or dropped instead if its link
     /// is clogged or cut, the receiver is down or overloaded, or corruption is detected.
-    pub(crate) fn deliver(&mut self, world: &mut World<'_>, arrival: Arrival) {
-        let Some(mut arrival) = world.apply_holds(arrival) else { return };
+    pub(crate) fn deliver(&mut self, world: &mut World<'_>, mut arrival: Arrival) {
+        if world.apply_holds(&arrival) {
+            return world.transport.hold(arrival);
+        }
         let MessageId { from, to, .. } = arrival.message;
         let may_lose = world.effective_plan.contract.link.loss;
         world.confirm_network_faults(from, to, None);

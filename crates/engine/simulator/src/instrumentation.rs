@@ -62,14 +62,17 @@ impl Instrumentation {
         self.is_fault_phase.store(is_fault_phase, Relaxed);
     }
 
-    /// Ends the current node's turn, and returns the events from its `always!` and `sometimes!` calls.
+    /// Ends the current node's turn. Returns `true` if its macro calls have produced events.
     #[inline]
-    pub(crate) fn end_turn(&self) -> Option<Vec<EventKind>> {
+    pub(crate) fn end_turn(&self) -> bool {
         self.node.store(0, Relaxed);
-        self.has_events.load(Relaxed).then(|| {
-            self.has_events.store(false, Relaxed);
-            std::mem::take(&mut self.state().events)
-        })
+        self.has_events.load(Relaxed)
+    }
+
+    /// Removes and returns the events that macro calls have produced.
+    pub(crate) fn take_events(&self) -> Vec<EventKind> {
+        self.has_events.store(false, Relaxed);
+        std::mem::take(&mut self.state().events)
     }
 
     fn current_node(&self) -> Option<NodeId> {

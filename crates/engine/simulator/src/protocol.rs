@@ -6,8 +6,8 @@
 
 use squall_history::OpId;
 use squall_system::{
-    Effect, FileKind, Halt, HaltReason, Nanos, NodeId, NodeSet, NodeStatus, Output, OutputKind,
-    RaftEvent, Reply, Request, RequestId, Response,
+    Effect, FileKind, FilePath, Halt, HaltReason, Nanos, NodeId, NodeSet, NodeStatus, Output,
+    OutputKind, RaftEvent, Reply, Request, RequestId, Response,
 };
 
 /// The maximum number of effects that a node may queue.
@@ -274,6 +274,22 @@ pub(crate) fn check_file_effect<M>(effect: &Effect<M>) -> Checked {
         }
         _ if effect.is_disk_effect() => check_path(effect.path()),
         _ => Err(ProtocolError::NotAFileEffect(effect.name())),
+    }
+}
+
+/// Validates paths. It remembers the last valid one, because most effects write to the same log file.
+#[derive(Default)]
+pub(crate) struct PathChecker {
+    last_valid: Option<FilePath>,
+}
+
+impl PathChecker {
+    pub(crate) fn check(&mut self, path: &FilePath) -> Checked {
+        if !self.last_valid.as_ref().is_some_and(|last| FilePath::ptr_eq(last, path)) {
+            check_path(path)?;
+            self.last_valid = Some(path.clone());
+        }
+        Ok(())
     }
 }
 

@@ -170,10 +170,10 @@ impl<'a> Recorder<'a> {
         &mut self,
         cause: u64,
         message: MessageId,
-        summary: MessageSummary,
+        summary: &MessageSummary,
         contents: Option<Box<str>>,
     ) -> u64 {
-        self.dispatch(cause, || EventKind::Send { message, summary, contents })
+        self.dispatch(cause, || EventKind::Send { message, summary: *summary, contents })
     }
 
     /// Records that a message was received. This is a faster, specialized version of
@@ -217,7 +217,15 @@ impl<'a> Recorder<'a> {
             self.answers += 1;
         }
         (self.events.observer)(&event);
-        event.seq
+        let seq = event.seq;
+        // The most frequent events own no memory, but calling their destructor would cost 1% of a run.
+        if let EventKind::Raft { .. }
+        | EventKind::Receive { .. }
+        | EventKind::Send { contents: None, .. } = event.kind
+        {
+            std::mem::forget(event);
+        }
+        seq
     }
 
     /// Returns `true` if an invariant or an assertion has been violated, or if the latest response

@@ -117,11 +117,20 @@ fn run_cluster(
         // simulations match.
         let observed = hindsight.observed;
         let mut hash = RunHash::new();
-        let mut rest = |event: &Event| match observed.is_some_and(|seen| event.seq < seen.events) {
-            true => hash.update(event),
-            false => observer(event),
+        let mut skip_observed;
+        let observer: &mut dyn FnMut(&Event) = match observed {
+            None => observer,
+            Some(seen) => {
+                let hash = &mut hash;
+                let observer = &mut *observer;
+                skip_observed = move |event: &Event| match event.seq < seen.events {
+                    true => hash.update(event),
+                    false => observer(event),
+                };
+                &mut skip_observed
+            }
         };
-        let mut world = World::new(&effective_plan, &mut rest);
+        let mut world = World::new(&effective_plan, observer);
         world.repeat(observed.map_or(0, |seen| seen.events));
         let cluster = create_cluster(&world);
         let mut run = Simulator::new(world, cluster, hindsight);

@@ -264,7 +264,9 @@ impl<'a> World<'a> {
 
     /// Records an event and returns its sequence number, for use as the cause of later events.
     pub(crate) fn record(&mut self, cause: u64, kind: EventKind) -> u64 {
-        self.record_by(|recorder| recorder.record(cause, kind))
+        let seq = self.recorder.record(cause, kind);
+        self.schedule_triggered();
+        seq
     }
 
     /// Marks the start of a call into the code of `node`.
@@ -277,8 +279,15 @@ impl<'a> World<'a> {
     /// coverage points and fault points that it evaluated.
     #[inline]
     pub(crate) fn end_turn(&mut self, cause: u64) {
-        if let Some(events) = self.instrumentation.end_turn() {
-            events.into_iter().for_each(|event| _ = self.record(cause, event));
+        if self.instrumentation.end_turn() {
+            self.record_instrumentation(cause);
+        }
+    }
+
+    #[cold]
+    fn record_instrumentation(&mut self, cause: u64) {
+        for event in self.instrumentation.take_events() {
+            self.record(cause, event);
         }
     }
 
@@ -296,6 +305,12 @@ impl<'a> World<'a> {
     #[inline]
     fn record_by(&mut self, record: impl FnOnce(&mut Recorder<'a>) -> u64) -> u64 {
         let seq = record(&mut self.recorder);
+        self.schedule_triggered();
+        seq
+    }
+
+    #[inline(always)]
+    fn schedule_triggered(&mut self) {
         while let Some(triggered) = self.recorder.conditions.take_triggered() {
             let event = match triggered.action {
                 Action::StartFault(fault) => ScheduledEvent::FaultStart(fault),
@@ -304,7 +319,6 @@ impl<'a> World<'a> {
             };
             self.schedule(self.now() + triggered.after, event);
         }
-        seq
     }
 
     /// Calls into the code of `node`, attributing its log records to it and capturing any panic.
@@ -334,7 +348,7 @@ impl<'a> World<'a> {
     /// Returns the text of a message to include in its send event, or `None` if the caller has not
     /// requested message contents.
     #[inline(always)]
-    pub(crate) fn message_contents(&self, message: &Message) -> Option<Box<str>> {
+    fn message_contents(&self, message: &Message) -> Option<Box<str>> {
         if !self.session.wants_message_contents() {
             return None;
         }
@@ -516,14 +530,15 @@ impl<'a> World<'a> {
         &mut self,
         (from, to): (NodeId, NodeId),
         message: Message,
-        (summary, contents): (MessageSummary, Option<Box<str>>),
+        summary: &MessageSummary,
         report: Option<u64>,
         cause: u64,
     ) -> Option<u64> {
         if summary.kind == MessageKind::Snapshot && self.phases.healed.contains(to) {
             self.snapshot_bytes += u64::from(summary.bytes);
         }
-        let info = self.transport.message_info(&summary);
+        let contents = self.message_contents(&message);
+        let info = self.transport.message_info(summary);
         let sent = self.transport.network_mut().send(self.queue.now(), from, to, info);
         self.confirm_network_faults(from, to, Some(info));
         let id = MessageId { from, to, number: sent.number };
@@ -573,36 +588,41 @@ impl<'a> World<'a> {
         to: u64,
         message: Option<MessageInfo>,
     ) {
-        let network = self.transport.network();
-        let misses = &mut self.recorder.misses;
-        if misses.awaits_message() {
-            network.faults_on_link(from, to, message).for_each(|fault| misses.confirm(fault));
-            if let Some(message) = message {
-                let links = network.permanent_conditions_on_link(from, to, message);
-                links.for_each(|index| misses.confirm_link(index));
-            }
+        if self.recorder.misses.awaits_message() {
+            self.confirm_faults_on_link(from, to, message);
         }
     }
 
-    /// Applies `hold` faults to an arriving message. Returns `None` if the message is held back.
+    #[cold]
+    fn confirm_faults_on_link(&mut self, from: u64, to: u64, message: Option<MessageInfo>) {
+        let network = self.transport.network();
+        let misses = &mut self.recorder.misses;
+        network.faults_on_link(from, to, message).for_each(|fault| misses.confirm(fault));
+        if let Some(message) = message {
+            let links = network.permanent_conditions_on_link(from, to, message);
+            links.for_each(|index| misses.confirm_link(index));
+        }
+    }
+
+    /// Applies `hold` faults to an arriving message. Returns `true` if the message must be held back.
     #[inline]
-    pub(crate) fn apply_holds(&mut self, arrival: Arrival) -> Option<Arrival> {
-        let Arrival { message, kind, name, cause, .. } = arrival;
-        let Some(hold) = self.transport.holds.iter_mut().find(|hold| hold.message == message)
+    pub(crate) fn apply_holds(&mut self, arrival: &Arrival) -> bool {
+        let Some(hold) =
+            self.transport.holds.iter_mut().find(|hold| hold.message == arrival.message)
         else {
-            return Some(arrival);
+            return false;
         };
         let fault = hold.fault;
         let needs_copy = std::mem::take(&mut hold.needs_copy);
         self.recorder.misses.confirm(fault);
         if !needs_copy {
-            self.transport.hold(arrival);
-            return None;
+            return true;
         }
+        let Arrival { message, kind, name, cause, .. } = *arrival;
         self.record(cause, EventKind::Duplicate { message, kind, name });
         let body = arrival.body.duplicate();
-        self.transport.hold(Arrival { body, report: None, corruption: None, ..arrival });
-        Some(arrival)
+        self.transport.hold(Arrival { body, report: None, corruption: None, ..*arrival });
+        false
     }
 
     /// Records that a message was dropped, and returns the event's sequence number.

@@ -130,6 +130,8 @@ events! {
     /// The kind of an [`Event`], together with the data specific to that kind.
     #[derive(Clone, Debug, PartialEq, Eq)]
     #[non_exhaustive]
+    // Every observer matches on the kind, and a plain tag is cheaper to decode than a niche.
+    #[repr(u8)]
     EventKind {
         /// The run begins. The event declares what the checks may assume about the system.
         Contract "run.contract" {

@@ -43,6 +43,13 @@ impl Disk {
         std::mem::take(&mut self.written_back)
     }
 
+    /// Returns `true` if [`Disk::take_written_back`] would return any paths.
+    #[inline]
+    #[must_use]
+    pub fn has_written_back(&self) -> bool {
+        !self.written_back.is_empty()
+    }
+
     pub(super) fn write_back_expired(&mut self) {
         let now = self.now;
         self.next_write_back = now.saturating_add(WRITE_BACK_INTERVAL);

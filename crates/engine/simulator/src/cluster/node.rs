@@ -53,7 +53,7 @@ use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS, Timers};
 use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::operator::OPERATOR;
 use crate::plan;
-use crate::protocol::{self, Bounds, ProtocolError, ResponseKind};
+use crate::protocol::{self, Bounds, PathChecker, ProtocolError, ResponseKind};
 use crate::world::{Arrival, ScheduledEvent, ScheduledNodeEvent, World};
 
 /// The interval at which an expired one-shot timer or a disk operation is rescheduled while a fault
@@ -167,6 +167,7 @@ pub(crate) struct SimNode {
     /// The valid range of node IDs and log indexes as of the node's latest turn, used to validate
     /// its status.
     pub(super) bounds: Bounds,
+    paths: PathChecker,
     /// Whether the node is blocked on an effect and cannot take inputs.
     busy: bool,
     /// The blocking disk operation in flight.
@@ -229,6 +230,7 @@ impl SimNode {
             unanswered: Vec::new(),
             query_failure: OnceCell::new(),
             bounds,
+            paths: PathChecker::default(),
             busy: false,
             current: None,
             submissions: Submissions::default(),
@@ -318,11 +320,17 @@ impl SimNode {
 
     /// Updates the cached role and term from the node's status. Does nothing if the node has
     /// emitted a role event since its last start.
+    #[inline]
     fn refresh_role(&mut self, world: &mut World<'_>) {
         self.bounds = world.bounds();
-        if !self.reported.role_events
-            && let Some(status) = self.status()
-        {
+        if !self.reported.role_events {
+            self.read_role_from_status(world);
+        }
+    }
+
+    #[inline(never)]
+    fn read_role_from_status(&mut self, world: &mut World<'_>) {
+        if let Some(status) = self.status() {
             let previous = (self.role, self.term);
             self.role = status.role.unwrap_or_default();
             self.term = status.term.unwrap_or(0);
@@ -455,14 +463,12 @@ impl SimNode {
             self.cause =
                 world.record(cause, EventKind::Timer { node: self.id, timer: timer.0.into() });
         }
-        match result {
-            Ok(()) if !has_effects => return,
-            Ok(()) => {}
-            Err(panic) => self.turn_panicked(world, panic),
+        if let Err(panic) = result {
+            self.turn_panicked(world, panic);
+        } else if !has_effects {
+            return;
         }
-        if !self.effects.is_empty() {
-            self.run_until_blocked(world);
-        }
+        self.run_until_blocked(world);
     }
 
     /// Alternates between performing effects and delivering queued inputs until the node is blocked
@@ -593,7 +599,7 @@ impl SimNode {
     /// Validates an effect before it is performed. Raft events and messages take a fast path, and
     /// are validated when they are recorded instead.
     fn check_effect(
-        &self,
+        &mut self,
         world: &World<'_>,
         effect: &Effect<Message>,
     ) -> Result<(), ProtocolError> {
@@ -623,6 +629,7 @@ impl SimNode {
             Effect::Resolved(call) if !self.disk().is_pending_call(call) => {
                 Err(ProtocolError::UnknownDiskCall)
             }
+            Effect::Append { path, .. } | Effect::Sync { path } => self.paths.check(path),
             effect => protocol::check_file_effect(effect),
         }
     }
@@ -789,8 +796,11 @@ impl SimNode {
     }
 
     /// Records an event for each file and directory that the disk has made durable by itself.
-    #[inline]
+    #[inline(always)]
     fn record_write_back(&mut self, world: &mut World<'_>, cause: u64) {
+        if !self.disk().has_written_back() {
+            return;
+        }
         let paths = self.disk.borrow_mut().take_written_back();
         for path in paths {
             world.record(cause, EventKind::WriteBack { node: self.id, path });
@@ -1071,13 +1081,13 @@ impl SimNode {
             }
             return;
         }
-        let summary = match catch_panic(|| message.summary()) {
-            Ok(summary) => summary,
+        let summary = catch_panic(|| message.summary());
+        let summary = match summary {
+            Ok(ref summary) => summary,
             Err(panic) => return self.panicked(world, panic),
         };
         self.charge_cpu(world, summary.bytes.into());
-        let description = (summary, world.message_contents(&message));
-        if let Some(loss) = world.send((self.id, to), message, description, report, self.cause) {
+        if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {
             self.report_delivery(world, to, report, false, loss);
         }
     }
