@@ -82,6 +82,7 @@ fn signature(sig: &str, seeds: u64, message: &str, times: BTreeMap<u64, u64>) ->
 pub(crate) fn failing() -> SweepSummary {
     let mut chaos = scenario("chaos", 10_000, 0, 1);
     chaos["coverage"].as_object_mut().unwrap().remove("joint-survives-leader");
+    chaos["unreached"] = json!(["joint-survives-leader"]);
     let mut lease = scenario("lease-read", 10_000, 34, 0);
     lease["knobs"] = json!({
         "crash": { "seeds": 5_000, "failing": { "linearizable/stale-read": 16 } },
@@ -112,6 +113,7 @@ pub(crate) fn failing() -> SweepSummary {
 pub(crate) fn vacuous() -> SweepSummary {
     let mut chaos = scenario("chaos", 10_000, 0, 0);
     chaos["coverage"].as_object_mut().unwrap().remove("joint-survives-leader");
+    chaos["unreached"] = json!(["joint-survives-leader"]);
     summary(sweep(&[chaos, scenario("lease-read", 10_000, 0, 0)]))
 }
 
