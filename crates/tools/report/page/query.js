@@ -46,8 +46,8 @@ function parseTerm(run, word) {
     const [form, expected] = ID_TERMS[key];
     if (!form.test(value)) throw new Error(`invalid condition ${word}: expected ${expected}`);
     if (key === 'node') return event((event) => involvesNode(event, value));
-    if (key === 'from') return event((event) => endsOf(event)[0] === value);
-    if (key === 'to') return event((event) => endsOf(event)[1] === value);
+    if (key === 'from') return event((event) => endpointsOf(event)[0] === value);
+    if (key === 'to') return event((event) => endpointsOf(event)[1] === value);
     if (key === 'client') return event(({ op }) => op?.split('.')[0] === value);
     if (key === 'op') return event(({ op, ops }) => op === value || Boolean(ops?.includes(value)));
     return event((event) => event[key] === value);
@@ -98,14 +98,14 @@ function involvesNode(event, id) {
   if (event.k === 'op.attempt') return event.to === id;
   if (event.k === 'check.violation' || event.k === 'fault.start') return Boolean(event.nodes?.includes(id));
   if (event.k === 'admin.invoke') return event.to === id || Boolean(event.changes?.some((change) => change[1] === id));
-  return isMessage(event) ? endsOf(event).includes(id) : event.node === id;
+  return isMessage(event) ? endpointsOf(event).includes(id) : event.node === id;
 }
 
 /** Returns true for the events of a message. In other events, `msg` is a text. */
 const isMessage = ({ k }) => k.startsWith('msg.');
 
 /** Returns the sender and the receiver of a message event, or nothing for other events. */
-const endsOf = (event) => (isMessage(event) ? event.msg.split('#')[0].split('>') : []);
+const endpointsOf = (event) => (isMessage(event) ? event.msg.split('#')[0].split('>') : []);
 
 /** Returns the log index that an event carries, if any. */
 function logIndexOf(event) {
