@@ -1,18 +1,14 @@
-//! The `--log` flag, which prints the system's log records and stores them in traces. If a trace
-//! was recorded without them, the run is repeated to produce them.
+//! The `--log` flag, which prints the system's log records and stores them in traces.
 
 use std::cell::Cell;
-use std::path::Path;
 
 use clap::Args as ClapArgs;
 use squall_simulator::RunReport;
 use squall_system::diagnostics::{Level, LogFilter};
 use squall_trace::text::{format_event_line, format_log_line};
-use squall_trace::{Event, EventKind, LoadedTrace};
+use squall_trace::{Event, EventKind};
 
-use crate::cli::context::Context;
 use crate::cli::execution::record;
-use crate::cli::input::find;
 use crate::cli::printing::output::{self, CommandError};
 use crate::logging;
 
@@ -93,30 +89,6 @@ pub(crate) fn print_output(events: &[Event]) {
 pub(crate) fn print_backtrace(report: &RunReport) {
     if let Some(backtrace) = &report.backtrace {
         output::eprint_unwrapped(&logging::format_backtrace(backtrace));
-    }
-}
-
-/// Replaces the log records of a trace with those that `filter` accepts.
-///
-/// The trace may have been recorded with a narrower filter or without logs, so this function
-/// repeats the run. If the run can't be reproduced, it prints a warning and filters the stored
-/// records instead.
-pub(crate) fn select(trace: &mut LoadedTrace, filter: &LogFilter, path: &Path, context: &Context) {
-    trace.logs.retain(|record| filter.accepts(record.level, &record.target));
-    if filter.max_level().is_none() {
-        return;
-    }
-    let (session, records) = logging::collecting(Some(filter));
-    let run = find::recorded_run(path, &trace.header, context).ok();
-    let hash = run.map(|run| session.scope(|| run.report()).hash);
-    if hash.is_some() && hash == trace.footer.as_ref().map(|footer| footer.hash) {
-        trace.logs = records.try_iter().collect();
-    } else {
-        output::eprint_line(&format!(
-            "warning: this binary does not reproduce the run in {}; showing only the log \
-                 records stored in the trace",
-            path.display()
-        ));
     }
 }
 

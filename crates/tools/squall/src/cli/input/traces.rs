@@ -8,10 +8,11 @@ use squall_trace::{LoadedTrace, TraceFooter, TraceHeader};
 
 use crate::cli::context::Context;
 use crate::cli::execution::record::{self, TraceDifference};
-use crate::cli::execution::{case, logs, rerun};
+use crate::cli::execution::{case, rerun};
 use crate::cli::exit;
 use crate::cli::input::find;
 use crate::cli::printing::output::{self, CommandError};
+use crate::logging;
 use crate::planned_run::PlannedRun;
 
 use squall_system::diagnostics::{LogFilter, LogRecord};
@@ -163,7 +164,7 @@ pub(crate) fn read_with_logs(
         output::eprint_line(&format!("warning: {name} is truncated after line {lines}"));
     }
     if let Some(filter) = filter {
-        logs::select(&mut trace, filter, path, context);
+        select_logs(&mut trace, filter, path, context);
     }
     Ok((trace.events, trace.logs))
 }
@@ -192,5 +193,34 @@ pub(crate) fn expand_case(
         record_case(&name, &bytes, context)
     } else {
         Ok(bytes)
+    }
+}
+
+/// Replaces the log records of a trace with those that `filter` accepts.
+///
+/// The trace may have been recorded with a narrower filter or without logs, so this function
+/// repeats the run. If the run can't be reproduced, it prints a warning and filters the stored
+/// records instead.
+pub(crate) fn select_logs(
+    trace: &mut LoadedTrace,
+    filter: &LogFilter,
+    path: &Path,
+    context: &Context,
+) {
+    trace.logs.retain(|record| filter.accepts(record.level, &record.target));
+    if filter.max_level().is_none() {
+        return;
+    }
+    let (session, records) = logging::collecting(Some(filter));
+    let run = find::recorded_run(path, &trace.header, context).ok();
+    let hash = run.map(|run| session.scope(|| run.report()).hash);
+    if hash.is_some() && hash == trace.footer.as_ref().map(|footer| footer.hash) {
+        trace.logs = records.try_iter().collect();
+    } else {
+        output::eprint_line(&format!(
+            "warning: this binary does not reproduce the run in {}; showing only the log \
+                 records stored in the trace",
+            path.display()
+        ));
     }
 }

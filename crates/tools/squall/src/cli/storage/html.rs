@@ -9,7 +9,6 @@ use squall_system::diagnostics::LogFilter;
 use squall_trace::TraceHeader;
 
 use crate::cli::context::Context;
-use crate::cli::execution::logs;
 use crate::cli::input::{find, traces};
 use crate::cli::printing::output::CommandError;
 use crate::cli::printing::{format, invocation};
@@ -64,7 +63,7 @@ pub(crate) fn from_trace(
 ) -> Result<ReportInput, CommandError> {
     let mut recording = traces::load(input, path)?.0;
     if let Some(filter) = log {
-        logs::select(&mut recording, filter, path, context);
+        traces::select_logs(&mut recording, filter, path, context);
     }
     let TraceHeader { name, seed, overrides, .. } = &recording.header;
     // The name in the header doesn't identify the scenario if the run came from a case or a file.
