@@ -50,7 +50,8 @@ function parseTerm(run, word) {
     if (key === 'to') return event((event) => endpointsOf(event)[1] === value);
     if (key === 'client') return event(({ op }) => op?.split('.')[0] === value);
     if (key === 'op') return event(({ op, ops }) => op === value || Boolean(ops?.includes(value)));
-    return event((event) => event[key] === value);
+    if (key === 'msg') return event((event) => isMessage(event) && event.msg === value);
+    return event(({ fault }) => fault === value);
   }
   const { kinds, types, roles, entries } = run.about.filter;
   const known = (what, names, isMatch = (name) => name === value) => {
