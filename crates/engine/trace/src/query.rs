@@ -21,7 +21,8 @@
 //! | `t:1.2s..1.5s`, `t:>1s` | events in this time range |
 //! | `word`, `"some text"` | events whose [text form](crate::text::format_event_line) contains the text, ignoring case |
 //!
-//! A system's log records have the kind `k:log`, and also match `node:`, `seq:`, `t:` and text.
+//! A system's log records have the kind `k:log`, and also match `node:`, `seq:`, `t:` and text. So do
+//! the lines of a server, which are events and can therefore trigger faults.
 //!
 //! Ranges of the form `a..b` include both ends, and either end may be omitted.
 

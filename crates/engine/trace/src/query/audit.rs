@@ -322,7 +322,7 @@ mod tests {
             ("k:raft k:raft.role", "k:raft.vote", "no kind of event"),
             ("k:raft.role -type:Vote", "from:n1", "no kind of event"),
             ("role:leader", "entry:conf", "no kind of event"),
-            ("node:n1", "k:log", "no kind of event"),
+            ("from:n1", "k:log", "no kind of event"),
             ("leader", "raft.role", "write `k:raft.role`"),
             ("k:raft.role", "\"is leadr\"", "never contain \"leadr\""),
             ("k:raft.commit", "leader", "never contain \"leader\""),
