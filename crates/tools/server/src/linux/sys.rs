@@ -34,11 +34,18 @@ fn check(result: impl Into<c_long>) -> io::Result<c_long> {
 /// The process inherits nothing that could vary between runs: it has a fixed address space layout,
 /// default signal actions, no extra descriptors and no access to the time stamp counter.
 pub(super) fn spawn(command: &mut Command) -> io::Result<Pid> {
-    let prepare = || {
+    let tracer = std::process::id();
+    let prepare = move || {
         // SAFETY: The pointers refer to values that outlive the calls.
         unsafe {
-            check(libc::setsid())?;
+            // A group of its own keeps the terminal's signals away. A session would also give it a
+            // scheduling group of its own, which slows every switch on a busy host.
+            check(libc::setpgid(0, 0))?;
             check(libc::prctl(libc::PR_SET_PDEATHSIG, c_long::from(libc::SIGKILL)))?;
+            // The signal never comes if the tracer has died before it was requested.
+            if libc::getppid().cast_unsigned() != tracer {
+                libc::_exit(1);
+            }
             for signal in 1..=64 {
                 libc::signal(signal, libc::SIG_DFL);
             }
