@@ -63,7 +63,8 @@ pub(crate) struct Description {
     pub(crate) port: u16,
     pub(crate) headers: Vec<(String, Template)>,
     pub(crate) interface: Interface,
-    pub(crate) has_stale_reads: bool,
+    /// Whether reads may be stale, if the description says.
+    pub(crate) stale_reads: Option<bool>,
     pub(crate) actions: Actions,
 }
 
@@ -164,6 +165,10 @@ impl Description {
 
     pub(crate) fn has_clients(&self) -> bool {
         !matches!(self.interface, Interface::None)
+    }
+
+    pub(crate) fn has_stale_reads(&self) -> bool {
+        self.stale_reads == Some(true)
     }
 
     pub(crate) fn reports_leader(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The facts about a server that its trial establishes, and their cache.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Read};
 use std::net::SocketAddrV4;
@@ -11,7 +11,7 @@ use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
 use squall_system::options::SECOND;
-use squall_system::{Digest, Nanos};
+use squall_system::{Digest, Key, Nanos, Value};
 
 use crate::description::{Description, find_program, user_path};
 use crate::operations::ALARMS;
@@ -109,6 +109,8 @@ pub(crate) struct Usage {
     pub(crate) listening: BTreeSet<SocketAddrV4>,
     /// The files that a server left in its temporary directory, with the start of their contents.
     pub(crate) temporary_files: Vec<(String, Vec<u8>)>,
+    /// The version that a compare-and-swap has sent for each key and expected value.
+    pub(crate) versions: BTreeMap<(Key, Value), String>,
     /// The [`ALARMS`] that occurred in responses with a definite result.
     pub(crate) usual_words: BTreeSet<&'static str>,
 }

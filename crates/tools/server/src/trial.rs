@@ -5,7 +5,7 @@
 //! says. It also establishes the [`Findings`] on which later runs depend.
 //!
 //! The trial must not reject a server for a real bug, because that would keep a sweep from reporting
-//! it. So it accepts a lost write, a stale read and a failed failover, unless it can point to the
+//! it. So it accepts a lost write and a failed failover, unless it can point to the
 //! mistake that explains them.
 
 mod certificates;
@@ -292,7 +292,7 @@ impl Trial<'_> {
             return Ok(());
         }
         let duration = self.findings.formation + script.duration(self.latency);
-        let mut scenario = self.scenario(duration, &script.task_faults());
+        let mut scenario = self.scenario(duration, &script.faults());
         scenario.workload.script = script.operations();
         scenario.workload.op_timeout += self.findings.formation;
         let run = self.run_steps(scenario);
@@ -301,6 +301,14 @@ impl Trial<'_> {
             return Err(obstacle.explain(&description, run));
         }
         let run = self.check_data_directory(run)?;
+        if script.reads_locally(&run) {
+            let text = "a node that is cut off from the others still serves reads, which can then be \
+                        stale. Use the server's linearizable read, or set `stale-reads = true` if it \
+                        has none. If this read should be linearizable, set `stale-reads = false`, \
+                        and a sweep will report the bug";
+            let exchange = script.isolated_exchange(&run);
+            return Err(Problem::new(text, run).with_exchange(exchange));
+        }
         for name in description.actions.tasks.keys() {
             if let Some(failure) = run.persistent_failure(name) {
                 self.note(format!("the task `{name}` did not succeed at any node: {failure}"));

@@ -124,9 +124,9 @@ pub(super) struct DescriptionFile {
     /// Reads a key. `ok` must capture {value} or {value:base64}, and `absent` is required.
     pub(super) get: Option<OperationTable>,
     /// Whether the server documents that reads may be stale. Their values must still have been
-    /// written, and every replica must catch up with the acknowledged writes.
-    #[serde(default)]
-    pub(super) stale_reads: bool,
+    /// written, and every replica must catch up with the acknowledged writes. Required if a node
+    /// that is cut off still serves reads.
+    pub(super) stale_reads: Option<bool>,
     /// Writes {value} to a key.
     pub(super) put: Option<OperationTable>,
     /// Removes a key.

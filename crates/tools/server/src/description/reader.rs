@@ -133,7 +133,7 @@ impl Reader {
             port: file.port.map_or(0, |port| port.get()),
             headers: self.named(&file.headers, &[], Extras::SettingsAndFiles),
             interface: self.interface(file),
-            has_stale_reads: file.stale_reads,
+            stale_reads: file.stale_reads,
             actions: self.actions(file),
             programs: std::mem::take(&mut self.programs),
         };

@@ -35,8 +35,14 @@ const MAX_EXPLANATION_BYTES: usize = 600;
 /// The words that mark the line that explains an exit, starting with the most telling.
 const FAILURE_WORDS: [&str; 6] = ["panic", "fatal", "assertion", "error", "exception", "fail"];
 
+/// The phrases with which a program announces its exit, in a line that doesn't give the reason.
+const FAREWELLS: [&str; 4] = ["exiting jvm", "exiting with", "exit code", "shutting down"];
+
 /// The number of words of a fatal message that its summary keeps.
 const SUMMARY_WORDS: usize = 8;
+
+/// The number of words at the start of a line among which its level is.
+const HEADING_WORDS: usize = 3;
 
 /// The words with which log formats mark a line's level.
 const LEVELS: [&str; 12] = [
@@ -167,17 +173,28 @@ impl Log {
         self.end_line(now);
         let recent =
             self.recent.iter().filter(|(at, _)| at.saturating_add(EXPLANATION_WINDOW) >= now);
-        let recent: Vec<(&String, String)> =
+        let mut recent: Vec<(&String, String)> =
             recent.map(|(_, line)| (line, line.to_lowercase())).collect();
+        recent.retain(|(_, lower)| !FAREWELLS.iter().any(|phrase| lower.contains(phrase)));
         let (fatal, other) = FAILURE_WORDS.split_at(3);
         let first = |word: &&str| recent.iter().find(|(_, lower)| lower.contains(word));
         let is_failure = |(line, lower): &&(&String, String)| {
-            !line.starts_with(char::is_whitespace) && other.iter().any(|word| lower.contains(word))
+            !is_stack_frame(line) && other.iter().any(|word| lower.contains(word))
         };
         let found = fatal.iter().find_map(first).or_else(|| recent.iter().rfind(is_failure));
-        let line = found.map(|(line, _)| *line).or(self.recent.back().map(|(_, line)| line))?;
+        let line = found
+            .or(recent.last())
+            .map(|(line, _)| *line)
+            .or(self.recent.back().map(|(_, line)| line))?;
         Some(format_truncated(line, MAX_EXPLANATION_BYTES))
     }
+}
+
+/// Returns whether a line is part of a stack trace of Go, Java, Python or Rust.
+fn is_stack_frame(line: &str) -> bool {
+    let text = line.trim_start_matches(' ');
+    let is_numbered = text.split_once(": ").is_some_and(|(start, _)| start.parse::<u16>().is_ok());
+    is_numbered || ["\t", "at ", "File \"", "raise "].iter().any(|start| text.starts_with(start))
 }
 
 fn matches_any(patterns: &[Pattern], line: &str) -> bool {
@@ -194,11 +211,15 @@ pub(super) fn summarize(line: &str) -> String {
     let words = message.unwrap_or(line).split(is_separator);
     let words = words.map(|word| word.trim_matches(|c: char| ":.!?".contains(c)).to_lowercase());
     let is_constant = |word: &String| {
-        word.len() > 1
-            && word.chars().all(|c| c.is_ascii_alphabetic() || "._-".contains(c))
-            && !LEVELS.contains(&word.as_str())
+        word.len() > 1 && word.chars().all(|c| c.is_ascii_alphabetic() || "._-".contains(c))
     };
-    let words: Vec<String> = words.filter(is_constant).take(SUMMARY_WORDS).collect();
+    let words: Vec<String> = words.filter(is_constant).collect();
+    let is_level = |word: &&String| LEVELS.contains(&word.as_str());
+    // The words before a level name the program or the module.
+    let heading = words.iter().take(HEADING_WORDS).position(|word| is_level(&word));
+    let start = heading.filter(|position| position + 1 < words.len()).unwrap_or(0);
+    let words = words[start..].iter().filter(|word| !is_level(word)).take(SUMMARY_WORDS);
+    let words: Vec<&str> = words.map(String::as_str).collect();
     words.join("-").replace(['.', '_'], "-")
 }
 
@@ -218,7 +239,7 @@ mod tests {
                 r#"{"level":"fatal","ts":"2027","msg":"cannot open wal/7.wal","error":"EOF"}"#,
                 "cannot-open",
             ),
-            ("2027-01-01T00:00:01Z|00003|raft|EMER|bad term 12", "raft-bad-term"),
+            ("2027-01-01T00:00:01Z|00003|raft|EMER|bad term 12", "bad-term"),
         ] {
             assert_eq!(summarize(line), summary);
         }

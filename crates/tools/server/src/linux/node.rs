@@ -517,7 +517,7 @@ impl ServerNode {
             if let Err(problem) = self.audit(&op, &reply, &response) {
                 return self.fail_setup(problem);
             }
-            if op.is_read() && self.site.config.description.has_stale_reads {
+            if op.is_read() && self.site.config.description.has_stale_reads() {
                 reply = as_stale(reply);
             }
         }

@@ -294,12 +294,22 @@ impl Requests {
         let Reply::Ok { response: Response::Output(Output::Value(value)), .. } = read else {
             return Some(Next::Reply(read));
         };
-        if value.as_ref() == op.expected_value().flatten() {
-            let version = captures.get(Placeholder::Version)?.to_owned();
+        let expected = op.expected_value().flatten()?;
+        let entry = (op.key().clone(), expected.clone());
+        let mut version = None;
+        if value.as_ref() == Some(expected) {
+            let current = captures.get(Placeholder::Version)?;
+            site.survey(|usage| _ = usage.versions.insert(entry, current.to_owned()));
+            version = Some(current.to_owned());
+        } else {
+            // Only an outdated version shows a trial how the server reports a mismatch.
+            site.survey(|usage| version = usage.versions.remove(&entry));
+        }
+        if let Some(version) = version {
             return Some(Next::Step(Step::Operation { op: op.clone(), version_reads }, version));
         }
         let mismatch = success(Output::Swapped(false));
-        let is_stale = site.config.description.has_stale_reads;
+        let is_stale = site.config.description.has_stale_reads();
         Some(Next::Reply(if is_stale { as_stale(mismatch) } else { mismatch }))
     }
 

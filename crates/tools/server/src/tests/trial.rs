@@ -16,7 +16,7 @@ create = { request = 'SWAP /{key}/v/{value}', ok = '204', mismatch = '409' }
 
 /// Describes three nodes, of which n1 has the data.
 fn cluster() -> String {
-    description(&["proxy", "{id}"]) + OPTIONAL_OPERATIONS
+    description(&["proxy", "{id}"]) + OPTIONAL_OPERATIONS + "stale-reads = false\n"
 }
 
 fn single_node(script: &str) -> String {
@@ -69,6 +69,13 @@ fn version_must_identify_a_value() {
         text.replace("\"GET /{key}\", ok = \"200 {value}\"", &get)
     };
     tried(&versioned("{version}").replace("v{expect}", "{version}"));
+    let lenient = versioned("{version}").replace("v{expect}", "{version}");
+    let lenient = lenient.replacen(
+        "ok = '204', mismatch = '409'",
+        "ok = ['204', '409'], mismatch = '412'",
+        1,
+    );
+    assert_rejected(&lenient, &["must fail counts as a success", "response: 409"]);
     let constant = versioned("{version}1.").replace("v{expect}", "{version}{expect}");
     assert_rejected(&constant, &["gets an earlier {version}"]);
 }
@@ -78,6 +85,8 @@ fn nodes_must_form_one_cluster_of_each_size() {
     let server = tried(&cluster());
     assert!(server.findings.serves_everywhere);
     assert!(server.notes().any(|note| note.contains("did not recover from the loss of one node")));
+    let undeclared = cluster().replace("stale-reads = false", "");
+    assert_rejected(&undeclared, &["cut off from the others still serves reads", "GET /t2"]);
     let expected = ["is not visible at n", "the nodes did not form one cluster"];
     assert_rejected(&description(&["rename"]), &expected);
     let needs_peers = cluster().replace("\"{id}\"]", "\"{id}\", \"{nodes}\"]");

@@ -154,6 +154,15 @@ impl TrialRun {
         failure
     }
 
+    /// Returns whether the last action of the operator that has failed is `name`.
+    fn has_failed_last(&self, name: &str) -> bool {
+        let last = self.events.iter().rev().find_map(|event| match &event.kind {
+            EventKind::ProgramExit { node: 0, program, succeeded: false, .. } => Some(program),
+            _ => None,
+        });
+        last.is_some_and(|program| program == name)
+    }
+
     fn successes(&self) -> impl Iterator<Item = (&Event, OpId, NodeId)> {
         self.events.iter().filter_map(|event| match &event.kind {
             EventKind::Return { id, outcome, node } if matches!(**outcome, Outcome::Ok { .. }) => {
@@ -263,6 +272,11 @@ impl Obstacle {
 }
 
 fn explain_stall(description: &Description, violation: &Violation, run: TrialRun) -> Problem {
+    let reason = violation.message.split(", after ").next().unwrap_or_default();
+    if run.start_of(Phase::FinalWrites).is_some() && run.has_failed_last("digest") {
+        let text = format!("{reason}; check [digest], and that the nodes form one cluster");
+        return Problem::new(text, run);
+    }
     let stuck = violation.ops.last().copied();
     let table = stuck.and_then(|id| run.op(id)).map(table_name);
     let interface = match (&description.interface, table) {
@@ -276,7 +290,6 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
         true => ", and the condition for being ready",
         false => "",
     };
-    let reason = violation.message.split(", after ").next().unwrap_or_default();
     let text = format!("{reason}; check `command`{interface}{readiness}");
     let since = stuck.map_or(0, |id| id.number.saturating_sub(description.usual_nodes()));
     let exchange = run.last_exchange(|id| id.client > 0 && id.number >= since);

@@ -3,9 +3,9 @@
 use squall_history::{OpId, Outcome};
 use squall_scenario::{ScriptedOp, Trigger, TriggerCondition, format_duration};
 use squall_system::{Nanos, NodeId, Op, Output, Value};
-use squall_trace::{EventKind, Phase, Query};
+use squall_trace::{EventKind, FaultKind, Phase, Query};
 
-use super::run::{Problem, TrialRun};
+use super::run::{Exchange, Problem, TrialRun};
 use crate::description::{Description, Interface};
 use crate::operations::{Endpoint, escape, table_name};
 use crate::template::Placeholder;
@@ -14,12 +14,17 @@ use crate::template::Placeholder;
 /// timescale. Other servers get one.
 const STALE_LAG: u64 = 3;
 
+/// The time for which n1 is cut off before it is asked for a read, in multiples of the timescale.
+const ISOLATION: u64 = 4;
+
 /// The condition that a step waits for, in addition to the end of the previous one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wait {
     Nothing,
     Formation,
     Replication,
+    /// n1 has been cut off for longer than any lease lasts.
+    Isolation,
 }
 
 type Text = &'static str;
@@ -70,6 +75,10 @@ impl<'a> Script<'a> {
             script.wait = Wait::Formation;
             script.add_basics();
             script.add_optional_operations();
+            if !description.is_single_node && description.stale_reads.is_none() {
+                script.wait = Wait::Isolation;
+                script.push(Op::Get { key: "t2".into() }, Some(1), None);
+            }
         }
         script
     }
@@ -142,7 +151,8 @@ impl<'a> Script<'a> {
         let mut reads = Vec::new();
         if capabilities.cas {
             self.cas("t2", Some("1.4"), "1.6", true);
-            self.cas("t3", Some("1.4"), "1.7", false);
+            self.wait = Wait::Replication;
+            self.cas("t2", Some("1.4"), "1.7", false);
             self.cas("t4", Some("1.4"), "1.8", false);
             self.cas("t5", None, "1.9", true);
             self.cas("t3", None, "1.10", false);
@@ -199,7 +209,7 @@ impl<'a> Script<'a> {
     }
 
     fn lag(&self) -> Nanos {
-        self.timescale * if self.description.has_stale_reads { STALE_LAG } else { 1 }
+        self.timescale * if self.description.has_stale_reads() { STALE_LAG } else { 1 }
     }
 
     /// Returns the filter for the end of the step at this 1-based position.
@@ -211,7 +221,10 @@ impl<'a> Script<'a> {
     pub(super) fn duration(&self, latency: Nanos) -> Nanos {
         let waits = self.steps.iter().filter(|step| step.wait != Wait::Nothing).count() as u64;
         let tasks = if self.description.actions.tasks.is_empty() { 0 } else { 4 };
-        (waits + 1) * self.lag() + tasks * self.timescale + 3 * self.steps.len() as u64 * latency
+        let isolation = if self.isolated_read().is_some() { ISOLATION + 2 } else { 0 };
+        (waits + 1) * self.lag()
+            + (tasks + isolation) * self.timescale
+            + 3 * self.steps.len() as u64 * latency
     }
 
     pub(super) fn operations(&self) -> Vec<ScriptedOp> {
@@ -224,19 +237,52 @@ impl<'a> Script<'a> {
                 Wait::Nothing => None,
                 Wait::Formation => condition("k:cluster.formed", 0),
                 Wait::Replication => condition(&Script::end_of(position), self.lag()),
+                Wait::Isolation => condition(&Script::end_of(position), ISOLATION * self.timescale),
             };
             ScriptedOp { when, to: step.to, ..ScriptedOp::new(1, 0, step.op.clone()) }
         };
         self.steps.iter().enumerate().map(operation).collect()
     }
 
-    /// Returns the faults that run every task for every node, once the operations have ended.
-    pub(super) fn task_faults(&self) -> String {
+    /// Returns the 1-based position of the read at an isolated node, if there is one.
+    fn isolated_read(&self) -> Option<usize> {
+        self.steps.iter().position(|step| step.wait == Wait::Isolation).map(|index| index + 1)
+    }
+
+    pub(super) fn isolated_exchange(&self, run: &TrialRun) -> Option<Exchange> {
+        let number = self.isolated_read()? as u64;
+        run.last_exchange(|id| id == OpId { client: 1, number })
+    }
+
+    /// Returns whether a node has served a read while it was cut off from the others.
+    pub(super) fn reads_locally(&self, run: &TrialRun) -> bool {
+        let Some(position) = self.isolated_read() else { return false };
+        let read = OpId { client: 1, number: position as u64 };
+        let mut isolated = run.events.iter().take_while(|event| {
+            !matches!(event.kind, EventKind::FaultEnd { kind: FaultKind::Partition, .. })
+        });
+        isolated.any(|event| {
+            matches!(&event.kind, EventKind::Return { id, outcome, node: 1 }
+                if *id == read && matches!(**outcome, Outcome::Ok { .. }))
+        })
+    }
+
+    /// Returns the faults that isolate n1, and that run every task for every node once the operations
+    /// have ended.
+    pub(super) fn faults(&self) -> String {
         let event = match self.steps.len() {
             0 => "k:cluster.formed".to_owned(),
             last => Script::end_of(last),
         };
         let mut faults = String::new();
+        if let Some(position) = self.isolated_read() {
+            let when = Script::end_of(position - 1);
+            let duration = format_duration((ISOLATION + 1) * self.timescale);
+            faults.push_str(&format!(
+                "{{ optional = true, partition = {{ when = '{when}', for = '{duration}', \
+                 shape = 'isolate-n1' }} }},"
+            ));
+        }
         for name in self.description.actions.tasks.keys() {
             for node in 1..=self.description.usual_nodes() {
                 let after = format_duration((node - 1) * self.timescale);
