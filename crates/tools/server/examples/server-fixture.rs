@@ -37,7 +37,9 @@ mod linux {
             "proxy" if other != "1" => return forward_to_first_node(),
             "request" => return request(other, &args[3]),
             "print" => println!("{:?}", fs::read_to_string(other)),
-            "client" => return perform_operations(),
+            "client" => {
+                return perform_operations(if other.is_empty() { "127.0.0.1" } else { other });
+            }
             "chatter" => {
                 println!("hello");
                 thread::sleep(Duration::from_secs(3600));
@@ -208,13 +210,13 @@ mod linux {
         println!("{}", io::read_to_string(stream).unwrap().split_once("\r\n\r\n").unwrap().1);
     }
 
-    /// Acts as a client program for the server on the same node.
-    fn perform_operations() {
+    /// Acts as a client program for the server at `host`.
+    fn perform_operations(host: &str) {
         eprintln!("the client has started");
         for line in io::stdin().lines() {
             let op: serde_json::Value = serde_json::from_str(&line.unwrap()).unwrap();
             let (id, key) = (&op["id"], op["key"].as_str().unwrap());
-            let Ok(mut stream) = TcpStream::connect("127.0.0.1:80") else {
+            let Ok(mut stream) = TcpStream::connect((host, 80)) else {
                 println!(r#"{{"id": {id}, "type": "fail", "error": "not listening"}}"#);
                 continue;
             };

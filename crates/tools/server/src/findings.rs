@@ -11,10 +11,9 @@ use std::time::UNIX_EPOCH;
 
 use serde::{Deserialize, Serialize};
 use squall_system::options::SECOND;
-use squall_system::{Digest, Key, Nanos, Value};
+use squall_system::{Digest, Key, Nanos, NodeSet, Value};
 
 use crate::description::{Description, find_program, user_path};
-use crate::operations::ALARMS;
 
 /// The wall-clock time at which a run normally starts: midnight UTC on 1 January 2027. The time of
 /// day in a server's log is thus the virtual time.
@@ -42,8 +41,8 @@ pub(crate) struct Findings {
     pub(crate) first_start_steps: Vec<String>,
     /// Whether followers serve reads. A node's first read then shows that it has joined.
     pub(crate) serves_everywhere: bool,
-    /// The words that mark a response as an error, because no successful one had them.
-    pub(crate) alarms: Vec<String>,
+    /// The words such as "error" that each kind of definite response has had, once that is known.
+    pub(crate) usual_alarms: Option<BTreeSet<String>>,
     pub(crate) notes: BTreeSet<String>,
     /// The checksum of the programs, scripts and other files that belong to the server.
     pub(crate) checksum: u32,
@@ -59,7 +58,7 @@ impl Findings {
             formation: 0,
             first_start_steps: Vec::new(),
             serves_everywhere: false,
-            alarms: Vec::new(),
+            usual_alarms: None,
             notes: BTreeSet::new(),
             checksum: 0,
         }
@@ -111,16 +110,13 @@ pub(crate) struct Usage {
     pub(crate) temporary_files: Vec<(String, Vec<u8>)>,
     /// The version that a compare-and-swap has sent for each key and expected value.
     pub(crate) versions: BTreeMap<(Key, Value), String>,
-    /// The [`ALARMS`] that occurred in responses with a definite result.
-    pub(crate) usual_words: BTreeSet<&'static str>,
+    /// The nodes that a client program has sent packets to.
+    pub(crate) contacted: NodeSet,
+    /// The words such as "error" that each kind of definite response has had.
+    pub(crate) alarms: BTreeSet<String>,
 }
 
 impl Usage {
-    pub(crate) fn record_response(&mut self, response: &str) {
-        let response = response.to_lowercase();
-        self.usual_words.extend(ALARMS.into_iter().filter(|word| response.contains(word)));
-    }
-
     /// Returns a checksum of the executed programs, and of the other files that don't belong to the
     /// host's system. It doesn't depend on their paths.
     pub(crate) fn checksum(&self, description: &Description) -> u32 {

@@ -16,7 +16,7 @@ use crate::description::describe_node;
 use crate::template::{Captures, MissingFile, Pattern, Placeholder, Template, Variables};
 
 /// The words with which servers report errors, sometimes with a status code for success.
-pub(crate) const ALARMS: [&str; 7] =
+const ALARMS: [&str; 7] =
     ["error", "fail", "timeout", "timed out", "exception", "unavailable", "deadline"];
 
 /// The meaning of a response.
@@ -32,6 +32,8 @@ pub(crate) enum Meaning {
 /// An HTTP request, and the meaning of its responses.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
+    /// The name of the table in the description.
+    pub(crate) name: String,
     /// The method and the path.
     pub(crate) request: Template,
     pub(crate) body: Template,
@@ -91,22 +93,22 @@ impl Endpoint {
 
     /// Interprets a response, given as its status code, a space and its body.
     ///
-    /// Of the patterns that match, the one with the most literal text applies. A response that has
-    /// one of the `alarms` is not a definite result, unless the pattern has that word too.
-    pub(crate) fn interpret<'a>(
-        &self,
-        response: &'a str,
-        alarms: &[&str],
-    ) -> Option<(Meaning, Captures<'a>)> {
+    /// Of the patterns that match, the one with the most literal text applies.
+    pub(crate) fn interpret<'a>(&self, response: &'a str) -> Option<(Meaning, Captures<'a>)> {
         let matches = self.patterns.iter().filter_map(|(meaning, pattern)| {
-            Some((pattern.literal_text(), *meaning, pattern.match_start(response)?))
+            Some((pattern.literal_len(), *meaning, pattern.match_start(response)?))
         });
-        let (literal, meaning, captures) =
-            matches.max_by_key(|(literal, meaning, _)| (literal.len(), *meaning))?;
+        let (_, meaning, captures) = matches.max_by_key(|(len, meaning, _)| (*len, *meaning))?;
+        Some((meaning, captures))
+    }
+
+    /// Returns a name for each of the [`ALARMS`] in a response with this meaning. A definite result
+    /// is only believed if the trial has seen the same ones.
+    pub(crate) fn alarms(&self, meaning: Meaning, response: &str) -> Vec<String> {
         let response = response.to_lowercase();
-        let is_alarming = |text: &str| alarms.iter().any(|word| text.contains(word));
-        let is_doubtful = is_alarming(&response) && !is_alarming(&literal.to_lowercase());
-        (meaning == Meaning::Refused || !is_doubtful).then_some((meaning, captures))
+        let words = ALARMS.into_iter().filter(|word| response.contains(word));
+        let words = words.filter(|_| meaning != Meaning::Refused);
+        words.map(|word| format!("{} {meaning:?} {word}", self.name)).collect()
     }
 }
 
@@ -266,27 +268,27 @@ mod tests {
     fn endpoint(patterns: &[(Meaning, &str)]) -> Endpoint {
         let parse = |text| Template::parse(text, Placeholder::ALL[..].into()).unwrap();
         let patterns = patterns.iter().map(|(meaning, text)| (*meaning, parse(text).into()));
-        Endpoint { request: parse(""), body: parse(""), patterns: patterns.collect() }
+        Endpoint {
+            name: "get".to_owned(),
+            request: parse(""),
+            body: parse(""),
+            patterns: patterns.collect(),
+        }
     }
 
     #[test]
     fn most_specific_pattern_determines_the_meaning() {
         let get = endpoint(&[(Meaning::Ok, "200 {value}"), (Meaning::Negative, "200 no such key")]);
-        let meaning = |response| get.interpret(response, &[]).map(|(meaning, _)| meaning);
+        let meaning = |response| get.interpret(response).map(|(meaning, _)| meaning);
         assert_eq!(meaning("200 no such key"), Some(Meaning::Negative));
         assert_eq!(meaning("200 1.1"), Some(Meaning::Ok));
         assert_eq!(meaning("500 1.1"), None);
     }
 
     #[test]
-    fn unexpected_error_is_never_a_definite_outcome() {
-        let put = endpoint(&[(Meaning::Ok, "200"), (Meaning::Refused, "503")]);
-        assert!(put.interpret("200 Error: no leader", &ALARMS).is_none());
-        assert!(put.interpret("200 {\"error\":null}", &ALARMS[1..]).is_some());
-        assert!(put.interpret("503 error", &ALARMS).is_some());
-        let get = endpoint(&[(Meaning::Ok, "200 {value}"), (Meaning::Negative, "200 error: none")]);
-        assert!(get.interpret("200 error: none", &ALARMS).is_some());
-        let value = |response| captured_value(&get.interpret(response, &[]).unwrap().1);
+    fn error_message_is_not_a_value() {
+        let get = endpoint(&[(Meaning::Ok, "200 {value}")]);
+        let value = |response| captured_value(&get.interpret(response).unwrap().1);
         assert_eq!(value("200 try again later"), None);
         assert_eq!(value("200 1.\u{1}"), Some(b"1.\x01".to_vec()));
     }

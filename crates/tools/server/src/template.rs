@@ -222,10 +222,9 @@ impl Pattern {
         bound
     }
 
-    /// Returns the text that the pattern requires, without its gaps.
-    pub(crate) fn literal_text(&self) -> String {
-        let ends = self.gaps.iter().map(|(_, end)| end.as_str());
-        [self.prefix.as_str()].into_iter().chain(ends).collect()
+    /// Returns the length of the text that the pattern requires.
+    pub(crate) fn literal_len(&self) -> usize {
+        self.prefix.len() + self.gaps.iter().map(|(_, end)| end.len()).sum::<usize>()
     }
 
     /// Matches the pattern against the start of `text`. A final placeholder captures the rest.

@@ -25,7 +25,7 @@ use squall_trace::{EventKind, Phase, UnknownCause};
 
 use crate::description::Description;
 use crate::findings::{Cache, Findings, Survey};
-use crate::operations::{ALARMS, escape};
+use crate::operations::escape;
 use crate::{Error, Server};
 use run::Problem;
 pub use run::TrialRun;
@@ -98,8 +98,7 @@ impl Trial<'_> {
         self.change_members()?;
         self.start_variants()?;
         let usage = self.survey.borrow();
-        let alarms = ALARMS.into_iter().filter(|word| !usage.usual_words.contains(word));
-        self.findings.alarms = alarms.map(str::to_owned).collect();
+        self.findings.usual_alarms = Some(usage.alarms.clone());
         self.findings.checksum = usage.checksum(self.description);
         Ok(())
     }
@@ -287,20 +286,34 @@ impl Trial<'_> {
     /// Checks every operation with each of its outcomes, and then runs every task.
     fn perform_operations(&mut self) -> Result<(), Problem> {
         let description = Arc::clone(self.description);
-        let script = Script::new(&description, self.findings.timescale);
         if !description.has_clients() && description.actions.tasks.is_empty() {
             return Ok(());
         }
-        let duration = self.findings.formation + script.duration(self.latency);
-        let mut scenario = self.scenario(duration, &script.faults());
-        scenario.workload.script = script.operations();
-        scenario.workload.op_timeout += self.findings.formation;
-        let run = self.run_steps(scenario);
-        let run = script.judge(run)?;
+        let script = Script::new(&description, self.findings.timescale, 0);
+        let mut result = self.run_script(&script);
+        if result.is_err() && description.has_stale_reads() {
+            // A replica may take a long time to catch up for the first time.
+            result = self.run_script(&Script::new(&description, self.findings.timescale, MATURITY));
+        }
+        let run = result?;
         if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
-            return Err(obstacle.explain(&description, run));
+            let task = run.last_task();
+            let problem = obstacle.explain(&description, run);
+            return Err(match task {
+                Some(task) => {
+                    problem.in_context(&format!("the cluster fails after the task `{task}`"))
+                }
+                None => problem,
+            });
         }
         let run = self.check_data_directory(run)?;
+        if run.violations().iter().any(|violation| violation.check == "durability") {
+            self.note(
+                "the server loses acknowledged writes in a restart even if its files stay intact; \
+                 check that its configuration makes it store them"
+                    .to_owned(),
+            );
+        }
         if script.reads_locally(&run) {
             let text = "a node that is cut off from the others still serves reads, which can then be \
                         stale. Use the server's linearizable read, or set `stale-reads = true` if it \
@@ -317,6 +330,14 @@ impl Trial<'_> {
         Ok(())
     }
 
+    fn run_script(&mut self, script: &Script<'_>) -> Result<TrialRun, Problem> {
+        let duration = self.findings.formation + script.duration(self.latency);
+        let mut scenario = self.scenario(duration, &script.faults());
+        scenario.workload.script = script.operations();
+        scenario.workload.op_timeout += self.findings.formation;
+        script.judge(self.run_steps(scenario))
+    }
+
     /// Checks that a cluster that counts as formed can lose a node, and measures its failover.
     fn fail_over(&mut self) -> Result<(), Problem> {
         if self.description.is_single_node || !self.description.has_clients() {
@@ -329,6 +350,13 @@ impl Trial<'_> {
             let formed_at = formed_at.next_multiple_of(self.description.election_timeout);
             self.findings.formation = self.findings.formation.max(formed_at);
             return Ok(());
+        }
+        if let [node] = self.survey.borrow().contacted.iter().collect::<Vec<_>>()[..] {
+            let text = format!(
+                "the client programs of all nodes talk only to n{node}, even when it is down; each \
+                 should connect to {{ip}}"
+            );
+            return Err(Problem::new(text, early));
         }
         if self.lose_leader(MATURITY.max(20 * self.findings.timescale)).failover_time().is_none() {
             self.note(

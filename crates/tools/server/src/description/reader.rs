@@ -312,7 +312,7 @@ impl Reader {
                 return Action::Program(CommandLine::default());
             }
         };
-        let mut endpoint = self.request(request, table.body.as_ref(), &ACTION_PLACEHOLDERS);
+        let mut endpoint = self.request(name, request, table.body.as_ref(), &ACTION_PLACEHOLDERS);
         let captures: &[Placeholder] = if name == "digest" { &[Id, Ip, Digest] } else { &[Id, Ip] };
         match &table.ok {
             Some(ok) => self.add_responses(&mut endpoint, Meaning::Ok, ok, captures),
@@ -492,7 +492,7 @@ impl Reader {
     }
 
     fn member_list(&mut self, table: &MembersTable) -> MemberList {
-        let endpoint = self.request(&table.request, table.body.as_ref(), &[]);
+        let endpoint = self.request("members", &table.request, table.body.as_ref(), &[]);
         let errors = self.errors.len();
         let entry = self.template(&table.entry, &[Id, Ip, Member], Extras::None);
         if self.errors.len() == errors && !entry.contains(&[Id, Ip]) {
@@ -503,7 +503,13 @@ impl Reader {
     }
 
     /// Returns an endpoint without patterns.
-    fn request(&mut self, line: &Text, body: Option<&Text>, inputs: &[Placeholder]) -> Endpoint {
+    fn request(
+        &mut self,
+        name: &str,
+        line: &Text,
+        body: Option<&Text>,
+        inputs: &[Placeholder],
+    ) -> Endpoint {
         self.has_requests = true;
         let words: Vec<&str> = line.0.get_ref().split(' ').collect();
         if !matches!(words[..], [_, path] if path.starts_with('/')) {
@@ -512,7 +518,12 @@ impl Reader {
         }
         let request = self.template(line, inputs, Extras::SettingsAndFiles);
         let body = body.map(|body| self.template(body, inputs, Extras::SettingsAndFiles));
-        Endpoint { request, body: body.unwrap_or_default(), patterns: Vec::new() }
+        Endpoint {
+            name: name.to_owned(),
+            request,
+            body: body.unwrap_or_default(),
+            patterns: Vec::new(),
+        }
     }
 
     /// Validates the table `name`, whose request must contain one form of each of the `inputs`.
@@ -524,7 +535,8 @@ impl Reader {
     ) -> Endpoint {
         let errors = self.errors.len();
         let span = table.request.0.span();
-        let mut endpoint = self.request(&table.request, table.body.as_ref(), &inputs.concat());
+        let mut endpoint =
+            self.request(name, &table.request, table.body.as_ref(), &inputs.concat());
         let captures: &[Placeholder] =
             if name == "get" { &[Value, ValueBase64, Version] } else { &[] };
         self.add_responses(&mut endpoint, Meaning::Ok, &table.ok, captures);

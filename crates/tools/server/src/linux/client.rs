@@ -143,6 +143,8 @@ impl ClientProgram {
 
     /// Runs the program on the node's network.
     pub(super) fn run(&mut self, net: &mut Network) {
+        let sent = net.outgoing.len();
+        let delivered = net.packets_received;
         std::mem::swap(net, &mut self.kernel.net);
         loop {
             self.kernel.run();
@@ -155,6 +157,12 @@ impl ClientProgram {
             self.kernel.scheduler.notify();
         }
         std::mem::swap(net, &mut self.kernel.net);
+        self.wire.site.survey(|usage| {
+            let own = (net.packets_received > delivered).then_some(self.wire.node);
+            let others =
+                net.outgoing[sent..].iter().map(|(node, _)| *node).filter(|node| *node > 0);
+            others.chain(own).for_each(|node| usage.contacted.insert(node));
+        });
     }
 
     /// Returns the answers that the program has written, or the reason why it has failed.

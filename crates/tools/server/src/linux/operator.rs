@@ -375,7 +375,7 @@ impl OperatorMachine {
             return None;
         };
         let result = response.map_err(|reason| reason.to_string()).and_then(|response| {
-            match endpoint.about(purpose.node().unwrap_or(1)).interpret(&response, &[]) {
+            match endpoint.about(purpose.node().unwrap_or(1)).interpret(&response) {
                 Some((Meaning::Ok, captures)) if matches!(purpose, Purpose::Digest(_)) => {
                     Ok(captures.all(Placeholder::Digest).collect::<Vec<_>>().join(" "))
                 }

@@ -226,12 +226,12 @@ impl Requests {
         response: &'a str,
     ) -> Option<(Meaning, Captures<'a>)> {
         let site = &self.wire.site;
-        let alarms: Vec<&str> = site.config.findings.alarms.iter().map(String::as_str).collect();
-        let (meaning, captures) = endpoint.interpret(response, &alarms)?;
-        if meaning != Meaning::Refused {
-            site.survey(|usage| usage.record_response(response));
-        }
-        Some((meaning, captures))
+        let (meaning, captures) = endpoint.interpret(response)?;
+        let alarms = endpoint.alarms(meaning, response);
+        let known = site.config.findings.usual_alarms.as_ref();
+        let is_usual = known.is_none_or(|known| alarms.iter().all(|alarm| known.contains(alarm)));
+        site.survey(|usage| usage.alarms.extend(alarms));
+        is_usual.then_some((meaning, captures))
     }
 
     fn handle_response(

@@ -94,6 +94,27 @@ fn nodes_must_form_one_cluster_of_each_size() {
 }
 
 #[test]
+fn client_programs_must_not_all_depend_on_one_node() {
+    let fixture = fixture_path();
+    let text = format!(
+        "command = ['{fixture}', 'proxy', '{{id}}']\nelection-timeout = '100ms'\n\
+         stale-reads = false\nlog.leader = 'leading'\n\
+         client.command = ['{fixture}', 'client', '127.0.0.11']"
+    );
+    assert_rejected(&text, &["talk only to n1"]);
+}
+
+#[test]
+fn response_with_an_unusual_error_word_is_not_a_result() {
+    let server = tried(&single_node("exec FIXTURE rename"));
+    let steps = "op = [{ client = 1, at = '50ms', put = { key = 'a', value = 'error' } },\n\
+                       { client = 1, at = '100ms', get = { key = 'a' } }]";
+    let run = super::run(&server, 1, steps, &[("limits.settle", "1s")]);
+    let read = &run.report.history.operations[1];
+    assert!(read.op.is_read() && !matches!(read.outcome, squall_history::Outcome::Ok { .. }));
+}
+
+#[test]
 fn failure_shows_the_log_and_the_refused_files_of_the_failing_node() {
     let script = "[ {id} = 2 ] || exec sleep 999; echo no licence; : > /var/licence; exit 1";
     let text = single_node(script).replace("single-node = true", "");
@@ -106,7 +127,9 @@ fn data_in_the_temporary_directory_is_a_mistake_but_a_missing_sync_is_not() {
         &single_node("cd /tmp; exec FIXTURE rename"),
         &["keeps its data in /tmp/store"],
     );
-    tried(&single_node("rm -f store; exec FIXTURE rename-unsynced"));
+    assert_eq!(tried(&single_node("exec FIXTURE rename-unsynced")).notes().count(), 0);
+    let forgetful = tried(&single_node("rm -f store; exec FIXTURE rename"));
+    assert!(forgetful.notes().any(|note| note.contains("loses acknowledged writes")));
 }
 
 #[test]
@@ -132,6 +155,12 @@ fn broken_script_is_a_mistake() {
         let server = tried(&with(key, "echo oops; false"));
         assert!(server.notes().any(|note| note.contains("oops")), "{key}");
     }
+}
+
+#[test]
+fn task_must_not_change_the_keys() {
+    let text = single_node("exec FIXTURE rename") + "tasks.flush.request = 'DELETE /t12'";
+    assert_rejected(&text, &["one of the `tasks` has changed a key"]);
 }
 
 #[test]

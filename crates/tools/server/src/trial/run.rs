@@ -154,6 +154,16 @@ impl TrialRun {
         failure
     }
 
+    /// Returns the name of the last task that was started.
+    pub(super) fn last_task(&self) -> Option<String> {
+        self.events.iter().rev().find_map(|event| match &event.kind {
+            EventKind::FaultStart { kind: FaultKind::Task, detail, .. } => {
+                Some(detail.how.to_string())
+            }
+            _ => None,
+        })
+    }
+
     /// Returns whether the last action of the operator that has failed is `name`.
     fn has_failed_last(&self, name: &str) -> bool {
         let last = self.events.iter().rev().find_map(|event| match &event.kind {
@@ -281,16 +291,18 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
     let table = stuck.and_then(|id| run.op(id)).map(table_name);
     let interface = match (&description.interface, table) {
         (Interface::Http(_), Some(table)) => format!(", `port` and [{table}]"),
-        (Interface::Program(..), Some(_)) => " and [client]".to_owned(),
+        (Interface::Program(..), Some(_)) => {
+            ", and that the client program flushes each result".to_owned()
+        }
         _ if description.port > 0 => " and `port`".to_owned(),
         _ => String::new(),
     };
     let is_unready = violation.kind.starts_with("not-ready");
     let readiness = match is_unready && description.defines_readiness() {
-        true => ", and the condition for being ready",
+        true => ", and `log.ready` or [ready], which must hold in every start",
         false => "",
     };
-    let text = format!("{reason}; check `command`{interface}{readiness}");
+    let text = format!("{reason}; check `command`, the peers' addresses{interface}{readiness}");
     let since = stuck.map_or(0, |id| id.number.saturating_sub(description.usual_nodes()));
     let exchange = run.last_exchange(|id| id.client > 0 && id.number >= since);
     let named = violation.nodes.first().copied();

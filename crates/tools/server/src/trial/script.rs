@@ -17,6 +17,9 @@ const STALE_LAG: u64 = 3;
 /// The time for which n1 is cut off before it is asked for a read, in multiples of the timescale.
 const ISOLATION: u64 = 4;
 
+/// The time that the tasks get, in multiples of the timescale.
+const TASKS: u64 = 4;
+
 /// The condition that a step waits for, in addition to the end of the previous one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wait {
@@ -25,6 +28,8 @@ enum Wait {
     Replication,
     /// n1 has been cut off for longer than any lease lasts.
     Isolation,
+    /// Every task has been started for every node.
+    Tasks,
 }
 
 type Text = &'static str;
@@ -40,6 +45,8 @@ struct Step {
 pub(super) struct Script<'a> {
     description: &'a Description,
     timescale: Nanos,
+    /// The time that the cluster is left alone after it has formed.
+    rest: Nanos,
     steps: Vec<Step>,
     /// The condition for the next step.
     wait: Wait,
@@ -62,12 +69,14 @@ const NOT_COMPARED: &str = "a comparison that must fail counts as a success; che
                             that `mismatch` matches this response";
 const NOT_STORED: &str = "a compare-and-swap has not had the effect that its result implies; check \
                           the requests of [cas] and [create]";
+const NOT_PRESERVED: &str = "one of the `tasks` has changed a key, which a task must not do";
 const RECREATED: Text = "t8";
 const FAILED: &str = "";
 
 impl<'a> Script<'a> {
-    pub(super) fn new(description: &'a Description, timescale: Nanos) -> Self {
-        let mut script = Script { description, timescale, steps: Vec::new(), wait: Wait::Nothing };
+    pub(super) fn new(description: &'a Description, timescale: Nanos, rest: Nanos) -> Self {
+        let mut script =
+            Script { description, timescale, rest, steps: Vec::new(), wait: Wait::Nothing };
         if description.has_clients() {
             // The cluster has not formed until an operation has succeeded.
             script.try_op(Op::Get { key: "t0".into() });
@@ -78,6 +87,11 @@ impl<'a> Script<'a> {
             if !description.is_single_node && description.stale_reads.is_none() {
                 script.wait = Wait::Isolation;
                 script.push(Op::Get { key: "t2".into() }, Some(1), None);
+            }
+            if !description.actions.tasks.is_empty() {
+                script.wait = Wait::Tasks;
+                script.get("t3", Some("1.5"), NOT_PRESERVED);
+                script.get("t12", Some("1.2_;"), NOT_PRESERVED);
             }
         }
         script
@@ -203,7 +217,7 @@ impl<'a> Script<'a> {
             steps.filter(|(_, step)| step.op.is_read() && **step.op.key() == *RECREATED.as_bytes());
         let version = |(number, _)| {
             let response = run.last_exchange(|id| id == OpId { client: 1, number })?.response?;
-            Some(get.interpret(&response, &[])?.1.get(Placeholder::Version)?.to_owned())
+            Some(get.interpret(&response)?.1.get(Placeholder::Version)?.to_owned())
         };
         matches!(&reads.filter_map(version).collect::<Vec<_>>()[..], [first, second] if first == second)
     }
@@ -220,9 +234,10 @@ impl<'a> Script<'a> {
     /// Returns a generous estimate of the time that the script takes in a cluster that has formed.
     pub(super) fn duration(&self, latency: Nanos) -> Nanos {
         let waits = self.steps.iter().filter(|step| step.wait != Wait::Nothing).count() as u64;
-        let tasks = if self.description.actions.tasks.is_empty() { 0 } else { 4 };
+        let tasks = if self.description.actions.tasks.is_empty() { 0 } else { TASKS };
         let isolation = if self.isolated_read().is_some() { ISOLATION + 2 } else { 0 };
-        (waits + 1) * self.lag()
+        self.rest
+            + (waits + 1) * self.lag()
             + (tasks + isolation) * self.timescale
             + 3 * self.steps.len() as u64 * latency
     }
@@ -235,8 +250,9 @@ impl<'a> Script<'a> {
         let operation = |(position, step): (usize, &Step)| {
             let when = match step.wait {
                 Wait::Nothing => None,
-                Wait::Formation => condition("k:cluster.formed", 0),
+                Wait::Formation => condition("k:cluster.formed", self.rest),
                 Wait::Replication => condition(&Script::end_of(position), self.lag()),
+                Wait::Tasks => condition(&Script::end_of(position), TASKS * self.timescale),
                 Wait::Isolation => condition(&Script::end_of(position), ISOLATION * self.timescale),
             };
             ScriptedOp { when, to: step.to, ..ScriptedOp::new(1, 0, step.op.clone()) }
@@ -267,13 +283,10 @@ impl<'a> Script<'a> {
         })
     }
 
-    /// Returns the faults that isolate n1, and that run every task for every node once the operations
-    /// have ended.
+    /// Returns the faults that isolate n1, and that run every task for every node.
     pub(super) fn faults(&self) -> String {
-        let event = match self.steps.len() {
-            0 => "k:cluster.formed".to_owned(),
-            last => Script::end_of(last),
-        };
+        let waiting = self.steps.iter().position(|step| step.wait == Wait::Tasks);
+        let event = waiting.map_or("k:cluster.formed".to_owned(), Script::end_of);
         let mut faults = String::new();
         if let Some(position) = self.isolated_read() {
             let when = Script::end_of(position - 1);
@@ -315,9 +328,14 @@ impl<'a> Script<'a> {
                     continue;
                 }
                 Outcome::Ok { output: Output::Value(None), .. } if *otherwise == NOT_SHARED => {
-                    format!("a write at n{writer} is not visible at n{node}; {NOT_SHARED}")
+                    format!(
+                        "a write at n{writer} is not visible at n{node}; {NOT_SHARED}\nif the \
+                         server doesn't replicate, set `single-node = true`"
+                    )
                 }
                 Outcome::Ok { output, .. } => self.describe_mismatch(expected, output, otherwise),
+                // The tasks may still disturb the cluster.
+                _ if *otherwise == NOT_PRESERVED => continue,
                 Outcome::Failed(_) | Outcome::Unknown(_) => self.describe_failure(step, expected),
             };
             let exchange = run.last_exchange(|own| own == id);
