@@ -14,8 +14,8 @@
 use squall_history::linearizability::{DetailedVerdict, SearchLimits, explain};
 use squall_history::{History, OpId, Outcome};
 use squall_system::{
-    DiskFault, EntryFingerprint, HaltReason, MessageKind, NodeId, NodeSet, RaftEvent,
-    RaftEventKinds, RaftStatus, RaftVariation,
+    DiskFault, EntryFingerprint, HaltReason, MessageKind, MessageSummary, NodeId, NodeSet,
+    RaftEvent, RaftEventKinds, RaftStatus, RaftVariation,
 };
 use squall_trace::violation::ViolationKind as _;
 use squall_trace::{
@@ -185,14 +185,7 @@ impl Checker {
                 self.observe_raft_event(NodeEvent { seq, at: event.at, node: *node, raft_event })
             }
             EventKind::Send { message, summary, .. } => {
-                self.vote_durability.send(message.from, seq, summary);
-                self.election_safety.send(message.from, summary);
-                if self.has_late_events
-                    && matches!(summary.kind, MessageKind::Append | MessageKind::Heartbeat)
-                    && let Some(index) = summary.commit
-                {
-                    self.commit_quorum.announce(message.from, index);
-                }
+                self.observe_send(seq, message.from, summary)
             }
             EventKind::Request { node, id } => {
                 let led = self.election_safety.highest_leader_term();
@@ -254,6 +247,18 @@ impl Checker {
         }
         self.resources.observe(event, &mut self.violation_log);
         self.violation_log.annotate(event);
+    }
+
+    #[inline]
+    fn observe_send(&mut self, seq: u64, from: NodeId, summary: &MessageSummary) {
+        self.vote_durability.send(from, seq, summary);
+        self.election_safety.send(from, summary);
+        if self.has_late_events
+            && matches!(summary.kind, MessageKind::Append | MessageKind::Heartbeat)
+            && let Some(index) = summary.commit
+        {
+            self.commit_quorum.announce(from, index);
+        }
     }
 
     fn observe_disk_fault(&mut self, node: NodeId, fault: DiskFault) {

@@ -123,6 +123,7 @@ fn subject_prefix(program: &str) -> String {
 ///
 /// The description of a message event ends in the message ID, in square brackets.
 #[must_use]
+#[expect(clippy::too_many_lines, reason = "it has one arm for each kind of event")]
 pub fn describe_event(kind: &EventKind) -> String {
     match kind {
         EventKind::Contract { contract } => deviations(contract),
