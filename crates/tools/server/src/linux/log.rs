@@ -214,7 +214,7 @@ pub(super) fn summarize(line: &str) -> String {
         word.len() > 1 && word.chars().all(|c| c.is_ascii_alphabetic() || "._-".contains(c))
     };
     let words: Vec<String> = words.filter(is_constant).collect();
-    let is_level = |word: &&String| LEVELS.contains(&word.as_str());
+    let is_level = |word: &&String| LEVELS.contains(&word.as_str()) || word.ends_with("exception");
     // The words before a level name the program or the module.
     let heading = words.iter().take(HEADING_WORDS).position(|word| is_level(&word));
     let start = heading.filter(|position| position + 1 < words.len()).unwrap_or(0);
@@ -234,6 +234,7 @@ mod tests {
                 "raft2027/01/01 00:00:04 9d1f3c state.commit 51 is out of range [3, 40]",
                 "state-commit-is-out-of-range",
             ),
+            ("Caused by: java.io.IOException: No snapshot found", "no-snapshot-found"),
             ("panic: invalid page type: 0: 4", "invalid-page-type"),
             (
                 r#"{"level":"fatal","ts":"2027","msg":"cannot open wal/7.wal","error":"EOF"}"#,

@@ -162,7 +162,7 @@ fn aimed_entries(description: &Description) -> Vec<Table> {
         entries.push(toml! {
             [task]
             themes = ["mixed", "aimed", "single"]
-            on = 0.7
+            on = 0.9
             every = ["300ms", "1500ms"]
             name = name
             target = ["leader", "any"]
