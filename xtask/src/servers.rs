@@ -5,12 +5,17 @@ use xshell::{Shell, cmd};
 
 use crate::repo::{self, Unavailable};
 
-/// Each server's description, a scenario, the seeds to sweep, and the signatures that must occur.
-/// Without any, the sweep must pass.
+/// Each server's description, a scenario with its flags, the seeds to sweep, and the signatures that
+/// must occur. Without any, the sweep must pass.
 const SWEEPS: &[(&str, &str, &str, &[&str])] = &[
-    ("etcd", "swarm", "1..21", &[]),
+    ("etcd", "swarm --set=theme=mixed", "1..21", &[]),
     ("consul", "steady", "1..3", &[]),
-    ("nats", "swarm", "1..3", &["durability/acked-write-lost"]),
+    ("nats", "swarm --set=theme=mixed", "1..3", &[]),
+    ("vault", "swarm", "0..5", &[]),
+    ("nomad", "swarm", "0..5", &["server-node-id"]),
+    ("ovsdb", "swarm --set=theme=first-start", "0..24", &["does-not-belong-to-cluster"]),
+    ("dqlite", "swarm", "0..14", &["inconsistent-info-yaml"]),
+    ("zookeeper", "swarm", "0..5", &["find-valid-snapshots"]),
     ("openraft-rocksdb", "partitions", "1..3", &[]),
     ("d-engine", "swarm", "1..5", &["sut/halt"]),
     ("raftexample", "raftexample/lost-writes.toml", "1..3", &["durability/acked-write-lost"]),
@@ -31,7 +36,9 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
     for (name, scenario, seeds, signatures) in SWEEPS.iter().filter(|row| row.0.contains(filter)) {
         install(sh, name, &prefix)?;
         let out = repo::scratch(sh, name)?;
-        let sweep = cmd!(sh, "{squall} sweep {scenario} --sut server:{name}.toml --seeds {seeds}");
+        let scenario = scenario.split(' ');
+        let sweep =
+            cmd!(sh, "{squall} sweep {scenario...} --sut server:{name}.toml --seeds {seeds}");
         let (code, output) =
             repo::verdict(sweep.args(["--verify=all", "--format=json", "--out"]).arg(out))?;
         let expected = if signatures.is_empty() { 0 } else { repo::VIOLATION };
@@ -49,7 +56,14 @@ fn install(sh: &Shell, name: &str, prefix: &std::path::Path) -> Result<()> {
         Ok(())
     };
     match name {
-        "consul" => drop(repo::require(sh, "consul")?),
+        "consul" | "nomad" | "vault" => drop(repo::require(sh, name)?),
+        "ovsdb" => drop(repo::require(sh, "ovsdb-server")?),
+        "dqlite" => drop(repo::require(sh, "dqlite-demo")?),
+        "zookeeper" => {
+            repo::require(sh, "mvn")?;
+            let _dir = sh.push_dir("zookeeper");
+            cmd!(sh, "mvn -q -B dependency:copy-dependencies -DoutputDirectory=target").run()?;
+        }
         "etcd" | "nats" => {
             repo::require(sh, "go")?;
             cmd!(sh, "go -C go build -o {bin} ./... github.com/nats-io/nats-server/v2").run()?;

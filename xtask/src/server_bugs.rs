@@ -1,0 +1,253 @@
+//! A benchmark of the default sweep: the CPU time that it takes to find public bugs in old releases.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use xshell::{Shell, cmd};
+
+use crate::repo;
+
+const TICKS_PER_SECOND: u64 = 100;
+
+/// The number of bugs that must be found.
+const REQUIRED: usize = 6;
+
+/// A release of a server, with the bugs that it has.
+struct Release {
+    server: &'static str,
+    version: &'static str,
+    source: Source,
+    bugs: &'static [Bug],
+}
+
+enum Source {
+    CondaForge,
+    /// A package of Debian 12.
+    Debian(&'static str),
+    /// A Go module, and its main package, unless that is the one in `go/`.
+    Go(&'static str, Option<&'static str>),
+}
+
+struct Bug {
+    issue: u32,
+    /// The start of the failure's signature.
+    signature: &'static str,
+    /// The circumstance at the end of the signature, if the bug needs one.
+    circumstance: Option<&'static str>,
+    /// Event filters that show the bug's cause. Each must match an event, or none if it starts with
+    /// `!`.
+    evidence: &'static [&'static str],
+}
+
+const CIRCUMSTANCES: [&str; 2] = ["first-start", "damage"];
+
+const RELEASES: &[Release] = &[
+    Release {
+        server: "etcd",
+        version: "3.4.23",
+        source: Source::Debian("etcd-server"),
+        bugs: &[
+            Bug {
+                issue: 2877,
+                signature: "liveness/",
+                circumstance: Some("first-start"),
+                evidence: &["k:log \"restarting member\" \"at commit index 0\""],
+            },
+            Bug {
+                issue: 16596,
+                signature: "sut/halt#invalid-page-type",
+                circumstance: Some("first-start"),
+                evidence: &["k:node.crash torn"],
+            },
+            Bug {
+                issue: 20418,
+                signature: "linearizable/",
+                circumstance: None,
+                evidence: &["k:fault.start pause", "k:log \"ReadIndex response took too long\""],
+            },
+        ],
+    },
+    Release {
+        server: "etcd",
+        version: "3.4.16",
+        source: Source::CondaForge,
+        bugs: &[Bug {
+            issue: 14370,
+            signature: "durability/acked-write-lost",
+            circumstance: None,
+            evidence: &["k:node.crash power", "!k:node.start node:n2"],
+        }],
+    },
+    Release {
+        server: "etcd",
+        version: "3.4.3",
+        source: Source::CondaForge,
+        bugs: &[Bug {
+            issue: 10219,
+            signature: "sut/halt#state-commit-is-out-of-range",
+            circumstance: None,
+            evidence: &["k:log \"receiving database snapshot\""],
+        }],
+    },
+    Release {
+        server: "etcd",
+        version: "3.5.2",
+        source: Source::Go("go.etcd.io/etcd/server/v3", None),
+        bugs: &[Bug {
+            issue: 14685,
+            signature: "convergence/",
+            circumstance: None,
+            evidence: &["k:disk.rename db.tmp"],
+        }],
+    },
+    Release {
+        server: "nats",
+        version: "2.12.1",
+        source: Source::Go(
+            "github.com/nats-io/nats-server/v2",
+            Some("github.com/nats-io/nats-server/v2"),
+        ),
+        bugs: &[Bug {
+            issue: 7549,
+            signature: "durability/acked-write-lost",
+            circumstance: Some("damage"),
+            evidence: &["k:disk.damage-read .blk"],
+        }],
+    },
+    Release {
+        server: "consul",
+        version: "1.7.3",
+        source: Source::CondaForge,
+        bugs: &[Bug {
+            issue: 15940,
+            signature: "liveness/no-leader",
+            circumstance: None,
+            evidence: &["k:log \"removal of failed server\""],
+        }],
+    },
+];
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ServerBugs {
+    /// Test only the releases whose names contain this string, such as etcd-3.4.23
+    #[arg(default_value = "")]
+    filter: String,
+    /// The first seed
+    #[arg(long, default_value_t = 0)]
+    seed: u64,
+    /// The CPU time for each release, in minutes
+    #[arg(long, default_value_t = 10)]
+    minutes: u64,
+}
+
+impl ServerBugs {
+    pub(crate) fn run(&self, sh: &Shell) -> Result<()> {
+        let squall = repo::squall(sh)?;
+        let mut found = 0;
+        for release in RELEASES.iter().filter(|release| release.name().contains(&self.filter)) {
+            let bin = release.install(sh)?;
+            let _path = sh.push_env("PATH", format!("{}:{}", bin.display(), sh.var("PATH")?));
+            let _directory = sh.push_dir(repo::scratch(sh, &release.name())?);
+            found += self.sweep(sh, &squall, release)?;
+        }
+        ensure!(found >= REQUIRED || !self.filter.is_empty(), "only {found} bugs were found");
+        Ok(())
+    }
+
+    /// Runs one seed after another until all bugs of a release are found, and returns their number.
+    fn sweep(&self, sh: &Shell, squall: &Path, release: &Release) -> Result<usize> {
+        let name = release.name();
+        let description = descriptions().join(format!("{}.toml", release.server));
+        let mut missing: Vec<&Bug> = release.bugs.iter().collect();
+        let start = repo::child_cpu_ticks()?;
+        for seed in self.seed.. {
+            let number = seed.to_string();
+            let run = cmd!(sh, "{squall} run swarm --sut server:{description} --seed {number}");
+            let result = repo::summary(run.arg("--no-verify").quiet())?;
+            let seconds = (repo::child_cpu_ticks()? - start) / TICKS_PER_SECOND;
+            if let Some(signature) = result["sig"].as_str() {
+                let bug = missing.iter().position(|bug| bug.explains(sh, squall, signature));
+                let issue =
+                    bug.map(|position| format!(", issue {}", missing.remove(position).issue));
+                let issue = issue.unwrap_or_default();
+                println!("{name}: seed {seed} after {seconds} CPU-s: {signature}{issue}");
+            }
+            if missing.is_empty() || seconds >= 60 * self.minutes {
+                let seeds = seed - self.seed + 1;
+                for bug in &missing {
+                    println!(
+                        "{name}: issue {} not found in {seeds} seeds, {seconds} CPU-s",
+                        bug.issue
+                    );
+                }
+                break;
+            }
+        }
+        Ok(release.bugs.len() - missing.len())
+    }
+}
+
+impl Bug {
+    /// Returns whether this bug is the cause of the latest saved failure.
+    fn explains(&self, sh: &Shell, squall: &Path, signature: &str) -> bool {
+        let holds = |filter: &&str| {
+            let positive = filter.trim_start_matches('!');
+            let inspect = cmd!(sh, "{squall} inspect latest {positive}").quiet().ignore_stderr();
+            let has_match = inspect.read().is_ok_and(|events| !events.is_empty());
+            has_match != filter.starts_with('!')
+        };
+        signature.starts_with(self.signature)
+            && CIRCUMSTANCES.into_iter().find(|own| signature.ends_with(own)) == self.circumstance
+            && self.evidence.iter().all(holds)
+    }
+}
+
+fn descriptions() -> PathBuf {
+    repo::root().join("crates/third-party/servers")
+}
+
+impl Release {
+    fn name(&self) -> String {
+        format!("{}-{}", self.server, self.version)
+    }
+
+    /// Installs the release unless that has been done, and returns the directory of its programs.
+    fn install(&self, sh: &Shell) -> Result<PathBuf> {
+        let Release { server, version, .. } = *self;
+        let prefix = repo::target_dir().join("servers").join(self.name());
+        let is_debian = matches!(self.source, Source::Debian(_));
+        let bin = prefix.join(if is_debian { "usr/bin" } else { "bin" });
+        if sh.path_exists(&bin) {
+            return Ok(bin);
+        }
+        let _directory = sh.push_dir(repo::scratch(sh, "release")?);
+        match self.source {
+            Source::CondaForge => {
+                repo::require(sh, "micromamba")?;
+                cmd!(sh, "micromamba create -qy -p {prefix} -c conda-forge {server}={version}")
+                    .run()?;
+            }
+            Source::Debian(package) => {
+                repo::require(sh, "apt-get")?;
+                cmd!(sh, "apt-get download -q {package}={version}*").run()?;
+                sh.create_dir(&prefix)?;
+                let archives = sh.read_dir(".")?;
+                cmd!(sh, "dpkg-deb --extract {archives...} {prefix}").run()?;
+            }
+            Source::Go(module, main) => {
+                repo::require(sh, "go")?;
+                let sources = descriptions().join("go");
+                let own =
+                    if main.is_some() { format!("{server}-client") } else { server.to_owned() };
+                sh.write_file(
+                    format!("{own}/main.go"),
+                    sh.read_file(sources.join(&own).join("main.go"))?,
+                )?;
+                cmd!(sh, "go mod init release").run()?;
+                cmd!(sh, "go get {module}@v{version}").run()?;
+                cmd!(sh, "go build -mod=mod -o {bin}/ ./... {main...}").run()?;
+            }
+        }
+        Ok(bin)
+    }
+}
