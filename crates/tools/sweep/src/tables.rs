@@ -228,8 +228,8 @@ pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> 
     let repeated =
         format!("{repeated} repeated to check determinism, and {} differed", summary.differed);
     let mut lines = vec![("seeds", seeds), ("rerun", repeated)];
-    if let Some(CanaryResult { scenario, sig, seed: Some(seed), .. }) = &summary.canary {
-        lines.push(("canary", format!("caught the known bug in {scenario}: {sig}, seed {seed}")));
+    if let Some(CanaryResult { seed: Some(_), .. }) = &summary.canary {
+        lines.push(("canary", "Squall's self-test caught its planted bug".to_owned()));
     }
     if let Some(all) = RecoveryStats::from_summary(summary) {
         let [p50, p99, max] = [all.p50, all.p99, all.max].map(format_time);
