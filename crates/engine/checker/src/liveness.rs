@@ -191,6 +191,8 @@ struct Wait {
     pauses: u32,
     /// The total length of the pauses that are not part of the outage yet.
     unconfirmed: Nanos,
+    /// The part of the outage in which every operation waited at a node outside the quorum.
+    stranded: Nanos,
 }
 
 /// The number of pauses between consecutive failures from which they count as an outage. Fewer
@@ -238,6 +240,8 @@ pub struct AvailabilityMeter {
     peers: Vec<NodeSet>,
     /// Whether a quorum is running and connected. Waiting time only counts while this is true.
     has_quorum: bool,
+    /// The running voters that are suspended, or cut off from the quorum.
+    outsiders: NodeSet,
     /// Whether a probe is in progress. Its client is not timed, because it searches every node.
     is_probing: bool,
     /// The virtual time at which the outage durations were last updated.
@@ -248,6 +252,10 @@ pub struct AvailabilityMeter {
     longest: [Option<Outage>; 5],
     /// Whether each client's latest operation is a `READ` or a `WRITE`, indexed by client ID.
     classes: Vec<usize>,
+    /// The node to which each client has sent its operation in flight, indexed by client ID.
+    targets: Vec<Option<NodeId>>,
+    /// The longest outage that is worth a note.
+    long_outage: Option<Outage>,
     /// The unfinished membership changes and leadership transfers, oldest first.
     admin_requests: Vec<(OpId, Outage)>,
     /// Whether the cluster has regained a quorum or elected a leader since the last client
@@ -271,7 +279,15 @@ impl AvailabilityMeter {
         recovery_max: Option<Nanos>,
     ) -> Self {
         let classes = vec![READ; clients as usize + 1];
-        AvailabilityMeter { membership, classes, election_timeout, recovery_max, ..Self::default() }
+        let targets = vec![None; classes.len()];
+        AvailabilityMeter {
+            membership,
+            classes,
+            targets,
+            election_timeout,
+            recovery_max,
+            ..Self::default()
+        }
     }
 
     /// Updates the meter with the next event of the run.
@@ -298,6 +314,16 @@ impl AvailabilityMeter {
             }
             EventKind::Return { id, outcome, .. } => {
                 self.complete(event, self.classes[id.client as usize], outcome);
+                self.targets[id.client as usize] = None;
+            }
+            // Client 0 is the nemesis.
+            &EventKind::Attempt { id: OpId { client: client @ 1.., .. }, to, .. } => {
+                if !self.outsiders.is_empty() {
+                    self.advance(event.at);
+                }
+                if let Some(target) = self.targets.get_mut(client as usize) {
+                    *target = Some(to);
+                }
             }
             EventKind::Phase { name } if self.is_probing != (*name == Phase::Probe) => {
                 self.last_event = event.seq;
@@ -404,9 +430,8 @@ impl AvailabilityMeter {
         let longest = |class: usize| Some(longer(self.longest[class]?, self.longest[ANY]));
         let longest_read_outage = longest(READ);
         let longest_write_outage = longest(WRITE);
-        let outages = longest_read_outage.into_iter().chain(longest_write_outage);
-        if let Some(outage) = outages.max_by_key(|outage| outage.duration) {
-            self.note_if_long(outage);
+        if let Some(outage) = self.long_outage {
+            self.note_long_outage(outage);
         }
         Availability {
             longest_read_outage,
@@ -415,15 +440,14 @@ impl AvailabilityMeter {
         }
     }
 
-    /// Adds a note about `outage` if it is long, unless a note about a slow recovery overlaps it.
-    fn note_if_long(&mut self, outage: Outage) {
-        let long = self.election_timeout.saturating_mul(LONG_OUTAGE_TIMEOUTS).max(MIN_LONG_OUTAGE);
+    /// Adds a note about `outage`, unless a note about a slow recovery overlaps it.
+    fn note_long_outage(&mut self, outage: Outage) {
         let end = |outage: &Outage| outage.start.saturating_add(outage.duration);
         let is_noted = self.measured.notes.iter().any(|note| {
             matches!(note, LivenessNote::SlowRecovery { outage: noted, .. }
                 if noted.start < end(&outage) && outage.start < end(noted))
         });
-        if outage.duration >= long && !is_noted {
+        if !is_noted {
             self.note(LivenessNote::LongOutage(outage));
         }
     }
@@ -431,6 +455,13 @@ impl AvailabilityMeter {
     /// Adds the time since the previous call to the outages in progress.
     fn advance(&mut self, now: Nanos) {
         let elapsed = now - std::mem::replace(&mut self.now, now);
+        if !self.outsiders.is_empty() {
+            for class in [READ, WRITE, ANY] {
+                if self.waits[class].current.is_some() && self.is_stranded(class) {
+                    self.waits[class].stranded += elapsed;
+                }
+            }
+        }
         for wait in &mut self.waits {
             match &mut wait.current {
                 Some(outage) if wait.pending > 0 => outage.duration += elapsed,
@@ -438,6 +469,15 @@ impl AvailabilityMeter {
                 None => {}
             }
         }
+    }
+
+    /// Returns `true` if operations of a class are in flight, and all of them wait at a node that
+    /// can't respond. The quorum is not to blame for the patience of these clients.
+    fn is_stranded(&self, class: usize) -> bool {
+        let clients = self.targets.iter().zip(&self.classes);
+        let own = clients.filter(|(_, own)| class == ANY || **own == class);
+        let mut targets = own.filter_map(|(target, _)| *target).peekable();
+        targets.peek().is_some() && targets.all(|node| self.outsiders.contains(node))
     }
 
     /// Starts an outage of one class if a response is awaited and no outage is in progress.
@@ -488,7 +528,13 @@ impl AvailabilityMeter {
 
     /// Ends and records the current outage, if any, for one class of operation, such as reads.
     fn end(&mut self, class: usize, is_served: bool) {
-        let Wait { pending, current: Some(outage), .. } = self.waits[class] else { return };
+        let Wait { pending, current: Some(outage), stranded, .. } = self.waits[class] else {
+            return;
+        };
+        let long = self.election_timeout.saturating_mul(LONG_OUTAGE_TIMEOUTS).max(MIN_LONG_OUTAGE);
+        if [READ, WRITE, ANY].contains(&class) && outage.duration.saturating_sub(stranded) >= long {
+            self.long_outage = Some(longer(outage, self.long_outage));
+        }
         self.waits[class] = Wait { pending, ..Wait::default() };
         for note in &mut self.measured.notes {
             if let LivenessNote::SlowRecovery { outage: noted, .. } = note
@@ -542,6 +588,7 @@ impl AvailabilityMeter {
         let has_quorum = self.membership.is_quorum(connected) && !self.is_probing;
         self.is_recovering |= has_quorum && !self.has_quorum;
         self.has_quorum = has_quorum;
+        self.outsiders = voters.difference(connected);
         for class in 0..self.waits.len() {
             if !has_quorum {
                 self.end(class, false);
@@ -690,6 +737,19 @@ mod tests {
         };
         assert_eq!(notes(2_000), "");
         assert!(notes(30_000).starts_with("long outage: clients waited 30.000s from 1.000s"));
+    }
+
+    #[test]
+    fn waiting_at_a_suspended_node_is_not_noted_as_a_long_outage() {
+        for (to, notes) in [(3, 0), (1, 1)] {
+            let mut run = Run::new();
+            run.0.set_peers(0, vec![NodeSet::first_n(2), NodeSet::first_n(2), NodeSet::EMPTY]);
+            run.invoke(0, 2);
+            let id = OpId { client: 2, number: 1 };
+            run.0.observe(&event(0, EventKind::Attempt { id, to, attempt: 1 }));
+            run.complete(30_000, 2, OK);
+            assert_eq!(run.0.finish(run.0.now).notes.len(), notes, "n{to}");
+        }
     }
 
     #[test]
