@@ -251,6 +251,7 @@ pub(crate) type Annotation = Unhashed<Maybe<Text>>;
 pub(crate) type ErrorText = Unhashed<Text>;
 pub(crate) type MaybeErrorText = Maybe<ErrorText>;
 pub(crate) type DeclaredKinds = Unhashed<NonDefault<KindList>>;
+pub(crate) type HostTexts = Unhashed<Texts>;
 pub(crate) type NonEmptyText = NonDefault<Text>;
 pub(crate) type DeclaredFlag = Unhashed<NonDefault<Flag>>;
 pub(crate) type MaybeNode = NonDefault<Node>;

@@ -17,10 +17,11 @@ use squall_system::{
 
 use crate::codec::{
     AdminFields, Annotation, ClientOp, Codec, DeclaredFlag, DeclaredKinds, ErrorText, Fault, Flag,
-    Flatten, KindTable, LogEntries, MaybeErrorText, MaybeFlag, MaybeName, MaybeNode, MaybeNumber,
-    MaybePeer, MaybeText, MessageType, Name, NativeName, Nested, Node, NonEmptyNodes, NonEmptyText,
-    Number, OpFields, OpRef, Peer, Received, ReportedHex, ReportedTerm, Request, Sent, SentTo,
-    StableName, SummaryFields, Text, Texts, Variations, ViolationFields, fields, first,
+    Flatten, HostTexts, KindTable, LogEntries, MaybeErrorText, MaybeFlag, MaybeName, MaybeNode,
+    MaybeNumber, MaybePeer, MaybeText, MessageType, Name, NativeName, Nested, Node, NonEmptyNodes,
+    NonEmptyText, Number, OpFields, OpRef, Peer, Received, ReportedHex, ReportedTerm, Request,
+    Sent, SentTo, StableName, SummaryFields, Text, Texts, Variations, ViolationFields, fields,
+    first,
 };
 use crate::fault::{FaultDetail, FaultKind};
 use crate::kinds::events;
@@ -186,6 +187,24 @@ events! {
             role: squall_system::Role = Name,
             /// The node's term. Absent if the node doesn't reveal it.
             term: Option<u64> = ReportedTerm,
+        },
+        /// A node runs one of the commands in a server's description.
+        Launch "server.launch" {
+            /// The node that runs the command.
+            node: NodeId = Node,
+            /// The program's path on the host, and its arguments.
+            command: Vec<String> = HostTexts,
+            /// The environment variables that the description sets, as `NAME=VALUE`.
+            environment: Vec<String> = HostTexts,
+        },
+        /// A server is given a configuration file that is new or has changed.
+        ConfigFile "server.config" {
+            /// The node that runs the server.
+            node: NodeId = Node,
+            /// The path of the file.
+            path: FilePath = Text("file"),
+            /// The contents of the file.
+            text: Box<str> = ErrorText,
         },
         /// A server has become ready since its latest start.
         Ready "node.ready" {

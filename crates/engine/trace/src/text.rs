@@ -140,6 +140,12 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::Panic { panic, .. } => {
             format!("panics{}: {}", panic.location_suffix(), panic.message)
         }
+        EventKind::Launch { command, .. } => {
+            format!("runs {}", escape_controls(&command.join(" ")))
+        }
+        EventKind::ConfigFile { path, text, .. } => {
+            format!("gets {path}: {}", escape_controls(text))
+        }
         EventKind::Ready { .. } => "is ready".into(),
         EventKind::Formed {} => "the cluster has formed".into(),
         EventKind::Log { program, text, .. } => {

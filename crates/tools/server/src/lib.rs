@@ -32,7 +32,7 @@ use std::path::PathBuf;
 pub use description::{description_schema, is_description};
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 use linux as platform;
-pub use server::{KernelOptions, Server};
+pub use server::{CoreFile, KernelOptions, Server};
 pub use trial::TrialRun;
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
 use unavailable as platform;
@@ -55,6 +55,9 @@ pub enum Error {
         /// The error from the operating system.
         error: std::io::Error,
     },
+    /// A core file cannot be written.
+    #[error("{0}")]
+    Core(String),
     /// The description has mistakes.
     #[error("{}", .0.render(false))]
     Invalid(Box<squall_scenario::Diagnostics>),

@@ -44,6 +44,15 @@ system_options! {
     }
 }
 
+/// A core file of one of a server's processes.
+#[derive(Clone, Debug)]
+pub struct CoreFile {
+    /// The path of the core file.
+    pub path: PathBuf,
+    /// The path of the program that the process runs.
+    pub program: PathBuf,
+}
+
 /// A server binary with its description. It is cheap to clone.
 #[derive(Clone)]
 pub struct Server {
@@ -143,10 +152,41 @@ impl Server {
         self.run_with(plan, kept_data, None, observer)
     }
 
+    /// Runs a plan, and writes a core file to `directory` for each process of the node at which the
+    /// event `seq` occurs. The files show the end of the node's turn: the threads have run until
+    /// all of them wait, or for at most half a millisecond of virtual time.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`Error::Core`] if no server runs at that event, or if a file cannot be written.
+    pub fn write_cores(
+        &self,
+        plan: &Plan,
+        seq: u64,
+        directory: &Path,
+    ) -> Result<Vec<CoreFile>, Error> {
+        let plan = self.adapt(plan);
+        let config = Config { writes_cores: true, ..Config::new(self, &plan.scenario, None, None) };
+        crate::platform::write_cores(&plan, &config, seq, directory).map_err(Error::Core)
+    }
+
     /// Returns the default of `limits.settle`. Even an idle server costs CPU time, but some wait for a
     /// minute before they reconnect, however short their election timeout is.
     fn patience(&self) -> Nanos {
         (60 * SECOND).max(30 * self.findings.timescale)
+    }
+
+    /// Returns `plan` with the settings that depend on the server.
+    fn adapt(&self, plan: &Plan) -> Plan {
+        let mut plan = plan.clone();
+        if !self.description.has_clients() {
+            plan.scenario.cluster.clients = 0;
+            plan.scenario.workload.script.clear();
+        }
+        if plan.scenario.limits.settle == 0 {
+            plan.scenario.limits.settle = self.patience();
+        }
+        plan
     }
 
     pub(crate) fn run_with(
@@ -156,14 +196,7 @@ impl Server {
         survey: Option<Survey>,
         observer: &mut dyn FnMut(&Event),
     ) -> RunReport {
-        let mut plan = plan.clone();
-        if !self.description.has_clients() {
-            plan.scenario.cluster.clients = 0;
-            plan.scenario.workload.script.clear();
-        }
-        if plan.scenario.limits.settle == 0 {
-            plan.scenario.limits.settle = self.patience();
-        }
+        let plan = self.adapt(plan);
         let config = Config::new(self, &plan.scenario, kept_data, survey);
         let mut report = crate::platform::run(&plan, &config, observer);
         report.undetectable.clear();
@@ -208,6 +241,8 @@ pub(crate) struct Config {
     /// The chosen alternative of each setting.
     pub(crate) settings: Vec<String>,
     pub(crate) kept_data: Option<PathBuf>,
+    /// Whether the nodes keep a record of their processes, from which core files can be written.
+    pub(crate) writes_cores: bool,
     /// The record of what the programs do, if this is a trial.
     pub(crate) survey: Option<Survey>,
 }
@@ -250,6 +285,7 @@ impl Config {
             options: scenario.node_settings().options(),
             settings: settings.collect(),
             kept_data: kept_data.map(Path::to_owned),
+            writes_cores: false,
             survey,
         }
     }

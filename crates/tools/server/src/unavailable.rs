@@ -5,11 +5,20 @@ use squall_simulator::{RunReport, run_system};
 use squall_system::{BootContext, Contract, Effects, Halt, HaltReason, Input, Nanos, System};
 use squall_trace::Event;
 
-use crate::server::Config;
+use crate::server::{Config, CoreFile};
 
 /// Runs a plan on nodes that refuse to start.
 pub(crate) fn run(plan: &Plan, config: &Config, observer: &mut dyn FnMut(&Event)) -> RunReport {
     run_system::<Unavailable>(plan, &config.contract, observer)
+}
+
+pub(crate) fn write_cores(
+    _: &Plan,
+    _: &Config,
+    _: u64,
+    _: &std::path::Path,
+) -> Result<Vec<CoreFile>, String> {
+    Err("Squall can run servers only on x86-64 Linux".to_owned())
 }
 
 struct Unavailable;

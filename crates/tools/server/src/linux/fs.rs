@@ -18,7 +18,7 @@ pub(super) const MOUNT_POINT: &str = "/squall";
 
 const DATA: &str = "/squall/data";
 const TEMPORARY: &str = "/squall/tmp";
-const CONFIG: &str = "/squall/config";
+pub(super) const CONFIG: &str = "/squall/config";
 const NODES: &str = "/squall/nodes";
 
 /// Creates a file system with empty volumes, none of which is durable yet.

@@ -19,6 +19,7 @@ use squall_trace::EventKind;
 
 use super::client::ClientProgram;
 use super::clock::Clock;
+use super::core_file::StoppedProcess;
 use super::disk::WriteBack;
 use super::fs;
 use super::kernel::{Kernel, SharedRandom};
@@ -189,6 +190,9 @@ impl System for ServerNode {
             self.kernel.exit = Some(exit);
         }
         self.update_record();
+        if self.site.config.writes_cores {
+            self.site.node(self.id).processes = self.stopped_processes();
+        }
         self.release_outputs(effects);
         if let Some(submission) = self.kernel.take_submission() {
             effects.submit(0, submission);
@@ -238,6 +242,7 @@ impl Drop for ServerNode {
             usage.temporary_files.extend(fs::temporary_files(&self.kernel.fs, MAX_EXAMINED_BYTES));
         });
         self.site.node(self.id).is_up = false;
+        self.site.node(self.id).processes.clear();
         if let Client::Program(mut client) = std::mem::replace(&mut self.client, Client::None) {
             self.kernel.kill_all_processes();
             client.abandon_requests();
@@ -287,7 +292,25 @@ impl ServerNode {
         let launch = self.launch(command).expect("a node's command contains no file");
         let wall_time = self.kernel.wall_time();
         fs::add_config_files(&mut self.kernel.fs, &launch.files, wall_time);
+        self.report_launch(&launch);
         self.kernel.start(&launch)
+    }
+
+    fn report_launch(&self, launch: &Launch) {
+        let node = self.id;
+        for (name, text) in &launch.files {
+            let previous = self.site.node(node).config_files.insert(name.clone(), text.clone());
+            if previous.as_ref() != Some(text) {
+                let path = format!("{}/{name}", fs::CONFIG).into();
+                self.site.report(EventKind::ConfigFile { node, path, text: text.as_str().into() });
+            }
+        }
+        let program = launch.program.display().to_string();
+        let command = [program].into_iter().chain(launch.arguments.iter().cloned()).collect();
+        let described = &self.site.config.description.environment;
+        let variables = launch.environment.iter().rev().take(described.len()).rev();
+        let environment = variables.map(|(name, value)| format!("{name}={value}")).collect();
+        self.site.report(EventKind::Launch { node, command, environment });
     }
 
     fn set_up(&mut self, is_added: bool) -> Result<(), Exit> {
@@ -421,6 +444,19 @@ impl ServerNode {
                 self.perform(READINESS_READ, Op::Get { key: READINESS_KEY.into() });
             }
         }
+    }
+
+    fn stopped_processes(&self) -> Vec<StoppedProcess> {
+        let processes = self.kernel.processes.iter().map(|(id, process)| {
+            let own = self.kernel.threads.iter().filter(|(_, thread)| thread.process == *id);
+            StoppedProcess {
+                memory: process.host.memory(),
+                id: *id,
+                program: process.host.program().unwrap_or_else(|_| process.program.clone()),
+                threads: own.map(|(id, thread)| (*id, thread.tracee.registers())).collect(),
+            }
+        });
+        processes.collect()
     }
 
     fn update_record(&mut self) {

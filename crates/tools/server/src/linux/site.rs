@@ -10,6 +10,7 @@ use squall_system::{Key, NodeId, Value};
 use squall_trace::EventKind;
 
 use super::client::ClientProgram;
+use super::core_file::StoppedProcess;
 use super::fs;
 use crate::findings::Usage;
 use crate::server::Config;
@@ -44,6 +45,10 @@ pub(super) struct NodeRecord {
     /// Whether the server has ever performed an operation.
     pub(super) has_served: bool,
     pub(super) has_been_ready: bool,
+    /// The latest contents of each configuration file.
+    pub(super) config_files: BTreeMap<String, String>,
+    /// The server's processes at the end of its latest turn, if the run writes core files.
+    pub(super) processes: Vec<StoppedProcess>,
     /// While the node is down, its client program, with the network in which that has sockets.
     pub(super) parked: Option<(Box<ClientProgram>, Network)>,
 }

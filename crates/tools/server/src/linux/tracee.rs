@@ -95,6 +95,10 @@ impl Tracee {
         self.complete(self.registers.orig_rax as i64);
     }
 
+    pub(super) fn registers(&self) -> Registers {
+        self.registers
+    }
+
     pub(super) fn instruction(&self) -> Address {
         self.registers.rip
     }
