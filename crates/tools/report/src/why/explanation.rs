@@ -22,7 +22,7 @@ pub struct Explanation {
     pub property: Option<&'static str>,
     /// The steps in which a node misbehaved, starting with the most likely cause.
     pub findings: Vec<Fact>,
-    /// The timeline, followed by sections that give more context, such as node states.
+    /// Quotes of a server's output and the timeline, followed by sections that give more context, such as node states.
     pub sections: Vec<ExplanationSection>,
     /// The event that the timeline marks as the most important one.
     pub(super) marked: Option<u64>,
@@ -43,6 +43,16 @@ pub struct ExplanationSection {
 
 impl ExplanationSection {
     pub(super) const TIMELINE: &'static str = "Timeline";
+    pub(super) const EXCHANGES: &'static str = "Requests and responses";
+    pub(super) const ERRORS: &'static str = "Errors that the logs keep repeating";
+
+    /// The sections that a summary shows, in order.
+    const LEADING: [&'static str; 3] = [Self::ERRORS, Self::EXCHANGES, Self::TIMELINE];
+
+    /// Returns a key that sorts the leading sections before all others.
+    pub(super) fn position(&self) -> usize {
+        Self::LEADING.iter().position(|title| *title == self.title).unwrap_or(Self::LEADING.len())
+    }
 }
 
 /// One line of a table: an event, or the state of a node.
@@ -68,16 +78,61 @@ impl Explanation {
         blocks.extend(
             self.property.map(|text| wrap(&format!("Property: {text}."), "", "    ", COLUMNS)),
         );
-        blocks.push(self.summary(COLUMNS));
-        let others =
-            self.sections.iter().filter(|section| section.title != ExplanationSection::TIMELINE);
+        blocks.extend(self.conclusions(COLUMNS));
+        blocks.extend(self.leading().map(|section| self.section(section, usize::MAX, COLUMNS)));
+        let is_other =
+            |section: &&ExplanationSection| !ExplanationSection::LEADING.contains(&section.title);
+        let others = self.sections.iter().filter(is_other);
         blocks.extend(others.filter_map(|section| Some(self.section(section, max_rows?, COLUMNS))));
         blocks.join("\n\n") + "\n"
     }
 
-    /// Formats the findings and the timeline, in lines of at most `columns` characters.
+    /// Formats the findings, brief quotes of a server's output, and the timeline, in lines of at
+    /// most `columns` characters.
     #[must_use]
     pub fn summary(&self, columns: usize) -> String {
+        let mut blocks = self.conclusions(columns);
+        blocks.extend(self.leading().map(|section| match section.title {
+            ExplanationSection::TIMELINE => self.section(section, usize::MAX, columns),
+            _ => self.quotes(section, columns),
+        }));
+        blocks.join("\n\n")
+    }
+
+    fn leading(&self) -> impl Iterator<Item = &ExplanationSection> {
+        self.sections.iter().filter(|section| ExplanationSection::LEADING.contains(&section.title))
+    }
+
+    /// Formats a section that quotes a server, with one line for a request or a response and two for
+    /// a line of its log.
+    fn quotes(&self, section: &ExplanationSection, columns: usize) -> String {
+        let quote = |fact: &Fact| {
+            let (head, text, lines) = match (&self.events.get(&fact.step)?.kind, &fact.claim) {
+                (EventKind::WireRequest { node, id, text }, _) => {
+                    (format!("  {id} > n{node}  "), &**text, 1)
+                }
+                (EventKind::WireResponse { node, id, text }, _) => {
+                    (format!("  {id} < n{node}  "), &**text, 1)
+                }
+                (EventKind::Log { node, text, .. }, Claim::Repeated { count, .. }) => {
+                    (format!("  n{node}, {count} times: "), without_timestamp(text), 2)
+                }
+                _ => return None,
+            };
+            // Wrapping leaves the end of a line unused.
+            let room = (columns * lines).saturating_sub(head.len() + (lines - 1) * columns / 4);
+            Some(wrap(&clip(text, room), &head, "    ", columns))
+        };
+        let title = format!("{}:", section.title);
+        [title]
+            .into_iter()
+            .chain(section.facts.iter().filter_map(quote))
+            .collect::<Vec<_>>()
+            .join("\n")
+    }
+
+    /// Formats each finding as a paragraph.
+    fn conclusions(&self, columns: usize) -> Vec<String> {
         let mut blocks: Vec<String> = self
             .findings
             .iter()
@@ -86,10 +141,7 @@ impl Explanation {
         if blocks.is_empty() && self.needs_cause {
             blocks.push(NO_FINDINGS.to_owned());
         }
-        let timeline =
-            self.sections.iter().find(|section| section.title == ExplanationSection::TIMELINE);
-        blocks.extend(timeline.map(|section| self.section(section, usize::MAX, columns)));
-        blocks.join("\n\n")
+        blocks
     }
 
     /// Returns the explanation as a JSON object. Each fact has the fields `kind`, `node`, `seq`,
@@ -162,7 +214,12 @@ impl Explanation {
         let id = event.kind.subject().message.map_or(String::new(), |id| format!(" [{id}]"));
         let time = text::format_time(event.at);
         let actor = text::actor_name(&event.kind);
-        Some(Row { seq: Some(seq), time, actor, text: abbreviate(&described.replacen(&id, "", 1)) })
+        let text = match event.kind {
+            // A long word is often the whole body, and the runner has already limited its length.
+            EventKind::WireRequest { .. } | EventKind::WireResponse { .. } => described,
+            _ => abbreviate(&described.replacen(&id, "", 1)),
+        };
+        Some(Row { seq: Some(seq), time, actor, text })
     }
 
     /// Returns the table row for a fact, or `None` if the fact is displayed as a sentence instead.
@@ -196,13 +253,42 @@ fn wrap(text: &str, first: &str, rest: &str, columns: usize) -> String {
     textwrap::fill(&text, options.break_words(false)).replace(NO_BREAK_SPACE, " ")
 }
 
+/// Returns a log line without its leading words that contain digits.
+fn without_timestamp(line: &str) -> &str {
+    let mut rest = line.trim_start();
+    while let Some((word, after)) = rest.split_once(' ')
+        && word.contains(|c: char| c.is_ascii_digit())
+        && !word.contains('{')
+    {
+        rest = after.trim_start();
+    }
+    rest
+}
+
+/// Puts `text` on one line of at most `width` characters, by omitting its middle.
+fn clip(text: &str, width: usize) -> String {
+    const GAP: &str = " .. ";
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let chars: Vec<char> = text.chars().filter(|c| !c.is_control()).collect();
+    if chars.len() <= width {
+        return String::from_iter(chars);
+    }
+    let half = width.saturating_sub(GAP.len()) / 2;
+    let start = String::from_iter(&chars[..half]);
+    let end = String::from_iter(&chars[chars.len() - half..]);
+    format!("{start}{GAP}{end}")
+}
+
 /// Shortens very long words, which are usually padded keys or values, and very long messages.
 pub(super) fn abbreviate(text: &str) -> String {
     const MAX_WORD_CHARS: usize = 56;
+    // A path is only useful if it is complete.
+    const MAX_PATH_CHARS: usize = 160;
     const MAX_WORDS: usize = 120;
     let words =
         text.split_whitespace().enumerate().take(MAX_WORDS + 1).map(|(at, word)| match word {
             _ if at == MAX_WORDS => "..".to_owned(),
+            _ if word.contains('/') && word.len() <= MAX_PATH_CHARS => word.to_owned(),
             _ if word.chars().count() <= MAX_WORD_CHARS => word.to_owned(),
             _ => word.chars().take(MAX_WORD_CHARS / 2).chain("..".chars()).collect(),
         });

@@ -32,6 +32,11 @@ impl Fact {
         Fact::new(event, Claim::Happened {})
     }
 
+    /// Returns `true` if this finding names a cause, and not only a circumstance.
+    pub(super) fn is_cause(&self) -> bool {
+        !matches!(self.claim, Claim::FinalPowerFailure { .. })
+    }
+
     /// Adds `events` to the evidence.
     pub(super) fn citing<'a>(mut self, events: impl IntoIterator<Item = &'a Event>) -> Fact {
         self.evidence.extend(events.into_iter().map(|event| event.seq));
@@ -122,6 +127,12 @@ claims! {
          was still not synced when the power failed.",
 
     DiskDamaged { fault: &'static str } "had suffered a disk fault ({fault}) before it recovered.",
+    ReadDamage { path: String, at: DisplayTime }
+        "read a part of `{path}` that bit rot had changed at {at}.",
+    FirstStartInterrupted { at: DisplayTime }
+        "went down at {at}, during its first start, and never became ready after its restart.",
+    NeverRecovered { at: DisplayTime }
+        "went down at {at}, and never became ready after its restart.",
 
     // Client operations.
     AnsweredBeforeCommit { op: OpId, index: u64 }
@@ -129,6 +140,21 @@ claims! {
     AnsweredImmediately { op: OpId }
         "acknowledged op {op} in the step in which it received it, without waiting for another \
          node to store it.",
+    AnsweredDuringSync { op: OpId, writer: NodeId, path: String }
+        "acknowledged op {op} while n{writer}'s sync of `{path}` was still in progress. The power \
+         failed before that sync completed.",
+    AnsweredWithoutSync { op: OpId, writer: NodeId, path: String }
+        "acknowledged op {op} before n{writer} had started to sync its write to `{path}`. That \
+         write was still not synced when the power failed.",
+    AnsweredBeforeWriting { op: OpId }
+        "acknowledged op {op} before any node had written to its disk since the invocation, and \
+         later crashed.",
+    ServedAsOldLeader { op: OpId, term: u64, leader: NodeId, leader_term: u64 }
+        "received op {op} as the leader of term {term}, although n{leader} had become the leader \
+         of term {leader_term}.",
+    ReadBeforeApplying { op: OpId, applied: u64, write: OpId, written: u64 }
+        "served op {op} when it had applied only up to index {applied}, although op {write} had \
+         already completed at index {written}.",
     ReadMissedWrite { op: OpId, index: u64, write: OpId, written: u64 }
         "served op {op} from its state at index {index}, although op {write} had already \
          completed at index {written}.",

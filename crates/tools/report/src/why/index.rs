@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use squall_history::OpId;
-use squall_system::{MessageSummary, NodeId, NodeSet, RaftEvent};
+use squall_system::{MessageSummary, NodeId, NodeSet, RaftEvent, RaftEventKind};
 use squall_trace::{Event, EventKind};
 
 use crate::state::StateTable;
@@ -80,6 +80,17 @@ impl<'a> Trace<'a> {
     /// Returns the events that belong to an operation.
     pub(super) fn of_operation(self, op: OpId) -> Vec<&'a Event> {
         self.0.iter().filter(|event| event.kind.subject().op == Some(op)).collect()
+    }
+
+    /// Returns `true` if the nodes are server binaries.
+    pub(super) fn has_servers(self) -> bool {
+        matches!(self.0.first().map(|event| &event.kind),
+            Some(EventKind::Contract { contract }) if contract.has_operator)
+    }
+
+    /// Returns `true` if the system reports when its state has become durable.
+    pub(super) fn reports_persistence(self) -> bool {
+        squall_trace::reported_raft_events(self.0).contains(RaftEventKind::Persisted)
     }
 
     /// Returns the state of the cluster just before the event `seq`.

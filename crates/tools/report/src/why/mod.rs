@@ -17,7 +17,9 @@ mod divergence;
 mod explanation;
 mod fact;
 mod index;
+mod lost_write;
 mod operations;
+mod server;
 mod stall;
 mod storage;
 mod target;
@@ -29,7 +31,7 @@ use squall_checker::resources::Resources;
 use squall_history::OpId;
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent};
 use squall_trace::violation::{ViolationKind, strip_signature_location};
-use squall_trace::{Event, EventKind, Phase, ReplyKind, Violation, text};
+use squall_trace::{Event, EventKind, FaultKind, Phase, ReplyKind, Violation, text};
 
 pub use explanation::{Explanation, ExplanationSection};
 pub use fact::{Claim, DisplayTime, Fact};
@@ -111,7 +113,8 @@ impl<'a> Builder<'a> {
         let check =
             squall_checker::checks().chain(others).find(|check| check.name == violation.check);
         self.explanation.about = text::describe_event(&event.kind);
-        self.explanation.needs_cause = violation.check != "spec";
+        self.explanation.needs_cause =
+            !["spec", Resources::CHECK.name].contains(&&*violation.check);
         self.explanation.property = check.map(|check| check.about);
         let cited: Vec<&Event> =
             violation.core.iter().filter_map(|seq| trace.event(*seq)).collect();
@@ -128,17 +131,48 @@ impl<'a> Builder<'a> {
         } else if is_overdue || is_stall(violation) {
             let reached = trace.between(0..event.seq).iter().find(|later| later.at > violation.at);
             let start = cited.first().map_or(0, |event| event.at);
-            self.explain_stall(findings, start, ops.first(), nodes, reached.unwrap_or(event));
+            let end = reached.unwrap_or(event);
+            if violation.kind.starts_with("not-ready") {
+                findings.extend(server::damage(trace, nodes, end.seq));
+                findings.extend(
+                    nodes.iter().find_map(|node| server::failed_restart(trace, node, end.seq)),
+                );
+            }
+            self.explain_stall(findings, start, ops.first(), nodes, end);
         } else if let Some(last) = last_step(&cited, violation) {
             if self.explanation.needs_cause {
                 findings.extend(
                     divergence::explain_state_divergence(trace, last.seq).into_iter().flatten(),
                 );
+                let actors = node_set(cited.iter().copied().filter_map(actor_of));
+                findings.extend(server::damage(trace, actors, last.seq));
                 findings.extend(operations::examine(trace, ops));
+                if !trace.reports_persistence()
+                    && let Some((write, read)) = operations::write_and_read(trace, ops)
+                {
+                    findings.extend(lost_write::explain(trace, &write, &read));
+                }
                 findings.extend(self.explain_recovery(&cited, violation));
+                findings.extend(self.explain_exit(last));
+                // A node may pass on wrong data, or serve a request that another node has received.
+                if !findings.iter().any(Fact::is_cause) {
+                    let all = NodeSet::first_n(NodeSet::MAX);
+                    findings.splice(..0, server::damage(trace, all, last.seq));
+                }
             }
             self.explain_steps(findings, &cited, ops, last);
         }
+        self.list(ExplanationSection::EXCHANGES, server::exchanges(trace, ops));
+    }
+
+    /// If `last` is the exit of a server, adds a section with the end of its log. Returns a fact if
+    /// the server was still recovering from a crash.
+    fn explain_exit(&mut self, last: &'a Event) -> Option<Fact> {
+        let trace = self.trace;
+        let node = node_of(last).filter(|_| trace.has_servers() && last.kind.terminates_node())?;
+        let lines = server::log_lines(trace, node, last.seq).take(MAX_EVENTS);
+        self.list("Last lines of the log", sorted(lines));
+        server::failed_restart(trace, node, last.seq)
     }
 
     /// Explains an item other than a violation. Returns `None` if it doesn't occur in the trace.
@@ -201,6 +235,9 @@ impl<'a> Builder<'a> {
         let restarts = span.iter().rev().filter(|event| {
             is_process_event(event) && node_of(event).is_some_and(|node| nodes.contains(node))
         });
+        // Without a known cause, any fault that hit the nodes involved may be the cause.
+        let is_unexplained = self.explanation.needs_cause && !findings.iter().any(Fact::is_cause);
+        let faults = recent_faults(trace, nodes, last.seq).take(if is_unexplained { 4 } else { 0 });
         let own = trace.at(actor_of(last).unwrap_or(0), 0..last.seq).rev();
         let changes: Vec<&Event> =
             own.clone().filter(|event| is_notable(event)).take(MAX_EVENTS).collect();
@@ -212,6 +249,7 @@ impl<'a> Builder<'a> {
         // The context, in order of importance.
         let context = (ops.iter().rev().take(3).flat_map(|op| retries(trace, *op)))
             .chain(restarts.take(2))
+            .chain(faults)
             .chain(causes.take(3))
             .chain(recent.take(if findings.is_empty() { 3 } else { 0 }));
         for event in context {
@@ -317,11 +355,19 @@ impl<'a> Builder<'a> {
         let mut timeline: Vec<Fact> =
             sorted(evidence.chain(changes)).into_iter().map(Fact::event).collect();
         let repeats = stall.repeats(affected);
-        if timeline.is_empty() {
+        // The packets of a server say less than its log.
+        if timeline.is_empty() && !trace.has_servers() {
             timeline.extend(repeats.iter().rev().take(TIMELINE_ROWS / 2).cloned());
-            timeline.sort_by_key(|fact| fact.step);
         }
+        if findings.is_empty() {
+            let faults = recent_faults(trace, NodeSet::first_n(NodeSet::MAX), end.seq);
+            timeline.extend(faults.take(TIMELINE_ROWS / 2).map(Fact::event));
+        }
+        timeline.sort_by_key(|fact| fact.step);
+        timeline.dedup();
         timeline.extend(states(trace, end));
+        let errors = server::repeated_errors(trace, stall.reachable(), start, end.seq);
+        self.section(ExplanationSection::ERRORS, errors);
         self.section("Repeating events", repeats);
         self.list("The waiting operation", waiting);
         let changes = trace.between(0..end.seq).iter().filter(|event| {
@@ -338,8 +384,7 @@ impl<'a> Builder<'a> {
     /// Completes the explanation by adding the `findings`, the `timeline`, the faults that involve
     /// `nodes`, and the node states at the event `last`.
     fn conclude(&mut self, findings: Vec<Fact>, timeline: Vec<Fact>, nodes: NodeSet, last: &Event) {
-        let step =
-            findings.iter().find(|fact| !matches!(fact.claim, Claim::FinalPowerFailure { .. }));
+        let step = findings.iter().find(|fact| fact.is_cause());
         self.explanation.marked = Some(step.map_or(last.seq, |fact| fact.step));
         self.explanation.findings = findings;
         if !timeline.is_empty() {
@@ -375,7 +420,8 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns the explanation, with a copy of every event that it cites.
-    fn finish(self) -> Explanation {
+    fn finish(mut self) -> Explanation {
+        self.explanation.sections.sort_by_key(ExplanationSection::position);
         let cited = self.explanation.facts().flat_map(|fact| &fact.evidence);
         let cited: Vec<&Event> = cited.filter_map(|seq| self.trace.event(*seq)).collect();
         let recovered = cited.iter().filter(|event| self.trace.is_recovered_entry(event));
@@ -413,6 +459,27 @@ fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) 
     is_earlier.then(|| Fact { node: None, ..Fact::new(step, claim) })
 }
 
+/// Returns the faults, crashes and restarts that hit `nodes` before the event `end`, latest first.
+fn recent_faults(trace: Trace<'_>, nodes: NodeSet, end: u64) -> impl Iterator<Item = &Event> {
+    trace.between(0..end).iter().rev().filter(move |event| match &event.kind {
+        // The crash itself says more than the fault that causes it.
+        EventKind::FaultStart { kind: FaultKind::Crash, .. } => false,
+        EventKind::FaultStart { detail, .. } => {
+            detail.nodes.is_empty() || !detail.nodes.intersection(nodes).is_empty()
+        }
+        kind => {
+            let is_fault = kind.terminates_node()
+                || matches!(
+                    kind,
+                    EventKind::Start { incarnation: 1.., .. }
+                        | EventKind::DiskFault { .. }
+                        | EventKind::DamageRead { .. }
+                );
+            is_fault && !node_set(node_of(event)).intersection(nodes).is_empty()
+        }
+    })
+}
+
 /// Returns `true` for a change of a node's role, configuration or storage that is not routine.
 fn is_notable(event: &Event) -> bool {
     match raft(event) {
@@ -448,14 +515,15 @@ fn retries(trace: Trace<'_>, op: OpId) -> Vec<&Event> {
     if events.len() > 1 { events } else { Vec::new() }
 }
 
-/// Returns the state of each node after the event `last`.
+/// Returns the state of each node after the event `last`, unless all that is known is that they run.
 fn states(trace: Trace<'_>, last: &Event) -> Vec<Fact> {
     let table = trace.state_before(last.seq.saturating_add(1));
     let fact = |(node, state)| {
         let claim = Claim::State { state: Box::new(state) };
         Fact { node: Some(node), ..Fact::new(last, claim) }
     };
-    table.nodes().map(fact).collect()
+    let is_informative = table.nodes().any(|(_, state)| state.to_string() != "running");
+    table.nodes().filter(|_| is_informative).map(fact).collect()
 }
 
 /// Returns the events that appended, removed and applied the entries at `index` in a node's log.

@@ -1,18 +1,18 @@
 //! Finds early responses and stale reads among the operations that a violation cites.
 
 use squall_history::{OpId, Outcome};
-use squall_system::{Op, RaftEvent, ReadPath};
+use squall_system::{Op, RaftEvent, ReadPath, Role};
 use squall_trace::{Event, EventKind, ReplyKind};
 
 use super::fact::{Claim, Fact};
 use super::index::{Trace, node_of, raft};
 
 /// A successful operation.
-struct Completed<'a> {
-    id: OpId,
+pub(super) struct Completed<'a> {
+    pub(super) id: OpId,
     op: &'a Op,
-    invoked: &'a Event,
-    replied: &'a Event,
+    pub(super) invoked: &'a Event,
+    pub(super) replied: &'a Event,
     returned: &'a Event,
     path: ReadPath,
     /// The index at which the operation took effect, if the node reported it.
@@ -53,11 +53,56 @@ pub(super) fn examine(trace: Trace<'_>, ops: &[OpId]) -> Vec<Fact> {
     let early = writes.first().and_then(|write| {
         answered_immediately(trace, write).or_else(|| answered_before_commit(trace, write))
     });
-    let stale = reads
-        .iter()
-        .rev()
-        .find_map(|read| writes.iter().find_map(|write| missed_write(read, write)));
+    let stale = reads.iter().rev().find_map(|read| {
+        let mut earlier = writes.iter().filter(|write| write.returned.seq < read.invoked.seq);
+        let lagging = earlier.find_map(|write| {
+            missed_write(read, write).or_else(|| unapplied_write(trace, read, write))
+        });
+        lagging.or_else(|| served_as_old_leader(trace, read))
+    });
     early.into_iter().chain(stale).collect()
+}
+
+/// Returns the last read among `ops`, and the last write among them that completed before that read
+/// began.
+pub(super) fn write_and_read<'a>(
+    trace: Trace<'a>,
+    ops: &[OpId],
+) -> Option<(Completed<'a>, Completed<'a>)> {
+    let done = ops.iter().filter_map(|op| completed(trace, *op));
+    let (reads, writes): (Vec<_>, Vec<_>) = done.partition(|done| done.op.is_read());
+    let read = reads.into_iter().max_by_key(|read| read.invoked.seq)?;
+    let earlier = writes.into_iter().filter(|write| write.returned.seq < read.invoked.seq);
+    Some((earlier.max_by_key(|write| write.invoked.seq)?, read))
+}
+
+/// Returns a fact if `read` has no index, but came from a node that had not applied `write`.
+fn unapplied_write(trace: Trace<'_>, read: &Completed<'_>, write: &Completed<'_>) -> Option<Fact> {
+    let written = write.index.filter(|_| read.index.is_none())?;
+    let applied = trace.state_before(read.replied.seq).node(node_of(read.replied)?)?.applied?;
+    let claim = Claim::ReadBeforeApplying { op: read.id, applied, write: write.id, written };
+    (applied < written).then(|| Fact::new(read.replied, claim).citing([write.returned]))
+}
+
+/// Returns a fact if the node that served `read` received it as a leader that had been replaced.
+fn served_as_old_leader(trace: Trace<'_>, read: &Completed<'_>) -> Option<Fact> {
+    let node = node_of(read.replied)?;
+    let received = read.events.iter().copied().rfind(|event| {
+        matches!(event.kind, EventKind::Request { node: at, .. } if at == node)
+            && event.seq < read.replied.seq
+    })?;
+    let state = trace.state_before(received.seq).node(node)?;
+    let term = state.term.filter(|_| state.role == Some(Role::Leader.name()))?;
+    trace.between(0..read.invoked.seq).iter().rev().find_map(|elected| {
+        let leader_term = match (&elected.kind, raft(elected)) {
+            (EventKind::Role { role: Role::Leader, term, .. }, _) => (*term)?,
+            (_, Some(RaftEvent::Role { role: Role::Leader, term, .. })) => term,
+            _ => return None,
+        };
+        let leader = node_of(elected).filter(|other| *other != node && leader_term > term)?;
+        let claim = Claim::ServedAsOldLeader { op: read.id, term, leader, leader_term };
+        Some(Fact::new(received, claim).citing([elected]))
+    })
 }
 
 /// Returns a fact if a node acknowledged a write in the same step in which it received it, which
@@ -108,7 +153,7 @@ fn answered_before_commit(trace: Trace<'_>, write: &Completed<'_>) -> Option<Fac
     (commit < index).then(|| Fact::new(write.replied, claim).citing([committed]))
 }
 
-/// Returns a fact if `read` was served at a lower index than a write that completed before it began.
+/// Returns a fact if `read` was served at a lower index than the earlier `write`.
 fn missed_write(read: &Completed<'_>, write: &Completed<'_>) -> Option<Fact> {
     let (index, written) =
         read.index.zip(write.index).filter(|(index, written)| index < written)?;
@@ -117,6 +162,5 @@ fn missed_write(read: &Completed<'_>, write: &Completed<'_>) -> Option<Fact> {
         matches!(raft(event), Some(RaftEvent::Read { .. }))
             && node_of(event) == node_of(read.replied)
     });
-    let fact = Fact::new(served.unwrap_or(read.replied), claim).citing([write.returned]);
-    (write.returned.seq < read.invoked.seq).then_some(fact)
+    Some(Fact::new(served.unwrap_or(read.replied), claim).citing([write.returned]))
 }

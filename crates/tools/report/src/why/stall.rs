@@ -111,6 +111,11 @@ impl<'a> Stall<'a> {
         Stall { trace, window, since, before, now, groups, reachable, end: end.seq }
     }
 
+    /// Returns the nodes that are running, except for those that are cut off from all others.
+    pub(super) fn reachable(&self) -> NodeSet {
+        self.reachable
+    }
+
     /// Returns facts about the events that repeat during the stall. Events that involve the
     /// `affected` nodes come last, because a long list is truncated from the front.
     pub(super) fn repeats(&self, affected: NodeSet) -> Vec<Fact> {

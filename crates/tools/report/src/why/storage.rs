@@ -31,7 +31,7 @@ pub(super) fn last_data_loss_fault<'a>(
     })
 }
 
-fn is_power_failure(event: &Event) -> bool {
+pub(super) fn is_power_failure(event: &Event) -> bool {
     matches!(
         event.kind,
         EventKind::Crash { how: CrashKind::Power, .. } | EventKind::DiskContents { .. }
@@ -39,7 +39,7 @@ fn is_power_failure(event: &Event) -> bool {
 }
 
 /// Returns the kind and path of a successful disk operation.
-fn disk_operation(event: &Event) -> Option<(EffectKind, &str)> {
+pub(super) fn disk_operation(event: &Event) -> Option<(EffectKind, &str)> {
     let EventKind::Disk { act, path, error: None, .. } = &event.kind else { return None };
     Some((*act, path))
 }
@@ -53,7 +53,7 @@ fn parent_directory(path: &str) -> &str {
 struct UnsyncedChanges<'a> {
     /// The files that exist. The value is `false` for a new file that has never been synced or
     /// renamed.
-    files: BTreeMap<&'a str, bool>,
+    files: BTreeMap<String, bool>,
     /// The oldest unsynced write to each file and, if the file has been renamed since, the rename.
     writes: BTreeMap<&'a str, (&'a Event, Option<&'a Event>)>,
     /// The creations and renames that no sync of the directory has covered, by path.
@@ -73,24 +73,24 @@ impl<'a> UnsyncedChanges<'a> {
         let Some((act, path)) = disk_operation(event) else { return };
         match act {
             EffectKind::Create | EffectKind::Link => {
-                self.files.insert(path, act == EffectKind::Link);
+                self.files.insert(path.to_owned(), act == EffectKind::Link);
                 self.directory_changes.insert(path, event);
             }
             EffectKind::Append | EffectKind::Write => {
                 self.writes.entry(path).or_insert((event, None));
 
                 if !self.files.contains_key(path) {
-                    self.files.insert(path, false);
+                    self.files.insert(path.to_owned(), false);
                     self.directory_changes.insert(path, event);
                 }
             }
             EffectKind::Rename => {
                 let EventKind::Disk { source: Some(source), .. } = &event.kind else { return };
                 let source = &**source;
-                self.forget_files_in(source);
+                self.move_directory(source, path);
                 self.directory_changes.remove(source);
                 self.files.remove(source);
-                self.files.insert(path, true);
+                self.files.insert(path.to_owned(), true);
                 self.directory_changes.insert(path, event);
                 self.writes.remove(path);
                 if let Some((write, _)) = self.writes.remove(source) {
@@ -99,7 +99,7 @@ impl<'a> UnsyncedChanges<'a> {
             }
             EffectKind::Sync => {
                 self.writes.remove(path);
-                self.files.insert(path, true);
+                self.files.insert(path.to_owned(), true);
             }
             EffectKind::SyncDir => self
                 .directory_changes
@@ -113,13 +113,33 @@ impl<'a> UnsyncedChanges<'a> {
         }
     }
 
-    /// Forgets the changes within a directory that has been renamed, since their paths are stale.
-    fn forget_files_in(&mut self, directory: &str) {
+    /// Follows the files of a renamed directory, and forgets their changes, whose paths are stale.
+    fn move_directory(&mut self, directory: &str, destination: &str) {
+        let moved = |(path, is_synced): (String, bool)| match path.strip_prefix(directory) {
+            Some(rest) if rest.starts_with('/') => (format!("{destination}{rest}"), is_synced),
+            _ => (path, is_synced),
+        };
+        self.files = std::mem::take(&mut self.files).into_iter().map(moved).collect();
         let is_outside =
             |path: &str| !path.strip_prefix(directory).is_some_and(|rest| rest.starts_with('/'));
         self.writes.retain(|path, _| is_outside(path));
         self.directory_changes.retain(|path, _| is_outside(path));
     }
+}
+
+/// Returns a fact if the power failure `crash` could undo the creation of `path`, which had
+/// preceded the acknowledgment `reply`.
+pub(super) fn unsynced_name(
+    trace: Trace<'_>,
+    path: &str,
+    reply: &Event,
+    crash: &Event,
+) -> Option<Fact> {
+    let node = node_of(crash).filter(|node| node_of(reply) == Some(*node))?;
+    let mut unsynced = UnsyncedChanges::default();
+    trace.at(node, 0..crash.seq).for_each(|event| unsynced.observe(event));
+    let change = unsynced.directory_changes.get(path).filter(|change| change.seq < reply.seq)?;
+    Some(Fact::new(reply, Claim::UnsyncedName { path: path.to_owned() }).citing([change, crash]))
 }
 
 /// Returns the first event between `change` and `stop` in which the node acts as if its change to
@@ -133,8 +153,7 @@ fn first_dependent_step<'a>(
     stop: &Event,
     needs_ordering: bool,
 ) -> Option<&'a Event> {
-    let reports_persistence =
-        squall_trace::reported_raft_events(trace.0).contains(RaftEventKind::Persisted);
+    let reports_persistence = trace.reports_persistence();
     let mut later = trace.between(change.seq.saturating_add(1)..stop.seq).iter();
     later.find(|event| match (&event.kind, raft(event), disk_operation(event)) {
         (EventKind::Return { node, outcome, .. }, ..) => {
@@ -190,6 +209,8 @@ pub(super) fn explain_data_loss(trace: Trace<'_>, node: NodeId, recovery: &Event
     if let Some((fault, event)) = fault.or_else(|| last_data_loss_fault(trace, node, stop.seq))
         && let EventKind::DiskFault { what, path, .. } = &event.kind
         && (is_relevant(path) && event.seq > started || *what == DiskFault::LyingSync)
+        // The trace of a server shows whether it has read the damage.
+        && !(*what == DiskFault::BitRot && trace.has_servers())
     {
         return vec![Fact::new(recovery, Claim::DiskDamaged { fault }).citing([event])];
     }
@@ -230,6 +251,10 @@ pub(super) fn explain_data_loss(trace: Trace<'_>, node: NodeId, recovery: &Event
             first_dependent_step(trace, (path, change), stop, true).filter(|_| is_relevant(path));
         let claim = Claim::UnsyncedName { path: path.to_owned() };
         facts.extend(step.map(|step| Fact::new(step, claim).citing([change, stop])));
+    }
+    // Without reports of what is durable, only an error message shows that a file had to be.
+    if !trace.reports_persistence() && named_files.is_empty() {
+        facts.retain(|fact| matches!(fact.claim, Claim::RenamedBeforeSync { .. }));
     }
     // A step can be a client's event, which belongs to no node.
     facts.into_iter().map(|fact| Fact { node: Some(node), ..fact }).collect()

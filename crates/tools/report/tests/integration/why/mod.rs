@@ -3,3 +3,4 @@
 mod builder;
 mod corrupt;
 mod rules;
+mod servers;

@@ -48,7 +48,7 @@ fn system_without_raft_events_gets_only_observable_facts() {
     trace.respond(read, 1, ReadPath::Log, 0);
     let explanation = trace.explain(&[write, read]);
     assert_eq!(claims(&explanation), ["FinalPowerFailure"]);
-    assert!(explanation.render(Some(8)).ends_with("Last reported states:\n  n1  running\n"));
+    assert!(!explanation.render(Some(8)).contains("states"), "no state is known");
 }
 
 /// Sends and delivers a message, and makes its delivery the cause of the following events.
@@ -199,7 +199,8 @@ fn lost_write_is_traced_past_a_harmless_restart() {
     let missed = trace.respond(read, 1, ReadPath::Log, 0);
     trace.violation("linearizable", "stale-read", &[written, missed], &[write, read]);
     let explanation = trace.verified();
-    let unsynced = explanation.findings.iter().find(|fact| fact.claim.name() == "UnsyncedWrite");
+    let unsynced =
+        explanation.findings.iter().find(|fact| fact.claim.name() == "AnsweredWithoutSync");
     assert!(unsynced.is_some_and(|fact| fact.evidence.contains(&harmful)), "{explanation:?}");
 }
 

@@ -65,6 +65,8 @@ pub fn fact_holds(events: &[Event], end: u64, fact: &Fact) -> bool {
         Check::storage,
         Check::unsynced,
         Check::operation,
+        Check::acknowledgment,
+        Check::server,
         Check::stalled_exchange,
         Check::stalled_node,
     ];
@@ -458,6 +460,92 @@ impl<'a> Check<'a> {
                 self.step.kind.subject().op == Some(op)
                     && (self.success(op)?.1, at) == (index, written)
                     && (index < written && returned.seq < invoked.seq)
+            }
+            _ => false,
+        })
+    }
+
+    /// Checks the claims about the state of the disks when a write was acknowledged.
+    fn acknowledgment(&self) -> Option<bool> {
+        let EventKind::Reply { request, result: ReplyKind::Ok, .. } = self.step.kind else {
+            return None;
+        };
+        let acknowledged = OpId::from_request_id(request);
+        let first = self.evidence().next()?;
+        let crash = self.evidence().last()?;
+        let since_first = |end: u64| self.before(end).skip(first.seq as usize);
+        let is_write = |event: &Event| ["disk.append", "disk.write"].contains(&event.kind.name());
+        let is_sync_started = |writer: NodeId, path: &str| {
+            let is_on_file = |name: &str, event: &Event| match &event.kind {
+                EventKind::Disk { node, path: file, error: None, .. }
+                | EventKind::SyncStart { node, path: file } => {
+                    (event.kind.name(), *node, &**file) == (name, writer, path)
+                }
+                _ => false,
+            };
+            let is_lost = is_write(first)
+                && is_on_file(first.kind.name(), first)
+                && matches!(crash.kind, EventKind::Crash { node, how: CrashKind::Power, .. } if node == writer)
+                && !since_first(crash.seq).any(|event| is_on_file("disk.sync", event));
+            is_lost.then(|| {
+                since_first(self.step.seq).any(|event| is_on_file("disk.sync-start", event))
+            })
+        };
+        Some(match &self.fact.claim {
+            Claim::AnsweredDuringSync { op, writer, path } => {
+                *op == acknowledged && is_sync_started(*writer, path)?
+            }
+            Claim::AnsweredWithoutSync { op, writer, path } => {
+                *op == acknowledged && !is_sync_started(*writer, path)?
+            }
+            Claim::AnsweredBeforeWriting { op } => {
+                *op == acknowledged
+                    && matches!(first.kind, EventKind::Invoke { id, .. } if id == *op)
+                    && matches!(crash.kind, EventKind::Crash { node, .. } if node == self.node)
+                    && !since_first(self.step.seq).any(|event| {
+                        is_write(event) && matches!(event.kind, EventKind::Disk { error: None, .. })
+                    })
+            }
+            &Claim::ReadBeforeApplying { op, applied, write, written } => {
+                op == acknowledged
+                    && self.model(self.node, self.step.seq).applied.unwrap_or(0) == applied
+                    && self.success(write)?.1 == written
+                    && applied < written
+            }
+            _ => false,
+        })
+    }
+
+    fn server(&self) -> Option<bool> {
+        let first = self.evidence().next()?;
+        let is_ready = |event: &Event| event.kind == EventKind::Ready { node: self.node };
+        let has_failed_restart = |DisplayTime(at)| {
+            let mut later = self.before(self.end).skip(self.step.seq as usize);
+            self.step.kind.terminates_node()
+                && self.step.at == at
+                && matches!(
+                    self.evidence().last().map(|last| &last.kind),
+                    Some(EventKind::Start { .. })
+                )
+                && !later.any(is_ready)
+        };
+        Some(match &self.fact.claim {
+            Claim::ReadDamage { path, at } => {
+                matches!(&self.step.kind, EventKind::DamageRead { path: file, .. } if **file == **path)
+                    && matches!(&first.kind, EventKind::DiskFault { node, what, .. } if (*node, what.name()) == (self.node, "bit-rot"))
+                    && first.at == at.0
+            }
+            Claim::NeverRecovered { at } => has_failed_restart(*at),
+            Claim::FirstStartInterrupted { at } => {
+                has_failed_restart(*at) && !self.before(self.step.seq).any(is_ready)
+            }
+            &Claim::ServedAsOldLeader { op, term, leader, leader_term } => {
+                let own = self.model(self.node, self.step.seq);
+                let theirs = self.model(leader, first.seq + 1);
+                self.step.kind == EventKind::Request { node: self.node, id: op }
+                    && (own.is_leader() && own.term == Some(term))
+                    && (theirs.is_leader() && theirs.term == Some(leader_term))
+                    && term < leader_term
             }
             _ => false,
         })

@@ -1,0 +1,125 @@
+//! Evidence that only servers provide: their requests and responses, logs and readiness.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use squall_history::OpId;
+use squall_system::{DiskFault, Nanos, NodeId, NodeSet};
+use squall_trace::{Event, EventKind};
+
+use super::fact::{Claim, DisplayTime, Fact};
+use super::index::{Trace, node_of};
+use super::stall::repeated;
+use super::storage::disk_operation;
+
+/// The number of operations whose requests and responses are shown.
+const MAX_EXCHANGES: usize = 3;
+
+/// The number of different errors that are quoted.
+const MAX_ERRORS: usize = 3;
+
+/// The words that mark a log line as a problem, in groups of decreasing severity. Spaces stand for
+/// any punctuation. `e` and `w` are the levels of several logging libraries.
+const PROBLEM_WORDS: [&[&str]; 2] = [
+    &["error", "err", "e", "fatal", "panic", "exception", "severe", "crit"],
+    &["warn", "warning", "wrn", "w", "failed", "failure", "cannot", "unable", "timeout", "refused"],
+];
+
+/// Returns the last request and response of each of the last few `ops`, in order.
+pub(super) fn exchanges<'a>(trace: Trace<'a>, ops: &[OpId]) -> Vec<&'a Event> {
+    let last_exchange = |op: &OpId| {
+        let events = trace.of_operation(*op);
+        let is_request = |event: &Event| matches!(event.kind, EventKind::WireRequest { .. });
+        let response = events
+            .iter()
+            .copied()
+            .rfind(|event| matches!(event.kind, EventKind::WireResponse { .. }));
+        let request = events.iter().copied().rfind(|event| {
+            is_request(event)
+                && response.is_none_or(|response| {
+                    event.seq < response.seq && node_of(event) == node_of(response)
+                })
+        });
+        request.into_iter().chain(response)
+    };
+    super::sorted(ops.iter().rev().take(MAX_EXCHANGES).flat_map(last_exchange))
+}
+
+/// Returns the words of a log line that have no digits, which differ between its occurrences.
+fn constant_words(line: &str) -> Vec<String> {
+    let words = line.split(|c: char| !c.is_alphanumeric());
+    let words = words.filter(|word| !word.is_empty() && word.chars().all(char::is_alphabetic));
+    words.map(str::to_lowercase).collect()
+}
+
+/// Returns facts about the most severe and frequent problems that the `nodes` logged more than once
+/// between the time `start` and the event `end`. Each node gets its turn before another gets two.
+pub(super) fn repeated_errors(
+    trace: Trace<'_>,
+    nodes: NodeSet,
+    start: Nanos,
+    end: u64,
+) -> Vec<Fact> {
+    let mut groups: BTreeMap<(NodeId, Vec<String>), Vec<&Event>> = BTreeMap::new();
+    for event in trace.between(0..end).iter().filter(|event| event.at >= start) {
+        if let EventKind::Log { node: node @ 1..=NodeSet::MAX, program, text } = &event.kind
+            && program.is_empty()
+            && nodes.contains(*node)
+        {
+            groups.entry((*node, constant_words(text))).or_default().push(event);
+        }
+    }
+    let severity = |words: &[String]| {
+        PROBLEM_WORDS.iter().position(|marks| words.iter().any(|word| marks.contains(&&**word)))
+    };
+    let groups = groups.iter().filter(|(_, lines)| lines[0].at < lines[lines.len() - 1].at);
+    let mut problems: Vec<_> = groups
+        .filter_map(|((node, words), lines)| Some((severity(words)?, *node, words, lines)))
+        .collect();
+    problems.sort_by_key(|(severity, _, _, lines)| (*severity, Reverse(lines.len())));
+    let mut messages = BTreeSet::new();
+    problems.retain(|(_, _, words, _)| messages.insert(*words));
+    let mut quoted = BTreeSet::new();
+    let (first, others): (Vec<_>, Vec<_>) =
+        problems.into_iter().partition(|(_, node, ..)| quoted.insert(*node));
+    let chosen = first.into_iter().chain(others).take(MAX_ERRORS);
+    chosen.filter_map(|(.., lines)| repeated(lines)).collect()
+}
+
+/// Returns the log lines of a server before the event `end`, latest first.
+pub(super) fn log_lines(trace: Trace<'_>, node: NodeId, end: u64) -> impl Iterator<Item = &Event> {
+    trace.at(node, 0..end).rev().filter(|event| matches!(event.kind, EventKind::Log { .. }))
+}
+
+/// Returns a fact if one of the `nodes` has read bytes that bit rot had changed.
+pub(super) fn damage(trace: Trace<'_>, nodes: NodeSet, end: u64) -> Option<Fact> {
+    trace.between(0..end).iter().rev().find_map(|read| {
+        let EventKind::DamageRead { node: node @ 1..=NodeSet::MAX, path } = &read.kind else {
+            return None;
+        };
+        let rot = trace.at(*node, 0..read.seq).rfind(|event| {
+            matches!(&event.kind,
+                EventKind::DiskFault { what: DiskFault::BitRot, path: file, .. } if file == path)
+        });
+        let rot = rot.filter(|_| nodes.contains(*node))?;
+        let claim = Claim::ReadDamage { path: path.to_string(), at: DisplayTime(rot.at) };
+        Some(Fact::new(read, claim).citing([rot]))
+    })
+}
+
+/// Returns a fact if a server has been restarted, and has not become ready before the event `end`.
+/// The fact cites the last disk operations before the server went down.
+pub(super) fn failed_restart(trace: Trace<'_>, node: NodeId, end: u64) -> Option<Fact> {
+    let own = trace.at(node, 0..end);
+    let ready = own.clone().rfind(|event| matches!(event.kind, EventKind::Ready { .. }));
+    let mut later = own.filter(|event| ready.is_none_or(|ready| event.seq > ready.seq));
+    let stop = later.find(|event| event.kind.terminates_node())?;
+    let start = later.find(|event| matches!(event.kind, EventKind::Start { .. }))?;
+    let at = DisplayTime(stop.at);
+    let claim = match ready {
+        Some(_) => Claim::NeverRecovered { at },
+        None => Claim::FirstStartInterrupted { at },
+    };
+    let files = trace.at(node, 0..stop.seq).rev().filter(|event| disk_operation(event).is_some());
+    Some(Fact::new(stop, claim).citing(files.take(3)).citing([start]))
+}

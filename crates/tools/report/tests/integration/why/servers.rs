@@ -1,0 +1,176 @@
+//! Tests of the explanations for systems that report no Raft events, such as servers.
+
+use squall_history::OpId;
+use squall_report::why::Explanation;
+use squall_system::{DiskFault, EffectKind, HaltReason, Op, RaftEvent, ReadPath, Role};
+use squall_trace::{CrashKind, EventKind, SystemContract};
+
+use crate::why::builder::TraceBuilder;
+
+const WRITE: OpId = OpId { client: 1, number: 1 };
+const READ: OpId = OpId { client: 1, number: 2 };
+
+fn servers(count: u64) -> TraceBuilder {
+    let mut trace = TraceBuilder::default();
+    let contract = Box::new(SystemContract { has_operator: true, ..SystemContract::default() });
+    trace.add(EventKind::Contract { contract });
+    for node in 1..=count {
+        trace.start(node, 0);
+    }
+    trace
+}
+
+fn claims(explanation: &Explanation) -> Vec<&'static str> {
+    explanation.findings.iter().map(|fact| fact.claim.name()).collect()
+}
+
+/// Runs a script with one step for each word, and explains why the read that follows it has missed
+/// the write. `put` invokes the write, `ok` acknowledges it, and the other words act on n1's disk.
+fn lost_write(mut trace: TraceBuilder, script: &str) -> Explanation {
+    let mut written = 0;
+    for step in script.split_whitespace() {
+        let (verb, path) = step.split_once(':').unwrap_or((step, ""));
+        match verb {
+            "put" => trace.invoke(WRITE, Op::Put { key: "x".into(), value: "1".into() }, 1),
+            "ok" => {
+                // Time has passed, so the reply is not an immediate one.
+                let timer = trace.add(EventKind::Timer { node: 1, timer: "wake".into() });
+                trace.because(timer);
+                written = trace.respond(WRITE, 1, ReadPath::Log, 0);
+                written
+            }
+            "create" => trace.disk(1, EffectKind::Create, path),
+            "write" => trace.disk(1, EffectKind::Write, path),
+            "rename" => trace.disk(1, EffectKind::Rename, path),
+            "begin-sync" => trace.add(EventKind::SyncStart { node: 1, path: path.into() }),
+            "sync" => trace.disk(1, EffectKind::Sync, path),
+            "sync-dir" => trace.disk(1, EffectKind::SyncDir, path),
+            "rot" => trace.disk_fault(1, DiskFault::BitRot),
+            "read-rot" => trace.add(EventKind::DamageRead { node: 1, path: "wal/1.wal".into() }),
+            "power" | "kill" => {
+                trace.crash(1, if verb == "kill" { CrashKind::Kill } else { CrashKind::Power });
+                trace.start(1, 1)
+            }
+            _ => panic!("unknown step {step}"),
+        };
+    }
+    trace.invoke(READ, Op::Get { key: "x".into() }, 1);
+    trace.add(EventKind::WireRequest { node: 1, id: READ, text: "GET /x".into() });
+    let text = format!("404 {} not found", "padding ".repeat(40));
+    trace.add(EventKind::WireResponse { node: 1, id: READ, text: text.into() });
+    let missed = trace.respond(READ, 1, ReadPath::Log, 0);
+    trace.violation("linearizable", "stale-read", &[written, missed], &[WRITE, READ]);
+    trace.verified()
+}
+
+#[test]
+fn missing_sync_is_distinguished_from_a_reply_that_overtook_it() {
+    for (script, claim) in [
+        ("put write:wal ok power", "AnsweredWithoutSync"),
+        ("put write:wal ok begin-sync:wal power", "AnsweredWithoutSync"),
+        ("put write:wal begin-sync:wal ok power", "AnsweredDuringSync"),
+        ("put write:wal begin-sync:wal ok kill power power", "AnsweredDuringSync"),
+        ("put ok kill", "AnsweredBeforeWriting"),
+        ("create:d/wal put write:d/wal sync:d/wal ok power", "UnsyncedName"),
+    ] {
+        assert_eq!(claims(&lost_write(servers(1), script)), [claim], "{script}");
+    }
+}
+
+#[test]
+fn changes_that_the_write_did_not_depend_on_are_not_blamed() {
+    for script in [
+        "put write:wal ok kill",
+        "put write:wal ok sync:wal power",
+        "write:index put write:wal sync:wal ok power",
+        "put write:index write:wal sync:wal ok power",
+        "put write:wal sync:wal write:wal begin-sync:wal ok power",
+        "create:t/wal sync-dir:t rename:t>d sync-dir: put write:d/wal sync:d/wal ok power",
+        "put write:wal sync:wal ok rot kill",
+    ] {
+        let script = format!("create:wal sync-dir: {script}");
+        let explanation = lost_write(servers(1), &script);
+        assert_eq!(claims(&explanation), [""; 0], "{script}");
+        assert!(explanation.summary(80).contains("n1  crashes"), "{script}");
+    }
+}
+
+#[test]
+fn damage_is_named_once_the_node_has_read_it() {
+    let script =
+        "create:wal sync-dir: put write:wal sync:wal write:index ok rot kill read-rot power";
+    assert_eq!(claims(&lost_write(servers(1), script)), ["ReadDamage"]);
+}
+
+#[test]
+fn summary_quotes_the_decisive_exchange_on_one_line_each() {
+    let explanation = lost_write(servers(1), "put write:wal ok power");
+    let summary = explanation.summary(78);
+    let response = summary.lines().find(|line| line.starts_with("  c1.2 < n1  404 "));
+    assert!(summary.contains("  c1.2 > n1  GET /x\n"), "{summary}");
+    assert!(response.is_some_and(|line| line.ends_with("not found")), "{summary}");
+    assert_eq!(explanation.render(None).matches("padding").count(), 40);
+}
+
+#[test]
+fn stale_read_from_a_replaced_leader_names_its_successor() {
+    let mut trace = servers(3);
+    trace.add(EventKind::Role { node: 1, role: Role::Leader, term: Some(2) });
+    trace.add(EventKind::Role { node: 2, role: Role::Leader, term: Some(3) });
+    assert_eq!(claims(&lost_write(trace, "put ok")), ["ServedAsOldLeader"]);
+}
+
+#[test]
+fn stale_read_from_a_node_that_has_applied_nothing_is_explained() {
+    let mut trace = TraceBuilder::cluster(2);
+    trace.invoke(WRITE, Op::Put { key: "x".into(), value: "1".into() }, 1);
+    let committed = trace.raft_event(1, RaftEvent::Commit { index: 4 });
+    trace.because(committed);
+    trace.respond(WRITE, 1, ReadPath::Log, 4);
+    trace.invoke(READ, Op::Get { key: "x".into() }, 2);
+    trace.respond(READ, 2, ReadPath::Local, 0);
+    assert_eq!(claims(&trace.explain(&[WRITE, READ])), ["ReadBeforeApplying"]);
+}
+
+#[test]
+fn stall_quotes_repeated_errors_and_shows_the_faults() {
+    let mut trace = servers(2);
+    trace.crash(2, CrashKind::Kill);
+    let mut log = |text: String| {
+        trace.add(EventKind::Log { node: 1, program: "".into(), text: text.into() });
+    };
+    log("00:00:00 [ERROR] happens only once".to_owned());
+    for second in 1..=4 {
+        log(format!("00:00:0{second} [INFO] all is well"));
+        log(format!("00:00:0{second} [ERROR] no route to peer, attempt {second}"));
+    }
+    trace.violation("liveness", "no-leader", &[], &[]);
+    let summary = trace.verified().summary(78);
+    assert!(summary.contains("n1, 4 times: [ERROR] no route to peer, attempt 4"), "{summary}");
+    assert!(!summary.contains("once") && !summary.contains("well"), "{summary}");
+    assert!(summary.contains("n2  crashes"), "{summary}");
+}
+
+#[test]
+fn exit_during_recovery_is_traced_to_the_crash_but_not_to_unsynced_files() {
+    for (was_ready, is_ready_again, expected) in [
+        (false, false, &["FirstStartInterrupted"][..]),
+        (true, false, &["NeverRecovered"]),
+        (true, true, &[]),
+    ] {
+        let mut trace = servers(1);
+        if was_ready {
+            trace.add(EventKind::Ready { node: 1 });
+        }
+        trace.disk(1, EffectKind::Write, "db");
+        trace.disk(1, EffectKind::Write, "wal");
+        trace.crash(1, CrashKind::Power);
+        trace.start(1, 1);
+        if is_ready_again {
+            trace.add(EventKind::Ready { node: 1 });
+        }
+        let detail = "index out of range".into();
+        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Inconsistent, detail });
+        assert_eq!(claims(&trace.explain(&[])), expected);
+    }
+}
