@@ -5,9 +5,25 @@ function renderState(page) {
   const { run, cursor } = page;
   find('#cluster').hidden = !run.about.nodes.length;
   find('#moment').textContent = cursor < 0 ? 'the start' : preciseTime(run.time[cursor]);
+  page.knownColumns ??= findKnownColumns(run);
+  document.querySelectorAll('#state thead th:not(:first-child)').forEach((cell, at) => (cell.hidden = !page.knownColumns[at]));
   const rows = run.about.nodes.map((id) => rowOfState(page, id, stateAfter(run, id, cursor)));
   find('#state tbody').replaceChildren(...rows);
   renderLogs(page);
+}
+
+/** Returns, for each column of the table of nodes, whether any of its values is ever known. */
+function findKnownColumns(run) {
+  const states = [...run.nodes.values()].flat();
+  const isKnown = [
+    () => true,
+    ({ term }) => Number.isInteger(term),
+    ({ commit }) => Number.isInteger(commit),
+    ({ applied }) => Number.isInteger(applied),
+    ({ last }) => last,
+    ({ up, error, synced }) => !up || error || Number.isInteger(synced),
+  ];
+  return isKnown.map((test) => states.some(test));
 }
 
 function rowOfState(page, id, state) {
@@ -24,6 +40,7 @@ function rowOfState(page, id, state) {
     }
     if (before && before[at] !== text) cell.className = 'changed';
     if (at === 5 && state && (!state.up || state.error)) cell.classList.add('warn');
+    cell.hidden = !page.knownColumns[at];
     row.append(cell);
   });
   page.shown.set(id, cells);
@@ -33,10 +50,10 @@ function rowOfState(page, id, state) {
 /** Returns the texts of a node's row. A value that the system doesn't report is shown as `?`. */
 function cellsOf(state) {
   const names = { leader: '★ leader', 'pre-candidate': 'pre-cand.' };
-  const role = state.up ? names[state.role] ?? state.role ?? '?' : '✖ down';
+  const role = state.up ? names[state.role] ?? state.role ?? 'running' : '✖ down';
   const missing = unsynced(state);
   const disk = !state.up ? state.down : state.error ? `failed: ${state.error}`
-    : missing > 0 ? `${missing} unsynced` : missing === undefined ? '?' : 'synced';
+    : missing > 0 ? `${missing} unsynced` : missing === undefined ? '' : 'synced';
   return [state.removed ? `${role} (removed)` : role, ...[state.term, state.commit, state.applied, state.last?.[0]].map((value) => String(value ?? '?')), disk];
 }
 

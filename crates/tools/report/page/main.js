@@ -38,7 +38,8 @@ function exposeApi(page) {
       const { pen, points, disk } = page.drawn;
       const ticks = page.axis.marks(page.from, page.to, pen.right - pen.left).map(([at, text]) => [pen.x(at), text]);
       const { latency, throughput } = page.overview ?? {};
-      return { labels: pen.placed, ticks, points, disk, latency, throughput, shaded: faultPeriods(page.run), lanes: [...pen.clients.keys()] };
+      return { labels: pen.placed, ticks, points, disk, latency, throughput, shaded: faultPeriods(page.run), lanes: [...pen.clients.keys()],
+        programs: page.run.programs.length };
     },
     xOf: (seq) => page.drawn.pen.xOf(posOfSeq(page.run, seq)),
     show: (from, to) => page.show(page.axis.ofTime(from), page.axis.ofTime(to)),
@@ -54,6 +55,8 @@ async function main() {
   const page = new Page(readRun(await unpack(find('#run').textContent)));
   renderHeader(page);
   renderWhy(page);
+  renderRecipe(page);
+  renderServer(page);
   renderFaults(page);
   renderClients(page);
   renderLegend(page);

@@ -71,7 +71,7 @@ function renderWhy(page) {
   const sections = why.sections.filter(({ facts }) => !facts.every(isStep));
   find('#reasons').append(...property, ...sections.map(({ title, facts }) => {
     const section = element('details');
-    section.open = title === 'Timeline';
+    section.open = /^(Timeline|Requests|Errors)/.test(title);
     section.append(element('summary', title), eventList(page, facts.map(factRow)));
     return section;
   }));

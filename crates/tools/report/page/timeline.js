@@ -4,6 +4,7 @@
 /** The width of the left margin that holds the lane names, in pixels. */
 const GUTTER = 76;
 const FAULT_ROWS_MAX = 4;
+const OPERATOR_HEIGHT = 30;
 
 function drawTimeline(page) {
   const { run, canvas, stage } = page;
@@ -13,15 +14,17 @@ function drawTimeline(page) {
   const faults = rowsOfFaults(probe, FAULT_ROWS_MAX);
   const faultsEnd = 26 + faults.count * 18;
   const top = faultsEnd + (run.about.violation ? 24 : 4);
-  const room = stage.clientHeight - top - 10;
+  const operatorHeight = run.programs.length ? OPERATOR_HEIGHT : 0;
+  const room = stage.clientHeight - top - 10 - operatorHeight;
   const [gap, step] = heightsOf(room, run.about.nodes.length, clients.length);
   const nodesEnd = top + gap * run.about.nodes.length;
-  const height = Math.max(stage.clientHeight, nodesEnd + clients.length * step + 8);
+  const height = Math.max(stage.clientHeight, nodesEnd + operatorHeight + clients.length * step + 8);
 
   const pen = new Pen(canvas, page, height);
   const order = page.nodeOrder();
   pen.nodes = new Map(order.map((id, at) => [id, { y: top + gap * (at + 0.45) }]));
-  pen.clients = new Map(clients.map((id, at) => [id, { y: nodesEnd + step * (at + 0.65) }]));
+  pen.clients = new Map(clients.map((id, at) => [id, { y: nodesEnd + operatorHeight + step * (at + 0.65) }]));
+  pen.operator = operatorHeight ? [['operator', { y: nodesEnd + operatorHeight * 0.65 }]] : [];
   pen.hasRoomyLanes = step >= 46;
   drawAxis(pen);
   drawFaults(pen, faults, 26, nodesEnd);
@@ -34,6 +37,7 @@ function drawTimeline(page) {
   drawPartitionLines(pen, pen.nodes);
   page.drawn = { pen, disk, points: 0, messages: drawMessages(pen, run.about.nodes.map((id) => pen.nodes.get(id))) };
   drawDiskFaults(pen, pen.nodes);
+  for (const [, { y }] of pen.operator) drawOperatorLane(pen, y);
   drawOperations(pen);
   drawHits(pen);
   drawViolation(pen, pen.nodes, top - 14);
@@ -82,7 +86,7 @@ function drawNames(pen) {
   const { run } = page;
   const sides = sidesAt(run, page.cursor);
   c.textBaseline = 'middle';
-  for (const [id, { y }] of [...pen.nodes, ...pen.clients]) {
+  for (const [id, { y }] of [...pen.nodes, ...pen.operator, ...pen.clients]) {
     const isNamed = page.isMarked(id);
     c.font = `${isNamed ? '700' : '500'} 13px ${SANS}`;
     c.fillStyle = isNamed ? ink.bad : ink.ink;

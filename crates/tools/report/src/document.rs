@@ -19,6 +19,7 @@ use squall_trace::{Event, EventKind, Violation, format_hash, text, write_line};
 use crate::elide::{MAX_REPORT_EVENTS, elide_events};
 use crate::input::ReportInput;
 use crate::state::{NodeState, StateTable};
+use crate::steps::{describe_steps, logged_version};
 use crate::why::{ExplainTarget, explain_failure};
 
 /// The work limit for the linearizability search that finds a counterexample to draw. The verdict
@@ -54,6 +55,9 @@ pub(crate) fn build_document(input: &ReportInput) -> String {
             count += 1;
         }
     }
+    let failed = input.violations.first().filter(|_| input.history.is_none());
+    let until_failure = input.events.get(..=last).unwrap_or_default();
+    about["steps"] = failed.map(|found| describe_steps(until_failure, found)).into();
     about["logs"] = log_records(input, &elided.keep);
     about["complete"] = elided.keep.iter().take_while(|keep| **keep).count().into();
     about["elided"] = elided.banner.into();
@@ -123,6 +127,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         "hash": input.hash.map(|hash| format_hash(hash)[..12].to_owned()),
         "nodes": (1..=header.map_or(0, |header| header.nodes)).map(|id| format!("n{id}")).collect::<Vec<_>>(),
         "clients": clients(&input.events),
+        "version": logged_version(&input.events),
         "timed": input.is_timed,
         "reproduce": input.commands.reproduce,
         "why": explanation(input),

@@ -76,6 +76,7 @@ fn is_frequent(kind: &EventKind) -> bool {
         ),
         EventKind::Disk { error, .. } => error.is_none(),
         EventKind::SyncStart { .. }
+        | EventKind::Log { .. }
         | EventKind::WriteBack { .. }
         | EventKind::Send { .. }
         | EventKind::Receive { .. }

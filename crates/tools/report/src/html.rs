@@ -22,7 +22,7 @@ const STYLE: &str = include_str!("../page/page.css");
 
 /// The JavaScript files of the report, which are concatenated into one module in this order.
 /// Top-level code in each file may refer only to earlier files.
-const SCRIPT: [&str; 19] = [
+const SCRIPT: [&str; 20] = [
     include_str!("../page/format.js"),
     include_str!("../page/history.js"),
     include_str!("../page/run.js"),
@@ -39,6 +39,7 @@ const SCRIPT: [&str; 19] = [
     include_str!("../page/table.js"),
     include_str!("../page/panel.js"),
     include_str!("../page/cluster.js"),
+    include_str!("../page/server.js"),
     include_str!("../page/page.js"),
     include_str!("../page/input.js"),
     include_str!("../page/main.js"),

@@ -24,6 +24,7 @@ pub mod input;
 pub mod lanes;
 mod perfetto;
 mod state;
+mod steps;
 pub mod why;
 
 #[cfg(feature = "html")]

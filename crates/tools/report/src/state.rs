@@ -208,7 +208,7 @@ impl StateTable {
     }
 
     /// Formats the table as text: the time `at`, then one row per node, then the active faults.
-    /// A `?` stands for a value that the system doesn't report.
+    /// A `?` stands for an unknown value, and a column without any known value is omitted.
     #[must_use]
     pub fn render(&self, at: Nanos) -> String {
         let partition = self.faults.values().rfind(|(kind, _)| *kind == FaultKind::Partition);
@@ -264,12 +264,15 @@ impl NodeState {
     }
 }
 
-/// Formats `rows` as left-aligned columns, without trailing whitespace.
+/// Formats a heading and its `rows` as left-aligned columns, without trailing whitespace and without
+/// the columns in which every value is `?`.
 fn format_columns<const N: usize>(rows: &[[String; N]]) -> String {
     let width =
         |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let is_known = |column: usize| rows.len() < 2 || rows[1..].iter().any(|row| row[column] != "?");
     let line = |row: &[String; N]| {
-        let cells = row.iter().enumerate().map(|(at, cell)| format!("{cell:<0$}  ", width(at)));
+        let cells = row.iter().enumerate().filter(|(at, _)| is_known(*at));
+        let cells = cells.map(|(at, cell)| format!("{cell:<0$}  ", width(at)));
         String::from_iter(cells).trim_end().to_owned() + "\n"
     };
     rows.iter().map(line).collect()
@@ -440,7 +443,8 @@ fault f1 (partition): {n1 n2}|{n3}
         let text = table.render(0);
         let row: Vec<&str> =
             text.lines().nth(2).expect("n1 has a row").split_whitespace().collect();
-        assert_eq!(row, ["n1", "running", "?", "?", "4", "?", "?", "0", "-"]);
+        assert_eq!(row, ["n1", "running", "4", "0", "-"]);
+        assert!(text.contains("node  role     applied  restarts"), "{text}");
     }
 
     #[test]

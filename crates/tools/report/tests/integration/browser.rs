@@ -480,3 +480,31 @@ fn report_opens_on_the_span_from_cause_to_symptom() {
     );
     assert_eq!(evaluate("span", &input, &script), true);
 }
+
+#[test]
+#[ignore = "needs Chromium"]
+fn report_of_a_server_has_its_setup_and_logs_but_no_unknown_columns() {
+    let reports = squall_system::RaftEventKinds::NONE;
+    let log = |node, text: &str| EventKind::Log { node, program: "".into(), text: text.into() };
+    let kinds = [
+        EventKind::Start { node: 1, incarnation: 0, reports },
+        EventKind::ConfigFile { node: 1, path: "kv.ini".into(), text: "sync=never".into() },
+        EventKind::Launch { node: 1, command: vec!["kv".into()], environment: vec!["A=1".into()] },
+        log(1, "kv version 2.7"),
+        EventKind::ProgramStart { program: "init".into(), about: 0 },
+        log(0, "initializing"),
+    ];
+    let event = |(seq, kind)| Event { seq, at: seq * 1_000_000, cause: Event::NO_CAUSE, kind };
+    let events = (0..).zip(kinds).map(event).collect();
+    let input = ReportInput { events, violations: Vec::new(), ..failing() };
+    let mut browser = Browser::start("server");
+    browser.open(&write(&input, "server"), "");
+    let panel = browser.evaluate("document.querySelector('#server').textContent").to_string();
+    for expected in ["version as: kv version 2.7", "A=1 kv", "sync=never", "initializing"] {
+        assert!(panel.contains(expected), "{expected} is not in {panel}");
+    }
+    assert_eq!(browser.evaluate("squall.draw().programs"), 1);
+    let cells = "document.querySelectorAll('#state tbody td:not([hidden])').length";
+    assert_eq!(browser.evaluate(cells), 1);
+    assert_eq!(browser.errors, [""; 0]);
+}

@@ -1,0 +1,71 @@
+// The parts of a report that only a server has: its command lines, configuration and logs, and the
+// lane of the operator's machine.
+
+/** The number of lines before the violation that the side panel shows of each node's log. */
+const LOG_LINES_MAX = 200;
+
+/** Creates a collapsed section that holds preformatted text. */
+function textSection(title, text) {
+  const section = element('details', undefined, { class: 'text' });
+  section.append(element('summary', title), element('pre', text));
+  return section;
+}
+
+/** Renders the steps for a bug report. */
+function renderRecipe({ run }) {
+  const { steps } = run.about;
+  find('#recipe').hidden = !steps;
+  find('#recipe pre').textContent = steps ?? '';
+  find('#recipe button').addEventListener('click', async () => {
+    await navigator.clipboard?.writeText(steps);
+    find('#recipe button').textContent = 'Copied';
+  });
+}
+
+/** Renders the server's version, and each node's command lines, configuration files and log. */
+function renderServer({ run }) {
+  const { about, events } = run;
+  const launches = events.filter(({ k }) => k === 'server.launch');
+  find('#server').hidden = !launches.length;
+  const lines = events.filter(({ k }) => k === 'log.line');
+  if (about.version) find('#server').append(paragraph(`The server logs its version as: \`${about.version}\``));
+  const until = about.violation?.at ?? Infinity;
+  for (const id of [...about.nodes, undefined]) {
+    const own = ({ node }) => node === id;
+    const commands = launches.filter(own).map(({ environment, command }) => [...environment, ...command].join(' '));
+    const files = events.filter((event) => event.k === 'server.config' && own(event)).map(({ file, text }) => `# ${file}\n${text}`);
+    const setup = [...new Set(commands), ...files].join('\n\n');
+    if (setup) find('#server').append(textSection(`Command line and configuration of ${id}`, setup));
+    const log = lines.filter((line) => own(line) && line.t <= until);
+    const shown = log.slice(-LOG_LINES_MAX).map(({ t, program, text }) => `${shortTime(t)} ${program ? `${program}: ` : ''}${text}`);
+    if (log.length > shown.length) shown.unshift(`(search for k:log to see the ${log.length - shown.length} earlier lines)`);
+    if (log.length) find('#server').append(textSection(`Log of ${id ?? 'the operator'}`, shown.join('\n')));
+  }
+}
+
+/** Returns the runs of the operator's programs, with the positions at which they start and end. */
+function readPrograms(events) {
+  const programs = [];
+  events.forEach(({ k, node, program, succeeded }, pos) => {
+    if (k === 'program.start') programs.push({ name: program, begin: pos, end: -1 });
+    const running = k === 'program.exit' && !node && programs.find(({ name, end }) => name === program && end < 0);
+    if (running) Object.assign(running, { end: pos, succeeded });
+  });
+  return programs;
+}
+
+/** Draws a bar for each run of one of the operator's programs. */
+function drawOperatorLane(pen, y) {
+  const { c, ink } = pen;
+  const { run } = pen.axis;
+  pen.line(ink.line, 1, [], [pen.left, y], [pen.right, y]);
+  for (const { name, begin, end, succeeded } of run.programs) {
+    const from = pen.xOf(begin);
+    const to = pen.xOf(end < 0 ? run.count - 1 : end);
+    if (to < pen.left || from > pen.right) continue;
+    c.fillStyle = end < 0 ? ink.unknown : succeeded ? ink.pick : ink.failed;
+    c.fillRect(from, y - 3, Math.max(3, to - from), 6);
+    const text = succeeded === false ? `${name} failed` : name;
+    pen.label(text, Math.max(from, pen.left) + 2, y - 10, { color: ink.soft, size: 10, rank: 15 });
+  }
+}

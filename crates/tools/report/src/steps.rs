@@ -1,0 +1,183 @@
+//! Describes a failure as numbered steps in plain text, for a bug report.
+//!
+//! The reader may not have Squall, so the steps consist of what a person could do to a real cluster:
+//! start a node, send a request, cut the power.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use squall_history::OpId;
+use squall_trace::text::{actor_name, describe_event, format_time};
+use squall_trace::{Event, EventKind, FaultKind, Violation};
+
+/// The number of operations up to which all of them are steps.
+const MAX_OPERATIONS: usize = 20;
+
+/// The maximum number of steps. The earliest ones are omitted.
+const MAX_STEPS: usize = 100;
+
+/// Returns the steps that lead to `violation`. `events` must end with the failure.
+pub(crate) fn describe_steps(events: &[Event], violation: &Violation) -> String {
+    let invoked = events.iter().filter_map(|event| match event.kind {
+        EventKind::Invoke { id, .. } => Some(id),
+        _ => None,
+    });
+    let all: BTreeSet<OpId> = invoked.collect();
+    let mut shown = all.clone();
+    if all.len() > MAX_OPERATIONS {
+        shown.retain(|op| violation.ops.contains(op));
+    }
+    let has_wire = events.iter().any(|event| matches!(event.kind, EventKind::WireRequest { .. }));
+    let steps = events.iter().filter_map(|event| {
+        let is_shown = event.kind.subject().op.is_some_and(|op| shown.contains(&op));
+        let step = match &event.kind {
+            EventKind::WireRequest { node, text, .. } if is_shown => {
+                format!("Send n{node}: {}", text.trim_end())
+            }
+            EventKind::WireResponse { node, text, .. } if is_shown => {
+                format!("n{node} responds: {}", text.trim_end())
+            }
+            EventKind::Invoke { .. } | EventKind::Return { .. } if is_shown && !has_wire => {
+                sentence(event)
+            }
+            EventKind::Launch { node, command, .. } => {
+                format!("Run on n{node}: {}", command.join(" "))
+            }
+            // The crash itself says more than the fault that causes it.
+            EventKind::FaultStart { kind: FaultKind::Crash, .. }
+            | EventKind::FaultEnd { kind: FaultKind::Crash, .. } => return None,
+            EventKind::Start { incarnation: 1.., .. }
+            | EventKind::FaultStart { .. }
+            | EventKind::FaultEnd { .. }
+            | EventKind::DiskFault { .. }
+            | EventKind::AdminInvoke { .. }
+            | EventKind::ProgramStart { .. } => sentence(event),
+            kind if kind.terminates_node() => sentence(event),
+            _ => return None,
+        };
+        Some(format!("[{}] {step}", format_time(event.at)))
+    });
+    let steps: Vec<String> = steps.collect();
+    let skipped = steps.len().saturating_sub(MAX_STEPS);
+    let mut text = String::new();
+    if let Some(version) = logged_version(events) {
+        let _ = writeln!(text, "Version, from the log: {version}\n");
+    }
+    for (number, step) in (1..).zip(&steps[skipped..]) {
+        let _ = writeln!(text, "{number}. {}", step.replace('\n', "\n   "));
+    }
+    let _ = writeln!(text, "\nResult ({}): {}", violation.signature(), violation.message);
+    let others = all.len() - shown.len();
+    if skipped + others > 0 {
+        let _ = writeln!(
+            text,
+            "\nOmitted: {skipped} earlier steps and {others} other operations. A report of the \
+             shrunk run has fewer."
+        );
+    }
+    for event in events {
+        if let EventKind::ConfigFile { node: 1, path, text: contents } = &event.kind {
+            let _ = writeln!(
+                text,
+                "\n{path} on n1:\n\n    {}",
+                contents.trim_end().replace('\n', "\n    ")
+            );
+        }
+    }
+    text
+}
+
+/// Returns the first line in which a server logs the word "version" and then a number such as 3.4.
+pub(crate) fn logged_version(events: &[Event]) -> Option<&str> {
+    let starts_with_number = |text: &str| {
+        let number = text.trim_start_matches(|c: char| c == 'v' || !c.is_alphanumeric());
+        let major = number.split_once('.').map(|(major, _)| major);
+        major.is_some_and(|major| major.parse::<u32>().is_ok())
+    };
+    events.iter().find_map(|event| {
+        let EventKind::Log { node: 1.., program, text } = &event.kind else { return None };
+        let has_version = text.to_lowercase().split("version").skip(1).any(starts_with_number);
+        (program.is_empty() && has_version).then(|| text.trim())
+    })
+}
+
+fn sentence(event: &Event) -> String {
+    match actor_name(&event.kind).as_str() {
+        "--" => describe_event(&event.kind),
+        "op" => format!("The operator {}", describe_event(&event.kind)),
+        actor => format!("{actor} {}", describe_event(&event.kind)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use squall_system::Op;
+    use squall_trace::CrashKind;
+
+    use super::*;
+
+    fn steps(operations: u64) -> String {
+        let log = |text: &str| EventKind::Log { node: 1, program: "".into(), text: text.into() };
+        let command = vec!["kv".to_owned(), "--fast".to_owned()];
+        let mut kinds = vec![
+            EventKind::ConfigFile { node: 1, path: "kv.ini".into(), text: "a=1\nb=2\n".into() },
+            EventKind::Launch { node: 1, command, environment: Vec::new() },
+            log("checking the version of the data"),
+            log("kv Version: 'v1.7.3'"),
+        ];
+        for number in 1..=operations {
+            let id = OpId { client: 1, number };
+            kinds.extend([
+                EventKind::Invoke { id, op: Box::new(Op::Delete { key: "x".into() }) },
+                EventKind::WireRequest { node: 1, id, text: format!("DELETE /{number}").into() },
+                EventKind::WireResponse { node: 1, id, text: "200".into() },
+            ]);
+        }
+        let how = CrashKind::Kill;
+        kinds.push(EventKind::Crash {
+            node: 1,
+            how,
+            fault: 1,
+            during: None,
+            lost_bytes: 0,
+            torn_writes: 0,
+        });
+        let event = |(seq, kind)| Event { seq, at: 0, cause: Event::NO_CAUSE, kind };
+        let events: Vec<Event> = (0..).zip(kinds).map(event).collect();
+        let violation = Violation {
+            check: "sut".into(),
+            kind: "halt".to_owned(),
+            message: "n1 halted".to_owned(),
+            ops: vec![OpId { client: 1, number: operations }],
+            ..Violation::default()
+        };
+        describe_steps(&events, &violation)
+    }
+
+    #[test]
+    fn steps_have_the_version_the_requests_and_the_configuration() {
+        let expected = "\
+Version, from the log: kv Version: 'v1.7.3'
+
+1. [0.000s] Run on n1: kv --fast
+2. [0.000s] Send n1: DELETE /1
+3. [0.000s] n1 responds: 200
+4. [0.000s] n1 crashes: killed (fault f1)
+
+Result (sut/halt): n1 halted
+
+kv.ini on n1:
+
+    a=1
+    b=2
+";
+        assert_eq!(steps(1), expected);
+    }
+
+    #[test]
+    fn long_run_lists_only_the_cited_operations_and_says_so() {
+        let text = steps(30);
+        assert!(text.contains("2. [0.000s] Send n1: DELETE /30\n"), "{text}");
+        assert!(text.contains("29 other operations"), "{text}");
+    }
+}
