@@ -139,3 +139,38 @@ fn checked_in_server_schema_is_current() {
     let is_current = std::fs::read_to_string(path).is_ok_and(|saved| saved == schema);
     assert!(is_current, "run with SQUALL_RECORD=1");
 }
+
+#[test]
+fn saved_run_works_from_another_directory_and_break_at_writes_a_core_file() {
+    let tmp = directory("server-core", |text| text);
+    let short = "about = 'Short.'\ncluster = { nodes = 1, clients = 1 }\nlimits.duration = '100ms'";
+    tmp.write("s.toml", short);
+    let run = ["run", "s.toml", "--sut=server:raftkv.toml", "--seed=1", "--trace=runs/t.jsonl"];
+    assert_eq!(tmp.run(&run).code, 0);
+    let elsewhere = TestDir::empty("server-core-elsewhere");
+    // The cached trial saves most of this test's time.
+    std::fs::rename(tmp.path(".squall"), elsewhere.path(".squall")).expect("cannot move the cache");
+    let trace = tmp.path("runs/t.jsonl");
+    let trace = trace.to_str().expect("the path is UTF-8");
+    let launches = elsewhere.run(&["inspect", trace, "k:server.launch"]).stdout;
+    assert!(launches.contains("raftkv-fixture --id=1"), "{launches}");
+    let responses = elsewhere.run(&["inspect", trace, "k:wire.response"]).stdout;
+    let seq = responses.split_whitespace().next().expect("the server has responded");
+
+    let result = elsewhere.run(&["replay", trace, "--break-at", seq]);
+    let path = format!(".squall/cores/n1-{seq}-100.core");
+    assert!(result.code == 0 && result.stderr.contains(&path), "{result:?}");
+    let core = std::fs::read(elsewhere.path(&path)).expect("the core file exists");
+    let number = |at: usize| u64::from_le_bytes(core[at..at + 8].try_into().unwrap()) as usize;
+    assert!(core.starts_with(b"\x7fELF") && core[16] == 4, "the type is ET_CORE");
+    // The arguments are at the top of the stack, which must be where its segment says.
+    let segments = usize::from(u16::from_le_bytes([core[56], core[57]]));
+    let has_arguments = (0..segments).rev().map(|index| number(32) + 56 * index).any(|header| {
+        let contents = &core[number(header + 8)..][..number(header + 32)];
+        contents.windows(8).rev().take(8192).any(|bytes| bytes == b"\0--id=1\0")
+    });
+    assert!(has_arguments);
+
+    let result = elsewhere.run(&["replay", trace, "--break-at", "0"]);
+    assert!(result.code == 2 && result.stderr.contains("no server is running"), "{result:?}");
+}

@@ -22,7 +22,7 @@ use squall_trace::{TraceHeader, Verdict};
 
 use crate::cli::args::OutputArgs;
 use crate::cli::context::Context;
-use crate::cli::execution::breakpoint::Breakpoint;
+use crate::cli::execution::breakpoint::{self, Breakpoint};
 use crate::cli::execution::case::{self, CaseOutcome};
 use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::rerun;
@@ -42,6 +42,7 @@ pub(crate) struct ReplayArgs {
     #[arg(value_name = "TARGET")]
     target: String,
     /// Under gdb or lldb, stop just before a node handles or produces the event with this number.
+    /// For a server binary, write a core file of the node at that event.
     #[arg(long, value_name = "SEQ")]
     break_at: Option<u64>,
     /// For a server binary, copy each node's data directory to DIR, at each of its starts and at
@@ -71,6 +72,12 @@ impl ReplayArgs {
         replay: impl FnOnce() -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         self.log.activate()?;
+        if let Some(seq) = self.break_at
+            && let Some(server) = context.systems.server(&run.plan.scenario, context.color)?
+        {
+            breakpoint::write_cores(&server, &run.plan, seq)?;
+            return logs::printing(replay);
+        }
         match self.break_at {
             Some(seq) => {
                 let found: Result<Breakpoint, String> =

@@ -21,6 +21,7 @@ use crate::cli::execution::case::{self, CaseOutcome};
 use crate::cli::execution::signals::Signals;
 use crate::cli::exit;
 use crate::cli::input::find;
+use crate::cli::input::registry::server::anchor_description;
 use crate::cli::input::registry::subprocess;
 use crate::cli::input::traces::{self, RecordedRun};
 use crate::cli::printing::output::{self, CommandError, Style};
@@ -300,6 +301,8 @@ fn verified_case(
 }
 
 fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandError> {
+    let mut case = case.clone();
+    anchor_description(&mut case.scenario, path);
     let mut text = case.to_toml();
     if !ranges.is_empty() {
         text.push_str(

@@ -7,6 +7,7 @@ use squall_sweep::PlannedScenario;
 use squall_trace::TraceHeader;
 
 use crate::cli::context::Context;
+use crate::cli::input::registry::server::locate_description;
 use crate::cli::input::signatures;
 use crate::cli::printing::invocation;
 use crate::cli::printing::output::{self, CommandError};
@@ -148,6 +149,9 @@ pub(crate) fn parse_case(
 ) -> Result<(Case, PlannedRun), CommandError> {
     let case = squall_scenario::parse_case_bytes(file, bytes, overrides);
     let mut case = case.map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
+    if !overrides.iter().any(|(key, _)| key == "sut") {
+        locate_description(&mut case.scenario, Path::new(file));
+    }
     if let Some((system, _)) = case.recorded.as_ref().and_then(|run| run.system.split_once(' ')) {
         context
             .systems
@@ -178,6 +182,7 @@ pub(crate) fn recorded_run(
 ) -> Result<PlannedRun, CommandError> {
     let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", file.display()));
     let mut plan = Plan::from_trace_header(header).map_err(bad)?;
+    locate_description(&mut plan.scenario, file);
     context.systems.name_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;
     let sut = context.systems.select(&plan.scenario, context.color)?;
     Ok(PlannedRun { sut, plan, overrides: header.overrides.clone() })

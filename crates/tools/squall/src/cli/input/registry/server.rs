@@ -119,3 +119,40 @@ fn save_trace(server: &Server, run: &TrialRun) -> Result<PathBuf, CommandError> 
     })?;
     Ok(path)
 }
+
+/// Makes the path of a server's description valid in the current directory. `saved` is the case or
+/// trace that `scenario` comes from.
+///
+/// A relative path was valid where the file was saved, which is usually the file's directory or one
+/// of its ancestors. The nearest of these that has the description wins.
+pub(crate) fn locate_description(scenario: &mut Scenario, saved: &Path) {
+    let Some(path) = relative_description(scenario) else { return };
+    let Some(found) = find_near(path, saved) else { return };
+    if path.canonicalize().ok() != found.canonicalize().ok() {
+        scenario.sut = Some(format!("{PREFIX}{}", found.display()));
+    }
+}
+
+/// Makes the path of a server's description absolute, if [`locate_description`] would not find it
+/// from `destination`.
+pub(crate) fn anchor_description(scenario: &mut Scenario, destination: &Path) {
+    let Some(path) = relative_description(scenario) else { return };
+    let Ok(absolute) = path.canonicalize() else { return };
+    let found = find_near(path, destination).and_then(|found| found.canonicalize().ok());
+    if found.as_ref() != Some(&absolute) {
+        scenario.sut = Some(format!("{PREFIX}{}", absolute.display()));
+    }
+}
+
+fn relative_description(scenario: &Scenario) -> Option<&Path> {
+    let path = Path::new(scenario.sut.as_ref()?.strip_prefix(PREFIX)?);
+    path.is_relative().then_some(path)
+}
+
+/// Looks for the relative `path` in the directory of `file` and in its ancestors.
+fn find_near(path: &Path, file: &Path) -> Option<PathBuf> {
+    let file = std::path::absolute(file).ok()?;
+    let directory = file.parent()?;
+    let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
+    directory.ancestors().map(|ancestor| ancestor.join(path)).find(|found| found.is_file())
+}
