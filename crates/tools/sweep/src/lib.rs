@@ -53,7 +53,7 @@ pub use html::render_html;
 pub use junit::render_junit;
 pub use knobs::enabled_knobs;
 pub use markdown::render_markdown;
-pub use merge::merge_records;
+pub use merge::{merge_available_records, merge_records};
 pub use plan::{
     BinaryInfo, ChunkSpec, ExpectedFailures, PlannedScenario, SweepPlan, SweepPlanError,
 };

@@ -29,7 +29,8 @@ use crate::text::format_reproduce_command;
 const NANOS_PER_BUCKET: u64 = FAILURE_TIME_BUCKET_MILLIS * 1_000_000;
 
 /// Merges the records of the requested chunks into a summary. `resume` is the command line to
-/// suggest if any of them are missing.
+/// suggest if any of them are missing. A chunk with a partial record counts as missing, but its
+/// runs and failures are included.
 ///
 /// # Panics
 ///
@@ -37,10 +38,35 @@ const NANOS_PER_BUCKET: u64 = FAILURE_TIME_BUCKET_MILLIS * 1_000_000;
 /// scenarios is invalid.
 #[must_use]
 pub fn merge_records(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> SweepSummary {
-    let plan = set.plan();
     let requested: BTreeSet<u64> = requested.iter().copied().collect();
     let missing: Vec<u64> =
-        requested.iter().copied().filter(|chunk| !set.contains(*chunk)).collect();
+        requested.iter().copied().filter(|chunk| !set.is_complete(*chunk)).collect();
+    let status = ChunkStatus {
+        planned: requested.len() as u64,
+        found: (requested.len() - missing.len()) as u64,
+        resume: (!missing.is_empty()).then(|| resume.to_owned()),
+        missing: to_ranges(&missing),
+    };
+    summarize(set, &requested, status)
+}
+
+/// Merges the complete and partial records that exist for the requested chunks, and reports no
+/// chunk as missing. This is the result of a sweep that is allowed to stop early.
+///
+/// # Panics
+///
+/// Panics in the same cases as [`merge_records`].
+#[must_use]
+pub fn merge_available_records(set: &RecordSet<'_>, requested: &[u64]) -> SweepSummary {
+    let available: BTreeSet<u64> =
+        requested.iter().copied().filter(|chunk| set.contains(*chunk)).collect();
+    let count = available.len() as u64;
+    let status = ChunkStatus { planned: count, found: count, resume: None, missing: Vec::new() };
+    summarize(set, &available, status)
+}
+
+fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus) -> SweepSummary {
+    let plan = set.plan();
     let expectations = set.expectations();
     let mut canary = None;
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
@@ -91,13 +117,8 @@ pub fn merge_records(set: &RecordSet<'_>, requested: &[u64], resume: &str) -> Sw
         canary,
         signatures: group_failures(plan, &findings, &expectations),
         unknowns: group_inconclusive(plan, &findings),
-        nondeterminism: nondeterminism(set, &requested, &findings),
-        chunks: ChunkStatus {
-            planned: requested.len() as u64,
-            found: (requested.len() - missing.len()) as u64,
-            resume: (!missing.is_empty()).then(|| resume.to_owned()),
-            missing: to_ranges(&missing),
-        },
+        nondeterminism: nondeterminism(set, requested, &findings),
+        chunks,
         scenarios,
     };
     summary.conclusion = summary.conclude();

@@ -467,6 +467,16 @@ impl SweepPlan {
         ChunkRecord::new(&self.plan, chunk, &planned.name, self.seed_at(work, from))
     }
 
+    /// Returns whether a record covers only the first seeds of its chunk. The self-test (canary)
+    /// is never partial, because it is meant to stop at its first failure.
+    #[must_use]
+    pub fn is_partial(&self, record: &ChunkRecord) -> bool {
+        match self.chunk_spec(record.footer.chunk) {
+            Some(ChunkSpec::Seeds { from, to, .. }) => record.footer.run < to - from,
+            Some(ChunkSpec::Canary) | None => false,
+        }
+    }
+
     /// Returns all chunk numbers in execution order. The self-test (canary) chunk comes first. The
     /// remaining chunks alternate between scenarios, so that a sweep that stops early still covers
     /// every scenario.

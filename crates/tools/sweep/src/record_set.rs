@@ -3,7 +3,11 @@
 //! A chunk can be run more than once, for example when a scheduler retries a job that was still
 //! alive. Identical records are merged. Conflicting records for the same chunk are retained as
 //! evidence of nondeterminism.
+//!
+//! If a time budget ends a chunk early, its record is partial: it covers a prefix of the chunk's
+//! seeds. A longer record of the same chunk replaces it.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{self, BufRead};
@@ -19,6 +23,8 @@ pub struct RecordSet<'a> {
     /// Each chunk's serialized record, compressed with zstd because a large sweep has tens of
     /// thousands of them.
     records: BTreeMap<u64, Box<[u8]>>,
+    /// The number of runs in each partial record.
+    partial_runs: BTreeMap<u64, u64>,
     /// Every distinct serialized record for each chunk whose records conflict.
     conflicting_chunks: BTreeMap<u64, BTreeSet<String>>,
     rejected_records: Vec<RejectedRecord>,
@@ -66,6 +72,7 @@ impl<'a> RecordSet<'a> {
         RecordSet {
             plan,
             records: BTreeMap::new(),
+            partial_runs: BTreeMap::new(),
             conflicting_chunks: BTreeMap::new(),
             rejected_records: Vec::new(),
             baseline: BTreeSet::new(),
@@ -156,7 +163,7 @@ impl<'a> RecordSet<'a> {
         let (planned, seeds) = self.plan.scenario_of_chunk(work);
         let run = record.footer.run;
         let fits = match work {
-            ChunkSpec::Seeds { .. } => run == seeds,
+            ChunkSpec::Seeds { .. } => (1..=seeds).contains(&run),
             ChunkSpec::Canary => run <= seeds,
         };
         if fits && record.footer.scenario == planned.name {
@@ -169,22 +176,44 @@ impl<'a> RecordSet<'a> {
         ))
     }
 
-    /// Adds a record without validating it against the plan. If the chunk already has a different
+    /// Adds a record without validating it against the plan. If it contradicts the chunk's current
     /// record, both are kept as evidence of nondeterminism.
     pub fn insert(&mut self, record: ChunkRecord) {
         let chunk = record.footer.chunk;
+        let runs = record.footer.run;
+        let is_partial = self.plan.is_partial(&record);
         let new = record.to_json_lines();
         let known = self.get(chunk);
         let old = known.as_ref().map(ChunkRecord::to_json_lines);
-        let conflicts = known.is_some_and(|known| without_text(known) != without_text(record));
-        // Keep the lexicographically smaller record, so that the result doesn't depend on arrival
-        // order.
-        if old.as_ref().is_none_or(|old| new < *old) {
+        // Keep the longer record, or else the lexicographically smaller one, so that the result
+        // doesn't depend on arrival order.
+        let is_better = known
+            .as_ref()
+            .zip(old.as_ref())
+            .is_none_or(|(known, old)| (Reverse(runs), &new) < (Reverse(known.footer.run), old));
+        let conflicts = known.is_some_and(|known| !self.agree(known, record));
+        if is_better {
             self.records.insert(chunk, compress(&new));
+            if is_partial {
+                self.partial_runs.insert(chunk, runs);
+            } else {
+                self.partial_runs.remove(&chunk);
+            }
         }
         if let Some(old) = old.filter(|_| conflicts) {
             self.conflicting_chunks.entry(chunk).or_default().extend([old, new]);
         }
+    }
+
+    /// Returns whether two records of a chunk can both come from deterministic runs.
+    fn agree(&self, one: ChunkRecord, other: ChunkRecord) -> bool {
+        let mut records = [one, other].map(without_text);
+        records.sort_by_key(|record| record.footer.run);
+        let [shorter, longer] = records;
+        if shorter.footer.run < longer.footer.run && self.plan.is_partial(&shorter) {
+            return longer.findings.starts_with(&shorter.findings);
+        }
+        shorter == longer
     }
 
     /// Returns the plan that the records belong to.
@@ -199,10 +228,22 @@ impl<'a> RecordSet<'a> {
         self.records.get(&chunk).map(|packed| decompress(packed))
     }
 
-    /// Returns whether the set has a record for a chunk.
+    /// Returns whether the set has a record for a chunk, even a partial one.
     #[must_use]
     pub fn contains(&self, chunk: u64) -> bool {
         self.records.contains_key(&chunk)
+    }
+
+    /// Returns whether the set has a record that covers all of a chunk.
+    #[must_use]
+    pub fn is_complete(&self, chunk: u64) -> bool {
+        self.contains(chunk) && !self.partial_runs.contains_key(&chunk)
+    }
+
+    /// Returns the number of runs in each partial record, by chunk.
+    #[must_use]
+    pub fn partial_runs(&self) -> &BTreeMap<u64, u64> {
+        &self.partial_runs
     }
 
     /// Returns each chunk that has conflicting records, with their serialized forms.

@@ -60,7 +60,9 @@ impl StopCondition {
     /// failure signatures as `--max-fail` allows.
     pub fn failure_limit_reached(&mut self, set: &RecordSet<'_>) -> bool {
         while self.cutoff.is_none()
-            && let Some(record) = self.order.get(self.prefix).and_then(|chunk| set.get(*chunk))
+            && let Some(&chunk) = self.order.get(self.prefix)
+            && set.is_complete(chunk)
+            && let Some(record) = set.get(chunk)
         {
             self.prefix += 1;
             if set.plan().chunk_spec(record.footer.chunk) == Some(ChunkSpec::Canary) {
@@ -85,11 +87,11 @@ impl StopCondition {
     #[must_use]
     pub fn missing_chunks(&self, set: &RecordSet<'_>) -> VecDeque<u64> {
         let rest = if self.cutoff.is_some() { &[] } else { &self.order[self.prefix..] };
-        rest.iter().copied().filter(|chunk| !set.contains(*chunk)).collect()
+        rest.iter().copied().filter(|chunk| !set.is_complete(*chunk)).collect()
     }
 
-    /// Returns the results of this shard's completed chunks, excluding the self-test (canary)
-    /// chunk.
+    /// Returns the results of this shard's complete and partial chunks, excluding the self-test
+    /// (canary) chunk.
     pub fn completed_chunks<'a>(
         &'a self,
         set: &'a RecordSet<'_>,
@@ -131,6 +133,12 @@ impl StopCondition {
             return (done, reason);
         }
         (self.order.clone(), None)
+    }
+
+    /// Returns whether the time budget stopped the sweep.
+    #[must_use]
+    pub fn is_out_of_time(&self) -> bool {
+        self.stopped == Some(StopReason::Budget)
     }
 
     /// Returns whether a signal stopped the sweep.

@@ -23,6 +23,8 @@ const MAX_ATTEMPTS: usize = 2;
 pub struct IsolationContext<'a> {
     /// The persistent record of in-flight seeds, which survives a crash of the whole sweep.
     pub journal: &'a CrashRecord,
+    /// The number of seeds to skip, because an earlier attempt at the chunk has completed them.
+    pub completed_seeds: u64,
     /// Returns whether the sweep has been canceled.
     pub stopped: &'a dyn Fn() -> bool,
     /// Returns whether the time budget ends the chunk after this many of its seeds.
@@ -47,7 +49,8 @@ pub fn run_seeds_in_isolation(
     on_seed: &mut dyn FnMut(u64, SharedChild),
 ) -> io::Result<Option<ChunkRecord>> {
     let work = plan.chunk_spec(chunk).expect("the chunk is in the plan");
-    let (from, to) = plan.seed_index_range(work);
+    let (first, to) = plan.seed_index_range(work);
+    let from = first + context.completed_seeds;
     let mut record = plan.empty_record(chunk, from);
     for index in from..to {
         let seed = plan.seed_at(work, index);

@@ -1,9 +1,9 @@
 //! The worker pool: one thread per worker process, all taking chunks from a shared queue.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
@@ -23,10 +23,9 @@ const PAGE_KIB: u64 = 4;
 /// An event that a worker pool reports to its owner.
 #[derive(Debug)]
 pub enum PoolEvent {
-    /// A chunk completed with this record.
+    /// A worker has finished with a chunk. The record covers the seeds that it ran, which excludes
+    /// those of an earlier attempt and those that the budget left no time for.
     Done(Box<ChunkRecord>),
-    /// The deadline passed in the middle of a chunk. The record only covers its first seeds.
-    Partial(Box<ChunkRecord>),
     /// A worker died while running a chunk, in this or an earlier attempt at the sweep. Each of the
     /// chunk's seeds will be rerun in its own process.
     Died {
@@ -57,8 +56,12 @@ struct Shared {
     plan: SweepPlan,
     journal: CrashRecord,
     chunks: Mutex<VecDeque<u64>>,
-    /// The time after which no further seed starts.
-    deadline: Option<Instant>,
+    /// The number of seeds that earlier attempts have completed, by chunk.
+    partial_runs: BTreeMap<u64, u64>,
+    /// The time after which no further seed starts, counted from `first_start`.
+    budget: Option<Duration>,
+    /// The time at which the first chunk other than the self-test started.
+    first_start: OnceLock<Instant>,
     /// Set to stop starting new chunks.
     closing: AtomicBool,
     /// Set to abandon the chunks in flight.
@@ -76,15 +79,19 @@ pub struct WorkerPool {
 }
 
 impl WorkerPool {
-    /// Starts up to `jobs` workers, which take chunks from the front of `chunks`. After the
-    /// `deadline`, each of them only finishes its current seed.
+    /// Starts up to `jobs` workers, which take chunks from the front of `chunks`. A chunk in
+    /// `partial_runs` resumes after the given number of seeds.
+    ///
+    /// The `budget` counts from the first seed that is not part of the self-test. Once it has run
+    /// out, each worker only finishes its current seed.
     pub fn start(
         program: WorkerLauncher,
         plan: &SweepPlan,
         crash_record: CrashRecord,
         chunks: VecDeque<u64>,
+        partial_runs: BTreeMap<u64, u64>,
         jobs: usize,
-        deadline: Option<Instant>,
+        budget: Option<Duration>,
     ) -> Self {
         let jobs = jobs.min(chunks.len());
         let (sender, events) = mpsc::channel();
@@ -93,7 +100,9 @@ impl WorkerPool {
             plan: plan.clone(),
             journal: crash_record,
             chunks: Mutex::new(chunks),
-            deadline,
+            partial_runs,
+            budget,
+            first_start: OnceLock::new(),
             closing: AtomicBool::new(false),
             killed: AtomicBool::new(false),
             activity: Mutex::new(vec![WorkerActivity::default(); jobs]),
@@ -111,6 +120,12 @@ impl WorkerPool {
     /// Returns a snapshot of each worker's activity.
     pub fn activity(&self) -> Vec<WorkerActivity> {
         self.shared.activity().clone()
+    }
+
+    /// Returns whether the time budget has run out.
+    #[must_use]
+    pub fn is_out_of_time(&self) -> bool {
+        is_past(self.shared.deadline())
     }
 
     /// Stops starting new chunks of seeds, and lets those already running finish.
@@ -155,8 +170,12 @@ impl Shared {
         self.activity.lock().expect("lock poisoned")
     }
 
+    fn deadline(&self) -> Option<Instant> {
+        self.first_start.get()?.checked_add(self.budget?)
+    }
+
     fn next(&self) -> Option<u64> {
-        if self.closing.load(Ordering::Relaxed) || is_past(self.deadline) {
+        if self.closing.load(Ordering::Relaxed) || is_past(self.deadline()) {
             return None;
         }
         self.chunks.lock().expect("lock poisoned").pop_front()
@@ -176,7 +195,7 @@ impl Shared {
             };
             begin(&mut self.activity());
             let done = match self.run(number, chunk, &mut worker, events) {
-                Ok(Some(record)) => events.send(self.event_for(Box::new(record))),
+                Ok(Some(record)) => events.send(PoolEvent::Done(Box::new(record))),
                 Ok(None) => break,
                 Err(error) => events.send(PoolEvent::Error(error)),
             };
@@ -192,15 +211,6 @@ impl Shared {
         used
     }
 
-    fn event_for(&self, record: Box<ChunkRecord>) -> PoolEvent {
-        match self.plan.chunk_spec(record.footer.chunk) {
-            Some(ChunkSpec::Seeds { from, to, .. }) if record.footer.run < to - from => {
-                PoolEvent::Partial(record)
-            }
-            _ => PoolEvent::Done(record),
-        }
-    }
-
     /// Runs a chunk on the worker in `slot`. If the worker dies, reruns each seed in its own
     /// process. Returns `None` if the chunk was abandoned.
     fn run(
@@ -212,8 +222,15 @@ impl Shared {
     ) -> Result<Option<ChunkRecord>, io::Error> {
         let work = self.plan.chunk_spec(chunk).expect("the chunk is in the plan");
         let (planned, _) = self.plan.scenario_of_chunk(work);
-        // A self-test that is cut short would look like one that failed.
-        let deadline = self.deadline.filter(|_| work != ChunkSpec::Canary);
+        let deadline = match work {
+            // A self-test that is cut short would look like one that failed.
+            ChunkSpec::Canary => None,
+            ChunkSpec::Seeds { .. } => {
+                self.first_start.get_or_init(Instant::now);
+                self.deadline()
+            }
+        };
+        let completed_seeds = self.partial_runs.get(&chunk).copied().unwrap_or(0);
         let mut on_seed_started = |seed, child| {
             let mut busy = self.activity();
             busy[number].current_run = Some((planned.name.clone(), seed, Instant::now()));
@@ -229,7 +246,7 @@ impl Shared {
             self.activity()[number].child = Some(child.clone());
             let (from, to) = self.plan.seed_index_range(work);
             let time_left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
-            let seeds = SeedsRequest { chunk, from, to, time_left };
+            let seeds = SeedsRequest { chunk, from: from + completed_seeds, to, time_left };
             let answer =
                 worker.run_seeds(seeds, &mut |seed| on_seed_started(seed, child.clone()))?;
             if let SeedsOutcome::Record(record) = answer {
@@ -245,6 +262,7 @@ impl Shared {
         let started = std::mem::take(&mut self.activity()[number].seeds_started);
         let context = IsolationContext {
             journal: &self.journal,
+            completed_seeds,
             stopped: &|| self.killed(),
             is_out_of_time: &|done| done >= started && is_past(deadline),
         };

@@ -84,8 +84,12 @@ fn run_isolated(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -
         write(&format!("record-{seed}"), &Reply::Record(record.to_json_lines()).to_line());
     }
     let crash_record = CrashRecord::open(&directory, Shard::UNSHARDED);
-    let context =
-        IsolationContext { journal: &crash_record, stopped: &|| false, is_out_of_time: &|_| false };
+    let context = IsolationContext {
+        journal: &crash_record,
+        completed_seeds: 0,
+        stopped: &|| false,
+        is_out_of_time: &|_| false,
+    };
     let file = directory.join("inflight-0-1");
     let mut on_seed_started = |seed, _| watch(seed, read(&file));
     let record = isolate::run_seeds_in_isolation(PROGRAM, &plan, 0, &context, &mut on_seed_started);

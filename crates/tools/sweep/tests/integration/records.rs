@@ -435,15 +435,32 @@ fn mismatched_records_are_rejected() {
     set.read_records("theirs", record(&theirs, 0).to_json_lines().as_bytes())
         .expect("reading from memory cannot fail");
     assert_eq!(set.rejected_records()[0].reason, RecordError::OtherPlan(theirs.plan.clone()));
-    // This record has the right plan ID but is missing a seed.
-    let mut short = ChunkRecord::new(&ours.plan, 0, "a", 0);
-    short.push_run(run(&ours, 0, "a", 0));
-    set.read_records("short", short.to_json_lines().as_bytes())
+    // This record has the right plan ID, but more seeds than its chunk.
+    let mut long = record(&ours, 0);
+    long.push_run(run(&ours, 0, "a", 2));
+    set.read_records("long", long.to_json_lines().as_bytes())
         .expect("reading from memory cannot fail");
     assert!(
         matches!(&set.rejected_records()[1].reason, RecordError::Corrupt(how) if how.contains("2 seeds of scenario a"))
     );
     assert!(!set.contains(0));
+}
+
+#[test]
+fn complete_record_replaces_a_partial_one_in_either_order() {
+    let plan = plan(&["a"], Seeds::Range { first: 0, end: 4 }, 2);
+    let complete = record(&plan, 0);
+    let mut partial = ChunkRecord::new(&plan.plan, 0, "a", 0);
+    partial.push_run(run(&plan, 0, "a", 0));
+    for records in [[&partial, &complete], [&complete, &partial]] {
+        let mut set = RecordSet::new(&plan);
+        set.insert(records[0].clone());
+        assert_eq!(set.is_complete(0), records[0] == &complete);
+        set.insert(records[1].clone());
+        assert!(set.is_complete(0));
+        assert_eq!(set.get(0).map(|record| record.footer.run), Some(2));
+        assert_eq!(set.conflicting_chunks().count(), 0);
+    }
 }
 
 #[test]

@@ -3,6 +3,9 @@
 //! A sweep plan divides the seeds into batches, called chunks. The results of each chunk are saved
 //! as soon as it completes, so rerunning an interrupted sweep resumes it. A sweep on one machine is
 //! simply shard 1 of 1, and uses the same code as a distributed one.
+//!
+//! If `--budget` ends a chunk early, its partial record is saved too, and a later sweep continues
+//! with the chunk's next seed.
 
 mod args;
 mod merge;
@@ -99,19 +102,16 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
     sink.load(&mut set)?;
     let mut stop = StopCondition::new(args.signatures_max(), shard.chunks(&plan), &set);
     let journal = sink.crash_record(shard);
-    let deadline = args.budget.and_then(|budget| Instant::now().checked_add(budget));
     let pool = WorkerPool::start(
         context.workers(),
         &plan,
         journal,
         stop.missing_chunks(&set),
+        set.partial_runs().clone(),
         jobs,
-        deadline,
+        args.budget,
     );
     run(args, context.color, &sink, pool, &mut set, &mut stop, &signals)?;
-    if deadline.is_some_and(|at| Instant::now() >= at) {
-        stop.request_stop(StopReason::Budget);
-    }
     if let Err(changed) = plan::check_same_programs(&plan) {
         sink.discard(&shard.chunks(&plan))?;
         return Err(changed);
@@ -242,9 +242,9 @@ impl RecordSink {
         }
     }
 
-    fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {
+    fn put(&self, record: &ChunkRecord, plan: &SweepPlan) -> Result<(), CommandError> {
         match self {
-            RecordSink::Store(store) => store.put(record),
+            RecordSink::Store(store) => store.put(record, plan),
             RecordSink::Stdout => saved_runs::write_atomically(Path::new("-"), |out| {
                 out.write_all(record.to_json_lines().as_bytes())
             }),
@@ -283,13 +283,18 @@ fn run(
     loop {
         match pool.events.recv_timeout(TICK) {
             // After the first error, discard all further records.
-            Ok(PoolEvent::Done(_) | PoolEvent::Partial(_)) if broken.is_some() => {}
-            Ok(PoolEvent::Done(record)) => match sink.put(&record) {
-                Ok(()) => count(*record, args, &pool, &mut progress, set)?,
-                Err(error) => broken = Some(error),
-            },
-            // These seeds count toward this result, but a resumed sweep runs the whole chunk again.
-            Ok(PoolEvent::Partial(record)) => count(*record, args, &pool, &mut progress, set)?,
+            Ok(PoolEvent::Done(_)) if broken.is_some() => {}
+            Ok(PoolEvent::Done(new_runs)) => {
+                let record = extend_record(set, &new_runs);
+                match sink.put(&record, plan) {
+                    Ok(()) => {
+                        pool.mark_saved(record.footer.chunk);
+                        set.insert(record);
+                        show_runs(&new_runs, args, plan, &mut progress)?;
+                    }
+                    Err(error) => broken = Some(error),
+                }
+            }
             Ok(PoolEvent::Died { chunk }) => {
                 progress.println(&format!(
                     "warning: a worker died in chunk {chunk}; rerunning its seeds one at a \
@@ -315,6 +320,9 @@ fn run(
             }
         }
     }
+    if pool.is_out_of_time() {
+        stop.request_stop(StopReason::Budget);
+    }
     let used = pool.join();
     let (runs, wall) = progress.end();
     if args.detail.verbose {
@@ -323,18 +331,21 @@ fn run(
     broken.map_or(Ok(()), Err)
 }
 
-/// Adds a record to the sweep's results, and shows its failures.
-fn count(
-    record: ChunkRecord,
+/// Returns a chunk's record so far: its partial record, if it has one, followed by `new_runs`.
+fn extend_record(set: &RecordSet<'_>, new_runs: &ChunkRecord) -> ChunkRecord {
+    let Some(mut record) = set.get(new_runs.footer.chunk) else { return new_runs.clone() };
+    record.append(new_runs.clone());
+    record
+}
+
+/// Adds runs to the progress display, and shows their failures.
+fn show_runs(
+    runs: &ChunkRecord,
     args: &SweepArgs,
-    pool: &WorkerPool,
+    plan: &SweepPlan,
     progress: &mut SweepProgress,
-    set: &mut RecordSet<'_>,
 ) -> Result<(), CommandError> {
-    let chunk = record.footer.chunk;
-    pool.mark_saved(chunk);
-    progress.on_chunk_complete(&record, set.plan().chunk_spec(chunk) == Some(ChunkSpec::Canary));
-    result::print_findings_json(args, set.plan(), &record)?;
-    set.insert(record);
-    Ok(())
+    let is_canary = plan.chunk_spec(runs.footer.chunk) == Some(ChunkSpec::Canary);
+    progress.on_chunk_complete(runs, is_canary);
+    result::print_findings_json(args, plan, runs)
 }

@@ -103,8 +103,8 @@ pub(crate) struct SweepArgs {
     /// Number of worker processes. Doesn't affect the results. Defaults to the number of CPUs.
     #[arg(short, long, value_name = "N")]
     pub(crate) jobs: Option<usize>,
-    /// Stop starting new seeds after this much wall-clock time, such as 3m. The seeds of an
-    /// unfinished chunk count toward the result, but are not saved for resuming or merging.
+    /// Stop starting new seeds after this much wall-clock time, such as 3m. Seeds that have
+    /// started still finish, and all results are saved for resuming or merging.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(crate) budget: Option<Duration>,
     /// Stop after this many distinct failure signatures, or 0 for no limit. Defaults to 10, or to

@@ -26,15 +26,16 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
     }
     let order = Shard::UNSHARDED.chunks(&plan);
     let all = order.len();
-    let counted: Vec<u64> = match args.allow_partial {
-        true => order.into_iter().filter(|chunk| set.contains(*chunk)).collect(),
-        false => order,
+    let complete = order.iter().filter(|chunk| set.is_complete(**chunk)).count();
+    let mut summary = if args.allow_partial {
+        squall_sweep::merge_available_records(&set, &order)
+    } else {
+        let resume = result::resume_command(&plan, &path, &args.from[0]);
+        squall_sweep::merge_records(&set, &order, &resume)
     };
-    let resume = result::resume_command(&plan, &path, &args.from[0]);
-    let mut summary = squall_sweep::merge_records(&set, &counted, &resume);
-    if counted.len() < all {
+    if args.allow_partial && complete < all {
         summary.stopped =
-            Some(format!("only {} of {all} chunks have results (--allow-partial)", counted.len()));
+            Some(format!("only {complete} of {all} chunks are complete (--allow-partial)"));
     }
     args.reports.apply_requirements(&mut summary);
     if args.from[0].is_dir() {

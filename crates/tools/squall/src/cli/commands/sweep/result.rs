@@ -99,7 +99,11 @@ pub(crate) fn finish_sweep(
         }
         RecordSink::Stdout => "run the same command again".to_owned(),
     };
-    let mut summary = squall_sweep::merge_records(set, &counted, &resume);
+    let mut summary = if stop.is_out_of_time() {
+        squall_sweep::merge_available_records(set, &counted)
+    } else {
+        squall_sweep::merge_records(set, &counted, &resume)
+    };
     summary.stopped = stopped;
     args.reports.apply_requirements(&mut summary);
     if stop.was_interrupted() && !summary.chunks.missing.is_empty() {

@@ -1,8 +1,8 @@
 //! The results directory of a sweep: `plan.json` and one file per completed chunk.
 //!
 //! Each file is written under a temporary name, fsynced and renamed, so a crash never leaves a
-//! partial chunk. Two processes can safely write the same chunk, because they write identical
-//! bytes.
+//! torn file. Two processes can safely write the same chunk, because they write identical bytes.
+//! A partial record has a different file name, so that it never overwrites a complete one.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -88,21 +88,35 @@ impl ResultsDir {
     }
 
     /// Atomically saves the results of one chunk (batch of seeds).
-    pub(crate) fn put(&self, record: &ChunkRecord) -> Result<(), CommandError> {
-        self.write_atomically(&chunk_file_name(record.footer.chunk), &record.to_json_lines())
+    pub(crate) fn put(&self, record: &ChunkRecord, plan: &SweepPlan) -> Result<(), CommandError> {
+        let chunk = record.footer.chunk;
+        if plan.is_partial(record) {
+            return self.write_atomically(&partial_file_name(chunk), &record.to_json_lines());
+        }
+        self.write_atomically(&chunk_file_name(chunk), &record.to_json_lines())?;
+        self.remove(&partial_file_name(chunk))?;
+        Ok(())
     }
 
     /// Deletes the results of `chunks`, and returns how many there were.
     pub(crate) fn discard(&self, chunks: &[u64]) -> Result<u64, CommandError> {
         let mut count = 0;
-        for path in chunks.iter().map(|chunk| self.directory.join(chunk_file_name(*chunk))) {
-            match fs::remove_file(&path) {
-                Ok(()) => count += 1,
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => return Err(write_error(&path, &error)),
-            }
+        for &chunk in chunks {
+            let was_complete = self.remove(&chunk_file_name(chunk))?;
+            let was_partial = self.remove(&partial_file_name(chunk))?;
+            count += u64::from(was_complete || was_partial);
         }
         Ok(count)
+    }
+
+    /// Deletes a file in the directory, and returns whether it existed.
+    fn remove(&self, name: &str) -> Result<bool, CommandError> {
+        let path = self.directory.join(name);
+        match fs::remove_file(&path) {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(write_error(&path, &error)),
+        }
     }
 
     /// Writes a file in the directory atomically and durably.
@@ -126,6 +140,11 @@ impl ResultsDir {
 /// Returns the file name for a chunk's record.
 fn chunk_file_name(chunk: u64) -> String {
     format!("chunk-{chunk:06}.jsonl")
+}
+
+/// Returns the file name for a record that covers only the first seeds of a chunk.
+fn partial_file_name(chunk: u64) -> String {
+    format!("chunk-{chunk:06}.partial.jsonl")
 }
 
 /// Creates the error for a failed write. If the disk is full, the exit code reports an incomplete
