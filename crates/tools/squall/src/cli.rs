@@ -20,6 +20,7 @@ mod exit;
 mod input;
 mod printing;
 mod storage;
+mod variables;
 
 use std::process::ExitCode;
 
@@ -50,9 +51,10 @@ const BUILD: &str = concat!(
 /// Panics if `systems` is empty, or if two systems have the same name.
 #[must_use]
 pub fn main(systems: impl Into<Vec<Sut>>) -> ExitCode {
-    let systems = Systems::new(systems.into());
+    let args = commands::Args::from_process();
+    let systems = Systems::new(systems.into(), args.hang_limit);
     if let Some(command) = systems.default_sut().command() {
         invocation::set_command_name(command);
     }
-    commands::dispatch(commands::Args::from_process(), systems)
+    commands::dispatch(args, systems)
 }

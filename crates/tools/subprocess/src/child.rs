@@ -26,6 +26,12 @@ const MAX_STDERR_BYTES: usize = 256 << 10;
 /// isn't enough, because its child processes may keep its stdout open.
 const EXIT_CHECK_MILLIS: u8 = 50;
 
+/// The longest wait for a process to exit or to become idle, however long its response timeout is.
+const MAX_SETTLE_TIME: Duration = Duration::from_secs(2);
+
+/// The time that a process gets to save its coverage counters before it is killed.
+const COVERAGE_GRACE: Duration = Duration::from_secs(10);
+
 /// The variables that tell a program built by Go or LLVM where to save its coverage counters.
 const COVERAGE_VARIABLES: [&str; 2] = ["GOCOVERDIR", "LLVM_PROFILE_FILE"];
 
@@ -55,7 +61,10 @@ pub(crate) enum ExchangeError {
     Start(io::Error),
     #[error("cannot communicate with the process: {0}")]
     Io(#[from] io::Error),
-    #[error("the process did not respond with a complete line within {0:?}")]
+    #[error(
+        "the process did not respond with a complete line within {0:?}; if it is only slow, \
+         raise --hang-limit"
+    )]
     Timeout(Duration),
     #[error("the process closed its stdout")]
     Closed,
@@ -105,7 +114,7 @@ impl ChildProcess {
         command.args(&program.arguments).env_clear();
         let inherit = |name| Some((name, std::env::var_os(name)?));
         let coverage: Vec<_> = COVERAGE_VARIABLES.into_iter().filter_map(inherit).collect();
-        let grace = if coverage.is_empty() { Duration::ZERO } else { program.timeout };
+        let grace = if coverage.is_empty() { Duration::ZERO } else { COVERAGE_GRACE };
         command.envs(inherit("PATH")).envs(coverage);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().map_err(ExchangeError::Start)?;
@@ -211,10 +220,15 @@ impl ChildProcess {
         Ok(stdout || stderr || stdin)
     }
 
+    /// Returns how long to wait for the process to exit or to become idle.
+    fn settle_time(&self) -> Duration {
+        MAX_SETTLE_TIME.min(self.timeout / 5)
+    }
+
     /// Waits for an unresponsive process to exit, and returns the error that describes what
     /// happened. An exiting process closes its stdout slightly before its exit status is available.
     fn wait_for_exit(&mut self) -> ExchangeError {
-        let deadline = Instant::now() + self.timeout / 5;
+        let deadline = Instant::now() + self.settle_time();
         self.stdout = None;
         let mut status: Option<ExitStatus> = None;
         while Instant::now() < deadline {
@@ -249,7 +263,7 @@ impl ChildProcess {
             stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['R', 'D']))
         };
         while !self.never_idles && is_running() {
-            self.never_idles = started.elapsed() > self.timeout / 5;
+            self.never_idles = started.elapsed() > self.settle_time();
             std::thread::sleep(Duration::from_micros(20));
         }
         self.pump(false, 0)?;

@@ -39,3 +39,21 @@ fn command_line_overrides_environment() {
         "{result:?}"
     );
 }
+
+#[test]
+fn variable_yields_to_a_conflicting_flag() {
+    let tmp = TestDir::empty("settings-conflicts");
+    // Each command gets past its arguments, and fails because its input doesn't exist.
+    for (line, variables) in [
+        ("sweep --plan absent.json", &[("SQUALL_SUT", "raft-rs")][..]),
+        ("sweep absent.toml", &[("SQUALL_PLAN", "plan.json")]),
+        ("inspect absent.jsonl --at 500ms", &[("SQUALL_LANES", "1")]),
+        ("inspect absent.jsonl", &[("SQUALL_LANES", "0"), ("SQUALL_AT", "500ms")]),
+    ] {
+        let result = with(&tmp, &line.split(' ').collect::<Vec<_>>(), variables);
+        assert!(result.stderr.contains("absent") && !result.stderr.contains("Usage"), "{result:?}");
+    }
+    let both = [("SQUALL_LANES", "1"), ("SQUALL_AT", "500ms")];
+    let result = with(&tmp, &["inspect", "absent.jsonl"], &both);
+    assert!(result.code == 2 && result.stderr.contains("SQUALL_AT, SQUALL_LANES"), "{result:?}");
+}

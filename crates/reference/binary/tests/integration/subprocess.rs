@@ -94,6 +94,16 @@ fn crash_and_protocol_error_have_different_signatures() {
 }
 
 #[test]
+fn hang_limit_applies_to_adapters() {
+    let tmp = TestDir::empty("exec-hangs");
+    tmp.write("s.toml", SCENARIO);
+    write_script(&tmp, "read line");
+    let result =
+        tmp.run(&["run", "s.toml", "--sut=exec:sh node.sh", "--hang-limit=1s", "--format=json"]);
+    assert!(result.code == 100 && result.stdout.contains("line within 1s"), "{result:?}");
+}
+
+#[test]
 fn conformance_shows_the_offending_exchange() {
     let tmp = TestDir::empty("exec-conformance");
     let result = tmp.run(&["conformance", &primary()]);

@@ -24,8 +24,7 @@ mod worker;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::builder::BoolishValueParser;
-use clap::{Arg, ArgAction, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::cli::args::parse_duration;
@@ -35,6 +34,7 @@ use crate::cli::exit;
 use crate::cli::input::registry::Systems;
 use crate::cli::printing::output::{self, Color, CommandError, Format};
 use crate::cli::printing::progress;
+use crate::cli::variables;
 use check::CheckArgs;
 use conformance::ConformanceArgs;
 use corpus::CorpusArgs;
@@ -69,18 +69,19 @@ pub(crate) struct Args {
         hide_possible_values = true
     )]
     color: Color,
-    /// Report sut/hung if one call into a node takes longer than this in wall-clock time.
+    /// Fail if one call into a node takes longer than this in wall-clock time.
     // The default exceeds the server runner's limit on CPU time, whose diagnosis is more specific.
-    #[arg(long, global = true, hide = true, value_name = "DURATION", default_value = "1m")]
+    #[arg(long, global = true, display_order = 901, value_name = "DURATION", default_value = "1m")]
     #[arg(value_parser = parse_duration)]
-    hang_limit: Duration,
+    pub(super) hang_limit: Duration,
 }
 
 impl Args {
     /// Parses the process's arguments and `SQUALL_*` variables. Exits after printing a usage error,
     /// the help text or the version.
     pub(crate) fn from_process() -> Args {
-        let parsed = with_variables(Args::command()).try_get_matches().and_then(|matches| {
+        let (command, variables) = variables::apply(Args::command());
+        let parsed = command.try_get_matches().and_then(|matches| {
             if is_quiet(&matches) {
                 progress::end();
             }
@@ -97,28 +98,12 @@ impl Args {
                 false => message.to_string(),
             };
             output::eprint_line(message.trim_end());
+            if !variables.is_empty() {
+                let names = variables.join(", ");
+                output::eprint_line(&format!("note: flags were also set by {names}"));
+            }
             std::process::exit(exit::BAD_INPUT.into())
         })
-    }
-}
-
-/// Lets environment variables set the flags of `command` and of its subcommands.
-fn with_variables(command: clap::Command) -> clap::Command {
-    command.mut_args(with_variable).mut_subcommands(with_variables)
-}
-
-/// Lets a variable such as `SQUALL_MAX_FAIL` set the flag `--max-fail`.
-fn with_variable(arg: Arg) -> Arg {
-    let Some(flag) = arg.get_long() else { return arg };
-    let variable = format!("SQUALL_{}", flag.replace('-', "_").to_uppercase());
-    // CI systems often represent an unset variable as an empty one.
-    if std::env::var_os(&variable).is_none_or(|value| value.is_empty()) {
-        return arg;
-    }
-    let arg = arg.env(&*variable.leak());
-    match arg.get_action() {
-        ArgAction::SetTrue => arg.value_parser(BoolishValueParser::new()),
-        _ => arg,
     }
 }
 

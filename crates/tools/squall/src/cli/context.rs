@@ -33,7 +33,7 @@ impl Context {
 impl Context {
     /// Creates the context of a binary that only includes the demo system.
     pub(crate) fn for_test() -> Self {
-        let systems = Systems::new(vec![crate::demo::sut()]);
+        let systems = Systems::new(vec![crate::demo::sut()], Duration::MAX);
         Context { systems, color: Color::Never, hang_limit: Duration::MAX }
     }
 }

@@ -163,6 +163,10 @@ fn describe_failure(
     format!("{label}  {signature}{run}\n\n  {cause}\n\n  {advice}\n")
 }
 
+/// How much longer than the hang limit the watchdog waits. A subprocess adapter's response timeout
+/// must expire first, because it can kill the adapter and keep the trace.
+const WATCHDOG_DELAY: Duration = Duration::from_millis(500);
+
 /// Starts a thread that ends this process if a call that the current thread makes into a node
 /// exceeds `hang_limit`, or if the parent process dies.
 pub(crate) fn start_watchdog(hang_limit: Duration) {
@@ -178,7 +182,7 @@ pub(crate) fn start_watchdog(hang_limit: Duration) {
             let calls = CALLS.load(Ordering::Relaxed);
             let is_stuck = calls == std::mem::replace(&mut previous, calls) && calls % 2 == 1;
             stuck_for = if is_stuck { stuck_for + POLL_INTERVAL } else { Duration::ZERO };
-            if stuck_for > hang_limit && !is_being_debugged() {
+            if stuck_for > hang_limit.saturating_add(WATCHDOG_DELAY) && !is_being_debugged() {
                 signal_hook::low_level::exit(HUNG_EXIT_CODE);
             }
         }

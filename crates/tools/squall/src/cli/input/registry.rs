@@ -6,6 +6,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use squall_scenario::Scenario;
 use squall_server::Server;
@@ -30,11 +31,13 @@ pub(crate) struct Systems {
     subprocesses: RefCell<BTreeMap<String, Sut>>,
     /// The servers that have passed their trial, by the path of their description.
     servers: RefCell<BTreeMap<String, Server>>,
+    /// The wall-clock time that a subprocess adapter may take to respond.
+    hang_limit: Duration,
 }
 
 impl Systems {
     /// Panics if `included` is empty, or if two of its systems have the same name.
-    pub(crate) fn new(included: Vec<Sut>) -> Self {
+    pub(crate) fn new(included: Vec<Sut>, hang_limit: Duration) -> Self {
         assert!(!included.is_empty(), "at least one system must be registered");
         for (index, sut) in included.iter().enumerate() {
             let is_new = included[..index].iter().all(|other| other.name() != sut.name());
@@ -45,6 +48,7 @@ impl Systems {
             demo: supervised(demo::sut()),
             subprocesses: RefCell::default(),
             servers: RefCell::default(),
+            hang_limit,
         }
     }
 

@@ -2,6 +2,7 @@
 //! language.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use squall_scenario::Scenario;
 use squall_subprocess::{
@@ -23,17 +24,18 @@ impl Systems {
     pub(crate) fn subprocess(&self, command: &str) -> Result<Sut, DescribeError> {
         let mut known = self.subprocesses.borrow_mut();
         if !known.contains_key(command) {
-            known.insert(command.to_owned(), supervised(describe(command)?));
+            known.insert(command.to_owned(), supervised(describe(command, self.hang_limit)?));
         }
         Ok(known[command].clone())
     }
 }
 
-fn describe(command: &str) -> Result<Sut, DescribeError> {
+fn describe(command: &str, hang_limit: Duration) -> Result<Sut, DescribeError> {
     let mut words = command.split_whitespace().map(str::to_owned);
     let path = words.next().unwrap_or_default();
-    let description = SystemDescription::query(SubprocessCommand::new(path, words.collect()));
-    let description = Arc::new(description?);
+    let mut program = SubprocessCommand::new(path, words.collect());
+    program.timeout = hang_limit;
+    let description = Arc::new(SystemDescription::query(program)?);
     let SystemDescription { name, version, bugs, models, workarounds, .. } = (*description).clone();
     let config = move |bug, scenario: &Scenario| SubprocessConfig {
         description: Arc::clone(&description),
