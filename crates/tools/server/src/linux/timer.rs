@@ -12,11 +12,7 @@ use super::signal::{SignalInfo, Target};
 
 /// The shortest sleep, and the shortest time between two wake-ups for a periodic timer. Go's monitor
 /// thread sleeps for 20 µs at a time, and waking it that often would dominate the cost of a run.
-const MIN_SLEEP: Nanos = MILLISECOND;
-
-/// The fraction of the election timeout that a sleep lasts at least, up to [`MAX_MIN_SLEEP`].
-const SLEEPS_PER_TIMEOUT: u64 = 100;
-const MAX_MIN_SLEEP: Nanos = 10 * MILLISECOND;
+pub(super) const MIN_SLEEP: Nanos = MILLISECOND;
 
 /// The schedule of a one-shot or periodic timer.
 #[derive(Clone, Copy, Default)]
@@ -123,11 +119,6 @@ impl TimerDescriptors {
 }
 
 impl Kernel {
-    pub(super) fn min_sleep(&self) -> Nanos {
-        let timeout = self.site.config.description.election_timeout;
-        (timeout / SLEEPS_PER_TIMEOUT).clamp(MIN_SLEEP, MAX_MIN_SLEEP)
-    }
-
     /// Returns the monotonic time at which [`fire_timers`](Self::fire_timers) must next be called.
     pub(super) fn next_timer(&self) -> Option<Nanos> {
         let descriptors = self.timer_descriptors.iter().map(|own| own.borrow().timer.deadline());

@@ -47,7 +47,7 @@ const FIRST_START: &str = "first-start";
 const DAMAGE: &str = "damage";
 const LONG_OUTAGES: &str = "long-outages";
 
-const VARIANTS: [Variant; 14] = [
+const VARIANTS: [Variant; 15] = [
     Variant { theme: "mixed", nodes: 3, keys: 1, share: "0.6" },
     Variant { theme: "mixed", nodes: 3, keys: 3, share: "1" },
     Variant { theme: "mixed", nodes: 3, keys: 3, share: "0.3" },
@@ -57,6 +57,7 @@ const VARIANTS: [Variant; 14] = [
     Variant { theme: "aimed", nodes: 3, keys: 12, share: "1" },
     Variant { theme: "aimed", nodes: 3, keys: 12, share: "0.7" },
     Variant { theme: "single", nodes: 1, keys: 12, share: "1" },
+    Variant { theme: "single", nodes: 1, keys: 40, share: "0.6" },
     Variant { theme: FIRST_START, nodes: 1, keys: 3, share: "1" },
     Variant { theme: FIRST_START, nodes: 3, keys: 3, share: "1" },
     Variant { theme: FIRST_START, nodes: 3, keys: 3, share: "1" },

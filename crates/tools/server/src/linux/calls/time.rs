@@ -15,7 +15,7 @@ use crate::linux::descriptor::Object;
 use crate::linux::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
 use crate::linux::signal::{SignalInfo, Target};
 use crate::linux::special::CLOCK_TICK;
-use crate::linux::timer::{SignalTimer, Timer, TimerDescriptor, TimerId};
+use crate::linux::timer::{MIN_SLEEP, SignalTimer, Timer, TimerDescriptor, TimerId};
 
 /// The number of timers that a process can create.
 const MAX_TIMERS: i32 = 1024;
@@ -167,7 +167,7 @@ impl Kernel {
             return Err(Break::Wait(Wait::Sleep, Some(self.to_monotonic(clock, time))));
         }
         self.thread_mut(call).call_state.remaining = remaining;
-        Err(Break::Wait(Wait::Sleep, self.deadline_after(Some(time.max(self.min_sleep())))))
+        Err(Break::Wait(Wait::Sleep, self.deadline_after(Some(time.max(MIN_SLEEP)))))
     }
 
     pub(super) fn sys_alarm(&mut self, call: Call, seconds: u32) -> CallResult {
