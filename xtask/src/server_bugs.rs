@@ -30,14 +30,16 @@ enum Source {
 
 struct Bug {
     issue: u32,
-    /// The start of the failure's signature.
-    signature: &'static str,
+    /// The possible starts of the failure's signature.
+    signatures: &'static [&'static str],
     /// The circumstance at the end of the signature, if the bug needs one.
     circumstance: Option<&'static str>,
     /// Event filters that show the bug's cause. Each must match an event, or none if it starts with
     /// `!`.
     evidence: &'static [&'static str],
 }
+
+const LOST_DATA: &[&str] = &["durability/", "linearizable/"];
 
 const CIRCUMSTANCES: [&str; 2] = ["first-start", "damage"];
 
@@ -49,19 +51,19 @@ const RELEASES: &[Release] = &[
         bugs: &[
             Bug {
                 issue: 2877,
-                signature: "liveness/",
+                signatures: &["liveness/"],
                 circumstance: Some("first-start"),
                 evidence: &["k:log \"restarting member\" \"at commit index 0\""],
             },
             Bug {
                 issue: 16596,
-                signature: "sut/halt#invalid-page-type",
+                signatures: &["sut/halt#invalid-page-type"],
                 circumstance: Some("first-start"),
                 evidence: &["k:node.crash torn"],
             },
             Bug {
                 issue: 20418,
-                signature: "linearizable/",
+                signatures: &["linearizable/"],
                 circumstance: None,
                 evidence: &["k:fault.start pause", "k:log \"ReadIndex response took too long\""],
             },
@@ -73,7 +75,7 @@ const RELEASES: &[Release] = &[
         source: Source::CondaForge,
         bugs: &[Bug {
             issue: 14370,
-            signature: "durability/acked-write-lost",
+            signatures: LOST_DATA,
             circumstance: None,
             evidence: &["k:node.crash power", "!k:node.start node:n2"],
         }],
@@ -84,7 +86,7 @@ const RELEASES: &[Release] = &[
         source: Source::CondaForge,
         bugs: &[Bug {
             issue: 10219,
-            signature: "sut/halt#state-commit-is-out-of-range",
+            signatures: &["sut/halt#state-commit-is-out-of-range"],
             circumstance: None,
             evidence: &["k:log \"receiving database snapshot\""],
         }],
@@ -95,7 +97,7 @@ const RELEASES: &[Release] = &[
         source: Source::Go("go.etcd.io/etcd/server/v3", None),
         bugs: &[Bug {
             issue: 14685,
-            signature: "convergence/",
+            signatures: &["convergence/"],
             circumstance: None,
             evidence: &["k:disk.rename db.tmp"],
         }],
@@ -109,7 +111,7 @@ const RELEASES: &[Release] = &[
         ),
         bugs: &[Bug {
             issue: 7549,
-            signature: "durability/acked-write-lost",
+            signatures: LOST_DATA,
             circumstance: Some("damage"),
             evidence: &["k:disk.damage-read .blk"],
         }],
@@ -120,7 +122,7 @@ const RELEASES: &[Release] = &[
         source: Source::CondaForge,
         bugs: &[Bug {
             issue: 15940,
-            signature: "liveness/no-leader",
+            signatures: &["liveness/no-leader"],
             circumstance: None,
             evidence: &["k:log \"removal of failed server\""],
         }],
@@ -196,7 +198,7 @@ impl Bug {
             let has_match = inspect.read().is_ok_and(|events| !events.is_empty());
             has_match != filter.starts_with('!')
         };
-        signature.starts_with(self.signature)
+        self.signatures.iter().any(|start| signature.starts_with(start))
             && CIRCUMSTANCES.into_iter().find(|own| signature.ends_with(own)) == self.circumstance
             && self.evidence.iter().all(holds)
     }
