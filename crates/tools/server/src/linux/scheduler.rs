@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::time::Duration;
 
-use squall_system::options::{MICROSECOND, MILLISECOND, SECOND};
+use squall_system::options::{MICROSECOND, SECOND};
 use squall_system::{Nanos, Random};
 
 use super::calls::call_name;
@@ -15,7 +15,6 @@ use super::elf::Elf;
 use super::kernel::{Attempt, Blocked, Break, Call, Kernel, MEMORY_BYTES, Wait, errno};
 use super::process::{Exit, Thread, ThreadId};
 use super::sys::Pid;
-use super::timer::MIN_SLEEP;
 use super::tracee::Stop;
 use super::watchdog::{CPU_LIMIT, Watchdog, use_more_than};
 
@@ -47,11 +46,6 @@ const BYTES_PER_CALL: u64 = 4096;
 /// The shortest time for which a machine is idle, as on Linux. Without it, a loop of tiny timeouts
 /// would take millions of turns for each virtual second.
 const TIMER_SLACK: Nanos = 50 * MICROSECOND;
-
-/// The number of times in an election timeout that short sleeps wake an otherwise idle machine.
-const SLEEPS_PER_TIMEOUT: u64 = 100;
-
-const MAX_SLEEP_PERIOD: Nanos = 10 * MILLISECOND;
 
 /// The number of calls after which the memory that Squall holds for a machine is measured again.
 const CALLS_PER_AUDIT: u64 = 1 << 14;
@@ -222,9 +216,6 @@ impl Kernel {
             None => {
                 let deadline = |thread: &Thread| match thread.blocked {
                     _ if thread.is_stopped => None,
-                    Some(Blocked { wait: Wait::Sleep, deadline, .. }) => {
-                        deadline.map(|at| at.saturating_add(self.sleep_slack()))
-                    }
                     Some(blocked) => blocked.deadline,
                     None => Some(self.now()),
                 };
@@ -236,15 +227,6 @@ impl Kernel {
             }
         };
         own.into_iter().chain(self.net.deadline()).min()
-    }
-
-    /// Returns how late a sleep may end if nothing else wakes the machine. A sleep is punctual while
-    /// the disk is busy, because Go only runs other goroutines during a sync once its monitor thread
-    /// has woken up.
-    fn sleep_slack(&self) -> Nanos {
-        let timeout = self.site.config.description.election_timeout;
-        let period = (timeout / SLEEPS_PER_TIMEOUT).min(MAX_SLEEP_PERIOD);
-        if self.is_disk_idle() { period.saturating_sub(MIN_SLEEP) } else { 0 }
     }
 
     /// Returns whether the machine must wait for the simulation to catch up with its clock.
