@@ -14,7 +14,7 @@ const SWEEPS: &[(&str, &str, &str, &[&str])] = &[
     ("vault", "swarm", "0..5", &[]),
     ("nomad", "swarm", "0..5", &["server-node-id"]),
     ("ovsdb", "swarm --set=theme=first-start", "0..24", &["does-not-belong-to-cluster"]),
-    ("dqlite", "swarm", "0..14", &["inconsistent-info-yaml"]),
+    ("dqlite", "swarm --set=theme=first-start", "0..14", &["inconsistent-info-yaml"]),
     ("zookeeper", "swarm", "0..5", &["find-valid-snapshots"]),
     ("openraft-rocksdb", "partitions", "1..3", &[]),
     ("d-engine", "swarm", "1..5", &["sut/halt"]),

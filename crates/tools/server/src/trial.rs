@@ -211,20 +211,36 @@ impl Trial<'_> {
                            files intact; check `restart` and [on-start]";
             return Err(obstacle.explain(self.description, run).in_context(context));
         }
-        let has_leader = run
-            .events
-            .iter()
-            .any(|event| matches!(event.kind, EventKind::Role { role: Role::Leader, .. }));
-        if !has_leader && self.description.reports_leader() {
-            let text = "no node logged a line that matches `leader` in [log]; correct the pattern, \
-                        or remove it";
-            return Err(Problem::new(text, run).with_log_of(1));
-        }
+        let run = self.check_leader_pattern(run)?;
         self.measure(&run);
         for (name, message) in run.failed_programs() {
             self.note(format!("`{name}` fails even in a run without faults: {message}"));
         }
         Ok(())
+    }
+
+    /// Fails if no line matches `log.leader`, and tells a wrong pattern from a late election.
+    fn check_leader_pattern(&mut self, run: TrialRun) -> Result<TrialRun, Problem> {
+        let has_leader = |run: &TrialRun| {
+            let mut kinds = run.events.iter().map(|event| &event.kind);
+            kinds.any(|kind| matches!(kind, EventKind::Role { role: Role::Leader, .. }))
+        };
+        if !self.description.reports_leader() || has_leader(&run) {
+            return Ok(run);
+        }
+        let duration = TIMEOUTS_PER_RECOVERY * self.description.election_timeout;
+        let longer = self.run(&self.scenario(duration, ""), 1);
+        let text = match has_leader(&longer) {
+            true => {
+                "the server responds before it has elected a leader; set `log.ready` or [ready] \
+                     to something that shows that a node has one"
+            }
+            false => {
+                "no node logged a line that matches `leader` in [log]; correct the pattern, or \
+                      remove it"
+            }
+        };
+        Err(Problem::new(text, longer).with_log_of(1))
     }
 
     fn measure(&mut self, run: &TrialRun) {

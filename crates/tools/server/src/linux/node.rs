@@ -61,7 +61,7 @@ pub(super) struct ServerNode {
     phase: Phase,
     /// The node's local time.
     now: Nanos,
-    /// The members as far as this node knows.
+    /// This node's view of the membership.
     members: NodeSet,
     joining: Option<Joining>,
     /// The monotonic time of the next read that tests whether the server has joined, if any.
@@ -688,7 +688,7 @@ impl ServerNode {
         }
     }
 
-    /// Records an exit that nobody has asked for, and returns its description.
+    /// Records an unexpected exit, and returns its description.
     fn report_exit(&mut self, exit: Exit) -> String {
         let line = self.kernel.log.explanation(self.kernel.now());
         let words = line.map(|line| summarize(&line)).filter(|words| !words.is_empty());

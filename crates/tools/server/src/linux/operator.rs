@@ -323,7 +323,7 @@ impl OperatorMachine {
         Ok(kernel)
     }
 
-    /// Runs the programs and requests until all of them wait. Returns those that have ended.
+    /// Runs the programs and requests until all of them wait. Returns the results of the finished ones.
     fn work(&mut self) -> Vec<(Purpose, Result<String, String>)> {
         let mut ended = Vec::new();
         loop {
