@@ -18,7 +18,7 @@ const SWEEPS: &[(&str, &str, &str, &[&str])] = &[
     ("zookeeper", "swarm", "0..5", &["find-valid-snapshots"]),
     ("openraft-rocksdb", "partitions", "1..3", &[]),
     ("d-engine", "swarm", "1..5", &["sut/halt"]),
-    ("raftexample", "raftexample/lost-writes.toml", "1..3", &["durability/acked-write-lost"]),
+    ("raftexample", "raftexample/lost-writes.toml", "1..3", &["linearizable/lost-update"]),
     ("raft-java", "raft-java/overwritten-write.toml", "1..2", &["sut/halt", "acked-write-lost"]),
 ];
 
