@@ -87,11 +87,9 @@ fn first_joining_and_restarted_nodes_get_their_own_arguments() {
 
 #[test]
 fn member_that_never_becomes_ready_fails_the_run() {
-    let text = format!(
-        "command = ['sh', '-c', '[ {{id}} = $0 ] || echo serving; exec sleep 999', '{{stuck}}']\n\
-         election-timeout = '100ms'\nlog.ready = 'serving'\nsettings.stuck = [0, 3]"
-    );
-    let server = load(&text).unwrap();
+    let text = "command = ['sh', '-c', '[ {id} = $0 ] || echo serving; exec sleep 999', '{stuck}']\n\
+                election-timeout = '100ms'\nlog.ready = 'serving'\nsettings.stuck = [0, 3]";
+    let server = load(text).unwrap();
     let crash = "[[fault]]\ncrash = { at = '100ms', for = '10ms', node = 'n2' }";
     let with = |position| {
         run(&server, 1, crash, &[THREE_NODES, ("node.stuck", position), ("limits.settle", "2s")])
