@@ -24,6 +24,7 @@ pub mod input;
 pub mod lanes;
 mod perfetto;
 mod state;
+#[cfg(feature = "html")]
 mod steps;
 pub mod why;
 
