@@ -36,8 +36,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// How often it interrupts a thread that has run for a whole [`INTERVAL`].
 const SAMPLING_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The CPU time between two interruptions that shows that the thread has run in between.
-const MIN_PROGRESS: Duration = Duration::from_millis(1);
+/// The CPU time after which a thread has certainly run, even if its registers haven't changed. A
+/// busy host can charge it several milliseconds for a page fault or for the interruption itself.
+const MIN_PROGRESS: Duration = Duration::from_millis(250);
 
 /// The number of consecutive faults from which on they are compared.
 const MIN_FAULTS: u64 = 1024;
@@ -232,9 +233,45 @@ struct Samples {
     start: Duration,
     /// The CPU time before which interruptions are ignored.
     next: Duration,
+    /// The hash of the registers and the CPU time at the last interruption that counted.
+    previous: Option<(u64, Duration)>,
     /// The hashes of the registers that the thread has had. Those that it has had repeatedly have
     /// the hash of the memory at that moment.
     states: BTreeMap<u64, Option<u64>>,
+}
+
+impl Samples {
+    fn new(start: Duration) -> Self {
+        Samples { start, next: start, previous: None, states: BTreeMap::new() }
+    }
+
+    /// Records the hash of the registers at an interruption. Returns whether the thread has run since
+    /// an earlier one and has come back to the same registers and memory.
+    fn repeats(
+        &mut self,
+        used: Duration,
+        registers: u64,
+        hash_memory: impl FnOnce() -> Option<u64>,
+    ) -> bool {
+        let has_run =
+            self.previous.is_none_or(|(hash, at)| hash != registers || used >= at + MIN_PROGRESS);
+        if used < self.next || !has_run {
+            return false;
+        }
+        self.previous = Some((registers, used));
+        let Some(earlier) = self.states.get(&registers).copied() else {
+            self.states.insert(registers, None);
+            return false;
+        };
+        let Some(memory) = hash_memory() else { return false };
+        if self.states.values().flatten().any(|other| *other != memory) {
+            // The thread makes progress in memory. Hashing that is slow, so back off.
+            self.states.clear();
+            self.next = used + used.saturating_sub(self.start);
+        }
+        self.states.insert(registers, Some(memory));
+        earlier == Some(memory)
+    }
 }
 
 impl Watch<'_> {
@@ -244,30 +281,13 @@ impl Watch<'_> {
             return Some(Runaway::TooLarge);
         }
         let used = sys::cpu_time(self.process)?;
-        let first = || Samples { start: used, next: used, states: BTreeMap::new() };
-        let samples = self.samples.get_or_insert_with(first);
-        let elapsed = used.saturating_sub(samples.start);
-        if elapsed >= CPU_LIMIT {
+        let samples = self.samples.get_or_insert_with(|| Samples::new(used));
+        if used.saturating_sub(samples.start) >= CPU_LIMIT {
             return Some(Runaway::TooLong);
-        } else if used < samples.next {
-            return None;
         }
-        samples.next = used + MIN_PROGRESS;
-        let state = hash_registers(self.thread, registers);
-        let Some(earlier) = samples.states.get(&state).copied() else {
-            samples.states.insert(state, None);
-            return None;
-        };
-        let memory = hash_memory(Memory(self.process)).ok()?;
-        if earlier == Some(memory) {
-            return Some(Runaway::Spinning);
-        } else if samples.states.values().flatten().any(|other| *other != memory) {
-            // The thread makes progress in memory. Hashing that is slow, so back off.
-            samples.states.clear();
-            samples.next = used + elapsed;
-        }
-        samples.states.insert(state, Some(memory));
-        None
+        let registers = hash_registers(self.thread, registers);
+        let memory = || hash_memory(Memory(self.process)).ok();
+        samples.repeats(used, registers, memory).then_some(Runaway::Spinning)
     }
 
     /// Records a fault. Returns whether the thread has been in exactly this state at an earlier one.
@@ -335,6 +355,27 @@ fn hash_memory(memory: Memory) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns whether interruptions that are 5 ms of CPU time apart prove an endless loop. Each has
+    /// the hashes of the registers and of the memory.
+    fn is_endless(states: impl IntoIterator<Item = (u64, u64)>) -> bool {
+        let mut samples = Samples::new(Duration::ZERO);
+        (0..).zip(states).any(|(index, (registers, memory))| {
+            samples.repeats(index * SAMPLING_INTERVAL, registers, || Some(memory))
+        })
+    }
+
+    #[test]
+    fn thread_that_the_host_delays_is_not_spinning() {
+        assert!(!is_endless([(1, 7); 40]));
+        assert!(is_endless([(1, 7); 200]));
+    }
+
+    #[test]
+    fn loop_is_endless_only_if_memory_repeats() {
+        assert!(is_endless((0..6).map(|step| (step % 2, 7))));
+        assert!(!is_endless((0..1000).map(|step| (step % 2, step))));
+    }
 
     #[test]
     fn memory_of_several_processes_adds_up() {
