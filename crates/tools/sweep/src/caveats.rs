@@ -45,7 +45,7 @@ impl Caveat {
                 (true, true) => format!("avoided: {reason}"),
                 (true, false) => "library bugs avoided by node.workarounds".to_owned(),
                 (false, true) => format!("skipped: {reason}"),
-                (false, false) => "skipped as unsupported".to_owned(),
+                (false, false) => "skipped for this system".to_owned(),
             };
             lists.entry(label).or_default().insert(item);
         }
