@@ -36,9 +36,13 @@ const MAX_FUTILE_TIME: Nanos = 5 * SECOND;
 /// counts as stuck.
 const MAX_BUSY_CALLS: u64 = 10_000_000;
 
-/// The real CPU time that a machine may use within one virtual second. Computation takes no virtual
-/// time, so a thread that computes endlessly between short sleeps would otherwise stall the run.
-const MAX_CPU_PER_SECOND: Duration = Duration::from_secs(120);
+/// The real CPU time that a machine may use for each unit of virtual time, in the long run.
+/// Computation takes no virtual time, so a thread that computes or retries endlessly between short
+/// sleeps would otherwise stall the run.
+const MAX_CPU_RATIO: u32 = 10;
+
+/// The real CPU time that it may use beyond that ratio, for example while a runtime starts.
+const MAX_CPU_BURST: Duration = Duration::from_secs(60);
 
 /// The amount of copied data that counts as one more call, because it takes as much real time.
 const BYTES_PER_CALL: u64 = 4096;
@@ -66,8 +70,7 @@ pub(super) struct Scheduler {
     watchdog: Watchdog,
     busy: Option<BusyPeriod>,
     calls_since_audit: u64,
-    /// The start of the current virtual second.
-    second: Moment,
+    allowance: CpuAllowance,
     /// Whether something other than a packet may have ended a [`Wait::Io`] since the waiting
     /// threads last checked.
     has_new_io: bool,
@@ -87,10 +90,31 @@ struct BusyPeriod {
 }
 
 /// The virtual time, and the real CPU time that the machine has used until then.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 struct Moment {
     time: Nanos,
     cpu_time: Duration,
+}
+
+/// A token bucket of real CPU time, which virtual time refills.
+struct CpuAllowance {
+    /// The virtual time of the last refill.
+    refilled_at: Nanos,
+    /// The machine's total CPU time at which the bucket is empty.
+    limit: Duration,
+}
+
+impl CpuAllowance {
+    fn new() -> Self {
+        CpuAllowance { refilled_at: 0, limit: MAX_CPU_BURST }
+    }
+
+    fn covers(&mut self, now: Moment) -> bool {
+        let refill = Duration::from_nanos(now.time.saturating_sub(self.refilled_at));
+        self.refilled_at = now.time;
+        self.limit = (self.limit + refill * MAX_CPU_RATIO).min(now.cpu_time + MAX_CPU_BURST);
+        now.cpu_time < self.limit
+    }
 }
 
 impl Scheduler {
@@ -100,7 +124,7 @@ impl Scheduler {
             watchdog: Watchdog::start()?,
             busy: None,
             calls_since_audit: 0,
-            second: Moment::default(),
+            allowance: CpuAllowance::new(),
             has_new_io: false,
             packets_seen: 0,
             has_new_signals: false,
@@ -134,9 +158,7 @@ impl Scheduler {
     /// Counts one call. Returns whether the machine now counts as stuck.
     fn count_call(&mut self, time: Nanos) -> bool {
         let now = Moment { time, cpu_time: self.watchdog.cpu_time() };
-        if time.abs_diff(self.second.time) >= SECOND {
-            self.second = now;
-        }
+        let is_within_allowance = self.allowance.covers(now);
         let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now };
         let busy = self.busy.get_or_insert(start);
         busy.calls += 1;
@@ -147,7 +169,7 @@ impl Scheduler {
         busy.futile_calls >= max_futile_calls
             || busy.calls >= MAX_BUSY_CALLS
             || now.cpu_time >= busy.futile_since.cpu_time + CPU_LIMIT
-            || now.cpu_time >= self.second.cpu_time + MAX_CPU_PER_SECOND
+            || !is_within_allowance
     }
 
     /// Records that the current call has copied `len` bytes.
@@ -492,5 +514,28 @@ mod tests {
         assert_eq!(calls_until_stuck(u64::MAX, 0), Some(MAX_FUTILE_CALLS));
         assert_eq!(calls_until_stuck(1000, 100), None);
         assert!(calls_until_stuck(1, 1 << 20).is_some());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the CPU time at which a machine is stopped, if it idles for a virtual hour and then
+    /// uses `ratio` seconds of CPU time per virtual second for another.
+    fn stopped_after(ratio: u32) -> Option<u64> {
+        let mut allowance = CpuAllowance::new();
+        let mut moments = (0..36_000).map(|step| Moment {
+            time: 3600 * SECOND + step * SECOND / 10,
+            cpu_time: Duration::from_millis(step * 100) * ratio,
+        });
+        moments.find(|now| !allowance.covers(*now)).map(|now| now.cpu_time.as_secs())
+    }
+
+    #[test]
+    fn machine_that_stays_too_slow_is_stopped() {
+        assert_eq!(stopped_after(10), None);
+        assert_eq!(stopped_after(20), Some(120));
+        assert_eq!(stopped_after(110), Some(66));
     }
 }
