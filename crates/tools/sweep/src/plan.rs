@@ -235,7 +235,8 @@ impl SweepPlan {
         verify: VerifyPolicy,
         canary: PlannedScenario,
     ) -> Result<SweepPlan, SweepPlanError> {
-        let chunk = chunk.unwrap_or_else(|| seeds.default_chunk_size());
+        let is_slow = scenarios.iter().any(|scenario| scenario.program.is_some());
+        let chunk = chunk.unwrap_or_else(|| seeds.default_chunk_size(is_slow));
         let mut plan = SweepPlan {
             kind: "plan".to_owned(),
             v: SWEEP_FORMAT_VERSION.to_owned(),
@@ -569,12 +570,13 @@ impl Seeds {
     /// Returns the default chunk size for these seeds.
     ///
     /// The size aims for about 200 chunks per scenario, to keep every core busy until the end, and
-    /// is clamped to between 5 and 100 seeds. It grows beyond 100 only to stay within 10,000 chunks
-    /// per scenario.
-    #[must_use]
-    pub fn default_chunk_size(&self) -> u64 {
+    /// is clamped to between 5 and 100 seeds. If runs are slow, as they are with a separate program,
+    /// it is 1, so that each result is reported and saved at once. It grows beyond these sizes only
+    /// to stay within 10,000 chunks per scenario.
+    fn default_chunk_size(&self, is_slow: bool) -> u64 {
         let count = self.count();
-        (count / 200).clamp(5, 100).max(count.div_ceil(10_000))
+        let preferred = if is_slow { 1 } else { (count / 200).clamp(5, 100) };
+        preferred.max(count.div_ceil(10_000))
     }
 }
 

@@ -511,3 +511,22 @@ fn modified_or_invalid_plan_is_rejected() {
         assert!(made.as_ref().is_err_and(|found| found.0.contains(problem)), "{made:?}");
     }
 }
+
+#[test]
+fn seeds_of_a_separate_program_are_saved_one_by_one() {
+    let chunk_size = |program, end| {
+        let model = plan(&["a"], Seeds::Range { first: 0, end }, 1);
+        let scenarios = vec![PlannedScenario { program, ..model.scenarios[0].clone() }];
+        let binary = BinaryInfo {
+            command: model.program,
+            version: BuildInfo::default(),
+            build: model.build,
+        };
+        let plan =
+            SweepPlan::new(&binary, scenarios, &[], model.seeds, None, model.verify, model.canary);
+        plan.expect("the plan is valid").chunk
+    };
+    assert_eq!(chunk_size(None, 4000), 20);
+    assert_eq!(chunk_size(Some([].into()), 4000), 1);
+    assert_eq!(chunk_size(Some([].into()), 100_000), 10);
+}

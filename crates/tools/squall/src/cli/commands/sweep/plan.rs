@@ -14,8 +14,8 @@ use crate::cli::execution::chunks::WorkerFault;
 use crate::cli::execution::supervisor;
 use crate::cli::exit;
 use crate::cli::input::find::{self, LoadedScenario};
-use crate::cli::printing::invocation;
 use crate::cli::printing::output::{self, CommandError};
+use crate::cli::printing::{format, invocation};
 use crate::cli::storage::{destination, saved_runs};
 use crate::recording;
 use crate::seed::Seed;
@@ -63,9 +63,9 @@ pub(crate) fn write(args: &PlanArgs, context: &Context) -> Result<u8, CommandErr
             let name = &asked.plan.plan;
             let chunks = asked.plan.chunk_count();
             output::eprint_line(&format!(
-                "    plan  {name}  {}  {chunks} chunks of {} seeds  {}",
+                "    plan  {name}  {}  {chunks} chunks of {}  {}",
                 asked.describe(),
-                asked.plan.chunk,
+                format::format_count(asked.plan.chunk, "seed", "seeds"),
                 path.display()
             ));
         }
@@ -120,6 +120,7 @@ fn canary(what: &PlanContentArgs, context: &Context) -> Result<PlannedScenario, 
 
 /// Returns the seeds that the command-line flags select, along with a human-readable description.
 fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
+    let count = |number| format::format_count(number, "seed", "seeds");
     let text = what.seeds.as_deref().unwrap_or_default();
     let number: Option<u64> = text.parse().ok();
     if text.is_empty() || number.is_some() {
@@ -131,7 +132,7 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
                 base.value
             ))
         })?;
-        let description = format!("{number} seeds starting at {base}");
+        let description = format!("{} starting at {base}", count(number));
         return Ok((Seeds::Range { first: base.value, end }, description));
     }
     if let Some(seed) = what.seed {
@@ -142,7 +143,7 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
     }
     if let Some(path) = text.strip_prefix('@') {
         let list = read_seed_file(Path::new(path))?;
-        let description = format!("{} seeds from {path}", list.len());
+        let description = format!("{} from {path}", count(list.len() as u64));
         return Ok((Seeds::List(list), description));
     }
     let refusal = || {
@@ -154,7 +155,7 @@ fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
     let number = |text: &str| text.trim().parse::<u64>().map_err(|_| refusal());
     let first = number(first)?;
     let end = number(end)?;
-    let description = format!("{} seeds starting at {first}", end.saturating_sub(first));
+    let description = format!("{} starting at {first}", count(end.saturating_sub(first)));
     Ok((Seeds::Range { first, end }, description))
 }
 
