@@ -10,6 +10,7 @@ use std::ffi::{CStr, CString, c_int};
 use std::ops::Range;
 use std::os::fd::{AsRawFd, RawFd};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use libc::{EBADF, EINVAL, EIO, ENOENT, ENOTDIR, dirent64};
 use squall_posix::fs::{
@@ -41,6 +42,9 @@ pub(super) struct PathAt<'a> {
 /// The files of a node's process, which last until it exits.
 pub(super) struct FileSystem {
     files: RefCell<fs::FileSystem>,
+    /// The minor device number, which no other node, incarnation or run in this process has. SQLite,
+    /// among others, keeps its locks in a global table that is keyed by device and inode number.
+    device: u32,
     /// The node's effect queue and disk handle, or `None` once the node has crashed.
     disk: RefCell<Option<(Effects<Packet>, DiskHandle)>>,
     descriptors: RefCell<BTreeMap<RawFd, Rc<Description>>>,
@@ -71,11 +75,14 @@ struct Mapping {
 impl FileSystem {
     /// Mounts the node's disk at the absolute path `root`.
     pub(super) fn new(effects: &Effects<Packet>, root: &str, seed: u64, now: Nanos) -> FileSystem {
+        // Linux's own minor numbers have 20 bits.
+        static NEXT_DEVICE: AtomicU32 = AtomicU32::new(1 << 20);
         let mut files = fs::FileSystem::new(seed);
         let root = files.add_volume(root, Volume::Temporary, now);
         files.load(root, effects.disk(), now);
         FileSystem {
             files: RefCell::new(files),
+            device: NEXT_DEVICE.fetch_add(1, Ordering::Relaxed),
             disk: RefCell::new(Some((effects.clone(), effects.disk()))),
             descriptors: RefCell::default(),
             mappings: RefCell::default(),
@@ -158,6 +165,10 @@ impl<'a> Files<'a> {
     pub(super) fn close(self, fd: RawFd) -> Option<Result> {
         self.system.descriptors.borrow_mut().remove(&fd);
         None
+    }
+
+    pub(super) fn device(self) -> u32 {
+        self.system.device
     }
 
     /// Returns the metadata of a path, or of its directory descriptor if the path is empty.

@@ -1,11 +1,12 @@
 //! Tests of the simulated file system.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt, symlink};
 use std::path::Path;
-use std::sync::{OnceLock, mpsc};
+use std::sync::{Mutex, OnceLock, mpsc};
 use std::time::Instant;
 
 use rand::rngs::StdRng;
@@ -345,6 +346,23 @@ fn file_lock_excludes_other_descriptions_until_it_is_closed_or_the_node_crashes(
         Ok(())
     });
     assert_eq!(locks.fault(POWER_FAILURE).log(), ["false", "(false, true)", "5"].repeat(2));
+}
+
+#[test]
+fn files_of_other_nodes_incarnations_and_runs_have_other_identities() {
+    static SEEN: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
+    for _ in 0..2 {
+        let identifies = script(|node, _| async move {
+            let path = node.data_dir().join("file");
+            let file = File::create(&path)?.metadata()?;
+            assert_eq!(fs::metadata(&path)?.dev(), file.dev());
+            SEEN.lock().unwrap().push((file.dev(), file.ino()));
+            Ok(())
+        });
+        identifies.nodes(2).fault(POWER_FAILURE).log();
+    }
+    let seen = SEEN.lock().unwrap();
+    assert!(seen.len() >= 6 && BTreeSet::from_iter(&*seen).len() == seen.len(), "{seen:?}");
 }
 
 #[test]

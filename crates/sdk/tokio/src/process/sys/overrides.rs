@@ -193,9 +193,15 @@ overrides! {
         thread.files().open(path_at(AT_FDCWD, path)?, flags, mode)
     };
     fn statx(dir: c_int, path: *const c_char, flags: c_int, mask: c_uint, out: *mut libc::statx)
-        -> c_int = |thread| put_with(out, thread.files().metadata(path_at(dir, path)?, flags)?, to_statx);
+        -> c_int = |thread| {
+        let metadata = thread.files().metadata(path_at(dir, path)?, flags)?;
+        put_with(out, metadata, |metadata| to_statx(thread, metadata))
+    };
     fn fstatat | fstatat64(dir: c_int, path: *const c_char, out: *mut libc::stat, flags: c_int)
-        -> c_int = |thread| put_with(out, thread.files().metadata(path_at(dir, path)?, flags)?, to_stat),
+        -> c_int = |thread| {
+        let metadata = thread.files().metadata(path_at(dir, path)?, flags)?;
+        put_with(out, metadata, |metadata| to_stat(thread, metadata))
+    },
         else real_stat(dir, path, out, flags);
     fn stat | stat64(path: *const c_char, out: *mut libc::stat) -> c_int =
         |_| None, else fstatat(AT_FDCWD, path, out, 0);
@@ -292,7 +298,7 @@ overrides! {
     fn lseek | lseek64(fd: c_int, offset: off_t, whence: c_int) -> off_t =
         |thread| Some(thread.file(fd)?.seek(offset, whence));
     fn fstat | fstat64(fd: c_int, out: *mut libc::stat) -> c_int =
-        |thread| put_with(out, Ok(thread.file(fd)?.metadata()), to_stat),
+        |thread| put_with(out, Ok(thread.file(fd)?.metadata()), |metadata| to_stat(thread, metadata)),
         else real_syscall(libc::SYS_fstat, [fd as _, out as _, 0, 0, 0, 0]) as c_int;
     // Real files never suffer a simulated power failure, so syncing them would only waste time.
     fn fsync(fd: c_int) -> c_int = |thread| Some(thread.file(fd).map_or(Ok(0), |file| file.sync()));
@@ -452,16 +458,17 @@ unsafe fn put<T>(out: *mut T, value: T) -> Outcome {
 unsafe fn put_with<T>(
     out: *mut T,
     result: Result<Metadata, Errno>,
-    map: fn(Metadata) -> T,
+    map: impl FnOnce(Metadata) -> T,
 ) -> Outcome {
     // SAFETY: `out` is null or writable.
     result.map_or_else(|error| Some(Err(error)), |metadata| unsafe { put(out, map(metadata)) })
 }
 
-fn to_stat(metadata: Metadata) -> libc::stat {
+fn to_stat(thread: &Thread, metadata: Metadata) -> libc::stat {
     // SAFETY: The structure consists of integers.
     let mut out: libc::stat = unsafe { mem::zeroed() };
     out.st_mode = metadata.mode;
+    out.st_dev = libc::makedev(0, thread.files().device());
     out.st_ino = metadata.inode;
     out.st_nlink = metadata.links as _;
     out.st_size = metadata.len as _;
@@ -473,10 +480,11 @@ fn to_stat(metadata: Metadata) -> libc::stat {
     out
 }
 
-fn to_statx(metadata: Metadata) -> libc::statx {
+fn to_statx(thread: &Thread, metadata: Metadata) -> libc::statx {
     // SAFETY: The structure consists of integers.
     let mut out: libc::statx = unsafe { mem::zeroed() };
     out.stx_mode = metadata.mode as u16;
+    out.stx_dev_minor = thread.files().device();
     out.stx_ino = metadata.inode;
     out.stx_nlink = metadata.links as u32;
     out.stx_size = metadata.len;
