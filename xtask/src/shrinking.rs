@@ -35,8 +35,8 @@ const BUGS: &[(&str, &str, u64)] = &[
     ("openraft-0.9-purge-before-snapshot", "snapshot-storm", 0),
     ("openraft-0.9-write-never-answered", "partitions", 14),
     ("omnipaxos-0.2-delta-snapshot-loses-entries", "crashes", 0),
-    ("omnipaxos-0.2-last-decide-is-lost", "follower-reads", 38),
-    ("omnipaxos-0.2-stop-sign-is-answered-once", "membership-storm", 69),
+    ("omnipaxos-0.2-last-decide-is-lost", "follower-reads", 52),
+    ("omnipaxos-0.2-stop-sign-is-answered-once", "membership-storm", 316),
     ("noraft-0.7-removed-leader-votes-twice", "membership-storm", 8),
 ];
 
