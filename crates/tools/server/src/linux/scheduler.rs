@@ -515,11 +515,6 @@ mod tests {
         assert_eq!(calls_until_stuck(1000, 100), None);
         assert!(calls_until_stuck(1, 1 << 20).is_some());
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     /// Returns the CPU time at which a machine is stopped, if it idles for a virtual hour and then
     /// uses `ratio` seconds of CPU time per virtual second for another.
