@@ -125,6 +125,15 @@ fn chaos_exercises_every_counter() {
 }
 
 #[test]
+fn long_run_ends_some_time_after_its_first_violation() {
+    let text = "about = 'a test'\ninject-bug = 'send-before-persist'\nlimits.duration = '10m'";
+    let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).unwrap();
+    let report = squall_bugs::run(&squall_simulator::build_plan(&scenario, 1), &mut |_| {});
+    assert!(matches!(report.verdict, Verdict::Fail(_)), "{:?}", report.verdict);
+    assert!((200_000..220_000).contains(&report.events), "{}", report.events);
+}
+
+#[test]
 fn run_exceeding_limits_is_inconclusive() {
     let steady = scenarios().into_iter().find(|scenario| scenario.name == "steady");
     let steady = steady.expect("the `steady` scenario exists");

@@ -68,6 +68,10 @@ const MAX_INSTANT_STEPS: u64 = 1_000_000;
 /// messages can use.
 const MAX_SCHEDULED_EVENTS: usize = 1 << 22;
 
+/// The number of events for which a run continues after an invariant is violated, to show the
+/// consequences. A broken system may produce events without bound, for example in a retry loop.
+const MAX_EVENTS_AFTER_VIOLATION: u64 = 200_000;
+
 /// The message for a run that is inconclusive because it produced nothing for the checks to verify.
 const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded or no read did, \
     and no node reported a vote or a log entry; check that `workload.mix` includes writes";
@@ -728,13 +732,22 @@ impl<'a> World<'a> {
         }
     }
 
+    fn has_old_violation(&self) -> bool {
+        self.recorder.checker.violations().first().is_some_and(|violation| {
+            let seq = violation.core.last().unwrap_or(&0);
+            self.recorder.events.count() > seq + MAX_EVENTS_AFTER_VIOLATION
+        })
+    }
+
     /// Returns `true` if the run may continue. Otherwise, ends the run and returns `false`. A run
     /// ends early if it exceeds an event or step limit (inconclusive), livelocks (a failure), has a
-    /// protocol error, or has any violation while `stop-on-violation` is set.
+    /// protocol error, violated an invariant long ago, or has any violation while
+    /// `stop-on-violation` is set.
     pub(crate) fn is_within_limits(&mut self) -> bool {
         let limits = &self.plan.scenario.limits;
         if self.has_protocol_error
             || self.setup_error.is_some()
+            || self.has_old_violation()
             || limits.stop_on_violation
                 && (self.slow_recovery.is_some() || self.recorder.has_violation(limits.check_max))
         {
