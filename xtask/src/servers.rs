@@ -19,7 +19,7 @@ const SWEEPS: &[(&str, &str, &str, &[&str])] = &[
     ("dqlite", "swarm --set=theme=first-start", "0..14", &["inconsistent-info-yaml"]),
     ("zookeeper", "swarm", "0..5", &["find-valid-snapshots"]),
     ("openraft-rocksdb", "partitions", "1..3", &[]),
-    ("d-engine", "swarm", "1..5", &["sut/halt"]),
+    ("d-engine", "swarm", "9..11", &["liveness/no-progress", "sut/halt"]),
     ("raftexample", "raftexample/lost-writes.toml", "1..3", &["linearizable/lost-update"]),
     ("raft-java", "raft-java/overwritten-write.toml", "1..2", &["sut/halt", "acked-write-lost"]),
 ];
@@ -51,7 +51,9 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
         let has_all = signatures.iter().all(|signature| found.contains(signature));
         ensure!(
             summary["conclusion"] == expected && summary["differed"] == 0 && has_all,
-            "{name}: expected {signatures:?}, but got\n{summary}"
+            "{name}: expected {signatures:?}, but got {} with {found}; {} reruns differed",
+            summary["conclusion"],
+            summary["differed"]
         );
         run_cases(sh, &squall, name)?;
     }
