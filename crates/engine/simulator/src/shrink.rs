@@ -54,6 +54,7 @@ use squall_trace::Event;
 
 use crate::RunReport;
 use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
+pub use deadlines::reset_short_deadline;
 use random::RandomSearch;
 
 /// The default budget of [`shrink`], in simulated events.

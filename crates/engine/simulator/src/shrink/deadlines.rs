@@ -8,7 +8,7 @@
 use squall_scenario::Scenario;
 
 use super::Search;
-use crate::ideal::SUSPICIOUS_TIMEOUTS;
+use crate::ideal::{SUSPICIOUS_TIMEOUTS, default_patience};
 
 /// Shortens `limits.settle` if that makes the best run end sooner.
 pub(super) fn shorten(search: &mut Search<'_>) {
@@ -30,4 +30,17 @@ pub(super) fn restored(scenario: &Scenario, original: &Scenario) -> Option<Scena
     let mut restored = scenario.clone();
     restored.limits.settle = original.limits.settle;
     (restored != *scenario).then_some(restored)
+}
+
+/// Resets `limits.settle` if it is shorter than its default, and returns whether it was.
+///
+/// The shrinker shortens that deadline to report a stall sooner. A correct system may miss the short
+/// deadline, so a regression test needs the default.
+pub fn reset_short_deadline(scenario: &mut Scenario) -> bool {
+    let default = default_patience(scenario.node.election_timeout());
+    let is_short = (1..default).contains(&scenario.limits.settle);
+    if is_short {
+        scenario.limits.settle = 0;
+    }
+    is_short
 }

@@ -261,6 +261,22 @@ fn case_without_operations_passes_once_the_bug_is_fixed() {
 }
 
 #[test]
+fn regression_test_for_a_stall_has_the_default_deadline() {
+    let tmp = TestDir::empty("short-deadline");
+    for (signature, keeps_deadline) in [("liveness/no-leader", false), ("sut/panic", true)] {
+        let case = format!(
+            "squall-case = '1.1'\ntitle = 'x'\nseed = 1\n\
+             expect = {{ verdict = 'fail', sig = '{signature}' }}\n\
+             limits = {{ duration = '300ms', settle = '5s' }}"
+        );
+        tmp.write("fixed.case.toml", case);
+        let added = add(&tmp, "fixed.case.toml --expect pass");
+        let text = fs::read_to_string(tmp.path(&added)).expect("cannot read the case");
+        assert_eq!(text.contains("settle"), keeps_deadline, "{text}");
+    }
+}
+
+#[test]
 #[ignore = "shrinks a failure of every injected bug"]
 fn regression_workflow_works_for_every_injected_bug() {
     let broken = |bug: &&squall::InjectedBug<_>| {

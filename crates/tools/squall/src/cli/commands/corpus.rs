@@ -24,7 +24,7 @@ use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use serde::Deserialize;
 use serde_json::json;
 use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict};
-use squall_simulator::RunReport;
+use squall_simulator::{RunReport, shrink};
 use squall_trace::Verdict;
 use toml::Spanned;
 
@@ -256,6 +256,13 @@ fn case_from_case(
     context: &Context,
 ) -> Result<(Case, Sut), CommandError> {
     let (mut case, run) = find::load_case(path, context)?;
+    let is_stall = case.expect.signature().is_some_and(|found| found.starts_with("liveness/"));
+    let is_conversion = args.expect == Some(ExpectedVerdict::Pass);
+    if is_stall && is_conversion && shrink::reset_short_deadline(&mut case.scenario) {
+        output::eprint_line(
+            "    note  removed `limits.settle`, which may be too short for a correct system",
+        );
+    }
     if args.expect.is_some() {
         case.expect = expectation(args, case.expect.signature().map(str::to_owned))?;
     }
