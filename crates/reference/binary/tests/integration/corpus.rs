@@ -277,6 +277,15 @@ fn regression_test_for_a_stall_has_the_default_deadline() {
 }
 
 #[test]
+fn shrunk_stall_passes_once_the_bug_is_fixed() {
+    let tmp = TestDir::empty("shrunk-stall");
+    let run = "run membership-storm --seed 0 --inject-bug removed-node-stops-early";
+    let failure = expect(&tmp, 100, &format!("{run} --no-verify --trace failure.jsonl"));
+    assert!(failure.stdout.contains("liveness/"), "{failure:?}");
+    check_regression_workflow(&tmp, "400k");
+}
+
+#[test]
 #[ignore = "shrinks a failure of every injected bug"]
 fn regression_workflow_works_for_every_injected_bug() {
     let broken = |bug: &&squall::InjectedBug<_>| {

@@ -38,6 +38,7 @@ use crate::cli::input::traces::{self, RecordedRun};
 use crate::cli::printing::output::{self, CommandError, Format, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
+use crate::planned_run::PlannedRun;
 
 /// The name of the JSON Schema file for cases. If the corpus directory contains this file, new
 /// cases link to it for editor validation.
@@ -249,20 +250,31 @@ fn case_from_trace(
     Ok((case, run.sut))
 }
 
+/// Gives the case of a stall the default deadline, which a correct system meets, unless the stall
+/// then goes unnoticed.
+fn relax_deadline(case: &mut Case, run: &mut PlannedRun) {
+    let signature = case.expect.signature();
+    if !signature.is_some_and(|expected| expected.starts_with("liveness/")) {
+        return;
+    }
+    let stalls = |run: &PlannedRun| run.report().verdict.signature().as_deref() == signature;
+    let mut patient = run.clone();
+    if shrink::reset_short_deadline(&mut patient.plan.scenario)
+        && (stalls(&patient) || !stalls(run))
+    {
+        case.scenario.limits.settle = patient.plan.scenario.limits.settle;
+        *run = patient;
+    }
+}
+
 /// Loads the case at `path` and applies the `--expect` and `--title` flags to it.
 fn case_from_case(
     args: &CorpusAddArgs,
     path: &Path,
     context: &Context,
 ) -> Result<(Case, Sut), CommandError> {
-    let (mut case, run) = find::load_case(path, context)?;
-    let is_stall = case.expect.signature().is_some_and(|found| found.starts_with("liveness/"));
-    let is_conversion = args.expect == Some(ExpectedVerdict::Pass);
-    if is_stall && is_conversion && shrink::reset_short_deadline(&mut case.scenario) {
-        output::eprint_line(
-            "    note  removed `limits.settle`, which may be too short for a correct system",
-        );
-    }
+    let (mut case, mut run) = find::load_case(path, context)?;
+    relax_deadline(&mut case, &mut run);
     if args.expect.is_some() {
         case.expect = expectation(args, case.expect.signature().map(str::to_owned))?;
     }
