@@ -18,6 +18,7 @@ const SWEEPS: &[(&str, &str, &str, &[&str])] = &[
     ("ovsdb", "swarm --set=theme=first-start", "0..24", &["database-kv-db-ovsdb-server-does"]),
     ("dqlite", "swarm --set=theme=first-start", "0..14", &["inconsistent-info-yaml"]),
     ("zookeeper", "swarm", "0..5", &["find-valid-snapshots"]),
+    ("kafka", "swarm", "0..1", &[]),
     ("openraft-rocksdb", "partitions", "1..3", &[]),
     ("d-engine", "swarm", "9..11", &["liveness/no-progress", "sut/halt"]),
     ("raftexample", "raftexample/lost-writes.toml", "1..3", &["linearizable/lost-update"]),
@@ -85,9 +86,9 @@ fn install(sh: &Shell, name: &str, prefix: &Path) -> Result<()> {
         "consul" | "nomad" | "vault" => drop(repo::require(sh, name)?),
         "ovsdb" => drop(repo::require(sh, "ovsdb-server")?),
         "dqlite" => drop(repo::require(sh, "dqlite-demo")?),
-        "zookeeper" => {
+        "kafka" | "zookeeper" => {
             repo::require(sh, "mvn")?;
-            let _dir = sh.push_dir("zookeeper");
+            let _dir = sh.push_dir(name);
             cmd!(sh, "mvn -q -B dependency:copy-dependencies -DoutputDirectory=target").run()?;
         }
         "etcd" | "nats" => {
