@@ -286,6 +286,10 @@ impl Kernel {
                 self.exit.get_or_insert(exit);
                 return;
             }
+            // A read fails without a change to the disk, so `finish_change` doesn't see its error.
+            if let Err(Break::Errno(libc::EIO)) = result {
+                self.log.disk_error_at = Some(self.now());
+            }
             // The call may have ended its own thread.
             let Some(thread) = self.threads.get_mut(&call.thread) else { return };
             thread.blocked = None;

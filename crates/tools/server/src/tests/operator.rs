@@ -250,4 +250,16 @@ fn antithesis_assertions_fail_the_run_or_count_as_coverage() {
         let signature = run(&scripted(&script, ""), 1, full, &[]).signature();
         assert_eq!(signature.contains("-thing"), is_violation, "{kind} {delay}: {signature}");
     }
+
+    let failing_reads = "[[fault]]\ncrash = { at = '50ms', for = '10ms', node = 'n1' }\n\
+        [[fault]]\ndisk = { at = '49ms', for = '30ms', node = 'n1', what = 'io-error', chance = 1 }";
+    for (kind, is_violation) in [("reachability", false), ("always", true)] {
+        let script = format!(
+            "if [ -e file ]; then read x < file || {{ {} sleep 0.1; }}; \
+             else echo x > file; sync; fi; exec FIXTURE rename",
+            assertion(kind, false, false)
+        );
+        let signature = run(&scripted(&script, ""), 1, failing_reads, &[]).signature();
+        assert_eq!(signature.contains("-thing"), is_violation, "{kind}: {signature}");
+    }
 }
