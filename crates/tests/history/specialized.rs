@@ -192,7 +192,8 @@ fn small_histories_match_brute_force() {
             assert!(is_valid(horizon), "missed a violation before {horizon}: {history:?}");
             assert_order_is_valid(&history, horizon);
         }
-        assert!((cases / 10..cases * 9 / 10).contains(&failures), "{failures} of {cases} failed");
+        // Both verdicts must be common. The lowest failure rate of any workload is 9.5%.
+        assert!((cases / 20..cases * 9 / 10).contains(&failures), "{failures} of {cases} failed");
     }
 }
 

@@ -215,13 +215,15 @@ fn register_claims_hold() {
     );
 }
 
+/// Generates a corrupted history in which half of the operations are compare-and-swaps.
+fn swaps(draw: &mut SplitMix64) -> History {
+    let values = draw.below(4);
+    corrupted(draw, Mix { get: 30, put: 20, append: 0, cas: 50, delete: 5 }, values)
+}
+
 #[test]
 fn cas_claims_hold() {
-    let mix = Mix { get: 30, put: 20, append: 0, cas: 50, delete: 5 };
-    let kinds = verify_all(2, |draw| {
-        let values = draw.below(4);
-        corrupted(draw, mix, values)
-    });
+    let kinds = verify_all(2, swaps);
     expect(
         &kinds,
         &[AnomalyKind::StaleRead, AnomalyKind::ValueNeverWritten, AnomalyKind::LostUpdate],
@@ -318,4 +320,16 @@ fn lock_claims_hold() {
     expect(&kinds, &[AnomalyKind::TwoHolders, AnomalyKind::NotHeld]);
     let known = [AnomalyKind::TwoHolders, AnomalyKind::NotHeld, AnomalyKind::NotLinearizable];
     assert!(kinds.keys().all(|kind| known.contains(kind)), "{kinds:?}");
+}
+
+#[test]
+fn overwritten_source_is_displayed_with_the_write_that_replaced_it() {
+    let history = swaps(&mut SplitMix64::new(8_589_944_819));
+    assert_eq!(verify(&history, "swaps"), Some(AnomalyKind::NotLinearizable));
+}
+
+#[test]
+fn long_contradiction_is_displayed_in_full() {
+    let history = locks(&mut SplitMix64::new(21_474_839_485));
+    assert_eq!(verify(&history, "locks"), Some(AnomalyKind::TwoHolders));
 }

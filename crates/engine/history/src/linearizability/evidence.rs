@@ -6,8 +6,11 @@
 //! some other client might have appended `"b"` between them. The displayed operations therefore also
 //! include the *sources* of the values that they observed: here, `put "a"` and `append "b"`.
 //!
-//! Adding operations can't make the result linearizable, because the shrinker removes only
-//! operations that can't explain a remaining response.
+//! The selection can be linearizable by itself, either because it omits the start of a long
+//! subhistory, or because it includes a source but not the write that replaced it. It is therefore
+//! checked, and extended until the contradiction is visible.
+
+use std::collections::BTreeSet;
 
 use squall_system::ValueChange;
 
@@ -17,13 +20,13 @@ use super::effects::{
 };
 use super::explanation::ViolationExplanation;
 use super::subhistory::Subhistory;
-use crate::{Operation, Outcome};
+use crate::{OpId, Operation, Outcome};
 
 /// The number of operations after which only those that the contradiction needs are added.
 const MAX_CONTEXT: usize = 12;
 
-/// The maximum number of operations to display if no specific explanation applies. Each of them is
-/// then part of the contradiction.
+/// The maximum number of operations to display if no specific explanation applies, or if the
+/// contradiction needs that many.
 const MAX_UNEXPLAINED: usize = 64;
 
 /// Returns the operations to display for the last response in `part`, in invocation order. `claim`
@@ -45,7 +48,7 @@ pub(super) fn select(
         shown.add_sources();
     }
     shown.add_latest(MAX_CONTEXT);
-    shown.operations.sort_by_key(|operation| operation.invoked_seq);
+    shown.extend_until_contradictory();
     shown.operations.into_iter().cloned().collect()
 }
 
@@ -77,6 +80,29 @@ impl<'a> Selection<'_, 'a> {
                 break;
             }
             self.add(operation);
+        }
+    }
+
+    /// Adds operations until the selection is not linearizable by itself or reaches
+    /// [`MAX_UNEXPLAINED`], and sorts it by invocation. The subhistory's operations come first, then
+    /// the other writes, and then the other reads. Each group starts with its most recent operation.
+    fn extend_until_contradictory(&mut self) {
+        let is_relevant = |o: &&Operation| o.invoked_seq < self.part.horizon && !failed(o);
+        let mut rest: Vec<&Operation> = self.all.iter().copied().filter(is_relevant).collect();
+        let in_part: BTreeSet<OpId> = self.part.operations.iter().map(|o| o.id).collect();
+        rest.retain(|o| !self.contains(o));
+        rest.sort_by_key(|o| (in_part.contains(&o.id), is_append(o) || written_value(o).is_some()));
+        let mut count = 1;
+        loop {
+            self.operations.sort_by_key(|operation| operation.invoked_seq);
+            let room = MAX_UNEXPLAINED.saturating_sub(self.operations.len()).min(rest.len());
+            let shown =
+                || Subhistory::whole(self.part.initial, &self.operations, self.part.bytes_max);
+            if room == 0 || shown().has_violation() {
+                return;
+            }
+            self.operations.extend(rest.drain(rest.len() - count.min(room)..));
+            count *= 2;
         }
     }
 
