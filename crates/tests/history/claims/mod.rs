@@ -93,7 +93,9 @@ fn check_displayed(proof: &Counterexample, history: &History) -> Result<(), Stri
     for last in &proof.cited {
         let Some(value) = saw(last) else { continue };
         let is_earlier = |o: &&Operation| {
-            o.id != last.id && !failed(o) && o.invoked_seq < last.returned_seq.min(proof.horizon)
+            let is_no_op = matches!(&o.op, Op::Cas { expect: Some(a), value: b, .. } if a == b);
+            let end = last.returned_seq.min(proof.horizon);
+            o.id != last.id && !failed(o) && !is_no_op && o.invoked_seq < end
         };
         let initial = history.initial.as_ref().map(bytes);
         let case = Case { initial, all: &history.operations, last, part: &proof.cited };
