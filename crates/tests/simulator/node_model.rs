@@ -12,7 +12,7 @@ use squall_report::StateTable;
 use squall_scenario::{Plan, Scenario};
 use squall_system::{
     BootContext, ConfigOverrides, Contract, DiskFault, EntryFingerprint, Halt, MessageSummary,
-    Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, System,
+    Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, System, Timer,
 };
 use squall_trace::{Event, EventKind, FaultKind, Phase};
 
@@ -132,6 +132,10 @@ struct Mirrored {
     pictures: Rc<RefCell<ModelComparison>>,
     /// Whether the node is in the middle of a batch, with effects that have not been performed.
     is_under_way: bool,
+    /// Whether the node holds back its effects until the next tick.
+    ready_on_tick: bool,
+    /// Whether the next flush performs the node's effects.
+    is_due: bool,
 }
 
 impl System for Mirrored {
@@ -149,7 +153,9 @@ impl System for Mirrored {
     fn boot(config: &Mirror, boot: BootContext, effects: &Effects) -> Result<Self, Halt> {
         let id = boot.id;
         let node = RaftNode::boot(&config.node, boot, effects)?;
-        Ok(Mirrored { id, node, pictures: config.pictures.clone(), is_under_way: false })
+        let ready_on_tick = config.node.ready_on_tick;
+        let pictures = config.pictures.clone();
+        Ok(Mirrored { id, node, pictures, is_under_way: false, ready_on_tick, is_due: false })
     }
 
     fn handle(&mut self, now: Nanos, input: Input, effects: &Effects) {
@@ -159,12 +165,15 @@ impl System for Mirrored {
             self.pictures.borrow_mut().compare(self.id, &self.node);
         }
         self.is_under_way = true;
+        self.is_due |= !self.ready_on_tick || matches!(input, Input::Timer(Timer("tick")));
         self.node.handle(now, input, effects);
     }
 
     fn flush(&mut self, now: Nanos, effects: &Effects) {
         self.node.flush(now, effects);
-        self.is_under_way = false;
+        if std::mem::take(&mut self.is_due) {
+            self.is_under_way = false;
+        }
     }
 
     forward_to_node!();
@@ -279,7 +288,8 @@ fn displayed_faults_are_those_in_effect() {
         // With an `until` condition, a crash fault can outlast a restart for another reason.
         scenario.swarm.iter_mut().for_each(|generator| generator.aimed = 0);
         scenario.swarm.retain(|generator| generator.fault.kind() != FaultKind::Hold);
-        for seed in 0..crate::scaled(6) {
+        // In seed 54 of `crashes`, a crash has hit only one of its five targets when the faults end.
+        for seed in (0..crate::scaled(6)).chain((name == "crashes").then_some(54)) {
             let mut table = StateTable::default();
             let mut started = BTreeMap::new();
             squall_bugs::run(&squall_simulator::build_plan(&scenario, seed), &mut |event| {

@@ -269,6 +269,12 @@ impl Injector<'_, '_> {
         self.world.transport.holds.clear();
         self.clients.iter_mut().for_each(|client| client.clear_override());
         self.cluster.iter_mut().for_each(|node| node.freeze_faults(now));
+        // A node whose armed crash was just cancelled will not restart, so no fault may wait for it.
+        let going_down =
+            self.cluster.ids(|node| node.lifecycle == NodeLifecycle::Down || node.is_stopping());
+        for fault in &mut self.world.active_faults {
+            fault.awaited = fault.awaited.intersection(going_down);
+        }
     }
 
     /// Resolves a fault target to a non-empty set of running nodes. If no running node matches,
