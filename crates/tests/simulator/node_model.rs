@@ -12,7 +12,7 @@ use squall_report::StateTable;
 use squall_scenario::{Plan, Scenario};
 use squall_system::{
     BootContext, ConfigOverrides, Contract, DiskFault, EntryFingerprint, Halt, MessageSummary,
-    Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, System, Timer,
+    Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, System,
 };
 use squall_trace::{Event, EventKind, FaultKind, Phase};
 
@@ -35,6 +35,14 @@ struct ModelComparison {
     /// changes.
     seen: [u64; 5],
     wrong: Option<String>,
+    /// A mismatch since the last observed event. It may come from a trial probe, whose events the
+    /// observer doesn't see.
+    unconfirmed: Option<String>,
+    /// The nodes that have had their first start. Another one means that the simulation has started
+    /// over after a trial.
+    started: NodeSet,
+    /// Whether the simulation is repeating events that were already observed.
+    is_replaying: bool,
 }
 
 impl ModelComparison {
@@ -53,10 +61,24 @@ impl ModelComparison {
             compared: 0,
             seen: [0; 5],
             wrong: None,
+            unconfirmed: None,
+            started: NodeSet::EMPTY,
+            is_replaying: false,
         }
     }
 
+    fn first_start(&mut self, id: NodeId) {
+        if self.started.contains(id) {
+            self.started = NodeSet::EMPTY;
+            self.unconfirmed = None;
+            self.is_replaying = true;
+        }
+        self.started.insert(id);
+    }
+
     fn observe(&mut self, event: &Event) {
+        self.wrong = self.wrong.take().or(self.unconfirmed.take());
+        self.is_replaying = false;
         self.checker.observe(event);
         self.table.observe(event);
         let EventKind::Raft { node, raft_event } = &event.kind else { return };
@@ -73,7 +95,7 @@ impl ModelComparison {
     }
 
     fn compare(&mut self, id: NodeId, node: &RaftNode) {
-        if self.wrong.is_some() {
+        if self.unconfirmed.is_some() || self.is_replaying {
             return;
         }
         self.compared += 1;
@@ -83,7 +105,7 @@ impl ModelComparison {
             modeled.digest = view.digest;
         }
         if modeled != view {
-            self.wrong =
+            self.unconfirmed =
                 Some(format!("n{id} has the state {view:?}, but the model has {modeled:?}"));
             return;
         }
@@ -96,7 +118,8 @@ impl ModelComparison {
                 .members
                 .is_none_or(|used| (used.voters, used.learners) == (view.voters, view.learners));
         if !is_true {
-            self.wrong = Some(format!("n{id} has the state {view:?}, but {shown:?} is displayed"));
+            self.unconfirmed =
+                Some(format!("n{id} has the state {view:?}, but {shown:?} is displayed"));
             return;
         }
         let mut first = view.first_index;
@@ -110,7 +133,7 @@ impl ModelComparison {
             let held = node.entry(index);
             let is_outside = index < view.first_index || index > view.last_index;
             if checked != held || checked.is_none() != is_outside {
-                self.wrong = Some(format!(
+                self.unconfirmed = Some(format!(
                     "n{id} has {held:?} at index {index}, but the model has {checked:?}"
                 ));
                 return;
@@ -132,10 +155,6 @@ struct Mirrored {
     pictures: Rc<RefCell<ModelComparison>>,
     /// Whether the node is in the middle of a batch, with effects that have not been performed.
     is_under_way: bool,
-    /// Whether the node holds back its effects until the next tick.
-    ready_on_tick: bool,
-    /// Whether the next flush performs the node's effects.
-    is_due: bool,
 }
 
 impl System for Mirrored {
@@ -152,10 +171,11 @@ impl System for Mirrored {
 
     fn boot(config: &Mirror, boot: BootContext, effects: &Effects) -> Result<Self, Halt> {
         let id = boot.id;
+        if boot.incarnation == 0 {
+            config.pictures.borrow_mut().first_start(id);
+        }
         let node = RaftNode::boot(&config.node, boot, effects)?;
-        let ready_on_tick = config.node.ready_on_tick;
-        let pictures = config.pictures.clone();
-        Ok(Mirrored { id, node, pictures, is_under_way: false, ready_on_tick, is_due: false })
+        Ok(Mirrored { id, node, pictures: config.pictures.clone(), is_under_way: false })
     }
 
     fn handle(&mut self, now: Nanos, input: Input, effects: &Effects) {
@@ -165,15 +185,12 @@ impl System for Mirrored {
             self.pictures.borrow_mut().compare(self.id, &self.node);
         }
         self.is_under_way = true;
-        self.is_due |= !self.ready_on_tick || matches!(input, Input::Timer(Timer("tick")));
         self.node.handle(now, input, effects);
     }
 
     fn flush(&mut self, now: Nanos, effects: &Effects) {
         self.node.flush(now, effects);
-        if std::mem::take(&mut self.is_due) {
-            self.is_under_way = false;
-        }
+        self.is_under_way = false;
     }
 
     forward_to_node!();
