@@ -21,7 +21,7 @@ jobs:
       - name: Build the archive
         run: |
           name="squall-$GITHUB_REF_NAME-$(uname -m)-linux"
-          cargo install --locked --no-track --path crates/reference/binary --bin squall --root "$name"
+          cargo install --locked --no-track --path crates/cli --bin squall --root "$name"
           cargo xtask man "$name/bin/squall" "$name/share/man/man1"
           cp LICENSE README.md "$name"
           tar --sort=name --mtime=@0 --owner=0 --group=0 -czf "$name.tar.gz" "$name"

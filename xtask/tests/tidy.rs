@@ -9,10 +9,11 @@ use xshell::Shell;
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// The directories under `crates`, from the bottom layer to the top.
-const LAYERS: [&str; 6] = ["sdk", "engine", "tools", "reference", "examples", "third-party"];
+const LAYERS: [&str; 8] =
+    ["sdk", "engine", "hosts", "tools", "reference", "examples", "cli", "third-party"];
 
 /// The index in [`LAYERS`] of the lowest layer that contains a Raft implementation.
-const REFERENCE: usize = 3;
+const REFERENCE: usize = 4;
 
 struct Crate {
     layer: usize,
@@ -58,7 +59,9 @@ fn dependencies_point_downward() {
     let sh = Shell::new().unwrap();
     let mut crates = Vec::new();
     for (layer, name) in LAYERS.iter().enumerate() {
-        for dir in sh.read_dir(Path::new(ROOT).join(Path::new("crates").join(name))).unwrap() {
+        // A layer is either a single crate or a directory of crates.
+        let root = Path::new(ROOT).join("crates").join(name);
+        for dir in sh.read_dir(&root).unwrap().into_iter().chain([root]) {
             if !dir.join("Cargo.toml").exists() {
                 continue;
             }
@@ -85,8 +88,8 @@ fn upward_and_raft_dependencies_are_reported() {
             "sim",
             "dev-dependencies = { node = '1', adapters = '1' }\ndependencies.raft = '1'",
         ),
-        krate(3, "node", "dependencies = { sim = '1', raft = '1' }"),
-        krate(5, "adapters", ""),
+        krate(4, "node", "dependencies = { sim = '1', raft = '1' }"),
+        krate(7, "adapters", ""),
     ];
     assert_eq!(violations(&crates), ["sim -> raft", "sim -> adapters"]);
 }

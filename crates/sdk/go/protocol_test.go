@@ -15,7 +15,7 @@ import (
 )
 
 func TestEventsMatchTheSchema(t *testing.T) {
-	text, err := os.ReadFile("../../tools/subprocess/protocol.schema.json")
+	text, err := os.ReadFile("../../hosts/subprocess/protocol.schema.json")
 	if err != nil {
 		t.Skip("the schema is only available in Squall's repository")
 	}

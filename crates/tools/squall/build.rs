@@ -12,8 +12,8 @@ use std::process::Command;
 use std::{env, fs};
 
 /// The source directories, under `crates`, whose changes mark a build as dirty.
-const CRATES: [&str; 6] =
-    ["sdk", "engine", "tools", "reference/node", "reference/bugs", "reference/binary"];
+const CRATES: [&str; 7] =
+    ["sdk", "engine", "hosts", "tools", "reference/node", "reference/bugs", "cli"];
 
 /// The scenario directory, relative to this package. It is a symbolic link, which `cargo package`
 /// replaces with a copy.

@@ -1,1 +1,1 @@
-../../../../../../../reference/template/src/lib.rs
+../../../../../../../examples/template/src/lib.rs

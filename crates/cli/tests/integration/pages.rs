@@ -94,7 +94,7 @@ impl Page {
 }
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 /// Returns the README and every chapter of the book.
@@ -263,7 +263,7 @@ fn relative_links_resolve() {
 #[test]
 fn every_chapter_is_in_the_summary_and_its_rust_code_is_tested() {
     let summary = Page::read(Path::new("crates/book/src/SUMMARY.md"));
-    let doctests = include_str!("../../../../book/doctests.rs");
+    let doctests = include_str!("../../../book/doctests.rs");
     for page in pages() {
         let Ok(chapter) = page.path.strip_prefix("crates/book/src") else { continue };
         let chapter = chapter.to_string_lossy().into_owned();
@@ -281,10 +281,10 @@ fn every_chapter_is_in_the_summary_and_its_rust_code_is_tested() {
 #[test]
 fn quoted_code_matches_the_example_applications() {
     let examples = concat!(
-        include_str!("../../../../examples/openraft-kv/tests/simulation/sut.rs"),
-        include_str!("../../../../examples/openraft-kv/tests/simulation/main.rs"),
-        include_str!("../../../../examples/raft-rs-kv/src/server.rs"),
-        include_str!("../../../../examples/raft-rs-kv/tests/simulation/sut.rs"),
+        include_str!("../../../examples/openraft-kv/tests/simulation/sut.rs"),
+        include_str!("../../../examples/openraft-kv/tests/simulation/main.rs"),
+        include_str!("../../../examples/raft-rs-kv/src/server.rs"),
+        include_str!("../../../examples/raft-rs-kv/tests/simulation/sut.rs"),
     );
     let lines = |text: &str| text.lines().map(|line| line.trim().to_owned()).collect::<Vec<_>>();
     let examples = lines(examples);
@@ -372,7 +372,7 @@ fn markdown(description: &Value) -> String {
 fn server_reference_lists_the_keys_of_the_schema() {
     const MARKER: &str = "<!-- The rest of this page is generated from the schema. -->\n";
     const HEADER: &str = "\n| Key | Type | Meaning |\n|---|---|---|\n";
-    let schema = include_str!("../../../../tools/server/server.schema.json");
+    let schema = include_str!("../../../hosts/server/server.schema.json");
     let schema: Value = serde_json::from_str(schema).expect("the schema is JSON");
     let definitions = &schema["$defs"];
     let path = root().join("crates/book/src/reference/servers.md");

@@ -6,7 +6,7 @@ use crate::test_dir::{CompletedProcess, TestDir};
 
 const WRITTEN: [&str; 2] = ["scenarios/basic.toml", "scenarios/scenario.schema.json"];
 
-const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
+const CHECKOUT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const WORKFLOW: &str = ".github/workflows/squall.yml";
 
 #[test]

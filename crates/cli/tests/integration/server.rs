@@ -19,7 +19,8 @@ crash = { at = '2s', for = '100ms', target = 'leader' }
 fn directory(name: &str, edit: impl Fn(String) -> String) -> TestDir {
     let tmp = TestDir::empty(name);
     let program = format!("{:?}, ", example("raftkv-fixture"));
-    let text = include_str!("../../../raftkv/raftkv.toml").replacen("\"raftkv\", ", &program, 1);
+    let text =
+        include_str!("../../../reference/raftkv/raftkv.toml").replacen("\"raftkv\", ", &program, 1);
     tmp.write("raftkv.toml", edit(text));
     tmp.write("s.toml", SCENARIO);
     tmp
@@ -131,7 +132,7 @@ fn no_server_survives_a_killed_squall() {
 
 #[test]
 fn checked_in_server_schema_is_current() {
-    let path = scenarios().join("../crates/tools/server/server.schema.json");
+    let path = scenarios().join("../crates/hosts/server/server.schema.json");
     let schema = TestDir::empty("server-schema").run(&["schema", "server"]).stdout;
     if std::env::var_os("SQUALL_RECORD").is_some() {
         std::fs::write(&path, &schema).expect("the schema is writable");

@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 
 /// Returns the path of this repository's scenarios.
 pub(crate) fn scenarios() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scenarios")
 }
 
 /// A temporary directory that is deleted on drop.

@@ -8,7 +8,7 @@ use crate::test_dir::{CompletedProcess, TestDir};
 
 /// Returns the path of this repository's corpus.
 fn repository_corpus() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../traces");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../traces");
     path.to_string_lossy().into_owned()
 }
 

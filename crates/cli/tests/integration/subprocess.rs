@@ -127,7 +127,7 @@ fn conformance_treats_a_missing_program_as_invalid_input() {
 
 #[test]
 fn schema_command_prints_the_protocol_schema() {
-    let schema = include_str!("../../../../tools/subprocess/protocol.schema.json");
+    let schema = include_str!("../../../hosts/subprocess/protocol.schema.json");
     assert!(TestDir::empty("protocol-schema").run(&["schema", "protocol"]).stdout == schema);
 }
 

@@ -14,7 +14,7 @@ use squall_trace::{Event, EventKind, Histogram, Verdict};
 use squall_verifier as explanations;
 
 fn scenario(name: &str) -> Scenario {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../scenarios");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scenarios");
     let file = format!("{name}.toml");
     let text = std::fs::read_to_string(root.join(&file)).expect("cannot read the scenario");
     let mut scenario = squall_scenario::parse_scenario(&file, &text, &[])

@@ -1,0 +1,1 @@
+../../../reference/raftkv/examples/counters/counters.rs

@@ -1,0 +1,1 @@
+../../hosts/subprocess/examples/primary.rs

@@ -1,1 +1,0 @@
-../../../raftkv/examples/counters/counters.rs

@@ -1,1 +1,0 @@
-../../../tools/subprocess/examples/primary.rs
