@@ -179,10 +179,12 @@ impl Disk {
             options.stall
         );
         options.rates().assert_valid();
+
         let outcomes = rng.stream(StreamKey::Disk(node));
         let [mut latencies, mut reads] = [outcomes.clone(), outcomes.clone()];
         latencies.seek(LATENCY_STREAM_START);
         reads.seek(READ_ERROR_STREAM_START);
+
         Disk {
             options,
             model: CrashModel::Minimal,
@@ -228,15 +230,17 @@ impl Disk {
         assert!(effect.is_disk_effect(), "{} is not a file operation", effect.name());
         let delay = if effect.is_sync() { &self.options.sync } else { &self.options.write };
         let word = self.latencies.next_u64();
+
         let mut latency = delay.sample(word) + self.transfer_time(effect);
         if !self.faults.is_empty() {
             latency = self.apply_slowdown(effect, latency);
         }
-        if !fault::fires(word, DiskFault::Stall, self.options.stall) {
-            return latency;
+
+        if fault::fires(word, DiskFault::Stall, self.options.stall) {
+            self.record_fault(DiskFault::Stall, String::new().into(), 0);
+            latency += self.options.stall_for.sample(mix(word));
         }
-        self.record_fault(DiskFault::Stall, String::new().into(), 0);
-        latency + self.options.stall_for.sample(mix(word))
+        latency
     }
 
     /// Returns how long a sync takes to write out the file's dirty bytes at the configured
@@ -250,6 +254,7 @@ impl Disk {
                     Effect::SyncData { range, .. } => self.whole_sectors(range),
                     _ => 0..u64::MAX,
                 };
+
                 let file = self.names.find_file(effect.path());
                 let bytes = file.map_or(0, |id| self.inode(id).dirty_bytes_in(&range));
                 bytes.saturating_mul(SECOND) / bandwidth
@@ -308,39 +313,53 @@ impl Disk {
     }
 
     fn lose_power(&mut self, mut survivors: Survivors<'_>) -> PowerLossReport {
-        let mut loss = PowerLossReport::default();
-        let sector = self.sector_bytes();
         self.discard_pending_calls();
         self.discard_lookahead();
         if self.model != CrashModel::Minimal {
             self.write_back_expired();
         }
+
+        // Names come first, because in a journal, the first lost record freezes the files' lengths.
+        let mut loss = PowerLossReport::default();
         let is_journaled = self.model == CrashModel::Ext4;
         let first_lost = self.names.power_loss(&mut survivors, is_journaled, &mut loss);
         let order = self.content_order(first_lost);
+
         // Process the most recently used file last, so that its newest change is the most
         // significant digit of the outcome number.
+        let sector = self.sector_bytes();
         let recent = self.recent.as_ref().map_or(usize::MAX, |(_, id)| *id as usize);
         let (last, others): (Vec<_>, Vec<_>) =
             self.inodes.iter_mut().enumerate().partition(|(id, _)| *id == recent);
         for inode in others.into_iter().chain(last).filter_map(|(_, inode)| inode.as_mut()) {
             inode.power_loss(&mut survivors, sector, order, &mut loss);
-            inode.links = 0;
         }
         loss.outcomes = survivors.outcomes();
+
         self.unsynced_byte_count = 0;
         self.recent = None;
         self.undo_bytes = 0;
+        self.recount_links();
+        self.lost_silently |= loss.lost_after_sync > 0;
+
+        self.assert_consistent();
+        loss
+    }
+
+    /// Derives the link counts and the used space from the current names, and frees the inodes that
+    /// have no name left.
+    fn recount_links(&mut self) {
+        for inode in self.inodes.iter_mut().flatten() {
+            inode.links = 0;
+        }
         for (_, id) in self.names.files() {
             self.inode_mut(id).links += 1;
         }
+
         self.count_used();
         for id in 0..self.inodes.len() {
             self.release_if_unlinked(id as InodeId);
         }
-        self.lost_silently |= loss.lost_after_sync > 0;
-        self.assert_consistent();
-        loss
     }
 
     /// Returns the number of bytes that have been written but not synced.
@@ -361,6 +380,7 @@ impl Disk {
             );
             return Some(*id);
         }
+
         let id = self.names.find_file(path)?;
         self.recent = Some((path.clone(), id));
         Some(id)
@@ -371,20 +391,28 @@ impl Disk {
         let files = || self.inodes.iter().flatten();
         let used: u64 = files().map(|inode| self.space_of(inode)).sum();
         assert!(self.used == used, "files hold {used} bytes, but the counter says {}", self.used);
+
         let dirty: u64 = files().map(Inode::dirty_bytes).sum();
         assert!(
             self.unsynced_byte_count == dirty,
             "files have {dirty} dirty bytes, but the counter says {}",
             self.unsynced_byte_count
         );
-        let [live, free, all] = [files().count(), self.free.len(), self.inodes.len()];
+
+        let live = files().count();
+        let free = self.free.len();
+        let all = self.inodes.len();
         assert!(live + free == all, "{live} used and {free} free inodes do not add up to {all}");
+
         let mut links = vec![0; all];
-        self.names.files().into_iter().for_each(|(_, id)| links[id as usize] += 1);
+        for (_, id) in self.names.files() {
+            links[id as usize] += 1;
+        }
         for (id, inode) in self.inodes.iter().enumerate() {
             let counted = inode.as_ref().map_or(0, |inode| inode.links);
             assert!(counted == links[id], "inode {id} has {} names, not {counted}", links[id]);
         }
+
         files().for_each(Inode::assert_dirty_count);
     }
 
@@ -426,6 +454,7 @@ impl Disk {
         if let Effect::Resolved(called) = effect {
             return self.perform_called(called, crashes);
         }
+
         let randomness = OpRandomness::draw(&mut self.outcomes);
         let outcome =
             self.decide_outcome(randomness, OperationKind::of(effect), effect.path(), crashes);
@@ -445,6 +474,7 @@ impl Disk {
     ) -> Result<u64, DiskError> {
         self.sequence += 1;
         let stamp = Stamp { sequence: self.sequence, time: self.now, randomness };
+
         let result = match effect {
             Effect::Append { path, data } => self.write(path, None, data, stamp, outcome),
             Effect::Write { path, offset, data } => {
@@ -455,6 +485,7 @@ impl Disk {
             Effect::SyncDir { dir } => self.sync_dir(dir, outcome).map(|()| 0),
             other => self.change(other, stamp, outcome).map(|()| 0),
         };
+
         self.limit_undo_records();
         result
     }
@@ -464,7 +495,7 @@ impl Disk {
     fn decide_outcome(
         &self,
         randomness: OpRandomness,
-        execute: OperationKind,
+        kind: OperationKind,
         path: &FilePath,
         crashes: bool,
     ) -> OpOutcome {
@@ -473,7 +504,7 @@ impl Disk {
         } else if self.rates == DiskFaultRates::default() {
             OpOutcome::Whole
         } else {
-            self.rates_on(path).outcome(randomness.fault, execute)
+            self.rates_on(path).outcome(randomness.fault, kind)
         }
     }
 
@@ -488,14 +519,20 @@ impl Disk {
         let known = self.find(path);
         let offset = offset.unwrap_or_else(|| known.map_or(0, |id| self.inode(id).len()));
         let fits = self.fitting_prefix(known, offset, data.len())?;
-        let align = |len: usize| match self.model != CrashModel::Minimal && len < data.len() {
-            true => len.saturating_sub(((offset + len as u64) % self.sector_bytes()) as usize),
-            false => len,
+
+        // Except in the minimal model, a partial write stops at a sector boundary.
+        let align = |len: usize| {
+            if self.model != CrashModel::Minimal && len < data.len() {
+                len.saturating_sub(((offset + len as u64) % self.sector_bytes()) as usize)
+            } else {
+                len
+            }
         };
         let wanted = align(outcome.prefix(data.len()));
         let written = align(wanted.min(fits));
         // A node that crashes during the write never sees an error.
         let is_full = written < wanted && !matches!(outcome, OpOutcome::Interrupted(_));
+
         let id = match known {
             Some(id) => id,
             None if written > 0 || outcome.takes_effect() && !is_full => {
@@ -507,6 +544,7 @@ impl Disk {
             }
             None => return Ok(0),
         };
+
         if let OpOutcome::Misdirected(bits) = outcome {
             self.misdirect(path, id, offset, &data[..written], stamp, bits);
         } else if self.model != CrashModel::Minimal && written > 0 {
@@ -514,6 +552,7 @@ impl Disk {
         } else {
             self.put(id, offset, &data[..written], stamp);
         }
+
         let bytes = written as u64;
         match outcome {
             OpOutcome::Fails(_) => Err(self.fail_with(DiskFault::IoError, path, bytes)),
@@ -534,6 +573,7 @@ impl Disk {
         if offset.saturating_add(len as u64) > self.max_file_bytes() {
             return Err(DiskError::Full);
         }
+
         let needed = |len: usize| {
             let range = offset..offset + len as u64;
             match file {
@@ -542,19 +582,26 @@ impl Disk {
             }
         };
         let room = self.limit.saturating_sub(self.used);
-        match needed(len) {
-            all if self.used + all > MAX_DISK_BYTES => Err(DiskError::Full),
-            all if all <= room => Ok(len),
-            _ => {
-                let mut fitting = 0;
-                let mut excessive = len;
-                while excessive - fitting > 1 {
-                    let middle = fitting.midpoint(excessive);
-                    *(if needed(middle) <= room { &mut fitting } else { &mut excessive }) = middle;
-                }
-                Ok(fitting)
+        let all = needed(len);
+        if self.used + all > MAX_DISK_BYTES {
+            return Err(DiskError::Full);
+        }
+        if all <= room {
+            return Ok(len);
+        }
+
+        // Holes and overwritten bytes make the space uneven, so find the length by bisection.
+        let mut fitting = 0;
+        let mut excessive = len;
+        while excessive - fitting > 1 {
+            let middle = fitting.midpoint(excessive);
+            if needed(middle) <= room {
+                fitting = middle;
+            } else {
+                excessive = middle;
             }
         }
+        Ok(fitting)
     }
 
     /// Writes `data` together with the current contents of the sectors that it touches.
@@ -562,10 +609,12 @@ impl Disk {
         let content = self.inode(id).content();
         let end = offset + data.len() as u64;
         let sectors = self.whole_sectors(&(offset..end));
+
         let mut bytes = content.read(sectors.start..offset);
         bytes.resize((offset - sectors.start) as usize, 0);
         bytes.extend_from_slice(data);
         bytes.append(&mut content.read(end..sectors.end));
+
         self.put(id, sectors.start, &bytes, stamp);
     }
 
@@ -577,8 +626,10 @@ impl Disk {
         let inode = self.inode_mut(id);
         let needed = inode.space_needed(range.clone());
         let overwritten = inode.len().min(range.end).saturating_sub(offset);
+
         inode.write(offset, data, stamp);
         inode.remap(range, sector);
+
         self.used += needed;
         self.undo_bytes += RECORD_BYTES + overwritten;
         self.unsynced_byte_count += data.len() as u64;
@@ -600,6 +651,7 @@ impl Disk {
         if takes_space && self.fitting_prefix(Some(id), 0, len as usize)? < len as usize {
             return Err(self.fail_with(DiskFault::Full, path, 0));
         }
+
         let inode = self.inode_mut(id);
         let before = inode.space();
         let is_resized = len > inode.len() || len < inode.len() && !reserves;
@@ -609,9 +661,12 @@ impl Disk {
         if reserves {
             inode.reserve(len);
         }
+
         let after = inode.space();
         self.used = self.used + after - before;
         self.undo_bytes += 2 * RECORD_BYTES + PAGE_BYTES + before.saturating_sub(after);
+
+        // The journal records the new length, in order with the changes to names.
         if is_resized && self.model == CrashModel::Ext4 {
             self.names.change(Target::File(id), None, None, stamp);
         }
@@ -689,8 +744,10 @@ impl Disk {
         range: Range<u64>,
         read: impl FnOnce(&FileContents) -> T,
     ) -> Result<Option<T>, DiskError> {
+        // Every read consumes a word, so that its outcome doesn't shift those of later reads.
         let word = self.reads.next_u64();
         let rates = if self.faults.is_empty() { self.rates } else { self.rates_on(path) };
+
         let visible = self.visible();
         let Some(id) = visible.names.find_file(path) else { return Ok(None) };
         let inode = visible.inode(id);
@@ -698,6 +755,7 @@ impl Disk {
         if readable && !fault::fires(word, DiskFault::IoError, rates.io_error) {
             return Ok(Some(read(inode.content())));
         }
+
         let kind = if readable { DiskFault::IoError } else { DiskFault::Unreadable };
         self.record_fault(kind, path.into(), 0);
         Err(DiskError::Io)
@@ -753,6 +811,7 @@ impl Disk {
         self.options.stall = 0;
         self.options.capacity = None;
         self.update_effective_faults();
+
         let is_healthy = self.rates == DiskFaultRates::default() && self.limit == u64::MAX;
         assert!(
             is_healthy,
@@ -831,10 +890,12 @@ impl Disk {
             let least = if effect.is_sync() { spec.min_sync_latency } else { 0 };
             least.max(usual * u64::from(spec.slowdown))
         };
+
         let here = self.faults.iter_mut().filter(|fault| fault.applies_to(path));
         let Some(worst) = here.max_by_key(|fault| time(&fault.spec)) else { return usual };
         let slowed = time(&worst.spec);
-        if slowed > usual && !std::mem::replace(&mut worst.has_slowed, true) {
+        if slowed > usual && !worst.has_slowed {
+            worst.has_slowed = true;
             let fault = worst.number;
             let kind = DiskFault::Slow;
             let path = path.clone();
@@ -857,6 +918,7 @@ impl Disk {
                 _ => rates.rate_of(kind) > 0 && fault.applies_to(&path),
             }
         });
+
         let fault = owner.map_or(0, |fault| fault.number);
         self.injected.push(InjectedDiskFault { kind, fault, path, bytes });
     }
@@ -935,6 +997,8 @@ impl Disk {
             let start = offset.max(len);
             self.put(id, start, &vec![0; (end - start) as usize], stamp);
         }
+
+        // One in eight misdirected writes lands nowhere.
         let sector = self.sector_bytes();
         if bits & 7 != 0
             && let Some((_, victim, byte)) = self.pick_byte(mix(bits))
@@ -942,9 +1006,11 @@ impl Disk {
         {
             self.inode_mut(victim).overwrite(byte / sector * sector, data);
         }
+
         let now = self.inode(id).len();
         let grown = len.max(end);
         assert!(data.is_empty() || now == grown, "{path} has {now} bytes, expected {grown}");
+
         self.lost_silently = true;
         self.record_fault(DiskFault::Misdirect, path.clone(), data.len() as u64);
     }
@@ -966,6 +1032,7 @@ impl Disk {
         if files.is_empty() {
             return None;
         }
+
         let (path, id) = files.swap_remove(scale_to_bound(bits, files.len() as u64) as usize);
         let inode = self.inode(id);
         Some((path, id, inode.stored_offset(scale_to_bound(mix(bits), inode.stored_bytes()))))
@@ -978,6 +1045,7 @@ impl Disk {
         if total == 0 {
             return None;
         }
+
         let mut index = scale_to_bound(bits, total);
         for (path, id) in files {
             let inode = self.inode(id);
@@ -1009,6 +1077,7 @@ impl Disk {
                 same_as: Some(*first_names.entry(id).or_insert(index)).filter(|at| *at != index),
             },
         };
+
         let files = self.names.walk().into_iter().enumerate().map(copy).collect();
         FileTree { mode: self.names.mode(ROOT), files }
     }
@@ -1019,22 +1088,20 @@ impl Disk {
         self.lost_silently |= self.capture_image() != *image;
         self.clear();
         self.names.set_mode(ROOT, image.mode);
+
         let mut targets: Vec<Target> = Vec::new();
         for StoredFile { path, kind, mode, contents, same_as } in &image.files {
             let target = match same_as {
                 Some(index) => targets[*index],
                 None if *kind == FileKind::Directory => self.names.new_directory(*mode),
                 None => {
-                    let space = self.new_file_space();
-                    self.inodes.push(Some(Inode::new(
-                        kind.clone(),
-                        *mode,
-                        contents.clone(),
-                        space,
-                    )));
+                    let inode =
+                        Inode::new(kind.clone(), *mode, contents.clone(), self.new_file_space());
+                    self.inodes.push(Some(inode));
                     Target::File(self.inodes.len() as InodeId - 1)
                 }
             };
+
             if let Target::File(id) = target {
                 self.inode_mut(id).links += 1;
             }
@@ -1042,6 +1109,7 @@ impl Disk {
             self.names.set(&slot, Some(target));
             targets.push(target);
         }
+
         self.count_used();
         self.assert_consistent();
         self.record_fault(DiskFault::Restore, String::new().into(), self.used);

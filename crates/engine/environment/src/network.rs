@@ -104,6 +104,7 @@ impl Network {
             chances.iter().all(|&ppm| ppm <= MILLION),
             "a probability exceeds one million ppm: {chances:?}"
         );
+
         Network {
             layers: Layers::new(options),
             cuts: LinkSets::default(),
@@ -136,16 +137,19 @@ impl Network {
         now: Nanos,
         from: u64,
         to: u64,
-        load: impl Into<MessageInfo>,
+        message: impl Into<MessageInfo>,
     ) -> SentMessage {
-        let load = load.into();
+        let message = message.into();
         let cut = if self.holds { None } else { self.cuts.find(from, to) };
         let free_at = self.clogs.free_at(from, to);
-        let options = self.layers.effective_options(from, to, load);
+        let options = self.layers.effective_options(from, to, message);
+
+        // Even a message that will be lost draws its random numbers and uses bandwidth.
         let link = self.link(from, to);
         link.sent += 1;
         let randomness = MessageRandomness::draw(&mut link.stream);
-        let departure = link.depart(now, load.bytes, options.bandwidth);
+        let departure = link.depart(now, message.bytes, options.bandwidth);
+
         let lost = match cut {
             Some(fault) => Some(LossCause::Partition(fault)),
             None if departure.is_none() => Some(LossCause::Backlog),
@@ -156,20 +160,8 @@ impl Network {
             (None, Some(departure)) => link.arrive(departure, free_at, &randomness, &options),
             _ => MessageOutcome { arrival: None, duplicate: None, lost, corruption: None },
         };
-        let arrival = outcome.arrival;
-        let cause = outcome.lost;
-        assert!(
-            arrival.is_some() != cause.is_some(),
-            "a message must either arrive ({arrival:?}) or be lost ({cause:?})"
-        );
-        assert!(
-            arrival.is_none_or(|at| at >= now),
-            "a message sent at {now} arrives at {arrival:?}"
-        );
-        assert!(
-            cause.is_none() || outcome.duplicate.is_none(),
-            "a lost message ({cause:?}) has a duplicate"
-        );
+        outcome.assert_consistent(now);
+
         SentMessage { number: link.sent, outcome }
     }
 
@@ -336,7 +328,8 @@ impl Network {
 
     #[inline]
     fn link(&mut self, from: u64, to: u64) -> &mut Link {
-        let [row, column] = [from as usize, to as usize];
+        let row = from as usize;
+        let column = to as usize;
         let known =
             self.links.get(row).and_then(|row| row.get(column)).is_some_and(Option::is_some);
         if !known {
@@ -348,16 +341,20 @@ impl Network {
     #[cold]
     fn connect(&mut self, from: u64, to: u64) {
         assert!(from.max(to) <= MAX_ENDPOINT_ID, "endpoint {} is out of range", from.max(to));
-        let [row, column] = [from as usize, to as usize];
+
+        let row = from as usize;
+        let column = to as usize;
         if self.links.len() <= row {
             self.links.resize_with(row + 1, Vec::new);
         }
         if self.links[row].len() <= column {
             self.links[row].resize_with(column + 1, || None);
         }
+
         let stream = self.rng.stream(StreamKey::Link { from, to });
-        let damage = self.rng.stream(StreamKey::Corruption { from, to });
-        let link = Link { stream, corruption: damage, sent: 0, free_at: 0, last_arrival: 0 };
+        let corruption = self.rng.stream(StreamKey::Corruption { from, to });
+        let link = Link { stream, corruption, sent: 0, free_at: 0, last_arrival: 0 };
+
         // Recreating a link would restart its random stream.
         assert!(self.links[row][column].is_none(), "the link from {from} to {to} already exists");
         self.links[row][column] = Some(Box::new(link));

@@ -21,6 +21,7 @@ pub fn split_into_groups(groups: &[NodeSet], all: NodeSet) -> Vec<DirectedLink> 
         assert!(seen.intersection(group).is_empty(), "a node is in two groups: {group}");
         seen = seen.union(group);
     }
+
     let together = |a, b| groups.iter().any(|group| group.contains(a) && group.contains(b));
     pairs(all, all, |from, to| !together(from, to))
 }
@@ -78,6 +79,7 @@ pub fn cut_with_bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<Dir
         !left.union(right).contains(middle),
         "the bridge node n{middle} must not belong to either side"
     );
+
     let all = left.union(right);
     pairs(all, all, |from, to| left.contains(from) != left.contains(to))
 }
@@ -96,7 +98,9 @@ pub fn cut_with_bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<Dir
 pub fn majority_ring(order: &[NodeId]) -> Vec<DirectedLink> {
     let all: NodeSet = order.iter().copied().collect();
     assert_eq!(all.len(), order.len(), "a node is in the ring twice");
-    let [count, majority] = [order.len(), all.majority()];
+
+    let count = order.len();
+    let majority = all.majority();
     let mut cut = Vec::new();
     for (position, &to) in order.iter().enumerate() {
         // The window starts `back` positions before the node. Cut the links from all nodes outside
@@ -106,6 +110,7 @@ pub fn majority_ring(order: &[NodeId]) -> Vec<DirectedLink> {
             cut.push((order[(position + count - back + step) % count], to));
         }
     }
+
     assert!(cut.iter().all(|(from, to)| from != to), "a node is partitioned from itself: {cut:?}");
     cut
 }

@@ -92,6 +92,7 @@ impl<T> EventQueue<T> {
             "cannot schedule an event at {at}: the time is already {}",
             self.now
         );
+
         let slot = self.free.pop().unwrap_or_else(|| {
             let slot = self.slots.len() as u32;
             assert!(slot >> SLOT_BITS == 0, "more than 2^26 events are pending");
@@ -99,6 +100,7 @@ impl<T> EventQueue<T> {
             self.wheel.add_slot();
             slot
         });
+
         let key = Key::new(at, self.pushed, slot);
         if !self.wheel.push(self.now, key) {
             self.heap.push(Reverse(key));
@@ -117,10 +119,12 @@ impl<T> EventQueue<T> {
             }
             _ => self.heap.pop()?.0,
         };
+
         assert!(key.at() >= self.now, "time went backward from {} to {}", self.now, key.at());
         self.now = key.at();
         self.free.push(key.slot());
         self.assert_slots();
+
         let item = self.slots[key.slot() as usize].take().expect("every key has a payload");
         Some((key.at(), item))
     }
@@ -136,7 +140,9 @@ impl<T> EventQueue<T> {
     /// Asserts that every payload slot is either free or used by a pending event.
     #[inline]
     fn assert_slots(&self) {
-        let [keys, free, slots] = [self.len(), self.free.len(), self.slots.len()];
+        let keys = self.len();
+        let free = self.free.len();
+        let slots = self.slots.len();
         assert!(
             keys + free == slots,
             "{keys} pending events and {free} free slots do not add up to {slots}"
@@ -188,6 +194,7 @@ impl Wheel {
         if (key.at() >> BUCKET_BITS) - (now >> BUCKET_BITS) >= BUCKETS as u64 - 64 {
             return false;
         }
+
         let bucket = bucket(key.at());
         let word = &mut self.used[bucket / 64];
         let bit = 1 << (bucket % 64);
@@ -200,6 +207,7 @@ impl Wheel {
         } else {
             return false;
         }
+
         *last = key;
         self.len += 1;
         true
@@ -218,6 +226,7 @@ impl Wheel {
         if self.len == 0 {
             return None;
         }
+
         let mut word = bucket(now) / 64;
         while self.used[word] == 0 {
             word = (word + 1) % WORDS;
@@ -231,6 +240,7 @@ impl Wheel {
         let bucket = bucket(key.at());
         let (first, last) = &mut self.buckets[bucket];
         assert!(first.slot() == key.slot(), "only the first key of a bucket can be removed");
+
         if last.slot() == key.slot() {
             self.used[bucket / 64] &= !(1 << (bucket % 64));
         } else {

@@ -207,6 +207,7 @@ impl RngStream {
     /// Panics if `position` is 2^63 or more.
     pub fn seek(&mut self, position: u64) {
         assert!(position < 1 << 63, "position {position} is beyond the end of the stream");
+
         // ChaCha counts positions in 32-bit words.
         let target = u128::from(position) * 2;
         match target.checked_sub(self.rng.get_word_pos()) {

@@ -67,16 +67,20 @@ impl Disk {
             Some(lookahead) => lookahead,
             None => Box::new(Disk { calls: Calls::default(), ..self.clone() }),
         };
+
+        // An existing copy may be older than the faults that are active now.
         lookahead.faults.clone_from(&self.faults);
         lookahead.rates = self.rates;
         lookahead.limit = self.limit;
         lookahead.injected.clear();
         lookahead.written_back.clear();
+
         let outcome =
             lookahead.decide_outcome(randomness, OperationKind::of(effect), effect.path(), false);
         let result = lookahead.execute(effect, randomness, outcome).map(|_| ());
         let injected = lookahead.take_injected_faults();
         self.calls.lookahead = Some(lookahead);
+
         self.calls.count += 1;
         let number = self.calls.count;
         let limit = self.limit;
@@ -131,15 +135,19 @@ impl Disk {
             }
             self.calls.lookahead = None;
         };
+
         let PendingCall { randomness, mut outcome, limit, injected, .. } = pending;
         if crashes {
             outcome = OpOutcome::Interrupted(randomness.interruption);
             self.calls.lookahead = None;
         }
-        let now = std::mem::replace(&mut self.limit, limit);
+
+        // The capacity may have changed since the call, but the result must not.
+        let current_limit = std::mem::replace(&mut self.limit, limit);
         let injected_before = self.injected.len();
         let result = self.execute(&called.effect, randomness, outcome);
-        self.limit = now;
+        self.limit = current_limit;
+
         if !crashes {
             let error = result.err();
             assert!(
@@ -147,11 +155,15 @@ impl Disk {
                 "the call returned {:?}, but performing it gave {error:?}",
                 called.error
             );
+
             // The fault may have ended since the call, so report what was recorded then.
             self.injected.truncate(injected_before);
             self.injected.extend(injected);
+
+            // `advance` postpones write-back while calls are pending.
             self.advance(self.now);
         }
+
         result
     }
 

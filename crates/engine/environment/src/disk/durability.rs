@@ -53,11 +53,13 @@ impl Disk {
     pub(super) fn write_back_expired(&mut self) {
         let now = self.now;
         self.next_write_back = now.saturating_add(WRITE_BACK_INTERVAL);
+
         let unsynced_names = self.names.unsynced_count();
         self.commit(|stamp| now.saturating_sub(stamp.time) >= NAME_EXPIRY);
         let has_written = self.write_back_files(|inode| {
             inode.write_back(|stamp| now.saturating_sub(stamp.time) >= DATA_EXPIRY)
         });
+
         if has_written || self.names.unsynced_count() < unsynced_names {
             self.discard_lookahead();
         }
@@ -66,16 +68,20 @@ impl Disk {
     /// Makes all changes durable if their undo records take too much memory.
     #[inline]
     pub(super) fn limit_undo_records(&mut self) {
-        if self.undo_bytes > MAX_UNDO_BYTES {
-            let of_file = |inode: &Inode| inode.undo_bytes() + inode.space() - self.space_of(inode);
-            self.undo_bytes = self.inodes.iter().flatten().map(of_file).sum::<u64>()
-                + self.names.unsynced_count() as u64 * RECORD_BYTES;
-            // The lower threshold keeps the count from being repeated after every operation.
-            if self.undo_bytes > MAX_UNDO_BYTES / 2 {
-                self.commit(|_| true);
-                self.write_back_files(Inode::discard_undo_log);
-                self.undo_bytes = 0;
-            }
+        if self.undo_bytes <= MAX_UNDO_BYTES {
+            return;
+        }
+
+        // The counter is only an upper bound, so measure the actual use.
+        let of_file = |inode: &Inode| inode.undo_bytes() + inode.space() - self.space_of(inode);
+        self.undo_bytes = self.inodes.iter().flatten().map(of_file).sum::<u64>()
+            + self.names.unsynced_count() as u64 * RECORD_BYTES;
+
+        // The lower threshold keeps the count from being repeated after every operation.
+        if self.undo_bytes > MAX_UNDO_BYTES / 2 {
+            self.commit(|_| true);
+            self.write_back_files(Inode::discard_undo_log);
+            self.undo_bytes = 0;
         }
     }
 
@@ -88,6 +94,7 @@ impl Disk {
         if !is_written.contains(&true) {
             return false;
         }
+
         self.unsynced_byte_count = self.inodes.iter().flatten().map(Inode::dirty_bytes).sum();
         let written = self.names.files().into_iter().filter(|(_, id)| is_written[*id as usize]);
         self.written_back.extend(written.map(|(path, _)| path));
@@ -104,7 +111,9 @@ impl Disk {
     fn finish_commit(&mut self, settled: Settled, synced: Option<&FilePath>) {
         let others = settled.directories.into_iter().filter(|dir| Some(dir) != synced);
         self.written_back.extend(others);
-        settled.unlinked.into_iter().for_each(|id| self.release_if_unlinked(id));
+        for id in settled.unlinked {
+            self.release_if_unlinked(id);
+        }
     }
 
     /// Extends a byte range to the sectors that it touches.
@@ -123,11 +132,16 @@ impl Disk {
     ) -> Result<u64, DiskError> {
         let id = self.find(path).ok_or(DiskError::NotFound)?;
         let inode = self.inode(id);
-        let needed = if range.is_some() { inode.layout_changed } else { inode.metadata_changed };
+        let is_data_only = range.is_some();
         let range = range.map_or(0..u64::MAX, |range| self.whole_sectors(range));
         let dirty = inode.dirty_bytes_in(&range);
+
+        // A data sync only needs the journal's records of the file's layout. A full sync also needs
+        // those of its names.
+        let needed = if is_data_only { inode.layout_changed } else { inode.metadata_changed };
         let is_journaled = self.model == CrashModel::Ext4;
         let commits_through = is_journaled.then(|| needed.max(inode.last_allocation(&range)));
+
         match outcome {
             OpOutcome::Interrupted(bits) => {
                 let is_ordered = self.model != CrashModel::Minimal;
@@ -160,6 +174,7 @@ impl Disk {
         let is_journaled = self.model == CrashModel::Ext4;
         let directory = self.names.find_directory(dir);
         let changed = directory.and_then(|id| Some((id, self.names.last_change(id)?)));
+
         match (outcome, changed) {
             (OpOutcome::Fails(_), _) => return Err(self.fail_with(DiskFault::IoError, dir, 0)),
             (OpOutcome::SyncKeeps | OpOutcome::SyncDrops { .. }, _) => {
@@ -176,9 +191,10 @@ impl Disk {
             (_, None) => {}
             (OpOutcome::Interrupted(bits), Some((id, _))) => self.names.sync_some(id, bits),
             (OpOutcome::Whole | OpOutcome::Misdirected(_), Some((id, last))) => {
-                let settled = match is_journaled {
-                    true => self.names.commit(|stamp| stamp.sequence <= last),
-                    false => self.names.sync(id),
+                let settled = if is_journaled {
+                    self.names.commit(|stamp| stamp.sequence <= last)
+                } else {
+                    self.names.sync(id)
                 };
                 self.finish_commit(settled, Some(dir));
             }
@@ -204,6 +220,7 @@ impl Disk {
             if self.model == CrashModel::Ext4 {
                 self.commit(|_| true);
             }
+
             let options = self.options;
             let order = self.content_order(None);
             let mut loss = PowerLossReport::default();
@@ -213,6 +230,7 @@ impl Disk {
         } else {
             self.inode_mut(id).drop_dirty();
         }
+
         self.assert_consistent();
     }
 }

@@ -143,13 +143,14 @@ impl DiskFaultRates {
 
     /// Decides an operation's outcome from the random number `word`. If several faults fire, the
     /// first one checked takes precedence.
-    pub(super) fn outcome(&self, word: u64, execute: OperationKind) -> OpOutcome {
+    pub(super) fn outcome(&self, word: u64, operation: OperationKind) -> OpOutcome {
         let fires = |kind| fires(word, kind, self.rate_of(kind));
-        let is_sync = matches!(execute, OperationKind::Sync | OperationKind::SyncDir);
+        let is_sync = matches!(operation, OperationKind::Sync | OperationKind::SyncDir);
+
         if fires(DiskFault::IoError) {
             return OpOutcome::Fails(mix(word));
         }
-        if execute == OperationKind::Sync && fires(DiskFault::SyncDrops) {
+        if operation == OperationKind::Sync && fires(DiskFault::SyncDrops) {
             return OpOutcome::SyncDrops { evicts: mix(word) & 1 == 1 };
         }
         if is_sync && (fires(DiskFault::SyncKeeps) || fires(DiskFault::SyncDrops)) {
@@ -158,7 +159,7 @@ impl DiskFaultRates {
         if is_sync && fires(DiskFault::LyingSync) {
             return OpOutcome::LyingSync;
         }
-        if execute == OperationKind::Write && fires(DiskFault::Misdirect) {
+        if operation == OperationKind::Write && fires(DiskFault::Misdirect) {
             return OpOutcome::Misdirected(mix(word));
         }
         OpOutcome::Whole
@@ -197,13 +198,12 @@ impl PathPrefix {
         let mut parts = self.0.split('*');
         let start = parts.next().unwrap_or_default();
         let Some(mut rest) = path.strip_prefix(start) else { return false };
-        parts.all(|part| match rest.split_once(part) {
-            Some((_, after)) => {
-                rest = after;
-                true
-            }
-            None => false,
-        })
+
+        for part in parts {
+            let Some((_, after)) = rest.split_once(part) else { return false };
+            rest = after;
+        }
+        true
     }
 }
 

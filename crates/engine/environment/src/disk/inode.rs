@@ -114,6 +114,8 @@ impl Inode {
                 let end = range.end.next_multiple_of(PAGE_BYTES);
                 let pages = self.data.pages(start..end).count() as u64;
                 let holes = end.saturating_sub(start) - pages * PAGE_BYTES;
+
+                // The part of the last page beyond the end of the file takes no space.
                 match end.checked_sub(range.end.max(self.len())) {
                     Some(new_tail) => holes + self.unused_tail(reserved) - new_tail,
                     None => holes,
@@ -193,10 +195,12 @@ impl Inode {
         if data.is_empty() {
             return;
         }
+
         let end = start + data.len() as u64;
         let old_len = self.len();
         let bytes = if start < old_len { self.data.read(start..end) } else { Vec::new() };
         let allocates = end > self.durable_len() || self.data.has_hole_in(start..end);
+
         self.data.write(start, data);
         self.dirty_bytes += data.len() as u64;
         self.push(stamp, ContentChangeKind::Write { start, end, old_len, bytes, allocates });
@@ -240,11 +244,13 @@ impl Inode {
             self.split_writes_at(range.start);
             self.split_writes_at(range.end);
         }
+
         for change in &mut self.dirty {
             if change.is_pending() && change.kind.is_synced_with(range) {
                 change.state = Durability::Durable;
             }
         }
+
         self.dirty_bytes -= synced;
         self.trim_log();
         synced
@@ -401,19 +407,23 @@ impl Inode {
         for change in changes.iter_mut().rev() {
             change.kind.undo(&mut self.data);
         }
+
         // Once the length is frozen, only the bytes before this offset can change, in place.
         let mut frozen: Option<u64> = None;
         for change in &changes {
-            if matches!(order, Order::Journal { first_lost } if change.stamp.sequence >= first_lost)
+            if let Order::Journal { first_lost } = order
+                && change.stamp.sequence >= first_lost
             {
                 frozen.get_or_insert(self.len());
             }
+
             let survival = change.survival(survivors, sector, order, frozen.is_some());
             let is_whole = match change.kind {
                 ContentChangeKind::Write { start, ref bytes, .. } => {
-                    let limit = frozen.filter(|_| change.state != Durability::Durable);
+                    let limit = if change.state == Durability::Durable { None } else { frozen };
                     let room = limit.unwrap_or(u64::MAX).saturating_sub(start);
                     let allowed = &bytes[..room.min(bytes.len() as u64) as usize];
+
                     let kept = self.redo_write(start, allowed, sector, survival);
                     loss.lost_bytes += (bytes.len() - kept) as u64;
                     loss.torn_writes += u32::from(kept > 0 && kept < bytes.len());
@@ -433,7 +443,10 @@ impl Inode {
             };
             loss.lost_after_sync += u32::from(change.reported_durable && !is_whole);
         }
+
         self.release_space_beyond_end();
+
+        // Reuse the undo log's allocation.
         changes.clear();
         self.dirty = changes;
         self.dirty_bytes = 0;
@@ -454,6 +467,7 @@ impl Inode {
     fn redo_torn_write(&mut self, start: u64, bytes: &[u8], sector: u64, tear: Tear) -> usize {
         let end = start + bytes.len() as u64;
         let sectors = start / sector..end.div_ceil(sector);
+
         let mut kept = 0;
         for number in sectors.clone().filter(|number| tear.keeps(*number, &sectors)) {
             let from = start.max(number * sector);
@@ -591,6 +605,7 @@ impl ContentChangeKind {
             ContentChangeKind::Write { start, end, old_len, bytes, .. } => {
                 let expected = (*old_len).max(*end);
                 assert_eq!(data.len(), expected, "changes must be undone in reverse order");
+
                 let written = data.read(*start..*end);
                 data.write(*start, bytes);
                 data.resize(*old_len);

@@ -18,9 +18,11 @@ impl Disk {
     ) -> Result<(), DiskError> {
         if let OpOutcome::Fails(_) = outcome {
             return Err(self.fail_with(DiskFault::IoError, effect.path(), 0));
-        } else if !outcome.takes_effect() {
+        }
+        if !outcome.takes_effect() {
             return Ok(());
         }
+
         match effect {
             Effect::Truncate { path, len } => self.resize(path, *len, false, stamp),
             Effect::Allocate { path, len } => self.resize(path, *len, true, stamp),
@@ -53,8 +55,10 @@ impl Disk {
     }
 
     fn vacant_slot(&mut self, path: &FilePath, stamp: Stamp) -> Result<Slot, DiskError> {
-        let slot = self.names.slot_with_parents(path, stamp);
-        slot.filter(|slot| self.names.get(slot).is_none()).ok_or(DiskError::NotFound)
+        match self.names.slot_with_parents(path, stamp) {
+            Some(slot) if self.names.get(&slot).is_none() => Ok(slot),
+            _ => Err(DiskError::NotFound),
+        }
     }
 
     /// Creates an empty file other than a directory.
@@ -66,6 +70,7 @@ impl Disk {
         stamp: Stamp,
     ) -> Result<InodeId, DiskError> {
         let slot = self.vacant_slot(path, stamp)?;
+
         let mut inode = Inode::new(kind, mode, FileContents::default(), self.new_file_space());
         inode.layout_changed = stamp.sequence;
         let id = self.free.pop().unwrap_or_else(|| {
@@ -74,6 +79,7 @@ impl Disk {
         });
         let before = self.inodes[id as usize].replace(inode);
         assert!(before.is_none(), "inode {id} is already in use");
+
         let stamp = Stamp { randomness: stamp.randomness.for_directory_entry(), ..stamp };
         self.change_name(Target::File(id), None, Some(slot), stamp);
         self.recent = Some((path.clone(), id));
@@ -83,30 +89,29 @@ impl Disk {
     fn rename(&mut self, from: &FilePath, to: &FilePath, stamp: Stamp) -> Result<(), DiskError> {
         let source = self.names.slot(from).ok_or(DiskError::NotFound)?;
         let target = self.names.get(&source).ok_or(DiskError::NotFound)?;
+
         let is_allowed = match (target, self.names.find(to)) {
             (_, Some(replaced)) if replaced == target => return Ok(()),
+            // A directory can't be moved into itself.
             _ if to.strip_prefix(&**from).is_some_and(|rest| rest.starts_with('/')) => false,
             (_, None) | (Target::File(_), Some(Target::File(_))) => true,
             (Target::Directory(_), Some(Target::Directory(id))) => self.names.is_empty(id),
             (Target::File(_) | Target::Directory(_), Some(_)) => false,
         };
+
         // Without this limit, repeated renames could nest directories arbitrarily deep.
-        if let Target::Directory(id) = target
-            && self
-                .names
-                .walk_from(id)
-                .iter()
-                .any(|(path, _)| to.len() + path.len() >= MAX_PATH_BYTES)
-        {
-            return Err(DiskError::Full);
+        if let Target::Directory(id) = target {
+            let descendants = self.names.walk_from(id);
+            if descendants.iter().any(|(path, _)| to.len() + path.len() >= MAX_PATH_BYTES) {
+                return Err(DiskError::Full);
+            }
         }
-        let destination = is_allowed.then(|| self.names.slot_with_parents(to, stamp)).flatten();
-        self.change_name(
-            target,
-            Some(source),
-            Some(destination.ok_or(DiskError::NotFound)?),
-            stamp,
-        );
+        if !is_allowed {
+            return Err(DiskError::NotFound);
+        }
+
+        let destination = self.names.slot_with_parents(to, stamp).ok_or(DiskError::NotFound)?;
+        self.change_name(target, Some(source), Some(destination), stamp);
         Ok(())
     }
 
@@ -130,6 +135,7 @@ impl Disk {
         if let Target::File(id) = target {
             self.add_links(id, i32::from(to.is_some()) - i32::from(from.is_some()), stamp);
         }
+
         self.names.change(target, from, to, stamp);
         self.undo_bytes += RECORD_BYTES;
         self.recent = None;
@@ -140,6 +146,7 @@ impl Disk {
         let inode = self.inode_mut(id);
         inode.links = inode.links.checked_add_signed(count).expect("the link count is in range");
         inode.metadata_changed = stamp.sequence;
+
         let after = self.space_of(self.inode(id));
         self.used = self.used + after - before;
         // The contents stay in memory until the removal is durable.

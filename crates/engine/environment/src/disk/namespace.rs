@@ -98,7 +98,11 @@ impl NameChange {
 
     /// Returns the file or directory that lost a name in this change.
     fn unlinked(&self) -> Option<Target> {
-        self.replaced.or((self.from.is_some() && self.to.is_none()).then_some(self.target))
+        let is_removal = self.from.is_some() && self.to.is_none();
+        match self.replaced {
+            None if is_removal => Some(self.target),
+            replaced => replaced,
+        }
     }
 }
 
@@ -146,7 +150,10 @@ impl Namespace {
 
     /// Returns the slot for `path`, if its directory exists.
     pub(super) fn slot(&self, path: &FilePath) -> Option<Slot> {
-        let directory = self.find_directory(parent_dir(path)).filter(|_| !path.is_empty())?;
+        if path.is_empty() {
+            return None;
+        }
+        let directory = self.find_directory(parent_dir(path))?;
         Some(Slot { directory, path: path.clone() })
     }
 
@@ -157,6 +164,7 @@ impl Namespace {
         if self.find(parent).is_none() {
             let slot = self.slot_with_parents(&parent.into(), stamp)?;
             let target = self.new_directory(None);
+
             // The directory can't be durable before the removal of its predecessor is.
             let is_same =
                 |other: &Slot| other.directory == slot.directory && other.name() == slot.name();
@@ -218,6 +226,7 @@ impl Namespace {
             assert_eq!(removed, Some(target), "{} has another target", from.path);
         }
         let replaced = to.as_ref().and_then(|to| self.set(to, Some(target)));
+
         self.dirty.push(NameChange {
             stamp,
             durable: false,
@@ -255,6 +264,7 @@ impl Namespace {
                 found.push((path, target));
             }
         }
+
         found.sort_unstable();
         found
     }
@@ -305,6 +315,8 @@ impl Namespace {
         if settled.unlinked.is_empty() {
             return settled;
         }
+
+        // A power failure may still undo or redo the remaining changes, so their files must stay.
         let changes = self.dirty.iter();
         let referenced: BTreeSet<Target> =
             changes.flat_map(|change| change.replaced.into_iter().chain([change.target])).collect();
@@ -323,7 +335,9 @@ impl Namespace {
     /// Simulates a sync of a directory that reports success but does nothing: flags the changes as
     /// acknowledged without making them durable.
     pub(super) fn pretend_sync(&mut self, id: DirectoryId) {
-        self.dirty.iter_mut().for_each(|change| change.reported_durable |= change.is_in(id));
+        for change in &mut self.dirty {
+            change.reported_durable |= change.is_in(id);
+        }
     }
 
     /// Like [`Self::pretend_sync`], for a commit of the journal up to a sequence number.
@@ -342,7 +356,10 @@ impl Namespace {
         loss: &mut PowerLossReport,
     ) -> Option<u64> {
         let changes = std::mem::take(&mut self.dirty);
-        changes.iter().rev().for_each(|change| self.undo(change));
+        for change in changes.iter().rev() {
+            self.undo(change);
+        }
+
         let randomness: Vec<_> = changes.iter().map(|change| change.stamp.randomness).collect();
         let prefix = is_journaled.then(|| survivors.decide_prefix(&randomness));
         let mut first_lost = None;
@@ -359,6 +376,7 @@ impl Namespace {
                     is_stored && !is_blocked
                 }
             };
+
             if survives {
                 self.redo(change);
             } else {
@@ -368,6 +386,7 @@ impl Namespace {
                 loss.lost_after_sync += u32::from(change.reported_durable);
             }
         }
+
         let reachable: BTreeSet<_> = self.walk().into_iter().map(|(_, target)| target).collect();
         self.directories.retain(|id, _| *id == ROOT || reachable.contains(&Target::Directory(*id)));
         first_lost

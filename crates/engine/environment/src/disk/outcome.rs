@@ -120,6 +120,7 @@ impl Survivors<'_> {
             Survivors::Random(options) => {
                 let survives = |record: &&OpRandomness| record.survival(options) == Survival::Whole;
                 let Some(first) = records.first().filter(survives) else { return 0 };
+
                 // Starting at a random record makes long prefixes as likely as short ones.
                 let start = 1 + scale_to_bound(first.sectors, records.len() as u64) as usize;
                 start + records[start..].iter().take_while(survives).count()
@@ -142,6 +143,7 @@ impl Survivors<'_> {
             Survival::Torn(Tear::Start),
             Survival::Torn(Tear::End),
         ];
+
         match self {
             Survivors::Random(options) => randomness.survival(options),
             Survivors::Chosen { number, outcomes } => {
@@ -159,9 +161,12 @@ impl OpRandomness {
     /// Samples the random numbers for one operation, consuming four 64-bit words from `stream`.
     #[inline]
     pub(super) fn draw(stream: &mut RngStream) -> Self {
-        let [survive, sectors] = [stream.next_u64(), stream.next_u64()];
-        let [interruption, fault] = [stream.next_u64(), stream.next_u64()];
-        OpRandomness { survive, sectors, interruption, fault }
+        OpRandomness {
+            survive: stream.next_u64(),
+            sectors: stream.next_u64(),
+            interruption: stream.next_u64(),
+            fault: stream.next_u64(),
+        }
     }
 
     /// Derives separate random numbers for the directory entry that a write creates, so that the

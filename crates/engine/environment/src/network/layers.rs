@@ -69,12 +69,12 @@ impl Layers {
         &self,
         from: u64,
         to: u64,
-        load: MessageInfo,
+        message: MessageInfo,
     ) -> NetworkOptions {
         match self.global {
             Some(options) => options,
             None if self.is_spared(from, to) => self.base,
-            None => self.overlay(|layer| layer.applies_to(from, to, load)),
+            None => self.overlay(|layer| layer.applies_to(from, to, message)),
         }
     }
 
@@ -110,6 +110,8 @@ impl Layers {
             let is_kept = |layer: &Layer| fault.is_none() || layer.fault != fault;
             let mut options =
                 self.overlay(|layer| is_kept(layer) && layer.applies_to(from, to, message));
+
+            // Ignore the settings that have no effect on this message.
             if from.max(to) >= FIRST_CLIENT_ADDRESS {
                 // Requests and replies are never duplicated or corrupted.
                 options.duplicate = 0;
@@ -120,6 +122,7 @@ impl Layers {
             }
             options
         };
+
         let actual = options_without(None);
         let faults = self.layers.iter().filter_map(|layer| layer.fault);
         faults.filter(move |fault| options_without(Some(*fault)) != actual)
@@ -146,6 +149,7 @@ impl Layers {
         if fault.is_some() {
             self.layers.retain(|layer| layer.fault != fault);
         }
+
         let links = scope.links.as_deref().map(Matrix::of);
         self.layers.push(Layer {
             fault,
@@ -236,6 +240,7 @@ impl LinkSets {
             self.layers.push((fault, Matrix::default()));
             self.layers.len() - 1
         });
+
         for (from, to) in pairs {
             self.layers[position].1.set(from, to);
             self.union.set(from, to);
@@ -256,10 +261,13 @@ impl LinkSets {
     /// listed twice.
     fn assert_union(&self) {
         let mut union = Matrix::default();
-        self.layers.iter().for_each(|(_, layer)| union.merge(layer));
-        let count = |matrix: &Matrix| matrix.rows.iter().flatten().map(|w| w.count_ones()).sum();
-        let [all, own]: [u32; 2] = [count(&union), count(&self.union)];
+        for (_, layer) in &self.layers {
+            union.merge(layer);
+        }
+        let all = union.count();
+        let own = self.union.count();
         assert!(all == own, "the faults cover {all} links, but the cached union has {own}");
+
         let mut faults: Vec<u32> = self.layers.iter().map(|&(fault, _)| fault).collect();
         faults.sort_unstable();
         assert!(faults.is_sorted_by(|a, b| a < b), "a fault appears twice: {faults:?}");
@@ -275,7 +283,9 @@ pub(super) struct Matrix {
 impl Matrix {
     pub(super) fn of(pairs: &[(u64, u64)]) -> Self {
         let mut matrix = Matrix::default();
-        pairs.iter().for_each(|&(from, to)| matrix.set(from, to));
+        for &(from, to) in pairs {
+            matrix.set(from, to);
+        }
         matrix
     }
 
@@ -283,6 +293,11 @@ impl Matrix {
     pub(super) fn get(&self, from: u64, to: u64) -> bool {
         let word = self.rows.get(from as usize).and_then(|row| row.get(to as usize / 64));
         word.is_some_and(|word| word >> (to % 64) & 1 == 1)
+    }
+
+    /// Returns the number of links in the set.
+    fn count(&self) -> u32 {
+        self.rows.iter().flatten().map(|word| word.count_ones()).sum()
     }
 
     fn set(&mut self, from: u64, to: u64) {
@@ -346,6 +361,7 @@ impl Clogs {
             known.is_none(),
             "fault {fault} cannot clog until {end}: it already has the clog {known:?}"
         );
+
         self.ends.push((fault, end));
         self.links.add(fault, pairs);
     }
@@ -353,6 +369,7 @@ impl Clogs {
     pub(super) fn remove(&mut self, fault: u32) {
         self.ends.retain(|&(other, _)| other != fault);
         self.links.remove(fault);
+
         let clogs = self.ends.len();
         let layers = self.links.len();
         assert!(clogs == layers, "{clogs} clogs have an end time, but {layers} have links");

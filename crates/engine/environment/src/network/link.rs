@@ -24,6 +24,27 @@ pub struct MessageOutcome {
     pub corruption: Option<u64>,
 }
 
+impl MessageOutcome {
+    /// Asserts that a message that was sent at `now` is either lost, or arrives no earlier.
+    #[inline(always)]
+    pub(super) fn assert_consistent(&self, now: Nanos) {
+        let arrival = self.arrival;
+        let cause = self.lost;
+        assert!(
+            arrival.is_some() != cause.is_some(),
+            "a message must either arrive ({arrival:?}) or be lost ({cause:?})"
+        );
+        assert!(
+            arrival.is_none_or(|at| at >= now),
+            "a message sent at {now} arrives at {arrival:?}"
+        );
+        assert!(
+            cause.is_none() || self.duplicate.is_none(),
+            "a lost message ({cause:?}) has a duplicate"
+        );
+    }
+}
+
 /// The cause of a message's loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossCause {
@@ -92,10 +113,12 @@ impl Link {
         if self.free_at > now + MAX_BACKLOG_DELAY {
             return None;
         }
+
         let takes = (u128::from(bytes) * SECOND).div_ceil(u128::from(bandwidth));
         let takes =
             Nanos::try_from(takes).expect("even 4 GiB at one byte per second fits in Nanos");
         self.free_at = now.max(self.free_at) + takes;
+
         let end = self.free_at;
         let latest = now + MAX_BACKLOG_DELAY + takes;
         assert!(end <= latest, "a message departs at {end}, after the limit of {latest}");
@@ -113,9 +136,11 @@ impl Link {
         let twice = hits(randomness.duplicate, options.duplicate);
         let mut arrival = departure + options.delay.sample(randomness.delay);
         let mut copy = twice.then(|| departure + options.delay.sample(randomness.copy));
+
         // A clog releases all its messages at once.
         arrival = arrival.max(free_at);
         copy = copy.map(|copy| copy.max(free_at));
+
         if options.in_order {
             // Space arrivals one nanosecond apart, so that their order doesn't depend on
             // tie-breaking.
@@ -127,6 +152,7 @@ impl Link {
             arrival +=
                 scale_to_range(u64::from(randomness.hold) << 32, 1, options.reorder_hold.max(1));
         }
+
         assert!(arrival >= departure, "a message arrives before it departs");
         let is_after = copy.is_none_or(|copy| copy >= departure.max(free_at));
         assert!(
@@ -134,9 +160,10 @@ impl Link {
             "a duplicate arrives at {copy:?}, before its departure at {departure} or the end of \
              the clog at {free_at}"
         );
-        let damage =
-            (options.corrupt > 0).then(|| self.sample_corruption(options.corrupt)).flatten();
-        MessageOutcome { arrival: Some(arrival), duplicate: copy, lost: None, corruption: damage }
+
+        let corruption =
+            if options.corrupt > 0 { self.sample_corruption(options.corrupt) } else { None };
+        MessageOutcome { arrival: Some(arrival), duplicate: copy, lost: None, corruption }
     }
 
     /// Decides whether to corrupt the current message. If so, returns the random value that selects
@@ -145,8 +172,12 @@ impl Link {
     /// The position in the random stream is derived from the message number, so the decision
     /// doesn't depend on earlier messages.
     fn sample_corruption(&mut self, corrupt: u32) -> Option<u64> {
+        // Each message has two words: one for the decision, and one for the bits.
         self.corruption.seek(self.sent * 2);
-        self.corruption.with_probability(corrupt).then(|| self.corruption.next_u64())
+        if !self.corruption.with_probability(corrupt) {
+            return None;
+        }
+        Some(self.corruption.next_u64())
     }
 }
 
@@ -154,6 +185,7 @@ impl Link {
 /// Does nothing if `bytes` is empty.
 pub fn corrupt_bytes(bytes: &mut [u8], random: u64) {
     let Ok(bits @ 1..) = u64::try_from(bytes.len() * 8) else { return };
+
     let mut seen = Vec::new();
     for flip in 0..1 + random % 3 {
         let bit = crate::rng::scale_to_bound(crate::rng::mix(random ^ flip), bits);
@@ -163,6 +195,7 @@ pub fn corrupt_bytes(bytes: &mut [u8], random: u64) {
             bytes[(bit / 8) as usize] ^= 1 << (bit % 8);
         }
     }
+
     assert!(
         (1..=3).contains(&seen.len()),
         "flipped {} of {bits} bits, expected 1 to 3",
