@@ -42,11 +42,13 @@ impl HistoryBuilder {
     /// `id` is in flight. A read that is documented to be stale constrains nothing, like a failed one.
     pub fn complete(&mut self, id: OpId, outcome: &Outcome, seq: u64, at: Nanos) {
         let Some(pos) = self.open.remove(&id) else { return };
+
         let operation = &mut self.operations[pos];
         operation.outcome = match outcome {
             Outcome::Ok { path: ReadPath::Stale, .. } => Outcome::Failed("may be stale".into()),
             outcome => outcome.clone(),
         };
+
         operation.returned_at = at;
         if !matches!(outcome, Outcome::Unknown(_)) {
             operation.returned_seq = seq;

@@ -17,7 +17,9 @@ pub fn display_bytes(bytes: &[u8]) -> String {
     if bytes.len() <= MAX_SHOWN {
         return bytes.escape_ascii().to_string();
     }
-    let (first, last) = (&bytes[..MAX_SHOWN / 4], &bytes[bytes.len() - MAX_SHOWN / 4..]);
+
+    let first = &bytes[..MAX_SHOWN / 4];
+    let last = &bytes[bytes.len() - MAX_SHOWN / 4..];
     format!("{}..{}", first.escape_ascii(), last.escape_ascii())
 }
 
@@ -29,13 +31,15 @@ pub fn display_bytes(bytes: &[u8]) -> String {
 #[must_use]
 pub fn strip_padding(value: &[u8]) -> Cow<'_, [u8]> {
     let Ok(text) = std::str::from_utf8(value) else { return value.into() };
-    let ids = || text.split('_').filter(|id| !id.is_empty());
     let is_number = |digits| parse_canonical_number(digits).is_some();
+
     if let Some(number) = text.strip_prefix("k__").map(|rest| rest.trim_start_matches('_'))
         && is_number(number)
     {
         return format!("k{number}").into_bytes().into();
     }
+
+    let ids = || text.split('_').filter(|id| !id.is_empty());
     let is_pair = |id| str::split_once(id, '.').is_some_and(|(a, b)| is_number(a) && is_number(b));
     // A value that ends with a semicolon is not padded.
     let is_id = |ids| str::split_terminator(ids, ';').all(is_pair);

@@ -45,7 +45,7 @@ use std::fmt;
 
 use squall_system::{Nanos, named};
 
-use crate::operation::{History, Outcome};
+use crate::operation::{History, Operation, Outcome};
 
 /// The maximum size of a history file that callers should load: 1 GiB.
 pub const MAX_HISTORY_BYTES: u64 = 1 << 30;
@@ -164,6 +164,7 @@ impl std::error::Error for HistoryFileError {}
 /// scenario, the message names the file type and suggests what to do.
 pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
     const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+
     let bytes = strip_bom(bytes);
     if bytes.starts_with(&ZSTD) {
         return Ok(HistoryFormat::Trace);
@@ -171,7 +172,8 @@ pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
     if let Some(what) = unsupported::binary(bytes) {
         return Err(HistoryFileError::new(0, what));
     }
-    let head = String::from_utf8_lossy(&bytes[..bytes.len().min(4096)]);
+
+    let head = String::from_utf8_lossy(&bytes[..bytes.len().min(unsupported::HEAD_BYTES)]);
     let first = head.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
     if first.is_empty() && bytes.trim_ascii().is_empty() {
         return Err(HistoryFileError::new(0, "the file is empty: expected a history or a trace"));
@@ -179,6 +181,7 @@ pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
     if let Some(what) = unsupported::text(&head) {
         return Err(HistoryFileError::new(0, what));
     }
+
     if first.starts_with("{\"squall\":\"trace\"") {
         return Ok(HistoryFormat::Trace);
     }
@@ -189,18 +192,22 @@ pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
     if compact.starts_with("[{\"") || compact == "[]" {
         return Ok(HistoryFormat::PorcupineJson);
     }
+
     if jepsen_log::is_line(first) || jepsen_text::is_entry(first) {
         return Ok(HistoryFormat::JepsenLog);
     }
     if jepsen_text::is_operation(first) {
         return Ok(HistoryFormat::JepsenText);
     }
+
+    // Porcupine's key-value files are EDN too, so they must be recognized first.
     if first.starts_with("{:process") && first.contains(", :key \"") && is_porcupine_kv(bytes) {
         return Ok(HistoryFormat::PorcupineKv);
     }
     if first.starts_with([';', '{', '[', '(', '#']) {
         return Ok(HistoryFormat::JepsenEdn);
     }
+
     Err(HistoryFileError::new(
         1,
         "unrecognized history format: expected a Squall trace or history, Jepsen's \
@@ -235,6 +242,7 @@ pub fn parse_history(
         Some(format) => format,
         None => detect_format(bytes)?,
     };
+
     let found = match format {
         HistoryFormat::Trace => {
             return Err(HistoryFileError::new(0, "expected a history file, found a trace"));
@@ -270,6 +278,7 @@ impl ImportedHistory {
         if history.operations.is_empty() {
             return Err(HistoryFileError::new(0, "the history contains no operations"));
         }
+
         let model = hints.model.unwrap_or_else(|| HistoryModel::infer(&history));
         if let Some(text) = &hints.initial {
             history.initial = model.parse_initial(text, encoder)?;
@@ -295,51 +304,60 @@ impl ImportedHistory {
     /// `nil` is not one of them, although the checker accepts any value for it.
     #[must_use]
     pub fn unknown_outcome_count(&self) -> usize {
-        let is_unknown = |outcome: &&Outcome| matches!(outcome, Outcome::Unknown(why) if why != events::NIL_READ);
-        self.history
-            .operations
-            .iter()
-            .map(|operation| &operation.outcome)
-            .filter(is_unknown)
-            .count()
+        let operations = self.history.operations.iter();
+        let unknown = operations.filter(|o| matches!(o.outcome, Outcome::Unknown(_)));
+        unknown.filter(|o| !is_nil_read(o)).count()
     }
 
     /// Returns warnings about properties of the file that can make the verdict misleading, such as
     /// timestamps that contradict the order of events.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let operations = &self.history.operations;
         let mut warnings = Vec::new();
-        let nil_reads = operations.iter().filter(
-            |operation| matches!(&operation.outcome, Outcome::Unknown(why) if why == events::NIL_READ),
-        );
-        if let count @ 1.. = nil_reads.count() {
+
+        let count = self.history.operations.iter().filter(|o| is_nil_read(o)).count();
+        if count > 0 {
             let reads = if count == 1 { "1 read".to_owned() } else { format!("{count} reads") };
             warnings.push(format!(
                 "{reads} returned nil, which matches any value; if nil means that the key was \
                  absent, pass --nil-is-absent"
             ));
         }
-        // Timestamps from different threads may be slightly out of order, which is harmless unless
-        // it reverses two whole operations.
-        let mut latest = operations.first().filter(|_| self.timed);
-        for operation in operations {
-            let Some(earlier) = latest.filter(|o| o.invoked_at < crate::UNTIMED_FLAG) else {
-                break;
-            };
-            if operation.returned_at < earlier.invoked_at {
-                warnings.push(format!(
-                    "op {} comes after op {} in the file, but its timestamps are earlier; the \
-                     verdict follows the file, so sort the events if they are out of order",
-                    operation.id, earlier.id
-                ));
-                break;
+
+        if let Some((earlier, later)) = self.find_reversed_timestamps() {
+            warnings.push(format!(
+                "op {} comes after op {} in the file, but its timestamps are earlier; the \
+                 verdict follows the file, so sort the events if they are out of order",
+                later.id, earlier.id
+            ));
+        }
+
+        warnings
+    }
+
+    /// Finds two operations whose timestamps contradict their order in the file, and returns them
+    /// in file order.
+    ///
+    /// Timestamps from different threads may be slightly out of order, which is harmless unless it
+    /// reverses two whole operations.
+    fn find_reversed_timestamps(&self) -> Option<(&Operation, &Operation)> {
+        if !self.timed {
+            return None;
+        }
+
+        let mut latest = self.history.operations.first()?;
+        for operation in &self.history.operations {
+            if latest.invoked_at >= crate::UNTIMED_FLAG {
+                return None;
             }
-            if operation.invoked_at > earlier.invoked_at {
-                latest = Some(operation);
+            if operation.returned_at < latest.invoked_at {
+                return Some((latest, operation));
+            }
+            if operation.invoked_at > latest.invoked_at {
+                latest = operation;
             }
         }
-        warnings
+        None
     }
 
     /// Checks that the history is consistent with `hints`. If `hints` specifies an object model,
@@ -351,9 +369,12 @@ impl ImportedHistory {
     /// contradicts the file.
     pub fn validate(mut self, hints: &FormatHints) -> Result<Self, HistoryFileError> {
         if let Some(HistoryModel::Object(model)) = hints.model {
-            self.history.operations.iter_mut().for_each(|operation| operation.op.bind_model(model));
+            for operation in &mut self.history.operations {
+                operation.op.bind_model(model);
+            }
             self.model = HistoryModel::Object(model);
         }
+
         let model = hints.model.unwrap_or(self.model);
         if let Some(operation) = self.history.operations.iter().find(|o| !model.supports_op(&o.op))
         {
@@ -363,15 +384,23 @@ impl ImportedHistory {
                 format!("model `{}` does not support `{name}` (operation {id})", model.name());
             return Err(HistoryFileError::new(0, message));
         }
+
         if hints.keyed.is_some_and(|keyed| keyed != self.keyed) {
-            let message = match self.keyed {
-                true => "the operations in this file have keys; remove --plain",
-                false => "the operations in this file have no keys; remove --keyed",
+            let message = if self.keyed {
+                "the operations in this file have keys; remove --plain"
+            } else {
+                "the operations in this file have no keys; remove --keyed"
             };
             return Err(HistoryFileError::new(0, message));
         }
+
         Ok(self)
     }
+}
+
+/// Returns whether `operation` is a read that returned `nil`, which matches any value.
+fn is_nil_read(operation: &Operation) -> bool {
+    matches!(&operation.outcome, Outcome::Unknown(why) if why == events::NIL_READ)
 }
 
 /// Strips a leading UTF-8 byte order mark, if there is one.
@@ -385,6 +414,7 @@ fn text(bytes: &[u8]) -> Result<&str, HistoryFileError> {
         if let Some(what) = unsupported::binary(bytes) {
             return HistoryFileError::new(0, what);
         }
+
         let before = &bytes[..error.valid_up_to()];
         let line = before.iter().filter(|byte| **byte == b'\n').count() as u64 + 1;
         HistoryFileError::new(line, "invalid UTF-8")

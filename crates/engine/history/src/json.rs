@@ -84,6 +84,7 @@ pub fn parse_bytes(value: &Value) -> Option<Vec<u8>> {
     if let Some(text) = value.as_str() {
         return Some(text.as_bytes().to_vec());
     }
+
     let digits = value.as_object()?.get("hex")?.as_str()?.as_bytes();
     if !digits.len().is_multiple_of(2) {
         return None;
@@ -98,11 +99,16 @@ pub fn parse_bytes(value: &Value) -> Option<Vec<u8>> {
 /// Formats the error message for an invalid field. `what` describes the expected value, and `value`
 /// is the actual one, which is truncated if it is long.
 pub fn invalid_field_message(key: &str, what: &str, value: &Value) -> String {
+    const MAX_BYTES: usize = 60;
+    const ELLIPSIS: &str = "...";
+
     let mut found = value.to_string();
-    if found.len() > 60 {
-        let cut = (0..=57).rev().find(|at| found.is_char_boundary(*at)).unwrap_or(0);
+    if found.len() > MAX_BYTES {
+        let room = MAX_BYTES - ELLIPSIS.len();
+        let cut = (0..=room).rev().find(|at| found.is_char_boundary(*at)).unwrap_or(0);
         found.truncate(cut);
-        found.push_str("...");
+        found.push_str(ELLIPSIS);
     }
+
     format!("field `{key}` should be {what}, found {found}")
 }

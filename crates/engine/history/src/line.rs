@@ -17,6 +17,7 @@ pub fn parse_op(line: JsonFields<'_>) -> Result<Option<Op>, String> {
     let kind = OpKind::from_name(line.string("f")?);
     let key = line.bytes("key")?.into();
     let Some(kind) = kind else { return Ok(None) };
+
     let expect = if kind.takes_expected_value() { line.optional_bytes("expect")? } else { None };
     let value = if kind.takes_value() { line.bytes("in")?.into() } else { Bytes::new() };
     Ok(Some(kind.to_op(key, expect, value)))

@@ -9,6 +9,12 @@ use squall_system::{Nanos, Op, Output, ReadPath, RequestId, Value};
 /// set on every time in a history that was read from a file without timestamps.
 pub const UNTIMED_FLAG: u64 = 1 << 63;
 
+/// The number of bits of a request ID that hold the attempt.
+const ATTEMPT_BITS: u32 = 12;
+
+/// The number of bits of a request ID that hold the operation number.
+const NUMBER_BITS: u32 = 28;
+
 /// Identifies a client operation. It is displayed as `c2.5`, meaning the fifth operation of client
 /// 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,14 +30,18 @@ impl OpId {
     /// client (24 bits), the operation number (28 bits) and the attempt (12 bits).
     #[must_use]
     pub fn from_request_id(request: RequestId) -> OpId {
-        OpId { client: request >> 40, number: request >> 12 & 0xfff_ffff }
+        OpId {
+            client: request >> (NUMBER_BITS + ATTEMPT_BITS),
+            number: request >> ATTEMPT_BITS & ((1 << NUMBER_BITS) - 1),
+        }
     }
 
     /// Returns the request ID of an attempt at this operation. This is the inverse of
     /// [`from_request_id`](Self::from_request_id).
     #[must_use]
     pub fn request_id(self, attempt: u32) -> u64 {
-        self.client << 40 | self.number << 12 | u64::from(attempt.min(0xfff))
+        let attempt = u64::from(attempt).min((1 << ATTEMPT_BITS) - 1);
+        self.client << (NUMBER_BITS + ATTEMPT_BITS) | self.number << ATTEMPT_BITS | attempt
     }
 
     /// Returns the value that `op` writes if it consists of this ID and a suffix, as in `4.1___`.

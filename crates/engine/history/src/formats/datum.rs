@@ -5,6 +5,9 @@ use std::fmt::{self, Write as _};
 
 use serde_json::Value as Json;
 
+/// The smallest magnitude at which different integers can round to the same `f64`: 2^53.
+const INEXACT_FLOATS_START: f64 = 9_007_199_254_740_992.0;
+
 /// A value from an EDN or JSON file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Datum<'a> {
@@ -72,6 +75,7 @@ impl<'a> Datum<'a> {
             items.iter().map(|item| item.canonical(separator)).collect()
         };
         let duplicate = |item: &str| format!("`{item}` occurs twice in {}", self.to_short_string());
+
         match self {
             Datum::Integer(digits) => out.push_str(digits),
             Datum::Text(_) if separator != ' ' => *out += &self.to_string().replace(' ', "\\u0020"),
@@ -116,11 +120,12 @@ impl<'a> Datum<'a> {
             Json::Bool(value) => Datum::Bool(*value),
             Json::Number(number) if !number.is_f64() => Datum::Integer(number.to_string().into()),
             Json::Number(number) => match number.as_f64() {
-                // Beyond 2^53, the parser may have rounded different integers to the same float.
-                Some(float) if float.abs() < 9_007_199_254_740_992.0 => {
-                    match float.fract() == 0.0 {
-                        true => Datum::Integer((float as i64).to_string().into()),
-                        false => Datum::Number(format!("{float:?}")),
+                // The parser may have rounded larger numbers, so they can't be compared.
+                Some(float) if float.abs() < INEXACT_FLOATS_START => {
+                    if float.fract() == 0.0 {
+                        Datum::Integer((float as i64).to_string().into())
+                    } else {
+                        Datum::Number(format!("{float:?}"))
                     }
                 }
                 _ => Datum::Incomparable(number.to_string().into()),

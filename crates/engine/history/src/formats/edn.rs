@@ -17,8 +17,10 @@ pub(super) type Visitor<'v> = dyn FnMut(u64, &Datum<'_>) -> Result<(), HistoryFi
 
 /// Appends `bytes` as an EDN string. Invalid UTF-8 is escaped and enclosed in angle brackets.
 pub(super) fn edn_text(line: &mut String, bytes: &[u8]) {
-    let escaped = |_| format!("<{}>", bytes.escape_ascii());
-    let text = std::str::from_utf8(bytes).map_or_else(escaped, str::to_owned);
+    let text = match std::str::from_utf8(bytes) {
+        Ok(text) => text.to_owned(),
+        Err(_) => format!("<{}>", bytes.escape_ascii()),
+    };
     line.push_str(&serde_json::Value::String(text).to_string());
 }
 
@@ -31,7 +33,9 @@ pub(super) fn for_each_map(text: &str, visit: &mut Visitor<'_>) -> Result<(), Hi
         _ => None,
     };
     reader.pos += usize::from(end.is_some());
+
     loop {
+        // Skip to the start of the map, so that its line number is right.
         reader.peek()?;
         let line = reader.line;
         let form = match reader.form()? {
@@ -46,6 +50,7 @@ pub(super) fn for_each_map(text: &str, visit: &mut Visitor<'_>) -> Result<(), Hi
         }
         visit(line, &form)?;
     }
+
     if let Some(end) = end
         && !reader.consume(end)?
     {
@@ -103,7 +108,10 @@ impl<'a> EdnReader<'a> {
         let bytes = self.text.as_bytes();
         while self.pos < bytes.len() {
             match bytes[self.pos] {
-                b'\n' => (self.pos, self.line) = (self.pos + 1, self.line + 1),
+                b'\n' => {
+                    self.pos += 1;
+                    self.line += 1;
+                }
                 b' ' | b',' | b'\t'..=b'\r' => self.pos += 1,
                 b';' => self.pos += self.rest().find('\n').unwrap_or(self.rest().len()),
                 b'#' if self.rest().starts_with("#_") => {
@@ -153,6 +161,7 @@ impl<'a> EdnReader<'a> {
         if self.depth == MAX_DEPTH {
             return self.error(format!("values are nested more than {MAX_DEPTH} levels deep"));
         }
+
         self.depth += 1;
         let parsed = parse(self);
         self.depth -= 1;
@@ -176,12 +185,14 @@ impl<'a> EdnReader<'a> {
         let start_line = self.line;
         self.pos += 1;
         let mut items = Vec::with_capacity(if end == b'}' { 16 } else { 4 });
+
         self.nested(|reader| {
             while let Some(form) = reader.form()? {
                 items.push(form);
             }
             Ok(())
         })?;
+
         if !self.consume(end)? {
             let end = char::from(end);
             return self
@@ -194,10 +205,12 @@ impl<'a> EdnReader<'a> {
         /// The largest map that the parser checks for duplicate keys. Events have few fields, and
         /// larger maps are checked later, when they are encoded.
         const MAX_CHECKED_KEYS: usize = 32;
+
         let items = self.items(b'}')?;
         if !items.len().is_multiple_of(2) {
             return self.error("the map has a key without a value");
         }
+
         let mut pairs: Vec<(Datum<'a>, Datum<'a>)> = Vec::with_capacity(items.len() / 2);
         let mut items = items.into_iter();
         while let (Some(key), Some(value)) = (items.next(), items.next()) {
@@ -226,6 +239,7 @@ impl<'a> EdnReader<'a> {
             }
             (tag, _) => tag,
         };
+
         match (self.form()?, tag.strip_prefix(':')) {
             (Some(Datum::Map(mut pairs)), Some(namespace)) => {
                 for (key, _) in &mut pairs {
@@ -251,6 +265,7 @@ impl<'a> EdnReader<'a> {
             return self.error("expected a character after `\\`");
         };
         let rest = self.word();
+
         let c = match &self.text[start..self.pos] {
             _ if rest.is_empty() => Some(first),
             "newline" => Some('\n'),
@@ -288,6 +303,7 @@ impl<'a> EdnReader<'a> {
         if !source.contains('\\') {
             return Ok(source[1..source.len() - 1].into());
         }
+
         // EDN has the escape sequences of JSON, but also allows raw control characters.
         let mut json = String::with_capacity(source.len());
         for c in source.chars() {
@@ -296,6 +312,7 @@ impl<'a> EdnReader<'a> {
                 _ => json.push(c),
             }
         }
+
         match serde_json::from_str::<String>(&json) {
             Ok(text) => Ok(text.into()),
             Err(_) => self.error(format!("invalid escape sequence in {}", truncate(&json))),
@@ -313,6 +330,7 @@ fn atom(word: &str) -> Datum<'_> {
             _ => Datum::Symbol(word),
         };
     }
+
     if let Some(digits) = integer(word.strip_suffix('N').unwrap_or(word)) {
         return Datum::Integer(digits.into());
     }
@@ -336,23 +354,50 @@ fn integer(word: &str) -> Option<&str> {
 /// terms, or `None` for any other token.
 fn fraction(word: &str) -> Option<String> {
     if let Some((numerator, denominator)) = word.split_once('/') {
-        let numerator: i128 = integer(numerator)?.parse().ok()?;
-        let denominator: u128 = integer(denominator)?.parse().ok()?;
-        let mut divisor = denominator;
-        let mut rest = numerator.unsigned_abs();
-        while rest != 0 {
-            (divisor, rest) = (rest, divisor % rest);
-        }
-        return (divisor == 1 && denominator > 1).then(|| format!("{numerator}/{denominator}"));
+        return ratio(numerator, denominator);
     }
     if let Some(decimal) = word.strip_suffix('M') {
-        let (whole, decimals) = decimal.split_once('.').unwrap_or((decimal, ""));
-        let normal = integer(whole).filter(|_| decimals.bytes().all(|b| b.is_ascii_digit()))?;
-        return Some(match decimals.trim_end_matches('0') {
-            "" => format!("{normal}M"),
-            decimals => format!("{}.{decimals}M", whole.trim_start_matches('+')),
-        });
+        return exact_decimal(decimal);
     }
-    let float: f64 = word.parse().ok().filter(|_| word.contains(['.', 'e', 'E']))?;
-    float.is_finite().then(|| format!("{:?}", if float == 0.0 { 0.0 } else { float }))
+    if !word.contains(['.', 'e', 'E']) {
+        return None;
+    }
+
+    let float: f64 = word.parse().ok()?;
+    if !float.is_finite() {
+        return None;
+    }
+
+    // Negative zero equals zero, but would be printed differently.
+    Some(format!("{:?}", if float == 0.0 { 0.0 } else { float }))
+}
+
+/// Returns the canonical form of a ratio, or `None` if it is reducible or an integer.
+fn ratio(numerator: &str, denominator: &str) -> Option<String> {
+    let numerator: i128 = integer(numerator)?.parse().ok()?;
+    let denominator: u128 = integer(denominator)?.parse().ok()?;
+
+    // Find the greatest common divisor with Euclid's algorithm.
+    let mut divisor = denominator;
+    let mut rest = numerator.unsigned_abs();
+    while rest != 0 {
+        (divisor, rest) = (rest, divisor % rest);
+    }
+
+    (divisor == 1 && denominator > 1).then(|| format!("{numerator}/{denominator}"))
+}
+
+/// Returns the canonical form of an exact decimal, which is given without its `M` suffix.
+fn exact_decimal(decimal: &str) -> Option<String> {
+    let (whole, decimals) = decimal.split_once('.').unwrap_or((decimal, ""));
+    let normal = integer(whole)?;
+    if !decimals.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+
+    Some(match decimals.trim_end_matches('0') {
+        "" => format!("{normal}M"),
+        // `normal` would lose the sign of `-0.5M`.
+        decimals => format!("{}.{decimals}M", whole.trim_start_matches('+')),
+    })
 }

@@ -50,11 +50,13 @@ impl Events {
         self.seq += 1;
         self.timed |= at.is_some();
         let at = at.unwrap_or(seq | UNTIMED_FLAG);
+
         let is_open = self.open(process).is_some();
         let (id, since) =
             self.latest.entry(process).or_insert((OpId { client: process, number: 0 }, 0));
         let error =
             |message| Err(HistoryFileError::new(line, format!("process {process} {message}")));
+
         let outcome = match kind {
             EventKind::Invoke(_) if is_open => {
                 return error(format!(
@@ -73,6 +75,7 @@ impl Events {
             EventKind::Info => Outcome::Unknown("info".into()),
             EventKind::NilRead => Outcome::Unknown(NIL_READ.into()),
         };
+
         self.builder.complete(*id, &outcome, seq, at);
         Ok(())
     }

@@ -25,6 +25,7 @@ pub(super) fn events(history: &History) -> Vec<HistoryEvent<'_>> {
     for operation in &history.operations {
         let invoked = (operation.invoked_seq, 0);
         events.push((invoked, HistoryEvent { operation, returns: false }));
+
         if operation.returned_at == u64::MAX {
             continue;
         }
@@ -34,6 +35,7 @@ pub(super) fn events(history: &History) -> Vec<HistoryEvent<'_>> {
         };
         events.push((returned, HistoryEvent { operation, returns: true }));
     }
+
     events.sort_by_key(|(order, _)| *order);
     events.into_iter().map(|(_, event)| event).collect()
 }
@@ -44,6 +46,7 @@ pub(super) fn events(history: &History) -> Vec<HistoryEvent<'_>> {
 fn timeout_position(history: &History, operation: &Operation) -> (u64, u64) {
     let at = operation.returned_at;
     let end = history.operations.partition_point(|other| other.invoked_at <= at);
+
     let is_later_call = |other: &&Operation| {
         other.id.client == operation.id.client && other.invoked_seq > operation.invoked_seq
     };
@@ -66,9 +69,11 @@ fn timeout_position(history: &History, operation: &Operation) -> (u64, u64) {
 pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result<()> {
     let initial = json_value(history.initial.as_ref());
     writeln!(out, r#"{{"squall":"history","v":"1.0","initial":{initial}}}"#)?;
+
     for HistoryEvent { operation, returns } in events(history) {
         let at = if returns { operation.returned_at } else { operation.invoked_at };
         let time = if at & UNTIMED_FLAG == 0 { format!(r#""t":{at},"#) } else { String::new() };
+
         let (kind, fields) = match (&operation.outcome, returns) {
             (_, false) => ("invoke", json_request(&operation.op, ["f", "key", "expect", "in"])),
             (Outcome::Ok { output, path, index }, _) => {
@@ -80,6 +85,7 @@ pub fn write_history_lines(history: &History, out: &mut dyn Write) -> io::Result
             (Outcome::Failed(why), _) => ("fail", format!(r#""err":{}"#, Json::from(&**why))),
             (Outcome::Unknown(why), _) => ("info", format!(r#""err":{}"#, Json::from(&**why))),
         };
+
         writeln!(out, r#"{{{time}"k":"op.{kind}","op":"{}",{fields}}}"#, operation.id)?;
     }
     Ok(())
@@ -119,6 +125,7 @@ fn json_value(value: Option<&Value>) -> Json {
 /// Returns any I/O error from `out`.
 pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "{NIL_IS_ABSENCE}")?;
+
     let mut line = String::new();
     for (index, event) in events(history).into_iter().enumerate() {
         line.clear();
@@ -133,18 +140,21 @@ pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()
         let f = call.map_or_else(|| name_of(operation.op.kind()), |call| call.kind.name);
         let at = if event.returns { operation.returned_at } else { operation.invoked_at };
         let process = operation.id.client;
+
         write!(line, "{{:index {index} ").expect("writing to a String cannot fail");
         if at & UNTIMED_FLAG == 0 {
             write!(line, ":time {at} ").expect("writing to a String cannot fail");
         }
         write!(line, ":type :{kind} :process {process} :f :{f} :key ")
             .expect("writing to a String cannot fail");
+
         edn_text(&mut line, operation.op.key());
         line.push_str(" :value ");
         match call {
             Some(call) => objects::write(&mut line, call, operation, event.returns),
             None => edn_value(&mut line, operation, event.returns),
         }
+
         line.push('}');
         writeln!(out, "{line}")?;
     }
@@ -187,6 +197,7 @@ pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Resul
     let last =
         |o: &Operation| if o.returned_seq == u64::MAX { o.invoked_seq } else { o.returned_seq };
     let end = history.operations.iter().map(last).max().unwrap_or(0) + 1;
+
     let mut separator = "";
     out.write_all(b"[")?;
     for operation in &history.operations {
@@ -200,6 +211,7 @@ pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Resul
                 (output, operation.returned_seq)
             }
         };
+
         let input = json_request(&operation.op, ["Op", "Key", "Expect", "Value"]);
         let client = operation.id.client;
         let call = operation.invoked_seq;
@@ -209,5 +221,6 @@ pub fn write_porcupine_json(history: &History, out: &mut dyn Write) -> io::Resul
             r#"{{"ClientId":{client},"Input":{{{input}}},"Call":{call},"Output":{output},"Return":{returned}}}"#
         )?;
     }
+
     out.write_all(b"\n]\n")
 }

@@ -52,14 +52,18 @@ pub(super) fn history(
 ) -> Result<ImportedHistory, HistoryFileError> {
     let mut survey = Survey::default();
     source(&mut |line, form| survey.observe(line, form))?;
+
     let keys = survey.keys.layout(hints.keyed);
     let object = match hints.model {
         Some(HistoryModel::Object(model)) => Some(model),
         Some(_) => None,
         None => survey.object(keys == Ok(Keys::Pair)),
     };
+
+    // An unsupported workload is reported first, even if its keys are inconsistent too.
     survey.reject_unsupported(object)?;
     let keys = keys?;
+
     Encoder::run(|encoder| {
         let mut translator = Translator {
             nil_is_absence: nil_is_absence || hints.nil_is_absent,
@@ -70,8 +74,10 @@ pub(super) fn history(
             kinds: BTreeSet::new(),
             has_locks: false,
         };
+
         let mut events = Events::default();
         source(&mut |line, form| translator.translate(line, form, &mut events))?;
+
         let model = translator.model();
         let initial = match (hints.initial.as_deref(), &mut translator.calls) {
             (Some(text), Some(calls)) => calls.initial(text).map_err(|e| invalid_initial(&e))?,
@@ -83,6 +89,7 @@ pub(super) fn history(
             }
             (None, None) => None,
         };
+
         let found = events.finish(initial, format, model, keys != Keys::One);
         if found.history.operations.is_empty() && hints.model.is_none() {
             return Err(HistoryFileError::new(0, "the history contains no client operations"));
@@ -98,9 +105,10 @@ struct Survey {
     /// Every operation name (`:f`) that clients use. Names that belong to an unsupported workload
     /// map to the error to report.
     functions: BTreeMap<String, Option<HistoryFileError>>,
-    /// Two flags: whether any read returned a plain number, and whether any read returned a
-    /// `[key number]` pair.
-    reads_numbers: [bool; 2],
+    /// Whether any read returned a plain number.
+    reads_number: bool,
+    /// Whether any read returned a `[key number]` pair.
+    reads_keyed_number: bool,
 }
 
 impl Survey {
@@ -110,23 +118,29 @@ impl Survey {
                         history.edn or history.txt in the same directory";
             return Err(HistoryFileError::new(line, what));
         }
+
         let (Some(f), Some(Datum::Integer(_))) = (keyword(form, "f"), form.get("process")) else {
             return Ok(());
         };
+
         let kind = keyword(form, "type");
         let value = value_of(form);
         self.keys.observe(line, form);
+
+        // Keep the first error for each name. A transaction is also recognized by its value, so an
+        // operation can be unsupported although earlier ones with that name were not.
         if !matches!(self.functions.get(f), Some(Some(_))) {
             let error = unsupported::operation(f, value).map(|e| HistoryFileError::new(line, e));
             if error.is_some() || !self.functions.contains_key(f) {
                 self.functions.insert(f.to_owned(), error);
             }
         }
+
         if f == "read" && kind == Some("ok") {
             let is_number =
                 |value: &Datum<'_>| matches!(value, Datum::Integer(_) | Datum::Number(_));
-            self.reads_numbers[0] |= is_number(value);
-            self.reads_numbers[1] |= matches!(value.list(), Some([_, inner]) if is_number(inner));
+            self.reads_number |= is_number(value);
+            self.reads_keyed_number |= matches!(value.list(), Some([_, inner]) if is_number(inner));
         }
         Ok(())
     }
@@ -134,15 +148,20 @@ impl Survey {
     /// Infers a queue, set or counter model from the operations.
     fn object(&self, values_are_pairs: bool) -> Option<&'static dyn Model> {
         let has = |f: &str| self.functions.contains_key(f);
-        model::find_built_in_model(if has("enqueue") || has("dequeue") {
+        let reads_numbers =
+            if values_are_pairs { self.reads_keyed_number } else { self.reads_number };
+
+        // Counters and sets both have `add`, so their reads tell them apart.
+        let name = if has("enqueue") || has("dequeue") {
             "queue"
-        } else if has("next") || has("add") && self.reads_numbers[usize::from(values_are_pairs)] {
+        } else if has("next") || has("add") && reads_numbers {
             "counter"
         } else if has("add") || has("contains") {
             "set"
         } else {
             return None;
-        })
+        };
+        model::find_built_in_model(name)
     }
 
     /// Returns the error for the first operation that belongs to an unsupported workload.
@@ -152,7 +171,10 @@ impl Survey {
         };
         let errors = self.functions.iter().filter(|(f, _)| !is_call(f));
         let first = errors.filter_map(|(_, error)| error.as_ref()).min_by_key(|error| error.line);
-        first.cloned().map_or(Ok(()), Err)
+        match first {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
+        }
     }
 }
 
@@ -222,12 +244,14 @@ impl Translator<'_> {
         let error_at = |message: String| HistoryFileError::new(line, message);
         let process = process(form).map_err(error_at)?;
         let at = form.get("time").map(|time| number(time, ":time")).transpose();
+
         let Some(process) = process else {
             if let (Some(f), Ok(at)) = (keyword(form, "f"), at) {
                 events.nemesis(at, f, &value_of(form).to_string());
             }
             return Ok(());
         };
+
         let kind = self.event(form, events.open(process)).map_err(error_at)?;
         events.add(line, process, at.map_err(error_at)?, kind)
     }
@@ -235,6 +259,7 @@ impl Translator<'_> {
     fn event(&mut self, form: &Datum<'_>, open: Option<&Op>) -> Result<EventKind, String> {
         let kind = keyword(form, "type").ok_or("`:type` is missing or is not a keyword")?;
         let f = keyword(form, "f").ok_or("`:f` is missing or is not a keyword")?;
+
         match (kind, open) {
             ("invoke", _) => self.invoke(f, form).map(EventKind::Invoke),
             ("ok" | "fail" | "info", Some(open)) if !is_named(open, f) => {
@@ -260,12 +285,11 @@ impl Translator<'_> {
         let whole = std::slice::from_ref(value);
         let (key, arguments) = match (self.keys, value.list(), open) {
             (Keys::One, _, _) => return Ok((Bytes::from_static(lock::PLACEHOLDER_KEY), whole)),
-            (Keys::Field, _, _) => (
-                form.get("key").ok_or(
-                    "`:key` is missing from this operation, but other operations have one",
-                )?,
-                whole,
-            ),
+            (Keys::Field, _, _) => {
+                let missing =
+                    "`:key` is missing from this operation, but other operations have one";
+                (form.get("key").ok_or(missing)?, whole)
+            }
             (Keys::Pair, _, Some(open)) if *value == Datum::Nil => {
                 return Ok((open.clone(), whole));
             }
@@ -279,7 +303,9 @@ impl Translator<'_> {
                 return Err(format!("`:value` should be a [key value] pair, found {found}"));
             }
         };
-        Ok((self.encoder.encode(Role::Key, key)?.ok_or("the key is nil")?, arguments))
+
+        let key = self.encoder.encode(Role::Key, key)?.ok_or("the key is nil")?;
+        Ok((key, arguments))
     }
 
     fn invoke(&mut self, f: &str, form: &Datum<'_>) -> Result<Op, String> {
@@ -287,15 +313,20 @@ impl Translator<'_> {
         if let Some(calls) = &mut self.calls {
             return calls.invoke(f, key, &arguments[0]);
         }
+
         let op = self.request(f, key, arguments)?;
-        let has_op = |model: &HistoryModel| match model {
-            HistoryModel::Mutex => matches!(f, "acquire" | "release"),
-            other => other.supports_op(&op) && !matches!(f, "acquire" | "release"),
-        };
-        if let Some(model) = self.model.filter(|model| !has_op(model)) {
-            return Err(format!("model `{}` does not support `:{f}`", model.name()));
+        let is_lock = matches!(f, "acquire" | "release");
+        if let Some(model) = self.model {
+            let is_supported = match model {
+                HistoryModel::Mutex => is_lock,
+                other => other.supports_op(&op) && !is_lock,
+            };
+            if !is_supported {
+                return Err(format!("model `{}` does not support `:{f}`", model.name()));
+            }
         }
-        self.has_locks |= matches!(f, "acquire" | "release");
+
+        self.has_locks |= is_lock;
         self.kinds.insert(op.kind());
         Ok(op)
     }
@@ -317,12 +348,9 @@ impl Translator<'_> {
                 kind.to_op(key, encode(from)?, to)
             }
             (_, Some(kind)) if kind.takes_value() => {
-                let value = encode(&arguments[0])?;
-                kind.to_op(
-                    key,
-                    None,
-                    value.ok_or_else(|| format!("`:{f}` needs a value, found nil"))?,
-                )
+                let value = encode(&arguments[0])?
+                    .ok_or_else(|| format!("`:{f}` needs a value, found nil"))?;
+                kind.to_op(key, None, value)
             }
             (_, Some(kind)) => kind.to_op(key, None, Value::new()),
             (_, None) => {
@@ -332,6 +360,7 @@ impl Translator<'_> {
                 ));
             }
         };
+
         if op.kind() == OpKind::Append {
             self.encoder.check_appendable()?;
         }
@@ -348,6 +377,7 @@ impl Translator<'_> {
         if *open.key() != key {
             return Err("the completion's key differs from the invocation".to_owned());
         }
+
         if let (Some(calls), Some(call)) = (&mut self.calls, open.as_model_call()) {
             return calls.output(call, &arguments[0]).map(EventKind::Ok);
         }
@@ -360,10 +390,13 @@ impl Translator<'_> {
         if matches!(f, "acquire" | "release") && arguments == [Datum::Bool(false)] {
             return Ok(EventKind::Fail);
         }
+
+        // The completion of a write either repeats the invocation's value or has none.
         if arguments != [Datum::Nil] && self.request(f, key, arguments).as_ref() != Ok(open) {
             let found = arguments.iter().map(Datum::to_short_string).collect::<Vec<_>>().join(" ");
             return Err(format!("the completion's value differs from the invocation: {found}"));
         }
+
         let is_swap = open.output_kind() == OutputKind::Swapped;
         Ok(EventKind::Ok(if is_swap { Output::Swapped(true) } else { Output::Done }))
     }
@@ -374,6 +407,7 @@ impl Translator<'_> {
         if let Some(model) = self.model {
             return model;
         }
+
         let suffices =
             |model: &HistoryModel| self.kinds.iter().all(|kind| model.supports_kind(*kind));
         match (self.has_locks, self.keys) {

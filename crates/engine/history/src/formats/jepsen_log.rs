@@ -25,6 +25,7 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
     if !first.is_some_and(|line| is_line(line.trim())) {
         return jepsen_text::read_log(text, hints);
     }
+
     let mut events = Events::default();
     for (number, line) in (1..).zip(text.lines()) {
         if line.trim().is_empty() {
@@ -35,8 +36,12 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
             events.add(number, process, None, found)?;
         }
     }
-    let initial = hints.initial.as_deref().filter(|text| *text != "nil").map(integer).transpose();
-    let initial = initial.map_err(|message| invalid_initial(&message))?;
+
+    let initial = match hints.initial.as_deref() {
+        None | Some("nil") => None,
+        Some(text) => Some(integer(text).map_err(|message| invalid_initial(&message))?),
+    };
+
     let model = hints.model.unwrap_or(HistoryModel::CasRegister);
     if !matches!(model, HistoryModel::CasRegister | HistoryModel::Register) {
         let name = model.name();
@@ -45,6 +50,7 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
             format!("this log describes a cas-register and cannot be checked with model `{name}`"),
         ));
     }
+
     let found = events.finish(initial, HistoryFormat::JepsenLog, model, false);
     if found.history.operations.is_empty() {
         return Err(HistoryFileError::new(0, "the history contains no operations"));
@@ -55,17 +61,20 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
 /// Parses a log line into a process number and an event. A nemesis event is added directly to
 /// `events` instead, and `None` is returned.
 fn event(line: &str, events: &mut Events) -> Result<Option<(u64, EventKind)>, String> {
-    let rest = line.split_once(PREFIX).map(|(_, rest)| rest);
-    let rest = rest.ok_or_else(|| format!("expected `INFO  {PREFIX}...`"))?;
+    let Some((_, rest)) = line.split_once(PREFIX) else {
+        return Err(format!("expected `INFO  {PREFIX}...`"));
+    };
     let mut words = rest.split_whitespace();
     let process = words.next().unwrap_or_default();
     let kind = words.next().unwrap_or_default();
     let f = words.next().unwrap_or_default();
     let value = words.collect::<Vec<&str>>().join(" ");
+
     if process.starts_with(':') {
         events.nemesis(None, f.trim_start_matches(':'), &value);
         return Ok(None);
     }
+
     let process = process.parse().map_err(|_| format!("`{process}` is not a process number"))?;
     let open = events.open(process);
     let is_same = match open {
@@ -78,6 +87,7 @@ fn event(line: &str, events: &mut Events) -> Result<Option<(u64, EventKind)>, St
             open.map_or("", name)
         ));
     }
+
     let found = match kind {
         ":invoke" => EventKind::Invoke(op(f, &value)?),
         ":info" => EventKind::Info,
@@ -92,12 +102,15 @@ fn event(line: &str, events: &mut Events) -> Result<Option<(u64, EventKind)>, St
         ":ok" => EventKind::Ok(Output::Done),
         other => return Err(format!("expected :invoke, :ok, :fail or :info, found `{other}`")),
     };
-    if matches!(kind, ":ok" | ":fail") && !matches!(f, ":read") && value != ":timed-out" {
+
+    // Unless it timed out, the completion of a write or swap repeats the invocation's value.
+    if matches!(kind, ":ok" | ":fail") && f != ":read" && value != ":timed-out" {
         let repeated = op(f, &value)?;
         if open.is_some_and(|open| *open != repeated) {
             return Err("the completion's value differs from the invocation".to_owned());
         }
     }
+
     Ok(Some((process, found)))
 }
 

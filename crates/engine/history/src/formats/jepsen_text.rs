@@ -58,12 +58,16 @@ enum LineKind<'a> {
 
 /// Reads a `history.txt`.
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
-    let line = |line| match is_operation(line) || looks_like_operation(line) {
-        true => LineKind::Operation(line),
-        false => LineKind::Continued,
+    let classify = |line| {
+        if is_operation(line) || looks_like_operation(line) {
+            LineKind::Operation(line)
+        } else {
+            LineKind::Continued
+        }
     };
+
     jepsen::history(
-        &|visit| for_each_event(text, line, visit),
+        &|visit| for_each_event(text, classify, visit),
         hints,
         HistoryFormat::JepsenText,
         false,
@@ -75,15 +79,19 @@ pub(super) fn read_log(
     text: &str,
     hints: &FormatHints,
 ) -> Result<ImportedHistory, HistoryFileError> {
-    let classify = |line| match () {
-        () if !is_entry(line) => LineKind::Continued,
-        () => message(line).map_or(LineKind::Other, LineKind::Operation),
+    let classify = |line| {
+        if is_entry(line) {
+            message(line).map_or(LineKind::Other, LineKind::Operation)
+        } else {
+            LineKind::Continued
+        }
     };
     if !text.lines().any(|line| matches!(classify(line), LineKind::Operation(_))) {
         let message = "the log contains no operations: expected lines such as `... INFO [jepsen worker 3] \
              jepsen.util: 3 :ok :read 4`";
         return Err(HistoryFileError::new(0, message));
     }
+
     jepsen::history(
         &|visit| for_each_event(text, classify, visit),
         hints,
@@ -94,14 +102,19 @@ pub(super) fn read_log(
 
 /// Returns the message part of a log entry, or `None` if the entry doesn't describe an operation.
 fn message(entry: &str) -> Option<&str> {
-    let logger = LOGGERS.iter().find_map(|logger| {
+    let mut message = LOGGERS.iter().find_map(|logger| {
         let (_, after) = entry.split_once(logger)?;
-        after.strip_prefix(": ").or(after.strip_prefix(" - ")).or(after.strip_prefix(' '))
-    });
-    let message = logger?;
+        [": ", " - ", " "].into_iter().find_map(|separator| after.strip_prefix(separator))
+    })?;
+
     // Some forks of Jepsen start each operation with a number in brackets.
-    let stamped = message.trim_start().strip_prefix('[').and_then(|rest| rest.split_once(']'));
-    let message = stamped.filter(|(stamp, _)| is_number(stamp.trim())).map_or(message, |s| s.1);
+    if let Some(rest) = message.trim_start().strip_prefix('[')
+        && let Some((stamp, after)) = rest.split_once(']')
+        && is_number(stamp.trim())
+    {
+        message = after;
+    }
+
     let has_type = message.split_whitespace().take(3).any(|word| TYPES.contains(&word));
     (has_type || looks_like_operation(message)).then_some(message)
 }
@@ -158,6 +171,7 @@ fn operation(fields: &str) -> Result<(Datum<'_>, bool), String> {
     let kind = next("type")?;
     let f = next("f")?;
     let Some(name) = kind.keyword() else { return Err(expected(fields.trim())) };
+
     let is_unsuccessful = matches!(name, "fail" | "info");
     let is_nemesis = process.keyword().is_some();
     let mut value = if is_unsuccessful || is_nemesis { Datum::Nil } else { next("value")? };
@@ -166,6 +180,7 @@ fn operation(fields: &str) -> Result<(Datum<'_>, bool), String> {
         // The nemesis may log any text, which is only displayed.
         value = Datum::Symbol(rest.trim());
     }
+
     // A tab separates the value from the error.
     let may_follow =
         is_unsuccessful || is_nemesis || rest.trim().is_empty() || rest.starts_with('\t');
@@ -173,6 +188,7 @@ fn operation(fields: &str) -> Result<(Datum<'_>, bool), String> {
         let rest = truncate(rest.trim());
         return Err(format!("expected the end of the line after the value, found `{rest}`"));
     }
+
     let fields = [("process", process), ("type", kind), ("f", f), ("value", value)];
     let pairs = fields.into_iter().map(|(name, form)| (Datum::Keyword(name.into()), form));
     // For these events the value wasn't parsed, so `rest` is the value, a tab and the error.

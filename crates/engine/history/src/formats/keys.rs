@@ -57,14 +57,17 @@ pub(super) struct KeySurvey {
 impl KeySurvey {
     /// Records what one client event reveals about where keys are stored.
     pub(super) fn observe(&mut self, line: u64, form: &Datum<'_>) {
-        self.field = self.field.or(form.get("key").map(|_| line));
+        if self.field.is_none() && form.get("key").is_some() {
+            self.field = Some(line);
+        }
+
         let example = || (line, value_of(form).to_short_string());
         match evidence(form) {
             Some(KeyEvidence::One) => drop(self.one.get_or_insert_with(example)),
             Some(KeyEvidence::Pair) => drop(self.pair.get_or_insert_with(example)),
             Some(KeyEvidence::ProbablyOne) => self.suggests_pairs = Some(false),
             Some(KeyEvidence::ProbablyPair) => {
-                self.suggests_pairs = self.suggests_pairs.or(Some(true))
+                self.suggests_pairs.get_or_insert(true);
             }
             None => {}
         }
@@ -102,6 +105,7 @@ fn evidence(form: &Datum<'_>) -> Option<KeyEvidence> {
     if kind != "invoke" && !(kind == "ok" && is_read && *value != Datum::Nil) {
         return None;
     }
+
     let takes_value =
         matches!(f, "write" | "put" | "append" | "enqueue" | "add" | "remove" | "contains");
     let (key, inner) = match value.list() {
@@ -109,6 +113,7 @@ fn evidence(form: &Datum<'_>) -> Option<KeyEvidence> {
         Some([key, inner]) if *key != Datum::Nil => (key, inner),
         _ => return Some(KeyEvidence::One),
     };
+
     let is_scalar = !matches!(key, Datum::List(_) | Datum::Set(_) | Datum::Map(_));
     Some(match (f, inner.list()) {
         ("cas", Some([_, _])) if is_scalar => KeyEvidence::Pair,

@@ -35,21 +35,27 @@ fn read_with(
         if line.trim().is_empty() {
             continue;
         }
+
         let error_at = |message: String| HistoryFileError::new(number, message);
         let mut fields: Map<String, Json> = serde_json::from_str(line).map_err(|error| {
             error_at(format!("column {}: expected a JSON object", error.column()))
         })?;
-        if let (Some(Json::String(kind)), false) = (fields.get("type"), fields.contains_key("k")) {
+        if let Some(Json::String(kind)) = fields.get("type")
+            && !fields.contains_key("k")
+        {
             return Err(error_at(unsupported::json(kind, |name| fields.contains_key(name))));
         }
+
         if fields.contains_key("squall") {
             encoder.encode_field(Role::Value, &mut fields, "initial").map_err(error_at)?;
             initial = header(JsonFields(&fields), number).map_err(error_at)?;
             continue;
         }
+
         state.encode(&mut fields, encoder).map_err(error_at)?;
         state.add_event(JsonFields(&fields)).map_err(error_at)?;
     }
+
     let history = History { initial, ..state.builder.finish() };
     ImportedHistory::from_json(history, HistoryFormat::History, state.timed, hints, encoder)
 }
@@ -60,11 +66,16 @@ fn header(fields: JsonFields<'_>, line: u64) -> Result<Option<Value>, String> {
             "the header must be on the first line and contain `\"squall\":\"history\"`".to_owned()
         );
     }
+
     let version = fields.string("v")?;
     if !version.starts_with("1.") {
         return Err(format!("unsupported history format version {version}; this build reads 1.x"));
     }
-    fields.get("initial").map_or(Ok(None), |_| fields.optional_bytes("initial"))
+
+    match fields.get("initial") {
+        Some(_) => fields.optional_bytes("initial"),
+        None => Ok(None),
+    }
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +92,7 @@ impl LineParser {
         let line = JsonFields(fields);
         let open = parse_op_id_field(line).ok().and_then(|id| self.builder.open_request(id));
         let kind = line.string("f").ok().and_then(OpKind::from_name);
+
         match (line.string("k")?, kind) {
             ("op.invoke", Some(kind)) => {
                 encoder.encode_request(kind, fields, ["key", "expect", "in"])
@@ -100,6 +112,7 @@ impl LineParser {
                 "expected `op.invoke`, `op.ok`, `op.fail` or `op.info`, found `{kind}`"
             ));
         };
+
         let seq = self.seq;
         self.seq += 1;
         let at = match line.get("t") {
@@ -107,6 +120,7 @@ impl LineParser {
             None => seq | UNTIMED_FLAG,
         };
         self.timed |= line.get("t").is_some();
+
         let id = parse_op_id_field(line)?;
         let outcome = match (name, self.builder.open_request(id)) {
             ("attempt" | "request", _) => return Ok(()),
@@ -130,6 +144,7 @@ impl LineParser {
             ("info", _) => Outcome::Unknown("open".into()),
             _ => return Err(format!("unknown event kind `{kind}`")),
         };
+
         self.builder.complete(id, &outcome, seq, at);
         Ok(())
     }

@@ -33,12 +33,17 @@ pub fn estimate_memory(bytes: &[u8], format: HistoryFormat) -> u64 {
         HistoryFormat::JepsenEdn | HistoryFormat::PorcupineKv => (false, 2),
         HistoryFormat::History | HistoryFormat::JepsenText | HistoryFormat::JepsenLog => (true, 2),
     };
+
+    // The totals so far.
     let mut events = 0;
     let mut largest = 0;
     let mut spaces = 0;
+
+    // The state of the event that is being scanned.
     let mut current = 0;
     let mut depth = 0u64;
     let mut is_in_word = false;
+
     let mut rest = bytes.iter();
     while let Some(&byte) = rest.next() {
         let was_in_word = std::mem::replace(&mut is_in_word, false);
@@ -47,7 +52,10 @@ pub fn estimate_memory(bytes: &[u8], format: HistoryFormat) -> u64 {
             b'\n' => ends_event = is_line_based,
             b' ' | b',' | b'\t' | b'\r' | b']' | b')' => {}
             b'[' | b'(' => current += ITEM_BYTES,
-            b'{' => (current, depth) = (current + MAP_BYTES, depth + 1),
+            b'{' => {
+                current += MAP_BYTES;
+                depth += 1;
+            }
             b'}' => {
                 depth = depth.saturating_sub(1);
                 ends_event = depth == 0 && !is_line_based;
@@ -65,12 +73,14 @@ pub fn estimate_memory(bytes: &[u8], format: HistoryFormat) -> u64 {
                 is_in_word = true;
             }
         }
+
         if ends_event {
             events += 1;
             largest = largest.max(current);
             current = 0;
         }
     }
+
     let operations = events / events_per_operation;
     copies + ESCAPE_BYTES * spaces + operations * OPERATION_BYTES + largest.max(current)
 }
@@ -83,6 +93,7 @@ fn take_string<'a>(rest: &mut std::slice::Iter<'a, u8>, is_line_based: bool) -> 
     while text.get(end).is_some_and(|&byte| byte != b'"' && !(is_line_based && byte == b'\n')) {
         end += if text[end] == b'\\' { 2 } else { 1 };
     }
+
     let (content, after) = text.split_at(end.min(text.len()));
     *rest = after.strip_prefix(b"\"").unwrap_or(after).iter();
     content

@@ -105,6 +105,7 @@ impl Calls {
                 "model `{model}` does not support `:{f}`: expected one of {names}"
             ));
         }
+
         let shape = signature(self.model, f).0;
         let argument = self.encode(shape, value, false).map_err(|e| format!("`:{f}`: {e}"))?;
         if shape == Shape::Integer {
@@ -116,6 +117,7 @@ impl Calls {
                 );
             }
         }
+
         let call = if argument.is_empty() { f.to_owned() } else { format!("{f} {argument}") };
         Ok(Op::from_model_call(key, self.model, &call))
     }
@@ -139,6 +141,7 @@ impl Calls {
             let found = value.to_short_string();
             return Err(format!("the completion's value differs from the invocation: {found}"));
         }
+
         let text = match argument {
             _ if !call.kind.returns_value => return Ok(Output::Done),
             // In Jepsen, `:ok` by itself means that the lock was acquired or released.
@@ -160,6 +163,7 @@ impl Calls {
         if shape == Shape::Words {
             return Ok(non_empty(text.to_owned()));
         }
+
         let mut state = self.encode(shape, &edn::parse(text)?, true)?;
         if shape == Shape::Collection {
             let elements: std::collections::BTreeSet<&str> = state.split(' ').collect();
@@ -175,6 +179,7 @@ impl Calls {
         is_result: bool,
     ) -> Result<String, String> {
         let wrong = || format!("expected {}, found {}", shape.expected(), value.to_short_string());
+
         match (shape, value) {
             (Shape::Nothing, _) => Ok(String::new()),
             (Shape::Element | Shape::Owner | Shape::Boolean | Shape::Transaction, Datum::Nil)
@@ -226,6 +231,7 @@ impl Calls {
             }
             _ => return Ok(None),
         };
+
         let known = self.words.entry(word.clone()).or_insert_with(|| canonical.clone());
         if *known != canonical {
             let model = self.model.name();
@@ -245,7 +251,8 @@ fn has_reads(transaction: &str) -> bool {
 
 /// Encodes the name of a register. Returns `None` if the model can't represent it.
 fn register(name: &Datum<'_>) -> Result<Option<String>, String> {
-    Ok(Some(name.canonical(',')?).filter(|name| !name.contains('=')))
+    let name = name.canonical(',')?;
+    Ok(if name.contains('=') { None } else { Some(name) })
 }
 
 /// Converts `[[:r x 1] [:w y 2]]` to the request `x y=2`, or to the result `x=1`. Returns `None` if
@@ -281,6 +288,7 @@ pub(super) fn check_argument(op: &Op) -> Result<(), String> {
     if is_valid {
         return Ok(());
     }
+
     let expected = if shape == Shape::Integer { shape.expected() } else { "a single word" };
     let name = call.kind.name;
     let found = truncate(call.argument);
@@ -297,17 +305,25 @@ pub(super) fn write(line: &mut String, call: ModelCall<'_>, operation: &Operatio
         }
         _ => None,
     };
-    let (shape, text) = answer.as_deref().map_or((argument, call.argument), |text| (result, text));
+    let (shape, text) = match answer.as_deref() {
+        Some(text) => (result, text),
+        None => (argument, call.argument),
+    };
+
     let words = |text: &str| -> Vec<String> {
         text.split(' ').filter(|word| !word.is_empty()).map(str::to_owned).collect()
     };
     let all = |text| words(text).iter().map(|word| edn_word(word)).collect::<Vec<_>>().join(" ");
+
     *line += &match shape {
         Shape::Transaction => {
             let mut seen = words(answer.as_deref().unwrap_or_default()).into_iter();
-            let steps = words(call.argument).into_iter().map(|step| match step.contains('=') {
-                true => format!("[:w {}]", edn_pair(&step)),
-                false => format!("[:r {}]", edn_pair(&seen.next().unwrap_or(step))),
+            let steps = words(call.argument).into_iter().map(|step| {
+                if step.contains('=') {
+                    format!("[:w {}]", edn_pair(&step))
+                } else {
+                    format!("[:r {}]", edn_pair(&seen.next().unwrap_or(step)))
+                }
             });
             format!("[{}]", steps.collect::<Vec<_>>().join(" "))
         }
@@ -338,6 +354,7 @@ fn edn_word(word: &str) -> String {
     {
         return word.to_owned();
     }
+
     let mut text = String::new();
     edn_text(&mut text, word.as_bytes());
     text

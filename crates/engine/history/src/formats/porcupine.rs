@@ -32,16 +32,18 @@ fn read_with(
 ) -> Result<ImportedHistory, HistoryFileError> {
     let mut operations = Vec::new();
     for_each_object(text, &mut |mut fields| {
-        if let (Some(Json::String(kind)), false) =
-            (fields.get("type"), fields.contains_key("Input"))
+        if let Some(Json::String(kind)) = fields.get("type")
+            && !fields.contains_key("Input")
         {
             return Err(unsupported::json(kind, |name| fields.contains_key(name)));
         }
+
         let parsed = encode(&mut fields, encoder).and_then(|()| operation(JsonFields(&fields)));
         let pos = operations.len();
         operations.push(parsed.map_err(|message| format!("operation {pos}: {message}"))?);
         Ok(())
     })?;
+
     let history = History { initial: None, operations: order(operations) };
     ImportedHistory::from_json(history, HistoryFormat::PorcupineJson, false, hints, encoder)
 }
@@ -56,6 +58,7 @@ fn for_each_object(
 ) -> Result<(), HistoryFileError> {
     let line = |rest: &str| text[..text.len() - rest.len()].matches('\n').count() as u64 + 1;
     let malformed = |line| HistoryFileError::new(line, "expected a JSON array of operations");
+
     let mut rest = text.trim_start();
     let mut separator = '[';
     while let Some(element) = rest.strip_prefix(separator).map(str::trim_start) {
@@ -63,14 +66,17 @@ fn for_each_object(
         if separator == '[' && rest.starts_with(']') {
             break;
         }
+
         let mut objects = serde_json::Deserializer::from_str(rest).into_iter();
         let fields = objects.next().ok_or_else(|| malformed(line(rest)))?;
         let fields =
             fields.map_err(|e| malformed(line(rest) + e.line().saturating_sub(1) as u64))?;
         visit(fields).map_err(|message| HistoryFileError::new(line(rest), message))?;
+
         rest = rest[objects.byte_offset()..].trim_start();
         separator = ',';
     }
+
     if rest.trim_end() == "]" { Ok(()) } else { Err(malformed(line(rest))) }
 }
 
@@ -82,6 +88,7 @@ fn encode(fields: &mut Map<String, Json>, encoder: &mut Encoder) -> Result<(), S
         return Ok(());
     };
     encoder.encode_request(kind, input, ["Key", "Expect", "Value"])?;
+
     match fields.get_mut("Output") {
         Some(Json::Object(output)) if kind == OpKind::Get => {
             encoder.encode_field(Role::Value, output, "Value")
@@ -94,6 +101,7 @@ fn operation(fields: JsonFields<'_>) -> Result<Operation, String> {
     let input = object(fields, "Input")?;
     let op = op(input)?;
     objects::check_argument(&op)?;
+
     let call = fields.number("Call")?;
     let is_missing = |name| matches!(fields.get(name), None | Some(Json::Null));
     let (outcome, returned) = if is_missing("Output") {
@@ -111,6 +119,8 @@ fn operation(fields: JsonFields<'_>) -> Result<Operation, String> {
     if returned < call {
         return Err(format!("`Return` ({returned}) is earlier than `Call` ({call})"));
     }
+
+    // `order` fills in the operation's number and sequence numbers.
     Ok(Operation {
         id: OpId { client: fields.number("ClientId")?, number: 0 },
         op,
@@ -133,11 +143,9 @@ fn op(input: JsonFields<'_>) -> Result<Op, String> {
     let kind = OpKind::from_name(name).ok_or_else(|| {
         format!("`Op` should be one of {}, found `{name}`", OpKind::NAMES.join(", "))
     })?;
+
     let expect = if kind.takes_expected_value() { input.optional_bytes("Expect")? } else { None };
-    let value = match kind.takes_value() {
-        true => input.bytes("Value")?.into(),
-        false => Value::new(),
-    };
+    let value = if kind.takes_value() { input.bytes("Value")?.into() } else { Value::new() };
     Ok(kind.to_op(key, expect, value))
 }
 
@@ -153,6 +161,7 @@ fn output(op: &Op, output: JsonFields<'_>) -> Result<Output, String> {
 /// returns, so intervals that touch count as concurrent.
 fn order(mut operations: Vec<Operation>) -> Vec<Operation> {
     operations.sort_by_key(|operation| operation.invoked_at);
+
     let mut endpoints: Vec<(u64, bool, usize)> = Vec::with_capacity(operations.len() * 2);
     let mut numbers: BTreeMap<u64, u64> = BTreeMap::new();
     for (pos, operation) in operations.iter_mut().enumerate() {
@@ -164,6 +173,7 @@ fn order(mut operations: Vec<Operation>) -> Vec<Operation> {
             endpoints.push((operation.returned_at, true, pos));
         }
     }
+
     endpoints.sort_unstable();
     for (seq, (_, returns, pos)) in (0..).zip(endpoints) {
         let operation = &mut operations[pos];

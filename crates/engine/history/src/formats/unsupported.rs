@@ -68,23 +68,29 @@ const BINARY: [(&[u8], &str); 9] = [
     (b"%PDF", "a PDF document, not a history"),
 ];
 
+/// The number of bytes at the start of a file that are examined to identify its type.
+pub(super) const HEAD_BYTES: usize = 4096;
+
 /// Returns an error message if `bytes` is binary data.
 pub(super) fn binary(bytes: &[u8]) -> Option<String> {
     let known = BINARY.iter().find(|(magic, _)| bytes.starts_with(magic));
     if let Some((_, what)) = known {
         return Some(format!("this is {what}"));
     }
-    let head = &bytes[..bytes.len().min(4096)];
+
+    let head = &bytes[..bytes.len().min(HEAD_BYTES)];
     let is_text = match std::str::from_utf8(head) {
         Ok(text) => !text.contains('\0'),
-        // The first 4096 bytes may end in the middle of a character.
+        // The head may end in the middle of a character.
         Err(error) => error.error_len().is_none() && !head.contains(&0),
     };
-    (!is_text).then(|| {
-        "this is binary data, not a trace or history; if it is Jepsen's test.fressian or \
-             test.jepsen, check history.edn or history.txt instead"
-            .to_owned()
-    })
+    if is_text {
+        return None;
+    }
+
+    let message = "this is binary data, not a trace or history; if it is Jepsen's test.fressian or \
+                   test.jepsen, check history.edn or history.txt instead";
+    Some(message.to_owned())
 }
 
 /// Returns an error message if `head` is the start of an XML, HTML or TOML document.
@@ -100,6 +106,7 @@ pub(super) fn text(head: &str) -> Option<&'static str> {
             "this is XML, not a history; check the trace or history instead"
         });
     }
+
     if is_toml(head) {
         return Some(if head.contains("squall-case") {
             "this is a case file; run it with `squall run FILE`, adding `--trace` to save a \
@@ -109,21 +116,24 @@ pub(super) fn text(head: &str) -> Option<&'static str> {
                  FILE`, adding `--trace` to save a trace"
         });
     }
+
     None
 }
 
 /// Returns whether the first line that isn't a comment is a TOML table header or key-value pair.
 fn is_toml(head: &str) -> bool {
-    let first = head.lines().map(str::trim).find(|l| !l.is_empty() && !l.starts_with('#'));
+    let Some(line) = head.lines().map(str::trim).find(|l| !l.is_empty() && !l.starts_with('#'))
+    else {
+        return false;
+    };
+
     let is_name = |text: &str| {
         let is_of_name = |c: char| c.is_ascii_alphanumeric() || "._-\"".contains(c);
         text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.chars().all(is_of_name)
     };
-    first.is_some_and(|line| {
-        let section = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-        section.is_some_and(|name| is_name(name.trim_matches(['[', ']'])))
-            || line.split_once('=').is_some_and(|(name, _)| is_name(name.trim()))
-    })
+    let section = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    section.is_some_and(|name| is_name(name.trim_matches(['[', ']'])))
+        || line.split_once('=').is_some_and(|(name, _)| is_name(name.trim()))
 }
 
 /// Returns the error message for a JSON object that isn't an operation. `kind` is the object's
@@ -142,8 +152,12 @@ pub(super) fn json(kind: &str, has: impl Fn(&str) -> bool) -> String {
 
 /// Returns an error message if the operation `f` belongs to an unsupported workload.
 pub(super) fn operation(f: &str, value: &Datum<'_>) -> Option<String> {
-    let named = WORKLOADS.iter().find(|workload| workload.operations.contains(&f));
-    let workload = named.or_else(|| is_transaction(value).then_some(&TRANSACTIONS))?;
+    let workload = match WORKLOADS.iter().find(|workload| workload.operations.contains(&f)) {
+        Some(workload) => workload,
+        None if is_transaction(value) => &TRANSACTIONS,
+        None => return None,
+    };
+
     let Workload { objects, tool, .. } = workload;
     Some(format!(
         "`:{f}` is an operation on {objects}, but squall only checks registers, key-value \

@@ -75,11 +75,14 @@ impl Encoder {
     ) -> Result<(), String> {
         self.is_json = true;
         let Some(json) = fields.get_mut(name) else { return Ok(()) };
+
+        // While the file seems to hold only strings, they and `{"hex":"..."}` are used verbatim.
         let is_hex = json.as_object().is_some_and(|object| object.len() == 1);
         let bytes = if is_hex { parse_bytes(json) } else { None };
         if self.structured[role as usize].is_none() && (json.is_string() || bytes.is_some()) {
             return Ok(());
         }
+
         let datum = match bytes.map(String::from_utf8) {
             Some(Ok(text)) => Datum::Text(text.into()),
             Some(Err(error)) => {
@@ -109,31 +112,39 @@ impl Encoder {
         if kind.takes_value() && kind != OpKind::Call {
             self.encode_field(Role::Value, fields, value)?;
         }
+
         if kind == OpKind::Append { self.check_appendable() } else { Ok(()) }
     }
 
     /// Checks that values can be appended to each other, which is only defined for strings.
     pub(super) fn check_appendable(&self) -> Result<(), String> {
-        self.structured[Role::Value as usize].as_ref().map_or(Ok(()), |other| {
-            Err(format!(
+        match &self.structured[Role::Value as usize] {
+            Some(other) => Err(format!(
                 "`append` is only defined for strings, but this history contains the value {other}"
-            ))
-        })
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Encodes the initial value that the user specified. In a file of strings, `text` is a string
     /// whether or not it is quoted. In other files, it is EDN, or JSON if the file is.
     pub(super) fn initial(&mut self, text: &str) -> Result<Option<Value>, HistoryFileError> {
         let is_structured = self.structured[Role::Value as usize].is_some();
-        let json =
-            serde_json::from_str::<Json>(text).ok().filter(|_| self.is_json && is_structured);
-        let datum =
-            match json.as_ref().map_or_else(|| edn::parse(text), |json| Ok(Datum::from_json(json)))
-            {
-                Ok(datum) if is_structured || matches!(datum, Datum::Nil | Datum::Text(_)) => datum,
-                Err(message) if is_structured => return Err(invalid_initial(&message)),
-                _ => Datum::Text(text.into()),
-            };
+        let json = if self.is_json && is_structured {
+            serde_json::from_str::<Json>(text).ok()
+        } else {
+            None
+        };
+        let parsed = match &json {
+            Some(json) => Ok(Datum::from_json(json)),
+            None => edn::parse(text),
+        };
+
+        let datum = match parsed {
+            Ok(datum) if is_structured || matches!(datum, Datum::Nil | Datum::Text(_)) => datum,
+            Err(message) if is_structured => return Err(invalid_initial(&message)),
+            _ => Datum::Text(text.into()),
+        };
         self.encode(Role::Value, &datum).map_err(|message| invalid_initial(&message))
     }
 }

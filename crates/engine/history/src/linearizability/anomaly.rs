@@ -47,6 +47,7 @@ pub(super) fn claim(part: &Subhistory<'_>, all: &[&Operation]) -> ViolationExpla
         (OperationTerminology::Lock, _) => lock_claim(last, &part.operations, all),
         (OperationTerminology::Store, Some(seen)) => store_claim(last, seen, part, all),
     };
+
     found.unwrap_or_else(|| {
         let others = part.operations.iter().filter(|o| o.id != last.id && !failed(o));
         ViolationExplanation::NoOrder(others.copied().cloned().collect())
@@ -63,13 +64,18 @@ fn spurious_mismatch(
     let expected = expected_by(&last.op)?;
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
     let replacers = all.iter().filter(in_time).filter(|o| can_replace(o, expected));
+
+    // If nothing can have replaced the value, it is enough that the key held it at some point.
     let Some(until) = replacers.map(|o| o.returned_seq).max() else {
-        let was_there = part.initial == expected;
-        let writer = all.iter().filter(|o| precedes(o, last) && confirms(o, expected));
-        let writer = writer.max_by_key(|o| o.returned_seq).copied().cloned();
-        return (was_there || writer.is_some())
-            .then_some(ViolationExplanation::SpuriousMismatch(writer));
+        let writers = all.iter().filter(|o| precedes(o, last) && confirms(o, expected));
+        let writer = writers.max_by_key(|o| o.returned_seq).copied().cloned();
+        if writer.is_none() && part.initial != expected {
+            return None;
+        }
+        return Some(ViolationExplanation::SpuriousMismatch(writer));
     };
+
+    // Otherwise, the value must have been confirmed after the last possible replacement.
     let confirms =
         |o: &&&Operation| precedes(o, last) && o.invoked_seq > until && confirms(o, expected);
     let latest = |operations: &[&Operation]| {
@@ -88,15 +94,18 @@ fn store_claim(
     all: &[&Operation],
 ) -> Option<ViolationExplanation> {
     let initial = part.initial;
-    never_written(last, seen, initial, all).or_else(|| repeated(last, seen, initial, all)).or_else(
-        || {
-            let bound = write_bound(last, seen, initial, all);
-            both_swapped(last, seen, part, &bound)
-                .or_else(|| missed_append(last, seen, part, all))
-                .or_else(|| replaced(last, seen, part, all, &bound))
-                .or_else(|| replaced_in_part(last, seen, part, all))
-        },
-    )
+    if let Some(claim) = never_written(last, seen, initial, all) {
+        return Some(claim);
+    }
+    if let Some(claim) = repeated(last, seen, initial, all) {
+        return Some(claim);
+    }
+
+    let bound = write_bound(last, seen, initial, all);
+    both_swapped(last, seen, part, &bound)
+        .or_else(|| missed_append(last, seen, part, all))
+        .or_else(|| replaced(last, seen, part, all, &bound))
+        .or_else(|| replaced_in_part(last, seen, part, all))
 }
 
 /// Diagnoses two successful compare-and-swaps that replaced the same value, although nothing could
@@ -112,9 +121,10 @@ fn both_swapped(
     if !swaps(last) || !is_late(last) {
         return None;
     }
+
     let is_other = |o: &&&Operation| o.id != last.id && swaps(o) && is_late(o);
     let other = part.operations.iter().find(is_other)?;
-    let since = bound.observer.filter(|_| !bound.is_once).cloned();
+    let since = if bound.is_once { None } else { bound.observer.cloned() };
     Some(ViolationExplanation::BothSwapped { other: (*other).clone(), since })
 }
 
@@ -135,6 +145,7 @@ fn missed_append(
     let is_needed = |write: &Operation| {
         !can_be_built(bytes, part.initial, happened().filter(|o| o.id != write.id))
     };
+
     let earlier = part.operations.iter().rev().filter(|o| o.returned_seq < last.returned_seq);
     earlier.take(MAX_SUSPECTS).find_map(|stale| {
         let old = observed(stale)??;
@@ -145,9 +156,16 @@ fn missed_append(
             precedes(o, stale)
                 && matches!(o.op.value_change(), ValueChange::Append(end) if is_next(end))
         })?;
+
+        // The order is only certain if `last`'s value needs both the append and the sole source of
+        // the old value.
         let mut sources = happened().filter(|o| can_produce(o, Some(old)));
-        let source = sources.next().filter(|_| sources.next().is_none())?;
-        (is_needed(source) && is_needed(append)).then(|| ViolationExplanation::MissedAppend {
+        let source = sources.next()?;
+        if sources.next().is_some() || !is_needed(source) || !is_needed(append) {
+            return None;
+        }
+
+        Some(ViolationExplanation::MissedAppend {
             stale: (*stale).clone(),
             append: Box::new(append.clone()),
         })
@@ -177,34 +195,35 @@ fn replaced(
         let found = operations.iter().filter(contradicts).filter(wanted);
         found.max_by_key(|o| o.returned_seq).copied().cloned()
     };
-    if let Some(witness) = find_reappearance_witness(
-        last,
-        seen,
-        latest(&part.operations, &observes),
-        all,
-        &contradicts,
-    ) {
+
+    let witness = latest(&part.operations, &observes);
+    if let Some(witness) = find_reappearance_witness(last, seen, witness, all, &contradicts) {
         return claim(&witness, AnomalyKind::ValueReappeared);
     }
+
     let same_client = all.iter().filter(|o| o.id.client == last.id.client && precedes(o, last));
     let own = same_client.filter(|o| seen_by(o).is_some()).max_by_key(|o| o.returned_seq);
-    if let Some(own) = own.filter(|own| last.op.is_read() && contradicts(own)) {
+    if let Some(own) = own
+        && last.op.is_read()
+        && contradicts(&own)
+    {
         return claim(own, AnomalyKind::NonMonotonicReads);
     }
+
     let writes = |o: &&&Operation| {
-        let is_swap = matches!(o.outcome, Outcome::Ok { output: Output::Swapped(true), .. });
-        is_swap || matches!(o.outcome, Outcome::Ok { output: Output::Done, .. })
+        matches!(o.outcome, Outcome::Ok { output: Output::Swapped(true) | Output::Done, .. })
     };
     // If the subhistory omits the start of the history, search all writes on the key.
     let known = if part.start == 0 { &part.operations } else { all };
-    let newer = latest(known, &writes);
-    if let Some(newer) = newer {
-        let is_lost = is_lost(&newer, seen, all);
-        return claim(
-            &newer,
-            if is_lost { AnomalyKind::LostUpdate } else { AnomalyKind::StaleRead },
-        );
+    if let Some(newer) = latest(known, &writes) {
+        let kind = if is_lost(&newer, seen, all) {
+            AnomalyKind::LostUpdate
+        } else {
+            AnomalyKind::StaleRead
+        };
+        return claim(&newer, kind);
     }
+
     match latest(&part.operations, &observes).or_else(|| latest(all, &|_| true)) {
         Some(witness) => claim(&witness, AnomalyKind::StaleRead),
         None => conflicting_reads(last, part, all, bound),
@@ -228,21 +247,26 @@ fn replaced_in_part(
     if bound.observer.is_some() && !is_once {
         return None;
     }
+
     let consumed =
         |o: &Operation| is_once && swapped_from(o) == Some(seen) && written_value(o) != Some(seen);
     let contradicts = |o: &&&Operation| {
         precedes(o, last) && (consumed(o) || o.invoked_seq > bound.until && rules_out(o, seen))
     };
     let by = *part.operations.iter().filter(contradicts).max_by_key(|o| o.returned_seq)?;
+
     let is_update = !by.op.is_read() && rules_out(by, seen) && written_value(by).is_some();
     let is_own = by.id.client == last.id.client && by.op.is_read() && last.op.is_read();
-    let kind = match (is_update && is_lost(by, seen, all), is_own) {
-        (true, _) => AnomalyKind::LostUpdate,
-        (_, true) => AnomalyKind::NonMonotonicReads,
-        _ => AnomalyKind::StaleRead,
+    let kind = if is_update && is_lost(by, seen, all) {
+        AnomalyKind::LostUpdate
+    } else if is_own {
+        AnomalyKind::NonMonotonicReads
+    } else {
+        AnomalyKind::StaleRead
     };
-    let observer = bound.observer.filter(|_| by.invoked_seq > bound.until);
-    Some(ViolationExplanation::Overwritten { by: by.clone(), since: observer.cloned(), kind })
+
+    let since = if by.invoked_seq > bound.until { bound.observer.cloned() } else { None };
+    Some(ViolationExplanation::Overwritten { by: by.clone(), since, kind })
 }
 
 /// Diagnoses two operations that observed different values, although all writes of those values had
@@ -258,9 +282,13 @@ fn conflicting_reads(
         let is_in_range = o.invoked_seq > bound.until && o.returned_seq < last.returned_seq;
         is_in_range && o.id != last.id && observed(o).is_some_and(|value| value != seen)
     };
+
     part.operations.iter().filter(conflicts).take(MAX_SUSPECTS).find_map(|other| {
         let of_other = write_bound(other, observed(other)?, part.initial, all);
-        (of_other.until < last.invoked_seq).then(|| ViolationExplanation::ConflictingReads {
+        if of_other.until >= last.invoked_seq {
+            return None;
+        }
+        Some(ViolationExplanation::ConflictingReads {
             other: (*other).clone(),
             since: bound.observer.into_iter().chain(of_other.observer).cloned().collect(),
         })
@@ -286,18 +314,24 @@ fn find_reappearance_witness(
     if !later.all(|value| value == seen) {
         return None;
     }
+
+    // The value only reappears if it was there before the witness was invoked.
     let observers = all.iter().filter(|o| observed(o) == Some(seen));
     let seen_at = observers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
     let was_there = |witness: &Operation| seen_at < witness.invoked_seq;
-    if let Some(witness) = witness.filter(|witness| was_there(witness)) {
+    if let Some(witness) = witness
+        && was_there(&witness)
+    {
         return Some(witness);
     }
+
     if !is_confirmed {
         return None;
     }
     let writers = all.iter().filter(|o| !failed(o) && written_value(o) == Some(seen));
     let written_at = writers.map(|o| o.returned_seq).min().unwrap_or(u64::MAX);
     let was_written = |witness: &Operation| written_at < witness.invoked_seq;
+
     let others = all.iter().filter(contradicts);
     let others = others.filter(|o| observed(o).is_some_and(|value| value != seen));
     let latest = others.filter(|o| was_there(o) || was_written(o)).max_by_key(|o| o.returned_seq);
@@ -317,6 +351,7 @@ fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
     if matches!(newer.op.value_change(), ValueChange::Append(_)) {
         return true;
     }
+
     let later = || all.iter().filter(|o| precedes(newer, o) && observed(o).is_some());
     if later().count() < 2 {
         return false;
@@ -325,6 +360,7 @@ fn is_lost(newer: &Operation, seen: Content<'_>, all: &[&Operation]) -> bool {
     if latest.is_some_and(|o| observed(o) == Some(seen)) {
         return true;
     }
+
     let mut observes: Vec<&Operation> = later().copied().collect();
     observes.sort_by_key(|o| o.invoked_seq);
     observes.iter().take_while(|o| observed(o) == Some(seen)).count() >= 2
@@ -350,36 +386,54 @@ fn never_written<'a>(
     all: &[&'a Operation],
 ) -> Option<ViolationExplanation> {
     let Some(bytes) = seen else { return never_deleted(last, initial, all) };
+
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
     let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
     if can_be_built(bytes, initial, happened.clone()) {
         return None;
     }
-    let with_failed = all.iter().filter(in_time).copied();
-    if can_be_built(bytes, initial, with_failed.clone()) {
-        let is_needed = |one: &Operation| {
-            let id = one.id;
-            !can_be_built(bytes, initial, with_failed.clone().filter(move |o| o.id != id))
-        };
-        let is_enough =
-            |one: &'a Operation| can_be_built(bytes, initial, happened.clone().chain([one]));
-        let related = |o: &&Operation| match o.op.value_change() {
-            ValueChange::Append(end) => !end.is_empty() && contains(bytes, end),
-            _ => written_value(o).flatten().is_some_and(|prefix| bytes.starts_with(prefix)),
-        };
-        let suspects = with_failed.clone().filter(|o| failed(o)).filter(related);
-        let mut suspects = suspects.take(MAX_SUSPECTS);
-        if let Some(write) = suspects.find(|o| is_enough(o) || is_needed(o)) {
-            return Some(ViolationExplanation::FailedWrite(write.clone()));
-        }
+
+    let attempted = all.iter().filter(in_time).copied();
+    if let Some(write) = find_failed_source(bytes, initial, &attempted) {
+        return Some(ViolationExplanation::FailedWrite(write.clone()));
     }
+
+    // Finally, admit the operations that were invoked after `last` had returned.
     let others = all.iter().copied().filter(|o| o.id != last.id && !failed(o));
-    Some(match can_be_built(bytes, initial, others.clone()) {
-        true => ViolationExplanation::NotYetWritten(first_needed(last, others, &|operations| {
-            can_be_built(bytes, initial, operations.iter().copied())
-        })),
-        false => ViolationExplanation::NeverWritten,
-    })
+    if !can_be_built(bytes, initial, others.clone()) {
+        return Some(ViolationExplanation::NeverWritten);
+    }
+    let write = first_needed(last, others, &|operations| {
+        can_be_built(bytes, initial, operations.iter().copied())
+    });
+    Some(ViolationExplanation::NotYetWritten(write))
+}
+
+/// Finds a failed write among `attempted` that would explain `bytes` if it had taken effect, either
+/// by itself or as a necessary part of several failed writes.
+fn find_failed_source<'a>(
+    bytes: &[u8],
+    initial: Content<'a>,
+    attempted: &(impl Iterator<Item = &'a Operation> + Clone),
+) -> Option<&'a Operation> {
+    if !can_be_built(bytes, initial, attempted.clone()) {
+        return None;
+    }
+
+    let is_related = |o: &&Operation| match o.op.value_change() {
+        ValueChange::Append(end) => !end.is_empty() && contains(bytes, end),
+        _ => written_value(o).flatten().is_some_and(|prefix| bytes.starts_with(prefix)),
+    };
+    let suspects = attempted.clone().filter(|o| failed(o)).filter(is_related);
+
+    let happened = attempted.clone().filter(|o| !failed(o));
+    let is_enough =
+        |one: &'a Operation| can_be_built(bytes, initial, happened.clone().chain([one]));
+    let is_needed = |one: &Operation| {
+        let id = one.id;
+        !can_be_built(bytes, initial, attempted.clone().filter(move |o| o.id != id))
+    };
+    suspects.take(MAX_SUSPECTS).find(|o| is_enough(o) || is_needed(o))
 }
 
 /// Diagnoses an operation that found a key absent, although the key existed initially and hadn't
@@ -390,6 +444,7 @@ fn never_deleted(
     all: &[&Operation],
 ) -> Option<ViolationExplanation> {
     initial?;
+
     let mut deletes: Vec<&Operation> = all.to_vec();
     deletes.retain(|o| written_value(o) == Some(None));
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq;
@@ -399,10 +454,12 @@ fn never_deleted(
     if let Some(write) = deletes.iter().filter(in_time).find(|o| failed(o)) {
         return Some(ViolationExplanation::FailedWrite((*write).clone()));
     }
+
     let later = deletes.iter().filter(|o| !failed(o)).min_by_key(|o| o.invoked_seq);
-    Some(later.map_or(ViolationExplanation::NeverWritten, |later| {
-        ViolationExplanation::NotYetWritten((*later).clone())
-    }))
+    Some(match later {
+        Some(later) => ViolationExplanation::NotYetWritten((*later).clone()),
+        None => ViolationExplanation::NeverWritten,
+    })
 }
 
 /// Finds the shortest prefix of `operations`, in invocation order, that satisfies `can_build`, and
@@ -417,6 +474,7 @@ fn first_needed<'a>(
 ) -> Operation {
     let mut operations: Vec<&Operation> = operations.collect();
     operations.sort_by_key(|o| o.invoked_seq);
+
     let mut low = operations.partition_point(|o| o.invoked_seq < last.returned_seq);
     let mut high = operations.len();
     while low + 1 < high {
@@ -427,6 +485,7 @@ fn first_needed<'a>(
             low = middle;
         }
     }
+
     operations[high - 1].clone()
 }
 
@@ -441,6 +500,7 @@ fn repeated(
     let in_time = |o: &&&Operation| o.invoked_seq < last.returned_seq && o.id != last.id;
     let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
     let requested = appended(happened.clone());
+
     for value in overused_suffixes(bytes, &requested).into_iter().take(MAX_SUSPECTS) {
         let times = fewest_uses(bytes, initial, happened.clone(), Some(value))?;
         if times > requested[&value.len()][value] {
@@ -460,22 +520,27 @@ fn lock_claim(
     all: &[&Operation],
 ) -> Option<ViolationExplanation> {
     swapped_from(last)?;
+
     let is_same = |o: &&&Operation| {
         o.id != last.id
             && o.returned_seq < last.returned_seq
             && swapped_from(o).is_some()
             && is_acquire(&o.op) == is_acquire(&last.op)
     };
-    let changes_back = |o: &&&Operation| !failed(o) && is_acquire(&o.op) != is_acquire(&last.op);
+    let latest = |operations: &[&Operation]| {
+        operations.iter().filter(is_same).max_by_key(|o| o.returned_seq).copied().cloned()
+    };
+
     // Find the latest return of an opposite operation that could have preceded `last`.
+    let changes_back = |o: &&&Operation| !failed(o) && is_acquire(&o.op) != is_acquire(&last.op);
     let back = all.iter().filter(changes_back).filter(|o| o.invoked_seq < last.returned_seq);
     let until = back.map(|o| o.returned_seq).max();
+
+    // If two operations were both invoked after that, nothing can have changed the lock back
+    // between them.
     let is_certain = |other: &&Operation| {
         let first = other.invoked_seq.min(last.invoked_seq);
         until.is_none_or(|until| first > until)
-    };
-    let latest = |operations: &[&Operation]| {
-        operations.iter().filter(is_same).max_by_key(|o| o.returned_seq).copied().cloned()
     };
     let certain: Vec<&Operation> = all.iter().copied().filter(|o| is_certain(o)).collect();
     if is_release(&last.op) {
@@ -484,6 +549,7 @@ fn lock_claim(
     if let Some(holder) = latest(&certain) {
         return Some(ViolationExplanation::LockHeld(holder));
     }
+
     // Fall back to the most recent holder whose own client hasn't tried to release the lock.
     let still_holds = |holder: &&Operation| {
         let same_client = |o: &&&Operation| o.id.client == holder.id.client && !failed(o);

@@ -102,6 +102,7 @@ fn add_updates<'a>(
     // Reads are the last resort, because they can only matter by ruling out some orders.
     rest.sort_by_key(|o| !o.op.is_read());
     count = count.min(rest.iter().filter(|o| !o.op.is_read()).count());
+
     let mut budget = Budget { search_states: MAX_TRIED as u64, bytes: DEFAULT_MEMORY_LIMIT };
     loop {
         part.extend(rest.drain(rest.len().saturating_sub(count)..));
@@ -122,6 +123,7 @@ pub(super) fn from_object_order(
 ) -> Counterexample {
     let next = operations.iter().find(|o| o.returned_seq == longest.blocked_at);
     let next = *next.expect("the search was blocked by a completed operation");
+
     let (claim, mut part) = match &longest.claim {
         Some(claim) => {
             let mut part = claim.supporting_operations();
@@ -130,12 +132,8 @@ pub(super) fn from_object_order(
                 claim,
                 ViolationExplanation::OutOfRange(_) | ViolationExplanation::NoOrder(_)
             );
-            add_updates(
-                initial,
-                operations,
-                &mut part,
-                if is_total { MAX_OBJECT_ORDER } else { 0 },
-            );
+            let count = if is_total { MAX_OBJECT_ORDER } else { 0 };
+            add_updates(initial, operations, &mut part, count);
             (claim.clone(), part)
         }
         None => {
@@ -149,6 +147,7 @@ pub(super) fn from_object_order(
             (ViolationExplanation::NoObjectOrder { before, after }, part)
         }
     };
+
     part.sort_by_key(|operation| operation.invoked_seq);
     let cited = part.into_iter().cloned().collect();
     assemble(claim, next, cited, OperationTerminology::Store, operations)

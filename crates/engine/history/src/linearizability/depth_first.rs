@@ -156,6 +156,7 @@ impl<'a> DepthFirstSearch<'a> {
     ) -> Option<SearchResult> {
         self.cost = 0;
         let mut reported = 0;
+
         if !self.has_started {
             self.has_started = true;
             let before = self.checkpoint(None);
@@ -163,6 +164,7 @@ impl<'a> DepthFirstSearch<'a> {
                 return Some(result);
             }
         }
+
         let all = self.model.endpoints.len() as u64;
         while let Some(frame) = self.frames.last_mut() {
             if frame.next == self.choices.len() {
@@ -171,12 +173,14 @@ impl<'a> DepthFirstSearch<'a> {
                 self.backtrack(frame.before);
                 continue;
             }
+
             let choice = self.choices[frame.next];
             frame.next += 1;
             let before = self.choose(choice);
             if let Some(result) = self.enter(before) {
                 return Some(result);
             }
+
             if self.cost - reported > REPORT_EVERY {
                 reported = self.cost;
                 if !progress(u64::from(self.now.min(all as u32)), all) {
@@ -203,12 +207,12 @@ impl<'a> DepthFirstSearch<'a> {
         let mut used = vec![0; self.optional.groups.len()];
         let mut order = Vec::new();
         let mut copied = 0;
+
         for Frame { before, .. } in &self.frames {
             let Some(group) = before.group.map(|group| group as usize) else { continue };
             order.extend(&self.taken[copied..before.taken]);
-            order.push(
-                self.model.endpoints[self.optional.groups[group].calls[used[group]] as usize].step,
-            );
+            let call = self.optional.groups[group].calls[used[group]];
+            order.push(self.model.endpoints[call as usize].step);
             copied = before.taken;
             used[group] += 1;
         }
@@ -252,16 +256,15 @@ impl<'a> DepthFirstSearch<'a> {
             let Step { call, deadline, .. } = self.model.steps[step as usize];
             self.pending.put_back(call, deadline);
         }
+
         if let Some(group) = before.group {
             self.optional.put_back(group);
         }
-        Undo {
-            state: self.state,
-            must_observe: self.must_observe,
-            now: self.now,
-            fingerprint: self.fingerprint,
-            ..
-        } = before;
+
+        self.state = before.state;
+        self.must_observe = before.must_observe;
+        self.now = before.now;
+        self.fingerprint = before.fingerprint;
     }
 
     /// Marks a completed operation as linearized.
@@ -280,6 +283,7 @@ impl<'a> DepthFirstSearch<'a> {
             self.frames.push(Frame { before, choices: 0, next: 0 });
             return Some(SearchResult::Yes);
         }
+
         self.state = self.canonical(self.state);
         self.cost += SEARCH_STATE_COST;
         if self.is_new() {
@@ -302,6 +306,7 @@ impl<'a> DepthFirstSearch<'a> {
                 self.now = pos;
                 return;
             }
+
             self.cost += 1;
             let is_satisfied = match self.model.steps[endpoint.step as usize].action {
                 Action::Read(seen) => seen == self.state,
@@ -320,8 +325,10 @@ impl<'a> DepthFirstSearch<'a> {
     /// Records the current search state as visited. Returns `false` if the state can be skipped
     /// because an earlier state allows all the same continuations.
     fn is_new(&mut self) -> bool {
+        // The high bits keep these hashes apart from those of the operations, and from each other.
         let mut fingerprint = self.fingerprint
             ^ mix(u64::from(self.state) << 1 | u64::from(self.must_observe) | 1 << 62);
+
         for group in 0..self.optional.groups.len() as u32 {
             let used = self.optional.used(group);
             if self.optional.has_dominance {
@@ -333,6 +340,7 @@ impl<'a> DepthFirstSearch<'a> {
                 fingerprint ^= mix(u64::from(group) << 32 | u64::from(used) | 1 << 63);
             }
         }
+
         self.visited.insert(fingerprint, &self.counts)
     }
 }
@@ -366,6 +374,7 @@ impl DepthFirstSearch<'_> {
             if is_useless || self.apply(action).is_none() {
                 continue;
             }
+
             let action = self.canonical_action(action);
             let choice = Candidate::Required(self.model.endpoints[pos as usize].step);
             match actions.iter_mut().find(|(same, ..)| *same == action) {
@@ -375,6 +384,7 @@ impl DepthFirstSearch<'_> {
             }
         }
         actions.sort_by_key(|(_, deadline, _)| *deadline);
+
         for number in 0..self.optional.groups.len() as u32 {
             let group = &self.optional.groups[number as usize];
             let action = self.canonical_action(group.action);
@@ -385,6 +395,7 @@ impl DepthFirstSearch<'_> {
                 actions.push((action, u32::MAX, Candidate::Optional(number)));
             }
         }
+
         self.cost += actions.len() as u64;
         self.choices.truncate(start);
         self.choices.extend(actions.into_iter().map(|(_, _, choice)| choice));
@@ -411,6 +422,7 @@ impl DepthFirstSearch<'_> {
             Action::Append(_) => true,
             Action::Write(_) => false,
         };
+
         let mut last = None;
         while let Some(pos) = self.pending.after(last).filter(|&pos| pos != self.now) {
             last = Some(pos);
@@ -418,6 +430,7 @@ impl DepthFirstSearch<'_> {
                 return true;
             }
         }
+
         let mut groups = self.optional.groups.iter();
         groups.any(|group| sees(group.action) && group.is_available(self.now))
     }
@@ -500,13 +513,15 @@ impl OptionalOps {
             .map(|step| (step.action, step.call))
             .collect();
         calls.sort_unstable();
+
         let mut groups: Vec<Group> = Vec::new();
         for (action, call) in calls {
-            match groups.last_mut().filter(|group| group.action == action) {
-                Some(group) => group.calls.push(call),
-                None => groups.push(Group { action, calls: vec![call], used: 0 }),
+            match groups.last_mut() {
+                Some(group) if group.action == action => group.calls.push(call),
+                _ => groups.push(Group { action, calls: vec![call], used: 0 }),
             }
         }
+
         let fits_counter = |group: &Group| group.calls.len() <= usize::from(u16::MAX);
         let has_dominance = groups.len() <= MAX_GROUPS && groups.iter().all(fits_counter);
         OptionalOps { groups, has_dominance }
@@ -548,6 +563,7 @@ impl PendingOps {
         let nodes = model.endpoints.len() + 1;
         let mut next = vec![HEAD; nodes];
         let mut previous = vec![HEAD; nodes];
+
         let mut last = HEAD;
         let mut len = 0;
         for (pos, endpoint) in model.endpoints.iter().enumerate() {
@@ -560,6 +576,7 @@ impl PendingOps {
             last = node;
             len += u32::from(endpoint.returns);
         }
+
         next[last as usize] = HEAD;
         previous[HEAD as usize] = last;
         PendingOps { next, previous, len }
@@ -578,7 +595,8 @@ impl PendingOps {
     /// Unlinks the operation with the given invocation and return endpoints.
     fn take(&mut self, call: u32, deadline: u32) {
         for node in [call + 1, deadline + 1] {
-            let (before, after) = (self.previous[node as usize], self.next[node as usize]);
+            let before = self.previous[node as usize];
+            let after = self.next[node as usize];
             self.next[before as usize] = after;
             self.previous[after as usize] = before;
         }
@@ -588,7 +606,8 @@ impl PendingOps {
     /// Reinserts the most recently removed operation.
     fn put_back(&mut self, call: u32, deadline: u32) {
         for node in [deadline + 1, call + 1] {
-            let (before, after) = (self.previous[node as usize], self.next[node as usize]);
+            let before = self.previous[node as usize];
+            let after = self.next[node as usize];
             self.next[before as usize] = node;
             self.previous[after as usize] = node;
         }

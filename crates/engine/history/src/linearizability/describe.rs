@@ -35,6 +35,7 @@ impl OperationTerminology {
         let op = &operation.op;
         let name = op.name();
         let key = text(op.key());
+
         if self == OperationTerminology::Lock {
             let verb = if lock::is_acquire(op) { "acquire" } else { "release" };
             return match op.key().as_ref() {
@@ -42,6 +43,7 @@ impl OperationTerminology {
                 _ => format!("{verb} {key}"),
             };
         }
+
         if let Some(call) = op.as_model_call() {
             let request = format!("{} {}", call.kind.name, call.argument);
             return match op.key().as_ref() {
@@ -49,6 +51,7 @@ impl OperationTerminology {
                 _ => format!("{} on {key}", request.trim_end()),
             };
         }
+
         let expect =
             op.expected_value().map(|expect| expect.map_or("absent".to_owned(), |e| quoted(e)));
         match (op.value_change(), expect) {
@@ -78,6 +81,7 @@ impl OperationTerminology {
         let who = format!("op {}", operation.id);
         let key = text(operation.op.key());
         let op = &operation.op;
+
         match &operation.outcome {
             Outcome::Ok { output: Output::Swapped(true), .. }
                 if self == OperationTerminology::Lock =>

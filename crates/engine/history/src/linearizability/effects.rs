@@ -107,13 +107,15 @@ pub(super) fn write_bound<'a>(
     let is_once = more.is_none() && !(first.is_some() && initial == seen);
     let returns = [first, more].into_iter().flatten().chain(writers).map(|o| o.returned_seq);
     let until = returns.max().unwrap_or(0);
+
     let observers = all.iter().filter(|o| o.id != last.id && observed(o) == Some(seen));
     let observer = observers.min_by_key(|o| o.returned_seq).copied();
-    match observer.filter(|observer| is_once && observer.returned_seq < until) {
-        Some(observer) => {
+    match observer {
+        // A value that is written only once was written by the time that it was first observed.
+        Some(observer) if is_once && observer.returned_seq < until => {
             WriteBound { until: observer.returned_seq, observer: Some(observer), is_once }
         }
-        None => WriteBound { until, observer: None, is_once },
+        _ => WriteBound { until, observer: None, is_once },
     }
 }
 
@@ -136,6 +138,7 @@ pub(super) fn fewest_uses<'a>(
     operations: impl Iterator<Item = &'a Operation> + Clone,
     counted: Option<&[u8]>,
 ) -> Option<usize> {
+    // `fewest[n]` is the answer for the first `n` bytes.
     let mut fewest: Vec<Option<usize>> = vec![None; bytes.len() + 1];
     let prefixes = operations.clone().filter_map(written_value).chain([initial]).flatten();
     for prefix in prefixes {
@@ -143,11 +146,14 @@ pub(super) fn fewest_uses<'a>(
             fewest[prefix.len()] = Some(0);
         }
     }
+
+    // An append to an absent key starts from nothing, but an empty value needs an empty append.
     let is_absent = initial.is_none() || operations.clone().any(|o| written_value(o) == Some(None));
     let appended = appended(operations);
     if is_absent && !appended.is_empty() && (!bytes.is_empty() || appended.contains_key(&0)) {
         fewest[0] = Some(0);
     }
+
     for pos in 0..bytes.len() {
         let Some(so_far) = fewest[pos] else { continue };
         for (&length, suffixes) in appended.range(1..=bytes.len() - pos) {
@@ -159,6 +165,7 @@ pub(super) fn fewest_uses<'a>(
             }
         }
     }
+
     fewest[bytes.len()]
 }
 

@@ -37,16 +37,22 @@ pub(super) fn select(
     all: &[&Operation],
 ) -> Vec<Operation> {
     let mut shown = Selection { part, all, operations: Vec::new() };
-    claim.supporting_operations().into_iter().chain([part.last()]).for_each(|o| shown.add(o));
+    for operation in claim.supporting_operations() {
+        shown.add(operation);
+    }
+    shown.add(part.last());
+
     let is_unexplained = matches!(claim, ViolationExplanation::NoOrder(_));
     if is_unexplained || part.operations.len() <= MAX_CONTEXT {
         shown.add_latest(MAX_UNEXPLAINED);
     }
+
     // A lock has no values to trace, and its explanations name every operation that they need.
     if OperationTerminology::for_key(part.initial, all) == OperationTerminology::Store {
         shown.add_previous_write(claim.blamed(part.last()));
         shown.add_sources();
     }
+
     shown.add_latest(MAX_CONTEXT);
     shown.extend_until_contradictory();
     shown.operations.into_iter().cloned().collect()
@@ -92,6 +98,8 @@ impl<'a> Selection<'_, 'a> {
         let in_part: BTreeSet<OpId> = self.part.operations.iter().map(|o| o.id).collect();
         rest.retain(|o| !self.contains(o));
         rest.sort_by_key(|o| (in_part.contains(&o.id), is_append(o) || written_value(o).is_some()));
+
+        // Each test is a search, so double the number of additions to keep the tests few.
         let mut count = 1;
         loop {
             self.operations.sort_by_key(|operation| operation.invoked_seq);
@@ -128,14 +136,17 @@ impl<'a> Selection<'_, 'a> {
             Outcome::Unknown(_) => expected_by(&o.op),
             _ => observed(o),
         };
+
         let mut pending: Vec<_> =
             self.operations.iter().filter_map(|&o| Some((vec![o], input(o)?))).collect();
         pending = self.add_next_sources(pending);
+
         let essential = self.operations.len();
         for _ in 0..MAX_CONTEXT {
             pending = self.add_next_sources(pending);
             if self.operations.len() > MAX_CONTEXT {
-                return self.operations.truncate(essential);
+                self.operations.truncate(essential);
+                return;
             }
         }
     }
@@ -161,14 +172,18 @@ impl<'a> Selection<'_, 'a> {
             let in_time = move |o: &&Operation| o.invoked_seq < end && o.id != observer.id;
             self.all.iter().copied().filter(in_time).filter(|o| !failed(o))
         };
+
         let mut writes: Vec<&Operation> = earlier().filter(|o| can_produce(o, value)).collect();
         writes.sort_by_key(|o| {
             (chain.iter().all(|used| used.id != o.id), self.contains(o), o.returned_seq)
         });
+
         // An append only explains the value if the rest of the value can be explained too.
         writes.into_iter().rev().take(MAX_CONTEXT).find(|write| {
-            match previous_value(write, value).filter(|_| is_append(write)) {
-                Some(Some(prefix)) => can_be_built(prefix, self.part.initial, earlier()),
+            match previous_value(write, value) {
+                Some(Some(prefix)) if is_append(write) => {
+                    can_be_built(prefix, self.part.initial, earlier())
+                }
                 _ => true,
             }
         })

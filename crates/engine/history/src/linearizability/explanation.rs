@@ -247,6 +247,7 @@ impl ViolationExplanation {
     ) -> String {
         let blamed = vocabulary.describe(self.blamed(last));
         let message = blamed + &self.contradiction(last, vocabulary);
+
         // Two observations don't contradict each other unless the writes came first.
         let observers = match self {
             ViolationExplanation::Overwritten { by, kind: AnomalyKind::StaleRead, .. }
@@ -257,6 +258,7 @@ impl ViolationExplanation {
             ViolationExplanation::ConflictingReads { other, .. } => vec![other, last],
             _ => return message,
         };
+
         let writes = observers.into_iter().filter_map(|o| self.earlier_write(o, shown, vocabulary));
         let writes: Vec<String> = writes.collect();
         if writes.is_empty() {
@@ -278,6 +280,7 @@ impl ViolationExplanation {
         let is_source =
             |o: &&Operation| o.invoked_seq < observer.returned_seq && can_produce(o, value);
         let write = shown.iter().filter(is_source).max_by_key(|o| o.returned_seq)?;
+
         let since = match self {
             ViolationExplanation::Overwritten { since, .. } => since.as_slice(),
             ViolationExplanation::ConflictingReads { since, .. } => since,
@@ -447,6 +450,7 @@ fn repeated(
     let seen = observed(last).flatten().map_or(String::new(), quoted);
     let context = if last.op.is_read() { "in which".to_owned() } else { format!("but in {seen}") };
     let request = vocabulary.describe_request(first);
+
     match appends {
         [one] => format!(", {context} {} appears {times} times", vocabulary.identify(one)),
         many if many.len() <= MAX_NAMED => {
@@ -472,6 +476,7 @@ fn replaced(
     let seen = vocabulary.describe_result(by);
     let at = time(by.returned_at);
     let completed = matches!(by.outcome, Outcome::Ok { output: Output::Done, .. });
+
     match kind {
         AnomalyKind::ValueReappeared if last.op.is_read() => {
             format!(" again, after {seen} at {at}")

@@ -74,6 +74,15 @@ use search_state::{Frontier, MAX_SLOTS, SearchState, Slots};
 /// The amount of work between calls to the progress callback.
 const REPORT_EVERY: u64 = 1 << 14;
 
+/// The maximum number of invocations and returns between calls to the progress callback.
+const REPORT_EVERY_ENDPOINTS: usize = 1024;
+
+/// The slot number of the placeholder for a write in the pool, which has no slot.
+const POOLED_SLOT: u32 = u32::MAX;
+
+/// The slot number of the placeholder for a deferred operation, which has no slot.
+const DEFERRED_SLOT: u32 = u32::MAX - 1;
+
 /// The slot usage above which the search starts to free slots by dropping operations. It drops
 /// compare-and-swaps with unknown outcomes that could only explain a failed comparison. Once it has
 /// done so, the search can no longer prove a violation.
@@ -172,18 +181,22 @@ impl<'a> FrontierSearch<'a> {
         let endpoints = self.model.endpoints.len();
         let mut reported = 0;
         self.cost = 0;
+
         while self.next < endpoints {
             let endpoint = self.model.endpoints[self.next];
             if self.model.steps[endpoint.step as usize].unobservable {
                 self.next += 1;
                 continue;
             }
+
             self.now = self.next as u32;
             let explained = if endpoint.returns {
                 let done = self.next as u64;
                 self.process_return(endpoint.step, bounds, &mut || progress(done, endpoints as u64))
+            } else if self.invoke(endpoint.step) {
+                Ok(())
             } else {
-                self.invoke(endpoint.step).then_some(()).ok_or(SearchResult::OutOfSlots)
+                Err(SearchResult::OutOfSlots)
             };
             match explained {
                 Ok(()) => {}
@@ -197,8 +210,11 @@ impl<'a> FrontierSearch<'a> {
                     SearchResult::No
                 });
             }
+
             self.next += 1;
-            if self.next.is_multiple_of(1024) || self.cost - reported > REPORT_EVERY {
+            if self.next.is_multiple_of(REPORT_EVERY_ENDPOINTS)
+                || self.cost - reported > REPORT_EVERY
+            {
                 reported = self.cost;
                 if !progress(self.next as u64, endpoints as u64) {
                     return Some(SearchResult::Cancelled);
@@ -250,11 +266,13 @@ impl<'a> FrontierSearch<'a> {
     fn open(&mut self, step: u32) -> bool {
         let Step { action, deadline, .. } = self.model.steps[step as usize];
         self.upcoming.invoked(self.model.steps[step as usize]);
+
         let slot = (!self.taken).trailing_zeros();
         if slot >= MAX_SLOTS {
             return false;
         }
         let open = OpenOperation { slot, step, action, deadline };
+
         self.taken |= open.bit();
         match action {
             Action::Read(_) | Action::Mismatch(_) => self.pure |= open.bit(),
@@ -262,11 +280,14 @@ impl<'a> FrontierSearch<'a> {
             Action::Swap(..) => {}
         }
         self.has_new_optional |= open.is_optional();
+
         self.open.push(open);
         if self.slots.len() <= slot as usize {
             self.slots.resize(slot as usize + 1, open);
         }
         self.slots[slot as usize] = open;
+
+        // An optional operation is "either" from the start, because it doesn't have to take effect.
         let mut list = std::mem::take(self.frontier.list_mut());
         for search_state in &mut list {
             if open.is_optional() {
@@ -296,6 +317,7 @@ impl<'a> FrontierSearch<'a> {
         if !self.replenish_deferred() {
             return Err(SearchResult::OutOfSlots);
         }
+
         let pos = self
             .open
             .iter()
@@ -314,6 +336,7 @@ impl<'a> FrontierSearch<'a> {
             };
             self.cost += next.cost;
             expansion?;
+
             if !exhausted.contains(&true) {
                 break next;
             }
@@ -322,6 +345,7 @@ impl<'a> FrontierSearch<'a> {
                 return Err(SearchResult::OutOfSlots);
             }
         };
+
         self.open.remove(pos);
         self.free(returning.bit());
         self.frontier = next;
@@ -393,10 +417,14 @@ impl FrontierSearch<'_> {
         let dependents = self.dependents();
         let bound = self.held_until(returning);
         let spare = self.slots_of_deferred_actions();
+
         while let Some(from) = work.pop() {
             for (exhausted, slots) in exhausted.iter_mut().zip(&spare) {
                 *exhausted |= slots & !from.done == 0;
             }
+
+            // The operations in a group are interchangeable, so try only the most urgent one of
+            // each status.
             let in_slots = groups.iter().flat_map(|&group| {
                 let left = group & !from.done;
                 [left & from.either, left & !from.either]
@@ -416,6 +444,7 @@ impl FrontierSearch<'_> {
                     work.list_mut().push(to);
                 }
             }
+
             let cost = reached.cost + next.cost;
             if cost > bounds.cost {
                 next.cost = cost;
@@ -444,7 +473,7 @@ impl FrontierSearch<'_> {
     fn dependents(&self) -> Vec<(Slots, OpenOperation)> {
         let open = self.open.iter().map(|open| (open.bit(), *open));
         let deferred = self.deferred().map(|action| {
-            (0, OpenOperation { slot: u32::MAX - 1, step: u32::MAX, action, deadline: u32::MAX })
+            (0, OpenOperation { slot: DEFERRED_SLOT, step: u32::MAX, action, deadline: u32::MAX })
         });
         let depends = |open: &OpenOperation| !matches!(open.action, Action::Write(_));
         open.chain(deferred).filter(|(_, open)| depends(open)).collect()
@@ -456,6 +485,7 @@ impl FrontierSearch<'_> {
         let mut order: Vec<OpenOperation> =
             self.open.iter().filter(|open| !open.action.is_pure()).copied().collect();
         order.sort_unstable_by_key(|open| (open.deadline, open.slot));
+
         let mut groups: Vec<(Action, Slots)> = Vec::new();
         for open in order {
             let action = self.canonical_action(open);
@@ -508,6 +538,7 @@ impl FrontierSearch<'_> {
         if matches!(open.action, Action::Swap(..)) && !open.is_optional() {
             return true;
         }
+
         let mut depends = false;
         let mut deadline = open.deadline;
         let mut can_wait = matches!(open.action, Action::Write(_));
@@ -538,6 +569,7 @@ impl FrontierSearch<'_> {
                 _ => {}
             }
         }
+
         let (held, next_overwrite) = bound;
         let alone = deadline > held && self.model.last_mismatch_call[state as usize] < deadline;
         depends && !(can_wait && (deadline > next_overwrite || alone))
@@ -564,18 +596,23 @@ impl FrontierSearch<'_> {
         state: State,
     ) -> Option<SearchState> {
         let mut to = SearchState { state, ..*from };
-        if open.slot == u32::MAX {
+        if open.slot == POOLED_SLOT {
             to.pool_used += 1;
         } else {
             to.done |= open.bit();
             to.either &= !open.bit();
         }
+
+        // The other open writes and appends may have taken effect just before this write, unseen.
         if matches!(open.action, Action::Write(_)) {
             to.either |= self.erasable & !to.done;
         }
         self.settle_all(&mut to);
-        let leaves = state != from.state;
-        (!leaves || !self.is_needed_but_unreachable(from.state, &to)).then_some(to)
+
+        if state != from.state && self.is_needed_but_unreachable(from.state, &to) {
+            return None;
+        }
+        Some(to)
     }
 
     /// Calls [`Self::settle`] for every in-flight operation that this search state has yet to
@@ -626,6 +663,7 @@ impl FrontierSearch<'_> {
         if self.upcoming.can_produce(state, made_by) {
             return false;
         }
+
         let remaining = self.open.iter().filter(|open| search_state.done & open.bit() == 0);
         let mut is_needed = self.upcoming.observers[state as usize] > 0;
         for open in remaining {
@@ -650,24 +688,26 @@ impl FrontierSearch<'_> {
     /// as a result.
     fn simplify(&mut self) {
         self.no_mismatch_left = self.model.last_mismatch.is_none_or(|until| until < self.now);
+
         let is_stale = |c: &SearchState| self.canonical(c.state) != c.state;
         let is_stale = self.frontier.list().iter().any(is_stale);
-        let mut dead: Slots = 0;
         if self.has_new_optional || is_stale {
             self.break_symmetry();
         }
-        if self.has_new_optional {
-            dead = self.impossible_swaps();
-        }
+
+        let dead = if self.has_new_optional { self.impossible_swaps() } else { 0 };
         let (droppable, pooled) = self.droppable();
         let freed = dead | droppable | pooled;
         if freed == 0 && !is_stale && !self.has_new_optional {
             return;
         }
+
         self.has_new_optional = false;
         self.open.retain(|open| freed & open.bit() == 0);
         self.free(freed);
         self.pool += pooled.count_ones();
+
+        // Adding the search states to an empty frontier removes those that are now dominated.
         let old = std::mem::take(&mut self.frontier);
         let mut new = Frontier::default();
         for search_state in old.list() {
@@ -697,6 +737,7 @@ impl FrontierSearch<'_> {
             }
         }
         groups.retain(|(_, slots)| slots.count_ones() > 1);
+
         for search_state in self.frontier.list_mut() {
             for &(_, slots) in &groups {
                 let lowest = lowest(slots, (search_state.done & slots).count_ones());
@@ -731,6 +772,7 @@ impl FrontierSearch<'_> {
     fn droppable(&mut self) -> (Slots, Slots) {
         let all_done = self.frontier.list().iter().fold(Slots::MAX, |all, c| all & c.done);
         let is_tight = self.taken.count_ones() > SLOTS_TIGHT;
+
         let mut droppable = 0;
         let mut pooled = 0;
         for open in self.open.iter().filter(|open| open.is_optional()) {
@@ -759,7 +801,7 @@ impl FrontierSearch<'_> {
     /// writes.
     fn pooled() -> OpenOperation {
         OpenOperation {
-            slot: u32::MAX,
+            slot: POOLED_SLOT,
             step: u32::MAX,
             action: Action::Write(UNOBSERVED),
             deadline: u32::MAX,
@@ -778,6 +820,7 @@ impl FrontierSearch<'_> {
         if self.min_unused_count(action) < MIN_SPARE {
             return false;
         }
+
         match self.deferred.iter_mut().find(|deferred| deferred.action == action) {
             Some(deferred) => deferred.steps.push(step),
             None => self.deferred.push(Deferred { action, steps: vec![step] }),
@@ -801,6 +844,7 @@ impl FrontierSearch<'_> {
                 }
             }
         }
+
         self.deferred.retain(|deferred| !deferred.steps.is_empty());
         true
     }
@@ -817,6 +861,7 @@ impl FrontierSearch<'_> {
                 }
             }
         }
+
         self.deferred.retain(|deferred| !deferred.steps.is_empty());
         true
     }
@@ -841,6 +886,7 @@ impl FrontierSearch<'_> {
             }
             _ => {}
         }
+
         for step in std::mem::take(&mut self.deferred[pos].steps) {
             self.upcoming.invoked(self.model.steps[step as usize]);
         }
@@ -873,11 +919,12 @@ impl Iterator for SlotIter {
     type Item = u32;
 
     fn next(&mut self) -> Option<u32> {
+        if self.0 == 0 {
+            return None;
+        }
         let slot = self.0.trailing_zeros();
-        (self.0 != 0).then(|| {
-            self.0 &= self.0 - 1;
-            slot
-        })
+        self.0 &= self.0 - 1;
+        Some(slot)
     }
 }
 

@@ -38,6 +38,7 @@ impl<'a> Interner<'a> {
         if self.list.len() * 2 >= self.slots.len() {
             self.grow();
         }
+
         match self.lookup(space, value) {
             Ok(number) => number,
             Err(free) => {
@@ -69,6 +70,7 @@ impl<'a> Interner<'a> {
         if self.list[first as usize].0 == space {
             return Ok(first);
         }
+
         let hash = hash.within(space);
         self.probe(hash, |entry| entry == (space, value))
     }
@@ -82,6 +84,7 @@ impl<'a> Interner<'a> {
         let mask = self.slots.len() - 1;
         let tag = (hash.tag >> 32) as u32 & !(mask as u32);
         let mut slot = hash.pos as usize & mask;
+
         loop {
             let found = self.slots[slot];
             if found == EMPTY {
@@ -100,6 +103,7 @@ impl<'a> Interner<'a> {
         let size = (self.slots.len() * 2).max(16);
         self.slots.clear();
         self.slots.resize(size, EMPTY);
+
         for number in 0..self.list.len() {
             let (space, value) = self.list[number];
             if let Err(free) = self.lookup(space, value) {
@@ -156,12 +160,14 @@ fn hash(value: Option<&[u8]>) -> Hash {
         Some((front, last)) => (front, last.map(u64::from)),
         None => (value, [0; 2]),
     };
+
     let mut hash = value.len() as u64;
     let (words, rest) = front.as_chunks::<8>();
     for word in words {
         hash = mix(hash, u64::from_le_bytes(*word));
     }
     hash = mix(hash, short_word(rest));
+
     // Map consecutive decimal numbers to consecutive slots.
     let near = last[0] * 10 + last[1];
     let pos = (hash.wrapping_mul(FACTOR) >> 20).wrapping_add(near);

@@ -135,14 +135,15 @@ impl<'a, 'p> Meter<'a, 'p> {
     pub(super) fn tick(&mut self) -> Result<(), SearchResult> {
         let left = self.budget.search_states.checked_sub(1).ok_or(SearchResult::OutOfBudget)?;
         self.budget.search_states = left;
+
         let (done, all) = self.position;
         if left.is_multiple_of(Self::REPORT_EVERY) && !(self.progress)(done, all) {
             return Err(SearchResult::Cancelled);
         }
-        match self.reserved + self.bytes > self.budget.bytes {
-            true => Err(SearchResult::OutOfMemory),
-            false => Ok(()),
+        if self.reserved + self.bytes > self.budget.bytes {
+            return Err(SearchResult::OutOfMemory);
         }
+        Ok(())
     }
 }
 

@@ -32,12 +32,14 @@ pub(super) fn confirms(initial: Option<&[u8]>, operations: &[&Operation]) -> boo
     order.sort_unstable_by_key(|&(index, follows_entry, invoked, _)| {
         (index, follows_entry, invoked)
     });
+
     let mut current = initial.map(Value::copy_from_slice);
     let mut latest_call = 0;
     for (_, _, _, operation) in order {
         let next = match operation.apply(current.as_ref(), true) {
             Some(next) => next,
             None => {
+                // Look for an operation with an unknown outcome that explains the response.
                 let pos = unknown.iter().position(|between| {
                     between.invoked_seq < operation.returned_seq
                         && between.apply(current.as_ref(), true).is_some_and(|current| {
@@ -45,6 +47,7 @@ pub(super) fn confirms(initial: Option<&[u8]>, operations: &[&Operation]) -> boo
                         })
                 });
                 let Some(pos) = pos else { return false };
+
                 let between = unknown.swap_remove(pos);
                 latest_call = latest_call.max(between.invoked_seq);
                 let after =
@@ -52,12 +55,16 @@ pub(super) fn confirms(initial: Option<&[u8]>, operations: &[&Operation]) -> boo
                 operation.apply(after.as_ref(), true).expect("this step succeeded above")
             }
         };
+
+        // Real-time order is violated if an earlier operation in the log was invoked after this one
+        // had returned.
         if latest_call > operation.returned_seq {
             return false;
         }
         latest_call = latest_call.max(operation.invoked_seq);
         current = next;
     }
+
     true
 }
 

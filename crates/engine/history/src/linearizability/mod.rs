@@ -106,6 +106,7 @@ pub fn explain(
     progress: &mut dyn FnMut(u64, u64) -> bool,
 ) -> DetailedVerdict {
     let (failed_keys, unknown) = check_keys(history, limits, false, progress);
+
     let initial = history.initial.as_deref();
     let shown = failed_keys.iter().map(|FailedKey { operations, longest }| match longest {
         Some(longest) => counterexample::from_object_order(initial, operations, longest),
@@ -115,6 +116,7 @@ pub fn explain(
         ),
     });
     let first = shown.min_by_key(|proof| proof.events().pop());
+
     match (first, unknown) {
         (Some(proof), _) => DetailedVerdict::No(Box::new(proof)),
         (None, Some(reason)) => DetailedVerdict::Unknown(reason),
@@ -172,7 +174,10 @@ fn check_keys<'a>(
     progress: &mut Progress<'_>,
 ) -> (Vec<FailedKey<'a>>, Option<String>) {
     let decisions = if limits.method.has_zones() { zones::by_key(history) } else { None };
-    if let (true, Some(decisions)) = (first_only, &decisions)
+
+    // The zone test often settles the verdict, which saves grouping the operations by key.
+    if first_only
+        && let Some(decisions) = &decisions
         && let Some(number) = decisions.iter().position(|d| matches!(d, KeyDecision::No(..)))
         && let Some(operation) = zones::first_of(history, number)
     {
@@ -182,6 +187,7 @@ fn check_keys<'a>(
     if decisions.as_ref().is_some_and(|decisions| decisions.iter().all(is_yes)) {
         return (Vec::new(), None);
     }
+
     let initial = history.initial.as_deref();
     let mut budget = limits.budget();
     let mut failed_keys = Vec::new();
@@ -208,7 +214,7 @@ fn check_keys<'a>(
                 solver::decide_model(&model, &mut budget, limits.method, progress)
             }
         };
-        let key = || String::from_utf8_lossy(operations[0].op.key()).into_owned();
+
         match result {
             SearchResult::Yes => {}
             SearchResult::No => {
@@ -219,25 +225,29 @@ fn check_keys<'a>(
             }
             SearchResult::OutOfBudget => {
                 let spent = limits.search_states_max;
-                unknown = Some(format!(
-                    "key {}: the search gave up after exploring {spent} states",
-                    key()
-                ));
+                let why = format!("gave up after exploring {spent} states");
+                unknown = Some(undecided_reason(&operations, &why));
             }
             SearchResult::Cancelled => {
-                unknown = Some(format!("key {}: the search reached its time limit", key()));
+                unknown = Some(undecided_reason(&operations, "reached its time limit"));
                 break;
             }
             SearchResult::OutOfMemory | SearchResult::OutOfSlots => {
                 let mib = limits.bytes_max >> 20;
-                unknown = Some(format!(
-                    "key {}: the search reached its memory limit of {mib} MiB",
-                    key()
-                ));
+                let why = format!("reached its memory limit of {mib} MiB");
+                unknown = Some(undecided_reason(&operations, &why));
             }
         }
     }
+
     (failed_keys, unknown)
+}
+
+/// Formats the reason for an unknown verdict on the key of `operations`. `why` says what happened
+/// to the search.
+fn undecided_reason(operations: &[&Operation], why: &str) -> String {
+    let key = String::from_utf8_lossy(operations[0].op.key());
+    format!("key {key}: the search {why}")
 }
 
 /// Groups operations by key, skipping keys that the zone test has already proved linearizable. Each
@@ -261,6 +271,7 @@ fn by_key<'a>(
             keys[number].1.push(operation);
         }
     }
+
     keys.retain(|(_, operations)| !operations.is_empty());
     for (_, operations) in &mut keys {
         if !operations.is_sorted_by_key(|operation| operation.invoked_seq) {

@@ -180,9 +180,11 @@ impl KeyModel {
             .filter(|operation| operation.invoked_seq <= horizon)
             .filter_map(|operation| Some((*operation, status_at(operation, horizon)?)))
             .collect();
+
+        // Only the values that an operation observes or expects become states.
         let mut values = Values::default();
         for &(operation, status) in &known {
-            let seen = seen_by(operation).filter(|_| status == Status::Done);
+            let seen = if status == Status::Done { seen_by(operation) } else { None };
             for value in [seen, expected_by(&operation.op)].into_iter().flatten() {
                 values.add(value);
             }
@@ -191,14 +193,18 @@ impl KeyModel {
             }
         }
         let mut edges = trace_appends(&mut values);
+
         let mut model = KeyModel { initial: values.state(initial), ..KeyModel::default() };
         model.build_steps(&known, &values);
+
         let states = values.states.len() + 1;
         let suffixes = values.suffixes.len();
         rewrite_appends(&mut model, &mut edges, states, suffixes);
+
         model.suffix_relevant_until = vec![0; suffixes];
         model.compute_lifetimes(states, &edges);
         model.compute_hold_bounds(&edges);
+        model.compute_next_overwrite();
         model.mark_unobservable();
         model
     }
@@ -231,11 +237,16 @@ impl KeyModel {
             self.invoked_seqs.push(operation.invoked_seq);
             self.steps.push(Step { action, call: 0, deadline: u32::MAX, unobservable: false });
         }
+
         order.sort_by_key(|(seq, endpoint)| (*seq, endpoint.returns));
         self.endpoints = order.into_iter().map(|(_, endpoint)| endpoint).collect();
         for (pos, endpoint) in self.endpoints.iter().enumerate() {
             let step = &mut self.steps[endpoint.step as usize];
-            *if endpoint.returns { &mut step.deadline } else { &mut step.call } = pos as u32;
+            if endpoint.returns {
+                step.deadline = pos as u32;
+            } else {
+                step.call = pos as u32;
+            }
         }
     }
 
@@ -249,6 +260,7 @@ impl KeyModel {
             self.appended[from as usize].push((suffix, to));
             self.made_by[to as usize].push(suffix);
         }
+
         for step in &self.steps {
             let (state, until) = match step.action {
                 Action::Read(state) => (state, step.deadline),
@@ -261,6 +273,7 @@ impl KeyModel {
             };
             self.relevant_until[state as usize] = self.relevant_until[state as usize].max(until);
         }
+
         self.propagate_lifetimes(edges);
     }
 
@@ -276,6 +289,7 @@ impl KeyModel {
                 _ => None,
             })
             .collect();
+
         let mut has_changed = true;
         while has_changed {
             has_changed = false;
@@ -288,18 +302,19 @@ impl KeyModel {
                 }
             }
         }
+
         for &(_, suffix, to) in edges {
             let until = &mut self.suffix_relevant_until[suffix as usize];
             *until = (*until).max(self.relevant_until[to as usize]);
         }
     }
 
-    /// Computes `held_until`, `last_mismatch_call` and `next_overwrite`.
+    /// Computes `held_until` and `last_mismatch_call`.
     fn compute_hold_bounds(&mut self, edges: &[Edge]) {
         let states = self.relevant_until.len();
         self.held_until = vec![0; states];
         self.last_mismatch_call = vec![0; states];
-        self.next_overwrite = vec![u32::MAX; self.endpoints.len()];
+
         let mut made_of: Vec<Vec<State>> = vec![Vec::new(); states];
         let mut appended_at = vec![0; self.suffix_relevant_until.len()];
         for step in &self.steps {
@@ -321,12 +336,19 @@ impl KeyModel {
                 Action::Write(_) => {}
             }
         }
+
         for &(from, suffix, to) in edges {
             let held = &mut self.held_until[from as usize];
             *held = (*held).max(appended_at[suffix as usize]);
             made_of[to as usize].push(from);
         }
+
         self.propagate_held_until(&made_of);
+    }
+
+    /// Computes `next_overwrite`, by scanning the history backward.
+    fn compute_next_overwrite(&mut self) {
+        self.next_overwrite = vec![u32::MAX; self.endpoints.len()];
         let mut first = u32::MAX;
         for pos in (0..self.endpoints.len()).rev() {
             self.next_overwrite[pos] = first;
@@ -340,8 +362,10 @@ impl KeyModel {
 
     /// Propagates `held_until` from each state to the states that it can be derived from.
     fn propagate_held_until(&mut self, made_of: &[Vec<State>]) {
+        // The states that are held longest go first, so the first value to reach a state is final.
         let mut order: Vec<State> = (0..self.held_until.len() as State).collect();
         order.sort_by_key(|&state| std::cmp::Reverse(self.held_until[state as usize]));
+
         let mut visited = vec![false; order.len()];
         let mut work = Vec::new();
         for state in order {
@@ -364,6 +388,7 @@ impl KeyModel {
         if self.last_mismatch.is_some() {
             return;
         }
+
         for step in &mut self.steps {
             step.unobservable = step.deadline == u32::MAX
                 && match step.action {
@@ -386,6 +411,7 @@ fn action(operation: &Operation, status: Status, values: &Values<'_>) -> Option<
         ValueChange::Append(end) => return Some(Action::Append(values.suffix(end))),
         ValueChange::Set(value) => value.map(|value| &value[..]),
     };
+
     let Some(from) = expected else { return Some(Action::Write(values.state(to))) };
     match status {
         Status::Mismatched => Some(Action::Mismatch(values.state(from))),
@@ -407,6 +433,8 @@ fn trace_appends(values: &mut Values<'_>) -> Vec<Edge> {
         (0..count).map(|suffix| values.suffixes.get(suffix).map_or(0, <[u8]>::len)).collect();
     lengths.sort_unstable();
     lengths.dedup();
+
+    // The prefixes that this loop interns are visited in turn, which finds chains of appends.
     let mut edges = Vec::new();
     let mut pos = 0;
     while !lengths.is_empty() && pos < values.states.len() {
@@ -416,13 +444,15 @@ fn trace_appends(values: &mut Values<'_>) -> Vec<Edge> {
         let Some(bytes) = seen else { continue };
         for &length in lengths.iter().take_while(|&&length| length <= bytes.len()) {
             let (front, back) = bytes.split_at(bytes.len() - length);
-            let Some(suffix) = values.suffixes.find(0, Some(back)) else { continue };
+            let Some(suffix) = values.suffixes.find(VALUES, Some(back)) else { continue };
             edges.push((values.add(Some(front)), suffix, result));
+            // Appending to an absent key gives the same result as appending to an empty value.
             if front.is_empty() {
                 edges.push((values.add(None), suffix, result));
             }
         }
     }
+
     edges.sort_by_key(|&(from, suffix, to)| {
         let length = values.states.get(to - 1).map_or(0, <[u8]>::len);
         (std::cmp::Reverse(length), to, from, suffix)
@@ -448,6 +478,7 @@ fn rewrite_appends(model: &mut KeyModel, edges: &mut Vec<Edge>, states: usize, s
     if suffixes == 0 {
         return;
     }
+
     let origins = drop_unreachable(model, edges, states);
     let mut append_count = vec![0u32; suffixes];
     let mut edge_count = vec![0u32; suffixes];
@@ -461,6 +492,7 @@ fn rewrite_appends(model: &mut KeyModel, edges: &mut Vec<Edge>, states: usize, s
         edge_count[suffix as usize] += 1;
         edge_of[suffix as usize] = pos as u32;
     }
+
     let seen = required_states(model, edges, &origins);
     let is_rewritable = |suffix: u32| {
         let to = edges.get(edge_of[suffix as usize] as usize).map_or(UNOBSERVED, |edge| edge.2);
@@ -471,6 +503,7 @@ fn rewrite_appends(model: &mut KeyModel, edges: &mut Vec<Edge>, states: usize, s
             && origin.edges.len() == 1
             && seen[to as usize]
     };
+
     for step in &mut model.steps {
         let Action::Append(suffix) = step.action else { continue };
         if edge_count[suffix as usize] == 0 {
@@ -480,6 +513,7 @@ fn rewrite_appends(model: &mut KeyModel, edges: &mut Vec<Edge>, states: usize, s
             step.action = if from == to { Action::Read(from) } else { Action::Swap(from, to) };
         }
     }
+
     let settled: Vec<bool> = (0..suffixes as u32).map(is_rewritable).collect();
     edges.retain(|&(_, suffix, _)| !settled[suffix as usize]);
 }
@@ -494,6 +528,7 @@ fn drop_unreachable(model: &KeyModel, edges: &mut Vec<Edge>, states: usize) -> V
             origins[to as usize].direct += 1;
         }
     }
+
     let mut leaving: Vec<Vec<State>> = vec![Vec::new(); states];
     for &(from, _, to) in &*edges {
         leaving[from as usize].push(to);
@@ -507,6 +542,7 @@ fn drop_unreachable(model: &KeyModel, edges: &mut Vec<Edge>, states: usize) -> V
             }
         }
     }
+
     edges.retain(|&(from, _, _)| alive[from as usize]);
     for (pos, &(_, _, to)) in edges.iter().enumerate() {
         origins[to as usize].edges.push(pos as u32);
@@ -526,6 +562,7 @@ fn required_states(model: &KeyModel, edges: &[Edge], origins: &[StateSources]) -
             _ => {}
         }
     }
+
     while let Some(state) = work.pop() {
         if std::mem::replace(&mut seen[state as usize], true) {
             continue;

@@ -84,6 +84,8 @@ pub(super) fn decide(
     progress: &mut Progress<'_>,
 ) -> Decision {
     let state = initial.unwrap_or_default();
+
+    // With log indexes, the generic search rarely backtracks, so it goes first.
     let has_log_order =
         operations.iter().any(|o| matches!(o.outcome, Outcome::Ok { index: 1.., .. }));
     if method == SearchMethod::All
@@ -92,6 +94,7 @@ pub(super) fn decide(
     {
         return decision;
     }
+
     let mut fallback = *budget;
     let decision = search(initial, operations, &mut Meter::new(budget, progress));
     match decision.result {
@@ -128,6 +131,7 @@ fn specialized(
             (Outcome::Ok { output: Output::Done, .. }, false) | (Outcome::Unknown(_), _) => None,
             _ => return None,
         };
+
         calls.push(Call {
             index,
             name: call.kind.name,
@@ -137,6 +141,7 @@ fn specialized(
             returned: operation.returned_seq,
         });
     }
+
     match model.name() {
         "queue" if initial.is_empty() => queue::decide(&calls, operations),
         "set" => set::decide(initial, &calls, operations, meter),
@@ -215,17 +220,20 @@ impl ObjectSearch<'_> {
                 }
                 continue;
             };
+
             let linearized = frame.linearized ^ mix(next as u64);
             let below = frame.bytes;
             meter.bytes = visited.bytes() + allocated(&frames) + below;
             meter.position = (self.order.len() as u64, self.operations.len() as u64);
             meter.tick()?;
+
             let Some(after) = self.operations[next].apply(self.state.as_ref(), true) else {
                 continue;
             };
             if !visited.insert(linearized ^ hash(after.as_deref().unwrap_or_default()), &[]) {
                 continue;
             }
+
             self.remaining.remove(&next);
             self.order.push(next);
             let state = std::mem::replace(&mut self.state, after);
@@ -234,6 +242,7 @@ impl ObjectSearch<'_> {
                 below + allocated(&choices) + 2 * state.as_ref().map_or(0, Value::len) as u64;
             frames.push(SearchFrame { choices, state, linearized, bytes });
         }
+
         Ok(SearchResult::No)
     }
 
@@ -253,12 +262,14 @@ impl ObjectSearch<'_> {
             returns = returns.min(operation.returned_seq);
             choices.push(pos);
         }
+
         if returns > self.longest.blocked_at {
             self.longest.order.truncate(self.shared);
             self.longest.order.extend(&self.order[self.shared..]);
             self.longest.blocked_at = returns;
             self.shared = self.order.len();
         }
+
         if returns == u64::MAX {
             return None;
         }

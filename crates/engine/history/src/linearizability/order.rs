@@ -50,6 +50,7 @@ pub fn linearizations(
             register_order(initial, &operations, &mut budget, progress)
         };
         let Some(order) = order else { continue };
+
         let states = order.iter().scan(history.initial.clone(), |state, pos| {
             *state = operations[*pos].op.apply(state.as_ref()).0;
             (state.as_ref().map_or(0, Value::len) <= MAX_STATE_BYTES).then(|| state.clone())
@@ -74,17 +75,23 @@ fn register_order(
     if budget.search_states == 0 || !progress(0, operations.len() as u64) {
         return None;
     }
+
     let mut part = Subhistory::whole(initial, operations, budget.bytes);
     if part.has_violation() {
         shrink::truncate_to_first_failure(&mut part);
         part.horizon = part.horizon.saturating_sub(1);
     }
+
     let model = KeyModel::new(initial, operations, part.horizon);
     let mut search = DepthFirstSearch::new(&model);
     let result = search.run(Bounds { cost: budget.search_states, bytes: budget.bytes }, progress);
     budget.spend(search.cost());
+    if result != Some(SearchResult::Yes) {
+        return None;
+    }
+
     let index = |step: u32| {
         operations.partition_point(|other| other.invoked_seq < model.invoked_seqs[step as usize])
     };
-    (result == Some(SearchResult::Yes)).then(|| search.order().into_iter().map(index).collect())
+    Some(search.order().into_iter().map(index).collect())
 }

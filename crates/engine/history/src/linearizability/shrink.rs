@@ -63,6 +63,7 @@ pub(super) fn counterexample<'a>(
     let mut part = Subhistory::whole(initial, operations, bytes_max);
     truncate_to_first_failure(&mut part);
     let whole = part.clone();
+
     if let Some(guess) = guess(&part) {
         part = guess;
     } else if let Some(operations) = zones::conflict(initial, &part.operations, part.horizon) {
@@ -72,6 +73,8 @@ pub(super) fn counterexample<'a>(
         }
     }
     minimize(&mut part);
+
+    // A smaller window is preferred if it shows the same anomaly, or if `part` is too long anyway.
     if part.operations.len() > SMALL
         && let Some(mut window) = subhistory::shortest_window(&whole)
     {
@@ -82,6 +85,7 @@ pub(super) fn counterexample<'a>(
             part = window;
         }
     }
+
     with_witnesses(&part, &anomaly::claim(&part, operations), operations).unwrap_or(part)
 }
 
@@ -99,16 +103,19 @@ fn with_witnesses<'a>(
     if holds_all(part) {
         return None;
     }
+
     let mut whole = Subhistory { operations: operations.to_vec(), start: 0, ..*part };
     whole.operations.retain(|operation| operation.invoked_seq <= part.horizon);
     let witnesses = claim.supporting_operations();
     let named = |o: &&&Operation| witnesses.iter().any(|witness| witness.id == o.id);
     let seed = whole.operations.iter().filter(named).copied().chain([part.last()]).collect();
     let with_witnesses = with_dependencies(&whole, seed)?;
+
     let mut other = Subhistory { operations: with_witnesses, ..whole };
     if !other.has_violation() {
         return None;
     }
+
     minimize(&mut other);
     let is_same = anomaly::claim(&other, operations).kind() == claim.kind();
     (is_same && holds_all(&other)).then_some(other)
@@ -129,12 +136,14 @@ fn minimize(part: &mut Subhistory<'_>) {
             if try_remove(part, &positions) {
                 shrunk = true;
             } else if chunk == 1 {
+                // A write can only be removed together with the operations that observed it.
                 work_done += part.operations.len();
                 let positions = with_dependents(part, start);
                 shrunk |= positions.len() > 1 && try_remove(part, &positions);
             }
             end = start.min(part.operations.len());
         }
+
         if chunk == 1 && !shrunk {
             break;
         }
@@ -148,6 +157,7 @@ fn guess<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a>> {
     let last = part.operations.iter().find(|o| o.returned_seq == part.horizon)?;
     let suspects = part.operations.iter().rev().filter(|o| o.id != last.id);
     let suspects_max = SHRINK_BUDGET * 4 / part.operations.len();
+
     for suspect in suspects.take(suspects_max) {
         let seed = vec![*last, *suspect];
         let Some(operations) = with_dependencies(part, seed) else { continue };
@@ -177,6 +187,7 @@ fn with_dependencies<'a>(
                 }
             }
         }
+
         if chosen.len() == size {
             chosen.sort_by_key(|operation| operation.invoked_seq);
             return Some(chosen);
@@ -189,7 +200,9 @@ pub(super) fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
     let mut returns: Vec<u64> =
         part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq != u64::MAX).collect();
     returns.sort_unstable();
-    let (mut low, mut high) = (0, returns.len());
+
+    let mut low = 0;
+    let mut high = returns.len();
     while low < high {
         let middle = usize::midpoint(low, high);
         let earlier =
@@ -200,6 +213,7 @@ pub(super) fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
             low = middle + 1;
         }
     }
+
     if let Some(&horizon) = returns.get(low) {
         part.horizon = horizon;
         part.operations.retain(|operation| operation.invoked_seq <= horizon);
@@ -236,6 +250,8 @@ fn without<'a>(part: &Subhistory<'a>, positions: &[usize]) -> Subhistory<'a> {
         |positions: Vec<usize>| positions.into_iter().map(|pos| part.operations[pos]).collect();
     let mut removed: Vec<&Operation> = at(removed);
     let mut operations: Vec<&Operation> = at(stay);
+
+    // An operation that is put back may depend on other removed ones, so repeat until none does.
     loop {
         let observations = Observations::of(&operations, part.horizon);
         let before = removed.len();
@@ -250,6 +266,7 @@ fn without<'a>(part: &Subhistory<'a>, positions: &[usize]) -> Subhistory<'a> {
             break;
         }
     }
+
     operations.sort_by_key(|operation| operation.invoked_seq);
     Subhistory { operations, ..*part }
 }
@@ -281,6 +298,7 @@ impl<'a> Observations<'a> {
             written: BTreeSet::new(),
             overwrites: overwrites(operations, horizon),
         };
+
         for operation in operations {
             match operation.op.value_change() {
                 ValueChange::Keep => {}
@@ -316,6 +334,7 @@ impl<'a> Observations<'a> {
             let longer = self.values.range(Some(prefix)..);
             longer.take_while(|(seen, _)| extends(seen, prefix)).any(|(_, first)| is_visible(first))
         };
+
         self.values.get(&value).is_some_and(is_visible)
             || match value {
                 Some(value) => !self.suffixes.is_empty() && is_extended(value),
@@ -334,13 +353,13 @@ impl<'a> Observations<'a> {
         if self.has_mismatch {
             return true;
         }
+
         match operation.op.value_change() {
             ValueChange::Keep => false,
             ValueChange::Append(end) => {
                 let shows = |seen: &Option<&[u8]>| seen.is_some_and(|seen| contains(seen, end));
                 self.values.len() > MAX_DISTINCT_VALUES || self.values.keys().any(shows)
             }
-
             ValueChange::Set(value) => self.may_have_seen(value.map(|value| &value[..]), operation),
         }
     }

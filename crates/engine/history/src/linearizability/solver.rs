@@ -34,6 +34,7 @@ fn search(
     if !progress(0, model.endpoints.len() as u64) {
         return SearchResult::Cancelled;
     }
+
     let mut frontier = method.has_frontier().then(|| FrontierSearch::new(model));
     let mut depth: Option<DepthFirstSearch<'_>> = None;
     let mut depth_enabled = method.has_depth();
@@ -49,6 +50,7 @@ fn search(
                 Err(result) => return result,
             }
         }
+
         if depth_enabled && !is_steady {
             let frontier_bytes = frontier.as_ref().map_or(0, FrontierSearch::bytes);
             let search = depth.get_or_insert_with(|| DepthFirstSearch::new(model));
@@ -57,11 +59,15 @@ fn search(
             let result = search.run(bounds, progress);
             budget.spend(search.cost());
             match result {
-                Some(SearchResult::OutOfMemory) => (depth, depth_enabled) = (None, false),
+                Some(SearchResult::OutOfMemory) => {
+                    depth = None;
+                    depth_enabled = false;
+                }
                 Some(result) => return result,
                 None => {}
             }
         }
+
         if frontier.is_none() && !depth_enabled {
             return SearchResult::OutOfMemory;
         }

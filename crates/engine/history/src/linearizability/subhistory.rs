@@ -90,6 +90,7 @@ impl<'a> Subhistory<'a> {
         if self.start == 0 {
             return has_violation(self.initial, &self.operations, self.horizon, budget);
         }
+
         let operations = operations(self);
         let Some(initial_values) = initial_values(&operations) else { return false };
         let operations: Vec<&Operation> = operations.iter().collect();
@@ -106,12 +107,14 @@ pub(super) fn shortest_window<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a
     let mut returns: Vec<u64> =
         part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq <= part.horizon).collect();
     returns.sort_unstable();
+
     // A window with `size` returns starts just after the return that precedes them.
     let window = |size: usize| {
         let start = returns[returns.len() - 1 - size];
         let operations = part.operations.iter().filter(|o| o.returned_seq > start);
         Subhistory { operations: operations.copied().collect(), start, ..*part }
     };
+
     let size_max = MAX_RETURNS.min(returns.len().saturating_sub(1));
     let mut size = 2;
     while size <= size_max && !window(size).has_violation() {
@@ -120,7 +123,9 @@ pub(super) fn shortest_window<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a
     if size > size_max {
         return None;
     }
-    let (mut low, mut high) = (size / 2, size);
+
+    let mut low = size / 2;
+    let mut high = size;
     while low + 1 < high {
         let middle = usize::midpoint(low, high);
         if window(middle).has_violation() {
@@ -139,11 +144,11 @@ fn operations(part: &Subhistory<'_>) -> Vec<Operation> {
     let (before, inside): (Vec<&Operation>, Vec<&Operation>) =
         part.operations.iter().partition(|operation| operation.invoked_seq <= part.start);
     let writes = before.into_iter().filter(|operation| {
-        let mismatch = Output::Swapped(false);
         let is_mismatch =
-            matches!(&operation.outcome, Outcome::Ok { output, .. } if *output == mismatch);
+            matches!(operation.outcome, Outcome::Ok { output: Output::Swapped(false), .. });
         !operation.op.is_read() && !is_mismatch
     });
+
     let mut operations: Vec<Operation> = writes.cloned().collect();
     for operation in &mut operations {
         if !matches!(operation.outcome, Outcome::Failed(_)) {
@@ -151,6 +156,7 @@ fn operations(part: &Subhistory<'_>) -> Vec<Operation> {
             operation.returned_seq = u64::MAX;
         }
     }
+
     operations.extend(inside.into_iter().cloned());
     operations
 }
@@ -171,6 +177,7 @@ fn initial_values(operations: &[Operation]) -> Option<Vec<Option<Value>>> {
             ValueChange::Set(value) => value,
             ValueChange::Keep => None,
         };
+
         for value in [seen, made, operation.op.expected_value().flatten()] {
             longest = longest.max(value.map_or(0, Value::len));
             values.insert(value.cloned());
@@ -179,6 +186,8 @@ fn initial_values(operations: &[Operation]) -> Option<Vec<Option<Value>>> {
             return None;
         }
     }
+
+    // A value that is longer than all others is certain to differ from them.
     let other = vec![b'?'; longest + 1];
     Some(values.into_iter().chain([Some(other.into())]).collect())
 }

@@ -163,9 +163,11 @@ impl ValueGroups {
 
     /// Records a write of the group's value. For a swap, `from` is the group that it replaced.
     fn write(&mut self, group: u32, from: u32, call: u64, returned: u64) {
+        // A swap that succeeded has observed the value that it replaced.
         if from != NONE && returned != NEVER {
             self.list[from as usize].seen = true;
         }
+
         let pos = group;
         let group = &mut self.list[group as usize];
         if group.call == NEVER {
@@ -174,6 +176,7 @@ impl ValueGroups {
             group.from = from;
             return;
         }
+
         group.shared = true;
         if from != NONE || group.from != NONE {
             self.undecided[group.key as usize] = true;
@@ -192,6 +195,8 @@ impl ValueGroups {
         let mut decisions = vec![KeyDecision::Yes; self.undecided.len()];
         self.drop_unseen();
         let (blocks, mut zones) = self.build_blocks(&mut decisions);
+
+        // Several writers of a value are harmless if nothing observed it: each gets its own zone.
         for other in &self.extra_writes {
             if self.list[other.group as usize].seen {
                 let key = self.list[other.group as usize].key;
@@ -200,9 +205,11 @@ impl ValueGroups {
                 zones.add(other.returned, other.call, other.group, self);
             }
         }
+
         zones.sort();
         zones.check_overlaps(&mut decisions);
         self.check_mismatches(&blocks, &zones.forward, &mut decisions);
+
         for (key, decision) in decisions.iter_mut().enumerate() {
             if self.undecided[key] {
                 *decision = KeyDecision::Undecided;
@@ -224,6 +231,7 @@ impl ValueGroups {
                 at = from;
             }
         }
+
         for group in &mut self.list {
             if !group.seen && group.call != NEVER && group.returned == NEVER {
                 group.call = NEVER;
@@ -236,33 +244,10 @@ impl ValueGroups {
     /// a read has no preceding write or its swaps don't form valid chains (conditions 1 and 2 in
     /// the module documentation).
     fn build_blocks(&mut self, decisions: &mut [KeyDecision]) -> (Vec<Block>, Zones) {
-        let mut next: Vec<u32> = Vec::new();
-        let mut zones = Zones::default();
-        let mut chained = 0;
-        for pos in 0..self.list.len() {
-            let group = &mut self.list[pos];
-            if group.call == NEVER {
-                if group.seen {
-                    reject(decisions, group.key, pos as u32, pos as u32);
-                }
-                continue;
-            }
-            if group.first_return < group.call {
-                reject(decisions, group.key, pos as u32, pos as u32);
-            }
-            group.first_return = group.first_return.min(group.returned);
-            group.last_call = group.last_call.max(group.call);
-            let from = group.from;
-            if from != NONE {
-                next.resize(self.list.len(), NONE);
-                let other = std::mem::replace(&mut next[from as usize], pos as u32);
-                if other != NONE {
-                    reject(decisions, self.list[pos].key, other, pos as u32);
-                }
-                chained += 1;
-            }
-        }
+        let (next, mut chained) = self.link_swaps(decisions);
+
         let mut blocks = Vec::new();
+        let mut zones = Zones::default();
         for pos in 0..self.list.len() {
             let group = &self.list[pos];
             if group.call == NEVER || group.from != NONE {
@@ -276,10 +261,49 @@ impl ValueGroups {
                 zones.add(block.first_return, block.last_call, pos as u32, self);
             }
         }
+
         if chained > 0 {
             self.reject_unchained(decisions);
         }
         (blocks, zones)
+    }
+
+    /// Extends each group's bounds to cover its write, and links it to the swap that replaced its
+    /// value. Marks a key as non-linearizable if a read has no preceding write, or if two swaps
+    /// replaced the same value.
+    ///
+    /// Returns the successor of each group, or an empty list if there are no swaps, and the number
+    /// of swaps.
+    fn link_swaps(&mut self, decisions: &mut [KeyDecision]) -> (Vec<u32>, usize) {
+        let mut next: Vec<u32> = Vec::new();
+        let mut swaps = 0;
+        for pos in 0..self.list.len() {
+            let group = &mut self.list[pos];
+            if group.call == NEVER {
+                if group.seen {
+                    reject(decisions, group.key, pos as u32, pos as u32);
+                }
+                continue;
+            }
+            if group.first_return < group.call {
+                reject(decisions, group.key, pos as u32, pos as u32);
+            }
+
+            group.first_return = group.first_return.min(group.returned);
+            group.last_call = group.last_call.max(group.call);
+
+            let from = group.from;
+            if from != NONE {
+                next.resize(self.list.len(), NONE);
+                let other = std::mem::replace(&mut next[from as usize], pos as u32);
+                if other != NONE {
+                    reject(decisions, self.list[pos].key, other, pos as u32);
+                }
+                swaps += 1;
+            }
+        }
+
+        (next, swaps)
     }
 
     /// Builds the block that starts at group `head`, and returns the number of groups after the
@@ -301,6 +325,7 @@ impl ValueGroups {
         let mut at = head;
         loop {
             let group = &mut self.list[at];
+            // No operation may return before one in an earlier group was invoked.
             if at != head && group.first_return < latest.0 {
                 reject(decisions, group.key, latest.1 as u32, at as u32);
             }
@@ -313,11 +338,13 @@ impl ValueGroups {
             at = next[at] as usize;
             chain.push(at);
         }
+
         let mut first_return = NEVER;
         for &at in chain.iter().rev() {
             first_return = first_return.min(self.list[at].first_return);
             self.list[at].first_return = first_return;
         }
+
         blocks.push(Block { first_return, last_call: latest.0, group: head as u32 });
         chain.len() - 1
     }
@@ -348,14 +375,19 @@ impl ValueGroups {
                 self.undecided[group.key as usize] = true;
                 continue;
             }
+
+            // The comparison can have failed before the value was written.
             if group.call == NEVER || mismatch.call < group.call {
                 continue;
             }
-            let (from, to) = (group.first_return, group.last_call);
-            if from < mismatch.call && mismatch.returned < to {
+
+            // The key held the expected value during the whole comparison.
+            if group.first_return < mismatch.call && mismatch.returned < group.last_call {
                 reject(decisions, group.key, mismatch.group, mismatch.group);
                 continue;
             }
+
+            // The comparison is explained if a later forward zone had begun when it returned.
             let (first_return, head) = match blocks.get(group.block as usize) {
                 Some(block) => (block.first_return, block.group),
                 None => (group.first_return, mismatch.group),
@@ -377,19 +409,24 @@ impl ValueGroups {
     fn set_initial(&mut self, group: u32) {
         let pos = group;
         let group = &mut self.list[pos as usize];
-        let first = (group.call, group.returned, group.from);
+        let previous = *group;
         group.call = 0;
         group.returned = 0;
         group.from = NONE;
-        if first.0 == NEVER {
+        if previous.call == NEVER {
             return;
         }
+
         // The value already had a writer, which now becomes an extra write.
         group.shared = true;
-        if first.2 != NONE {
+        if previous.from != NONE {
             self.undecided[group.key as usize] = true;
         }
-        self.extra_writes.push(ExtraWrite { group: pos, call: first.0, returned: first.1 });
+        self.extra_writes.push(ExtraWrite {
+            group: pos,
+            call: previous.call,
+            returned: previous.returned,
+        });
     }
 }
 
@@ -400,12 +437,14 @@ pub(super) fn of_model(model: &KeyModel) -> KeyDecision {
         u32::MAX => NEVER,
         pos => u64::from(pos) + 1,
     };
+
     let mut groups = ValueGroups::default();
     groups.ensure_key(0);
     groups.ensure_group(model.relevant_until.len().max(1) as u32 - 1, 0);
     if model.initial != UNOBSERVED {
         groups.write(model.initial, NONE, 0, 0);
     }
+
     for step in &model.steps {
         let call = moment(step.call);
         let returned = moment(step.deadline);
@@ -417,6 +456,7 @@ pub(super) fn of_model(model: &KeyModel) -> KeyDecision {
             Action::Swap(..) | Action::Append(_) => return KeyDecision::Undecided,
         }
     }
+
     groups.decide().pop().expect("a model has exactly one key")
 }
 
@@ -484,6 +524,7 @@ impl Zones {
                 reject(decisions, one.key, one.group, other.group);
             }
         }
+
         let mut pos = 0;
         for inner in &self.backward {
             let begins_before = |zone: &Zone| (zone.key, zone.left) < (inner.key, inner.left);
@@ -510,6 +551,7 @@ pub(super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
         if matches!(operation.op, Op::Call { .. }) {
             return None;
         }
+
         let name: &[u8] = operation.op.key();
         let key = match last {
             Some((same, key)) if std::ptr::eq(same, name) => key,
@@ -518,6 +560,7 @@ pub(super) fn by_key(history: &History) -> Option<Vec<KeyDecision>> {
         last = Some((name, key));
         builder.add(key, operation);
     }
+
     Some(builder.decide(history.initial.as_deref()))
 }
 
@@ -549,6 +592,7 @@ pub(super) fn conflict<'a>(
     let GroupBuilder { values, mut groups, .. } = builder;
     let mut decisions = groups.decide();
     let KeyDecision::No(one, other) = decisions.pop()? else { return None };
+
     let block = |group: u32| groups.list[group as usize].block;
     let chosen = |value: Option<&[u8]>| {
         values.find(KEYS + 1, value).is_some_and(|group| {
@@ -594,7 +638,9 @@ impl<'a> GroupBuilder<'a> {
     fn of_key(operations: &[&'a Operation], horizon: u64) -> Self {
         let mut builder = GroupBuilder::new(operations.len(), horizon);
         let key = builder.keys.add(KEYS, Some(b""));
-        operations.iter().for_each(|operation| builder.add(key, operation));
+        for operation in operations {
+            builder.add(key, operation);
+        }
         builder
     }
 
@@ -607,16 +653,20 @@ impl<'a> GroupBuilder<'a> {
         if operation.invoked_seq > self.horizon {
             return;
         }
+
         let output = match &operation.outcome {
             Outcome::Failed(_) => return,
             Outcome::Ok { output, .. } if operation.returned_seq <= self.horizon => Some(output),
             _ => None,
         };
+
+        // Time 0 is reserved for the write of the initial value.
         let call = operation.invoked_seq + 1;
         let returned = match output {
             None => NEVER,
             Some(_) => operation.returned_seq.saturating_add(1),
         };
+
         match (operation.op.value_change(), expected_by(&operation.op)) {
             (ValueChange::Keep, _) => {
                 if let Some(Output::Value(value)) = output {

@@ -58,6 +58,7 @@ impl Visited {
         if self.is_full() {
             self.grow();
         }
+
         let pos = self.pos(key);
         let newest = self.table[pos].1;
         let mut other = newest;
@@ -72,6 +73,7 @@ impl Visited {
             }
             other = self.previous[other as usize];
         }
+
         self.used += usize::from(newest == NONE);
         self.table[pos] = (key, self.previous.len() as u32);
         self.previous.push(newest);

@@ -66,6 +66,7 @@ fn spending_limits(initial: i128, calls: &[Call<'_>], actions: &[Action]) -> Vec
         calls.iter().zip(actions).map(|(c, a)| (c.returned, a.adds)).collect();
     returns.sort_unstable();
     let mut returns = returns.into_iter().peekable();
+
     let mut completed = initial;
     let mut limits = Vec::<SpendingLimit>::new();
     let mut unmatched = Vec::<usize>::new();
@@ -74,6 +75,8 @@ fn spending_limits(initial: i128, calls: &[Call<'_>], actions: &[Action]) -> Vec
             completed += amount;
         }
         let Some(total_max) = action.observes.map(|seen| seen - completed) else { continue };
+
+        // `unmatched` holds the limits that no lower one has followed yet, in ascending order.
         while let Some(higher) = unmatched.pop_if(|index| limits[*index].total_max > total_max) {
             limits[higher].next_lower = limits.len();
         }
@@ -114,10 +117,18 @@ pub(super) fn decide(
         })
     };
     let actions: Vec<Action> = calls.iter().map(action).collect::<Option<_>>()?;
-    i64::try_from(initial.abs() + actions.iter().map(|a| a.adds.abs()).sum::<i128>()).ok()?;
+
+    // The search computes with wider numbers, so it would miss a counter that wraps around.
+    let magnitude = initial.abs() + actions.iter().map(|a| a.adds.abs()).sum::<i128>();
+    if magnitude > i128::from(i64::MAX) {
+        return None;
+    }
+
     let counter = |in_units| Counter::new(initial, calls, &actions, in_units);
     let exact = counter(false);
     let is_monotonic = exact.is_monotonic;
+
+    // The exact search can't get further than the relaxed one, so it may stop there.
     let mut bound = u64::MAX;
     if is_monotonic && exact.coins.iter().any(|coins| coins.amount > 1) {
         let relaxed = lazy::search(calls, counter(true), u64::MAX, meter);
@@ -126,24 +137,34 @@ pub(super) fn decide(
             _ => return Some(relaxed),
         }
     }
+
     let mut decision = lazy::search(calls, exact, bound, meter);
     if let Some(failing) = decision.failing(calls) {
-        let claim = out_of_range(initial, calls, &actions, failing).or_else(|| {
-            let seen = actions[failing].observes.filter(|_| is_monotonic)?;
-            let (by, _) = calls.iter().zip(&actions).rfind(|(call, action)| {
-                call.returned < calls[failing].invoked
-                    && action.observes.is_some_and(|value| value + action.adds > seen)
-            })?;
-            let by = operations[by.index].clone();
-            Some(ViolationExplanation::Overwritten {
-                by,
-                since: None,
-                kind: AnomalyKind::StaleRead,
-            })
-        });
+        let mut claim = out_of_range(initial, calls, &actions, failing);
+        if claim.is_none() && is_monotonic {
+            claim = went_backward(calls, &actions, failing, operations);
+        }
         decision.claim = Some(claim.unwrap_or(ViolationExplanation::NoOrder(Vec::new())));
     }
     Some(decision)
+}
+
+/// Explains a counter result that is lower than one that an earlier call returned. No amount may be
+/// negative.
+fn went_backward(
+    calls: &[Call<'_>],
+    actions: &[Action],
+    failing: usize,
+    operations: &[&Operation],
+) -> Option<ViolationExplanation> {
+    let seen = actions[failing].observes?;
+    let (by, _) = calls.iter().zip(actions).rfind(|(call, action)| {
+        call.returned < calls[failing].invoked
+            && action.observes.is_some_and(|value| value + action.adds > seen)
+    })?;
+
+    let by = operations[by.index].clone();
+    Some(ViolationExplanation::Overwritten { by, since: None, kind: AnomalyKind::StaleRead })
 }
 
 /// Parses a counter value in its canonical form. An empty value is zero.
@@ -160,18 +181,26 @@ fn out_of_range(
     failing: usize,
 ) -> Option<ViolationExplanation> {
     let own = actions[failing].adds;
-    let (mut low, mut high) = (initial + own, initial + own);
-    for (_, (call, action)) in
-        calls.iter().zip(actions).enumerate().filter(|(pos, _)| *pos != failing)
-    {
+    let mut low = initial + own;
+    let mut high = low;
+    for (pos, (call, action)) in calls.iter().zip(actions).enumerate() {
+        if pos == failing {
+            continue;
+        }
         if call.returned < calls[failing].invoked {
-            (low, high) = (low + action.adds, high + action.adds);
+            low += action.adds;
+            high += action.adds;
         } else if call.invoked <= calls[failing].returned {
-            (low, high) = (low + action.adds.min(0), high + action.adds.max(0));
+            // A concurrent addition may or may not have taken effect.
+            low += action.adds.min(0);
+            high += action.adds.max(0);
         }
     }
-    let is_in_range = (low..=high).contains(&(actions[failing].observes? + own));
-    (!is_in_range).then_some(ViolationExplanation::OutOfRange(low as i64..=high as i64))
+
+    if (low..=high).contains(&(actions[failing].observes? + own)) {
+        return None;
+    }
+    Some(ViolationExplanation::OutOfRange(low as i64..=high as i64))
 }
 
 /// The additions of one particular amount that can be linearized next.
@@ -221,6 +250,7 @@ impl<'a> Counter<'a> {
         }
         let coins: Vec<Coins> =
             by_amount.into_iter().map(|(amount, calls)| Coins { amount, calls }).collect();
+
         let is_monotonic = actions.iter().all(|action| action.adds >= 0);
         let limits =
             if is_monotonic { spending_limits(initial, calls, actions) } else { Vec::new() };
@@ -256,6 +286,7 @@ impl<'a> Counter<'a> {
                 supplies.entry(coins.amount).or_default().coins = (index, unspent);
             }
         }
+
         // If the urgent call is an addition, it would be the first one used for its amount. A
         // separate move covers that case, so omit the amount here.
         supplies.retain(|_, supply| supply.completed.first() != Some(&open[0]));
@@ -265,11 +296,14 @@ impl<'a> Counter<'a> {
     /// Returns the earliest return of a pending read that becomes impossible once the counter
     /// reaches `value`. The call `except` is ignored.
     fn dead_end_at(&self, value: i128, except: usize, open: &[usize]) -> u64 {
+        if !self.is_monotonic {
+            return u64::MAX;
+        }
+
         let is_passed = |call: &&usize| {
             **call != except && self.actions[**call].observes.is_some_and(|seen| seen < value)
         };
-        let dead_end = open.iter().find(is_passed).filter(|_| self.is_monotonic);
-        dead_end.map_or(u64::MAX, |call| self.calls[*call].returned)
+        open.iter().find(is_passed).map_or(u64::MAX, |call| self.calls[*call].returned)
     }
 
     /// Finds the first observation invoked after `now` that becomes impossible if `coins` are spent
@@ -278,6 +312,7 @@ impl<'a> Counter<'a> {
     fn overspent_at(&self, coins: &[(usize, i128)], now: u64) -> u64 {
         let spent = self.spent.iter().copied().enumerate().chain(coins.iter().copied());
         let total: i128 = spent.map(|(index, count)| self.coins[index].amount * count).sum();
+
         let mut index = self.limits.partition_point(|limit| limit.invoked <= now);
         while let Some(limit) = self.limits.get(index) {
             if limit.total_max < total {
@@ -303,6 +338,7 @@ fn combinations(
         let rest = reach[index + 1];
         reach[index] = (rest.0 + total.min(0), rest.1 + total.max(0));
     }
+
     let mut found = Vec::new();
     let mut counts = Vec::new();
     // Each entry has the number of supplies decided, the count for the last one, and the sum left.
@@ -310,7 +346,10 @@ fn combinations(
     while let Some((depth, count, left)) = stack.pop() {
         meter.tick()?;
         counts.truncate(depth.saturating_sub(1));
-        counts.extend((depth > 0).then_some(count));
+        if depth > 0 {
+            counts.push(count);
+        }
+
         let Some(supply) = supplies.get(depth) else {
             if left == 0 && !is_wasteful(supplies, &counts) {
                 meter.bytes += 128 + 32 * counts.len() as u64;
@@ -318,15 +357,19 @@ fn combinations(
             }
             continue;
         };
+
+        // Try only the counts that leave a sum within reach of the remaining supplies.
         let rest = reach[depth + 1];
         let size = supply.amount.abs();
-        let (low, high) = match supply.amount > 0 {
-            true => (left - rest.1, left - rest.0),
-            false => (rest.0 - left, rest.1 - left),
+        let (low, high) = if supply.amount > 0 {
+            (left - rest.1, left - rest.0)
+        } else {
+            (rest.0 - left, rest.1 - left)
         };
         let range = (-(-low).div_euclid(size)).max(0)..=high.div_euclid(size).min(supply.count());
         stack.extend(range.map(|count| (depth + 1, count, left - count * supply.amount)));
     }
+
     Ok(found)
 }
 
@@ -335,6 +378,7 @@ fn combinations(
 fn is_wasteful(supplies: &[Supply], counts: &[i128]) -> bool {
     let spent = supplies.iter().zip(counts).map(|(s, count)| (s.amount, s.coins_among(*count)));
     let spent: Vec<(i128, i128)> = spent.filter(|(_, coins)| *coins > 0).collect();
+
     let is_unspent = |amount: i128| {
         let found = supplies.binary_search_by(|supply| amount.cmp(&supply.amount));
         found.is_ok_and(|at| supplies[at].coins_among(counts[at]) < supplies[at].coins.1)
@@ -365,6 +409,8 @@ impl Rules for Counter<'_> {
             let apply = CounterMove { calls: vec![open[0]], ..CounterMove::default() };
             moves.push((apply, self.dead_end_at(self.value + adds, open[0], open)));
         }
+
+        // Each pending observation gets a move for every combination of additions that leads to it.
         let mut supplies = None;
         for &call in open {
             let Action { observes: Some(seen), adds } = self.actions[call] else { continue };
@@ -374,17 +420,21 @@ impl Rules for Counter<'_> {
                 let mut next = CounterMove::default();
                 for (supply, count) in supplies.iter().zip(counts) {
                     let coins = supply.coins_among(count);
-                    next.coins.extend((coins > 0).then_some((supply.coins.0, coins)));
+                    if coins > 0 {
+                        next.coins.push((supply.coins.0, coins));
+                    }
                     next.calls.extend(&supply.completed[..(count - coins) as usize]);
                 }
                 next.calls.push(call);
                 moves.push((next, dead_end_at));
             }
         }
+
         let now = self.calls[open[0]].returned;
         for (next, dead_end_at) in &mut moves {
             *dead_end_at = self.overspent_at(&next.coins, now).min(*dead_end_at);
         }
+
         // Running out of coins of one amount causes deep backtracking, so prefer moves that keep
         // scarce and small coins.
         let cost = |&(index, count): &(usize, i128)| {
@@ -403,6 +453,7 @@ impl Rules for Counter<'_> {
             self.spent[index] += count;
             self.value += amount * count;
         }
+
         self.value += chosen.calls.iter().map(|call| self.actions[*call].adds).sum::<i128>();
         order.extend(&chosen.calls);
     }

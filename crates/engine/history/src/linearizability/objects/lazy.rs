@@ -119,6 +119,7 @@ pub(super) fn search<R: Rules>(
         shared: 0,
     };
     let result = search.run(bound, meter).unwrap_or_else(|result| result);
+
     let order = search.rules.arrange(search.best.0);
     Decision::new(result, order.into_iter().map(|pos| calls[pos].index).collect(), search.best.1)
 }
@@ -136,19 +137,23 @@ impl<R: Rules> Search<'_, R> {
             if now >= bound {
                 return Ok(if now == u64::MAX { SearchResult::Yes } else { SearchResult::No });
             }
+
             let below = self.frames.last().map_or(0, |frame| frame.bytes);
             meter.bytes = self.visited.bytes() + allocated(&self.frames) + below;
             meter.position = (self.cursor.next as u64, self.calls.len() as u64);
             meter.tick()?;
+
             let open = &self.cursor.open;
             let position = open.iter().fold(0, |hash, call| hash ^ mix(*call as u64 | 1 << 63));
             if self.visited.insert(position ^ self.rules.fingerprint(open), &[]) {
                 let mut moves = self.rules.moves(open, meter)?;
+                // Moves are popped from the end, so dead ends go first and the best move last.
                 moves.reverse();
                 moves.sort_by_key(|(_, dead_end_at)| *dead_end_at);
                 let bytes = below
                     + self.rules.checkpoint_bytes()
                     + (16 * open.len() + 256 * moves.capacity()) as u64;
+
                 let cursor = self.cursor.clone();
                 let checkpoint = self.rules.checkpoint();
                 self.frames.push(Frame {
@@ -159,6 +164,7 @@ impl<R: Rules> Search<'_, R> {
                     bytes,
                 });
             }
+
             if !self.try_next_move() {
                 return Ok(SearchResult::No);
             }
@@ -173,10 +179,12 @@ impl<R: Rules> Search<'_, R> {
                 self.frames.pop();
                 continue;
             };
+
             self.rules.restore(&frame.checkpoint);
             self.order.truncate(frame.order_len);
             self.shared = self.shared.min(frame.order_len);
             self.cursor.clone_from(&frame.cursor);
+
             self.rules.apply_move(&chosen, &self.cursor.open, &mut self.order);
             self.cursor.open.retain(|call| !self.order[frame.order_len..].contains(call));
             if frame.moves.is_empty() {
@@ -194,10 +202,13 @@ impl<R: Rules> Search<'_, R> {
         let Cursor { open, next } = &mut self.cursor;
         let mut remains_open = |call: usize| {
             let is_satisfied = self.rules.is_satisfied(call);
-            self.order.extend(is_satisfied.then_some(call));
+            if is_satisfied {
+                self.order.push(call);
+            }
             !is_satisfied
         };
         open.retain(|call| remains_open(*call));
+
         loop {
             let now = open.first().map_or(u64::MAX, |urgent| self.calls[*urgent].returned);
             let Some(call) = self.calls.get(*next).filter(|call| call.invoked <= now) else {

@@ -78,16 +78,23 @@ pub(super) fn decide(calls: &[Call<'_>], operations: &[&Operation]) -> Option<De
             return None;
         }
     }
+
     let dequeues = calls.iter().filter(|call| call.name == "dequeue");
     let dequeues = dequeues.map(|call| (call, enqueues.get(call.result).copied())).collect();
     let queue = Queue { calls, enqueues, dequeues };
+
     let has_reads = calls.iter().any(|call| call.name == "read");
+    // This algorithm ignores reads, so it can only confirm a history without any.
     if let Some(order) = queue.linearize(NEVER - 1) {
         return (!has_reads).then(|| Decision::new(SearchResult::Yes, order, NEVER));
     }
+
+    // Every prefix of a linearizable history is linearizable, so bisection finds the first
+    // impossible response.
     let mut returns: Vec<&Call<'_>> = calls.iter().filter(|call| call.returned != NEVER).collect();
     returns.sort_by_key(|call| call.returned);
     let failing = returns[returns.partition_point(|call| queue.linearize(call.returned).is_some())];
+
     let order = queue.linearize(failing.returned.saturating_sub(1)).unwrap_or_default();
     let claim = queue.explain(failing, operations).unwrap_or(ViolationExplanation::NoOrder(vec![]));
     Some(Decision {
@@ -104,6 +111,7 @@ impl Queue<'_> {
             invoked: call.invoked,
             returned: if call.returned <= horizon { call.returned } else { NEVER },
         };
+
         let mut elements = Vec::new();
         let mut empty = Vec::new();
         let mut unknown = Vec::new();
@@ -121,15 +129,19 @@ impl Queue<'_> {
                 elements.push(Element { enqueue: interval(source), dequeue: interval(call) });
             }
         }
+
+        // Dequeues with unknown outcomes remove the remaining elements, in order of their enqueues'
+        // returns. Any others stay in the queue forever.
         let remaining = self.enqueues.values().filter(|call| !is_dequeued[call.index]);
         let mut remaining: Vec<_> = remaining.filter(|call| call.returned <= horizon).collect();
         remaining.sort_by_key(|call| call.returned);
         let never = Interval { index: None, invoked: NEVER, returned: NEVER };
-        for (call, dequeue) in
-            remaining.iter().zip(unknown.into_iter().chain(std::iter::repeat(never)))
-        {
+        let dequeues = unknown.into_iter().chain(std::iter::repeat(never));
+        for (call, dequeue) in remaining.iter().zip(dequeues) {
             elements.push(Element { enqueue: interval(call), dequeue });
         }
+
+        // A dequeue that found nothing takes effect as soon as the queue can be empty.
         let occupied = occupied_periods(&elements);
         for dequeue in empty {
             let earlier = occupied.partition_point(|period| period.0 < dequeue.invoked);
@@ -138,9 +150,10 @@ impl Queue<'_> {
                 return None;
             }
             let enqueue = Interval { index: None, invoked: at, returned: at };
-            elements
-                .push(Element { enqueue, dequeue: Interval { index: dequeue.index, ..enqueue } });
+            let dequeue = Interval { index: dequeue.index, ..enqueue };
+            elements.push(Element { enqueue, dequeue });
         }
+
         Some(interleave(&sort(&elements)?))
     }
 
@@ -153,6 +166,7 @@ impl Queue<'_> {
         let operation = |call: &Call<'_>| operations[call.index].clone();
         let is_known = |call: &Call<'_>| call.returned <= failing.returned;
         let dequeues = || self.dequeues.iter().filter(|(call, _)| call.invoked <= failing.returned);
+
         let source = self.enqueues.get(failing.result);
         if !failing.result.is_empty() {
             let Some(source) = source else {
@@ -167,14 +181,19 @@ impl Queue<'_> {
                 return Some(ViolationExplanation::DequeuedTwice(operation(other)));
             }
         }
+
+        // Otherwise, look for more skipped elements than dequeues with unknown results can explain.
         let mut ahead = self.enqueues.clone();
         ahead.retain(|_, call| call.returned < source.map_or(failing.invoked, |s| s.invoked));
         for (call, _) in dequeues().filter(|(call, _)| is_known(call)) {
             ahead.remove(call.result);
         }
         let unknown = dequeues().filter(|(call, _)| !is_known(call)).count();
-        let latest =
-            ahead.values().max_by_key(|call| call.returned).filter(|_| ahead.len() > unknown)?;
+        if ahead.len() <= unknown {
+            return None;
+        }
+
+        let latest = ahead.values().max_by_key(|call| call.returned)?;
         Some(ViolationExplanation::ElementsAhead {
             latest: operation(latest),
             behind: source.map(|source| Box::new(operation(source))),
@@ -207,6 +226,7 @@ fn occupied_periods(elements: &[Element]) -> Vec<(u64, u64)> {
         elements.iter().map(|element| (element.enqueue.returned, element.dequeue.invoked));
     let mut periods: Vec<(u64, u64)> = periods.filter(|(start, end)| start < end).collect();
     periods.sort_unstable();
+
     periods.dedup_by(|next, merged| {
         let overlaps = next.0 < merged.1;
         if overlaps {
@@ -231,6 +251,7 @@ fn sort(elements: &[Element]) -> Option<Vec<Element>> {
     };
     let mut returns = [descending(|e| e.enqueue.returned), descending(|e| e.dequeue.returned)];
     let mut waiting = descending(|element| element.enqueue.invoked);
+
     let mut enqueueable = BinaryHeap::new();
     let mut is_placed = vec![false; elements.len()];
     let mut sorted = Vec::with_capacity(elements.len());
@@ -239,10 +260,15 @@ fn sort(elements: &[Element]) -> Option<Vec<Element>> {
             while returns.pop_if(|(_, pos)| is_placed[*pos]).is_some() {}
             returns.last().map_or(NEVER, |(returned, _)| *returned)
         });
+
         while let Some((invoked, pos)) = waiting.pop_if(|(invoked, _)| *invoked <= enqueue_bound) {
             enqueueable.push(Reverse((invoked.max(elements[pos].dequeue.invoked), pos)));
         }
-        let Reverse((_, pos)) = enqueueable.pop().filter(|next| next.0.0 <= dequeue_bound)?;
+
+        let Reverse((invoked, pos)) = enqueueable.pop()?;
+        if invoked > dequeue_bound {
+            return None;
+        }
         is_placed[pos] = true;
         sorted.push(elements[pos]);
     }
@@ -260,6 +286,7 @@ fn interleave(sorted: &[Element]) -> Vec<usize> {
         dequeued = dequeue.invoked.max(dequeued).max(enqueued);
         points.extend([(enqueued, enqueue.index), (dequeued, dequeue.index)]);
     }
+
     points.sort_by_key(|(at, _)| *at);
     points.into_iter().filter_map(|(_, index)| index).collect()
 }

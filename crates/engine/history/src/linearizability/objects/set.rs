@@ -75,6 +75,7 @@ pub(super) fn decide<'a>(
         Ok(history) => history?,
         Err(result) => return Some(Decision::new(result, Vec::new(), 0)),
     };
+
     let set = Set {
         history: &history,
         members: history.initial.clone(),
@@ -83,6 +84,7 @@ pub(super) fn decide<'a>(
         is_used: vec![false; calls.len()],
         trail: Vec::new(),
     };
+
     let mut decision = lazy::search(calls, set, u64::MAX, meter);
     if let Some(failing) = decision.failing(calls) {
         let mut elements = 0..history.names.len();
@@ -117,6 +119,7 @@ impl<'a> SetHistory<'a> {
     ) -> Result<Option<Self>, SearchResult> {
         let mut names = Interner::default();
         let Some(mut initial) = parse(initial, &mut names) else { return Ok(None) };
+
         let mut actions = Vec::with_capacity(calls.len());
         for call in calls {
             if call.name == "read" {
@@ -126,6 +129,7 @@ impl<'a> SetHistory<'a> {
                 actions.push(bits.map_or(Action::Impossible, Action::Read));
                 continue;
             }
+
             if call.argument.is_empty() || call.argument.contains(' ') {
                 return Ok(None);
             }
@@ -137,7 +141,10 @@ impl<'a> SetHistory<'a> {
                 (name, _) => Action::Update(element, name == "add"),
             });
         }
+
+        // Only now are all elements known.
         initial.resize(names.len().div_ceil(64), 0);
+
         let mut updates = vec![vec![]; names.len()];
         let mut tests = vec![vec![]; names.len()];
         let mut reads = Vec::new();
@@ -153,6 +160,7 @@ impl<'a> SetHistory<'a> {
                 Action::Contains(..) | Action::Impossible => {}
             }
         }
+
         Ok(Some(SetHistory { calls, actions, names, initial, updates, tests, reads }))
     }
 
@@ -177,10 +185,12 @@ impl<'a> SetHistory<'a> {
     ) -> Option<ViolationExplanation> {
         /// The maximum number of recent reads to search for one that contradicts the failing call.
         const MAX_READS: usize = 16;
+
         let seen = self.presence(failing, element)?;
         let calls = self.calls;
         let operation = |pos: usize| operations[calls[pos].index].clone();
         let name = self.names.get(element as u32)?;
+
         let is_same = |pos: &&usize| self.presence(**pos, element) == Some(seen);
         let sources = self.updates[element].iter().filter(is_same);
         let in_time = sources.clone().filter(|pos| calls[**pos].invoked <= calls[failing].returned);
@@ -191,12 +201,15 @@ impl<'a> SetHistory<'a> {
                 None => never_inserted("add", name, operations),
             });
         }
+
+        // Look for an earlier call with the opposite presence that no update can have undone.
         let is_earlier = |pos: &usize| calls[*pos].returned < calls[failing].invoked;
         let recent = self.reads[..self.reads.partition_point(is_earlier)].iter().rev();
         let own = self.updates[element].iter().chain(&self.tests[element]);
         let by = *own.chain(recent.take(MAX_READS)).find(|pos| {
             is_earlier(pos) && !is_same(pos) && until.is_none_or(|at| at < calls[**pos].invoked)
         })?;
+
         let mut observers = self.reads.iter().chain(&self.tests[element]);
         let is_lost = !seen && observers.all(|pos| self.presence(*pos, element) == Some(false));
         Some(ViolationExplanation::WrongMembership {
@@ -308,17 +321,20 @@ impl Set<'_> {
         let history = self.history;
         let calls = self.history.calls;
         let now = calls[open[0]].returned;
+
         let next = [&history.reads, &history.tests[element]].into_iter().filter_map(|observers| {
             let left = &observers[observers.partition_point(|pos| calls[*pos].returned < now)..];
             left.iter().find(|pos| calls[**pos].invoked > now || open.contains(pos))
         });
         let Some(&next) = next.min_by_key(|pos| calls[**pos].returned) else { return Some(true) };
+
         let can_intervene = |pos: &usize| {
             *pos != open[0] && !self.is_used[*pos] && calls[*pos].invoked <= calls[next].returned
         };
-        history
-            .presence(next, element)
-            .filter(|_| !history.updates[element].iter().any(can_intervene))
+        if history.updates[element].iter().any(can_intervene) {
+            return None;
+        }
+        history.presence(next, element)
     }
 
     fn set(&mut self, element: usize, present: bool) {
@@ -359,25 +375,33 @@ impl Rules for Set<'_> {
         let urgent = open[0];
         let actions = &self.history.actions;
         let now = self.history.calls[urgent].returned;
-        let mut moves = Vec::new();
-        let mut choices: Vec<Vec<usize>> = Vec::new();
         let target = match actions[urgent] {
             Action::Update(element, present) | Action::Contains(element, present) => {
                 Some((element, present))
             }
             Action::Read(_) | Action::Impossible => None,
         };
-        match target.filter(|_| self.is_update(urgent)) {
-            Some((element, present))
+
+        let mut moves = Vec::new();
+        let mut choices: Vec<Vec<usize>> = Vec::new();
+        match actions[urgent] {
+            Action::Update(element, present)
                 if has(&self.members, element) != present && self.can_hide(urgent) =>
             {
+                // The update takes effect now or was hidden. The next observation may rule out one.
                 let required = self.required_presence(element, open);
-                choices.extend((required != Some(!present)).then(|| vec![urgent]));
-                moves.extend((required != Some(present)).then_some((SetMove::Hide, u64::MAX)));
+                if required != Some(!present) {
+                    choices.push(vec![urgent]);
+                }
+                if required != Some(present) {
+                    moves.push((SetMove::Hide, u64::MAX));
+                }
             }
-            Some(_) => choices.push(vec![urgent]),
-            None => choices.extend(self.updates_for(urgent, now)),
+            Action::Update(..) => choices.push(vec![urgent]),
+            _ => choices.extend(self.updates_for(urgent, now)),
         }
+
+        // If an open observation may disagree with the urgent call, it may have to come first.
         let disagrees = |call: &usize| {
             let differs = |(element, present): (usize, bool)| {
                 self.history.presence(*call, element) == Some(!present)
@@ -390,6 +414,7 @@ impl Rules for Set<'_> {
                 open[1..].iter().filter(|c| is_read(c) || target.is_some() && disagrees(c));
             choices.extend(earlier.filter_map(|call| self.updates_for(*call, now)));
         }
+
         choices.sort_by_key(Vec::len);
         for updates in choices {
             let dead_end_at = self.dead_end_at(&updates, open);
@@ -446,6 +471,7 @@ impl Rules for Set<'_> {
             }
             keyed.push((rank, true, call));
         }
+
         keyed.sort_by_key(|&(rank, is_visible, _)| (rank, is_visible));
         keyed.into_iter().map(|(_, _, call)| call).collect()
     }
