@@ -3,10 +3,45 @@
 use bytes::Bytes;
 use serde_json::{Map, Value};
 
+/// A field of a JSON object that is missing or has an unexpected value.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum FieldError {
+    /// A required field is missing.
+    #[error("field `{key}` is missing")]
+    Missing {
+        /// The name of the field.
+        key: String,
+    },
+    /// A field has the wrong type or an invalid value.
+    #[error("field `{key}` should be {expected}, found {found}")]
+    Invalid {
+        /// The name of the field.
+        key: String,
+        /// A description of a valid value.
+        expected: &'static str,
+        /// The actual value as JSON, truncated if it is long.
+        found: String,
+    },
+}
+
+impl FieldError {
+    fn invalid(key: &str, expected: &'static str, value: &Value) -> FieldError {
+        FieldError::Invalid { key: key.to_owned(), expected, found: to_short_string(value) }
+    }
+}
+
+/// Lets a parser whose errors are messages apply `?` to a field.
+impl From<FieldError> for String {
+    fn from(error: FieldError) -> String {
+        error.to_string()
+    }
+}
+
 /// Typed access to the fields of a parsed JSON object.
 ///
-/// Methods that return a `Result` fail if the field is missing or has the wrong type. The error is
-/// a message that names the field.
+/// Methods that return a `Result` fail with a [`FieldError`] if the field is missing or has the
+/// wrong type.
 #[derive(Clone, Copy)]
 pub struct JsonFields<'a>(pub &'a Map<String, Value>);
 
@@ -17,40 +52,40 @@ impl<'a> JsonFields<'a> {
     }
 
     /// Returns the field `key`, which must be present.
-    pub fn require(self, key: &str) -> Result<&'a Value, String> {
-        self.get(key).ok_or_else(|| format!("field `{key}` is missing"))
+    pub fn require(self, key: &str) -> Result<&'a Value, FieldError> {
+        self.get(key).ok_or_else(|| FieldError::Missing { key: key.to_owned() })
     }
 
     /// Reads an unsigned integer.
-    pub fn number(self, key: &str) -> Result<u64, String> {
+    pub fn number(self, key: &str) -> Result<u64, FieldError> {
         let value = self.require(key)?;
-        value.as_u64().ok_or_else(|| invalid_field_message(key, "an unsigned integer", value))
+        value.as_u64().ok_or_else(|| FieldError::invalid(key, "an unsigned integer", value))
     }
 
     /// Reads an unsigned integer, or returns 0 if the field is missing.
-    pub fn number_or_zero(self, key: &str) -> Result<u64, String> {
+    pub fn number_or_zero(self, key: &str) -> Result<u64, FieldError> {
         if self.get(key).is_some() { self.number(key) } else { Ok(0) }
     }
 
     /// Reads a boolean.
-    pub fn flag(self, key: &str) -> Result<bool, String> {
+    pub fn flag(self, key: &str) -> Result<bool, FieldError> {
         let value = self.require(key)?;
-        value.as_bool().ok_or_else(|| invalid_field_message(key, "true or false", value))
+        value.as_bool().ok_or_else(|| FieldError::invalid(key, "true or false", value))
     }
 
     /// Reads a string.
-    pub fn string(self, key: &str) -> Result<&'a str, String> {
+    pub fn string(self, key: &str) -> Result<&'a str, FieldError> {
         let value = self.require(key)?;
-        value.as_str().ok_or_else(|| invalid_field_message(key, "a string", value))
+        value.as_str().ok_or_else(|| FieldError::invalid(key, "a string", value))
     }
 
     /// Reads an array.
-    pub fn list(self, key: &str) -> Result<&'a [Value], String> {
+    pub fn list(self, key: &str) -> Result<&'a [Value], FieldError> {
         let value = self.require(key)?;
         value
             .as_array()
             .map(Vec::as_slice)
-            .ok_or_else(|| invalid_field_message(key, "an array", value))
+            .ok_or_else(|| FieldError::invalid(key, "an array", value))
     }
 
     /// Reads a string and converts it with `parse`. `what` describes a valid value, for use in
@@ -58,23 +93,23 @@ impl<'a> JsonFields<'a> {
     pub fn parse_field<T>(
         self,
         key: &str,
-        what: &str,
+        what: &'static str,
         parse: impl Fn(&str) -> Option<T>,
-    ) -> Result<T, String> {
+    ) -> Result<T, FieldError> {
         let value = self.require(key)?;
-        value.as_str().and_then(parse).ok_or_else(|| invalid_field_message(key, what, value))
+        value.as_str().and_then(parse).ok_or_else(|| FieldError::invalid(key, what, value))
     }
 
     /// Reads `null`, or bytes in the encoding of [`parse_bytes`].
-    pub fn optional_bytes(self, key: &str) -> Result<Option<Bytes>, String> {
+    pub fn optional_bytes(self, key: &str) -> Result<Option<Bytes>, FieldError> {
         if self.require(key)?.is_null() { Ok(None) } else { Ok(Some(self.bytes(key)?.into())) }
     }
 
     /// Reads bytes in the encoding of [`parse_bytes`].
-    pub fn bytes(self, key: &str) -> Result<Vec<u8>, String> {
+    pub fn bytes(self, key: &str) -> Result<Vec<u8>, FieldError> {
         let value = self.require(key)?;
         parse_bytes(value)
-            .ok_or_else(|| invalid_field_message(key, "a string or {\"hex\":\"...\"}", value))
+            .ok_or_else(|| FieldError::invalid(key, "a string or {\"hex\":\"...\"}", value))
     }
 }
 
@@ -96,9 +131,8 @@ pub fn parse_bytes(value: &Value) -> Option<Vec<u8>> {
         .collect()
 }
 
-/// Formats the error message for an invalid field. `what` describes the expected value, and `value`
-/// is the actual one, which is truncated if it is long.
-pub fn invalid_field_message(key: &str, what: &str, value: &Value) -> String {
+/// Formats a value for an error message, and truncates it if it is long.
+fn to_short_string(value: &Value) -> String {
     const MAX_BYTES: usize = 60;
     const ELLIPSIS: &str = "...";
 
@@ -110,5 +144,5 @@ pub fn invalid_field_message(key: &str, what: &str, value: &Value) -> String {
         found.push_str(ELLIPSIS);
     }
 
-    format!("field `{key}` should be {what}, found {found}")
+    found
 }

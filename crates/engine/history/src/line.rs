@@ -3,17 +3,17 @@
 use bytes::Bytes;
 use squall_system::{Op, OpKind};
 
-use crate::json::JsonFields;
+use crate::json::{FieldError, JsonFields};
 use crate::operation::OpId;
 
 /// Reads an operation ID from the `op` field.
-pub fn parse_op_id_field(line: JsonFields<'_>) -> Result<OpId, String> {
+pub fn parse_op_id_field(line: JsonFields<'_>) -> Result<OpId, FieldError> {
     line.parse_field("op", "an operation ID like \"c2.5\"", parse_op_id)
 }
 
 /// Reads a request from the fields `f`, `key`, `expect` and `in`. Returns `Ok(None)` if `f` names
 /// an unknown kind of operation.
-pub fn parse_op(line: JsonFields<'_>) -> Result<Option<Op>, String> {
+pub fn parse_op(line: JsonFields<'_>) -> Result<Option<Op>, FieldError> {
     let kind = OpKind::from_name(line.string("f")?);
     let key = line.bytes("key")?.into();
     let Some(kind) = kind else { return Ok(None) };

@@ -16,7 +16,7 @@ use squall_system::{Op, OpKind, Output, OutputKind, ReadPath, Value};
 
 use super::value::{Encoder, Role};
 use super::{FormatHints, HistoryFileError, HistoryFormat, ImportedHistory, objects, unsupported};
-use crate::json::JsonFields;
+use crate::json::{FieldError, JsonFields};
 use crate::line::{parse_op, parse_op_id_field};
 use crate::{History, HistoryBuilder, Outcome, UNTIMED_FLAG};
 
@@ -73,7 +73,7 @@ fn header(fields: JsonFields<'_>, line: u64) -> Result<Option<Value>, String> {
     }
 
     match fields.get("initial") {
-        Some(_) => fields.optional_bytes("initial"),
+        Some(_) => Ok(fields.optional_bytes("initial")?),
         None => Ok(None),
     }
 }
@@ -152,8 +152,8 @@ impl LineParser {
 
 fn output(op: &Op, line: JsonFields<'_>) -> Result<Output, String> {
     match op.output_kind() {
-        OutputKind::Value => line.optional_bytes("out").map(Output::Value),
-        OutputKind::Swapped => line.flag("out").map(Output::Swapped),
+        OutputKind::Value => Ok(Output::Value(line.optional_bytes("out")?)),
+        OutputKind::Swapped => Ok(Output::Swapped(line.flag("out")?)),
         OutputKind::Done if line.get("out").is_none() => Ok(Output::Done),
         OutputKind::Done => {
             Err(format!("unexpected field `out`: `{}` returns no value", op.name()))
@@ -161,7 +161,7 @@ fn output(op: &Op, line: JsonFields<'_>) -> Result<Output, String> {
     }
 }
 
-fn path(line: JsonFields<'_>) -> Result<ReadPath, String> {
+fn path(line: JsonFields<'_>) -> Result<ReadPath, FieldError> {
     if line.get("serve").is_none() {
         return Ok(ReadPath::Log);
     }
