@@ -174,7 +174,10 @@ fn keyed_hint_overrides_inference() {
     assert!(!found.keyed && found.history.operations.iter().all(|o| *o.op.key() == "x"));
     let error =
         formats::parse_history(EDN.as_bytes(), &known(true)).expect_err("the values are not pairs");
-    assert_eq!((error.line, error.message.contains("should be a [key value] pair")), (2, true));
+    assert_eq!(
+        (error.line, error.message.contains("should be a [key value] pair")),
+        (Some(2), true)
+    );
     for (text, keyed) in [(LINES, false), (JSON, false), (KV, false), (LOG, true)] {
         let error = formats::parse_history(text.as_bytes(), &known(keyed)).expect_err(text);
         let flag = if keyed { "remove --keyed" } else { "remove --plain" };
@@ -276,7 +279,7 @@ fn malformed_text_line_is_reported_with_line_number() {
                 Ok(found) => assert!(is_plain_word && outcomes(&found) == ["put unknown"]),
                 Err(error) => {
                     assert!(error.message.contains(reason), "{text}: {error}");
-                    assert_eq!(error.line, 2, "{text}: {error}");
+                    assert_eq!(error.line, Some(2), "{text}: {error}");
                 }
             }
         }
@@ -288,7 +291,7 @@ fn malformed_text_line_is_reported_with_line_number() {
             format!("{failed}{end}{line}").as_bytes(),
             &FormatHints::default(),
         );
-        assert_eq!(error.expect_err(line).line, 3, "{line}");
+        assert_eq!(error.expect_err(line).line, Some(3), "{line}");
     }
     let nothing = "2024-05-01 12:00:00,000{GMT}\tINFO\t[main] jepsen.cli: Test options:\n{:a 1}\n";
     let error =
@@ -329,7 +332,7 @@ fn return_time_is_ignored_for_unknown_outcome() {
         let text = JSON.replace(r#""Output":null,"Return":99"#, end);
         let error =
             formats::parse_history(text.as_bytes(), &FormatHints::default()).expect_err(end);
-        assert!(error.line == 4 && error.message.contains(reason), "{error}");
+        assert!(error.line == Some(4) && error.message.contains(reason), "{error}");
     }
 }
 
@@ -372,7 +375,7 @@ fn parse_errors_have_line_number_and_reason() {
         let error =
             formats::parse_history(text.as_bytes(), &FormatHints::default()).expect_err(text);
         assert!(error.message.contains(reason), "{text}: {error}");
-        assert_eq!(error.line, line, "{text}: {error}");
+        assert_eq!(error.line.unwrap_or(0), line, "{text}: {error}");
     }
     let deep = format!("[{}", "[".repeat(10_000));
     let error =
@@ -380,7 +383,7 @@ fn parse_errors_have_line_number_and_reason() {
     assert!(error.message.contains("deep"), "{error}");
     let known = FormatHints { model: Some(HistoryModel::Register), ..FormatHints::default() };
     let error = formats::parse_history(EDN.as_bytes(), &known).expect_err("a register has no cas");
-    assert_eq!((error.line, error.message.contains("does not support")), (8, true));
+    assert_eq!((error.line, error.message.contains("does not support")), (Some(8), true));
 }
 
 #[test]

@@ -132,24 +132,29 @@ pub struct NemesisEvent {
 /// An error in a history file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryFileError {
-    /// The line number, starting at 1, or 0 if the error applies to the whole file.
-    pub line: u64,
+    /// The line number, starting at 1, or `None` if the error applies to the whole file.
+    pub line: Option<u64>,
     /// A description of the error.
     pub message: String,
 }
 
 impl HistoryFileError {
-    /// Creates an error at `line`. Use 0 for an error that applies to the whole file.
+    /// Creates an error at `line`, which starts at 1.
     pub fn new(line: u64, message: impl Into<String>) -> Self {
-        HistoryFileError { line, message: message.into() }
+        HistoryFileError { line: Some(line), message: message.into() }
+    }
+
+    /// Creates an error that applies to the whole file.
+    pub fn whole_file(message: impl Into<String>) -> Self {
+        HistoryFileError { line: None, message: message.into() }
     }
 }
 
 impl fmt::Display for HistoryFileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
-            0 => f.write_str(&self.message),
-            line => write!(f, "line {line}: {}", self.message),
+            None => f.write_str(&self.message),
+            Some(line) => write!(f, "line {line}: {}", self.message),
         }
     }
 }
@@ -170,16 +175,18 @@ pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
         return Ok(HistoryFormat::Trace);
     }
     if let Some(what) = unsupported::binary(bytes) {
-        return Err(HistoryFileError::new(0, what));
+        return Err(HistoryFileError::whole_file(what));
     }
 
     let head = String::from_utf8_lossy(&bytes[..bytes.len().min(unsupported::HEAD_BYTES)]);
     let first = head.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
     if first.is_empty() && bytes.trim_ascii().is_empty() {
-        return Err(HistoryFileError::new(0, "the file is empty: expected a history or a trace"));
+        return Err(HistoryFileError::whole_file(
+            "the file is empty: expected a history or a trace",
+        ));
     }
     if let Some(what) = unsupported::text(&head) {
-        return Err(HistoryFileError::new(0, what));
+        return Err(HistoryFileError::whole_file(what));
     }
 
     if first.starts_with("{\"squall\":\"trace\"") {
@@ -245,7 +252,7 @@ pub fn parse_history(
 
     let found = match format {
         HistoryFormat::Trace => {
-            return Err(HistoryFileError::new(0, "expected a history file, found a trace"));
+            return Err(HistoryFileError::whole_file("expected a history file, found a trace"));
         }
         HistoryFormat::History => lines::read(text(bytes)?, hints)?,
         HistoryFormat::JepsenEdn => jepsen::read(text(bytes)?, hints, HistoryFormat::JepsenEdn)?,
@@ -276,7 +283,7 @@ impl ImportedHistory {
         encoder: &mut value::Encoder,
     ) -> Result<Self, HistoryFileError> {
         if history.operations.is_empty() {
-            return Err(HistoryFileError::new(0, "the history contains no operations"));
+            return Err(HistoryFileError::whole_file("the history contains no operations"));
         }
 
         let model = hints.model.unwrap_or_else(|| HistoryModel::infer(&history));
@@ -382,7 +389,7 @@ impl ImportedHistory {
             let name = operation.op.name();
             let message =
                 format!("model `{}` does not support `{name}` (operation {id})", model.name());
-            return Err(HistoryFileError::new(0, message));
+            return Err(HistoryFileError::whole_file(message));
         }
 
         if hints.keyed.is_some_and(|keyed| keyed != self.keyed) {
@@ -391,7 +398,7 @@ impl ImportedHistory {
             } else {
                 "the operations in this file have no keys; remove --keyed"
             };
-            return Err(HistoryFileError::new(0, message));
+            return Err(HistoryFileError::whole_file(message));
         }
 
         Ok(self)
@@ -412,7 +419,7 @@ pub fn strip_bom(bytes: &[u8]) -> &[u8] {
 fn text(bytes: &[u8]) -> Result<&str, HistoryFileError> {
     std::str::from_utf8(bytes).map_err(|error| {
         if let Some(what) = unsupported::binary(bytes) {
-            return HistoryFileError::new(0, what);
+            return HistoryFileError::whole_file(what);
         }
 
         let before = &bytes[..error.valid_up_to()];

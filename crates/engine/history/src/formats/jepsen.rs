@@ -92,7 +92,7 @@ pub(super) fn history(
 
         let found = events.finish(initial, format, model, keys != Keys::One);
         if found.history.operations.is_empty() && hints.model.is_none() {
-            return Err(HistoryFileError::new(0, "the history contains no client operations"));
+            return Err(HistoryFileError::whole_file("the history contains no client operations"));
         }
         Ok(found)
     })

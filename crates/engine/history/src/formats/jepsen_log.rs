@@ -45,15 +45,14 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
     let model = hints.model.unwrap_or(HistoryModel::CasRegister);
     if !matches!(model, HistoryModel::CasRegister | HistoryModel::Register) {
         let name = model.name();
-        return Err(HistoryFileError::new(
-            0,
-            format!("this log describes a cas-register and cannot be checked with model `{name}`"),
-        ));
+        return Err(HistoryFileError::whole_file(format!(
+            "this log describes a cas-register and cannot be checked with model `{name}`"
+        )));
     }
 
     let found = events.finish(initial, HistoryFormat::JepsenLog, model, false);
     if found.history.operations.is_empty() {
-        return Err(HistoryFileError::new(0, "the history contains no operations"));
+        return Err(HistoryFileError::whole_file("the history contains no operations"));
     }
     Ok(found)
 }

@@ -89,7 +89,7 @@ pub(super) fn read_log(
     if !text.lines().any(|line| matches!(classify(line), LineKind::Operation(_))) {
         let message = "the log contains no operations: expected lines such as `... INFO [jepsen worker 3] \
              jepsen.util: 3 :ok :read 4`";
-        return Err(HistoryFileError::new(0, message));
+        return Err(HistoryFileError::whole_file(message));
     }
 
     jepsen::history(

@@ -177,7 +177,7 @@ mod tests {
     fn contradictory_key_layouts_are_rejected() {
         let error = decided(&["invoke read [0 nil]", "ok read [0 1]", "invoke read nil"]);
         let error = error.expect_err("both");
-        assert_eq!(error.line, 3, "{error}");
+        assert_eq!(error.line, Some(3), "{error}");
         assert!(error.message.contains("nil has no key, but the value on line 1 has one: [0 nil]"));
         assert!(decided(&["invoke write 3", "invoke cas [0 [1 2]]"]).is_err());
         assert!(decided(&["invoke read [0 nil]", "ok read 3"]).is_err());

@@ -151,5 +151,5 @@ impl Encoder {
 
 /// Returns the error for an unusable `--initial` value.
 pub(super) fn invalid_initial(message: &str) -> HistoryFileError {
-    HistoryFileError::new(0, format!("invalid initial value: {message}"))
+    HistoryFileError::whole_file(format!("invalid initial value: {message}"))
 }
