@@ -89,7 +89,10 @@ fn calls_return_injected_errors_immediately() {
         assert!(!disk.borrow().has_injected_faults());
         perform_all(&disk, &effects);
         let fired = disk.borrow_mut().take_injected_faults();
-        assert!(fired.iter().all(|fault| (fault.kind, fault.fault) == (kind, 7)), "{fired:?}");
+        assert!(
+            fired.iter().all(|fault| (fault.kind, fault.fault) == (kind, Some(7))),
+            "{fired:?}"
+        );
         assert!(!fired.is_empty(), "{}", kind.name());
         let bytes = after_power_loss(&disk, "d/f").unwrap();
         let full = kind == DiskFault::Full;

@@ -79,6 +79,7 @@ impl goldenscript::Runner for Script {
         let mut text = self.command(command, context)?;
         for InjectedDiskFault { kind: what, fault, path, bytes } in self.disk.take_injected_faults()
         {
+            let fault = fault.unwrap_or(0);
             writeln!(text, "! {} f{fault} {path} {bytes} bytes", what.name())?;
         }
         if self.disk.has_silent_data_loss() && !self.has_lost {

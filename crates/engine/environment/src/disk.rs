@@ -782,9 +782,8 @@ impl Disk {
     ///
     /// # Panics
     ///
-    /// Panics if `number` is 0 or a rate exceeds 100% (1,000,000 ppm).
+    /// Panics if a rate exceeds 100% (1,000,000 ppm).
     pub fn set_fault(&mut self, number: u32, spec: DiskFaultSpec) {
-        assert!(number > 0, "fault number 0 is reserved for the disk's own options");
         let limit = spec.free_bytes.map(|room| self.used.saturating_add(room));
         self.faults.push(ActiveFault { number, spec, has_slowed: false, limit });
         self.update_effective_faults();
@@ -896,7 +895,7 @@ impl Disk {
         let slowed = time(&worst.spec);
         if slowed > usual && !worst.has_slowed {
             worst.has_slowed = true;
-            let fault = worst.number;
+            let fault = Some(worst.number);
             let kind = DiskFault::Slow;
             let path = path.clone();
             self.injected.push(InjectedDiskFault { kind, fault, path, bytes: 0 });
@@ -919,7 +918,7 @@ impl Disk {
             }
         });
 
-        let fault = owner.map_or(0, |fault| fault.number);
+        let fault = owner.map(|fault| fault.number);
         self.injected.push(InjectedDiskFault { kind, fault, path, bytes });
     }
 

@@ -109,7 +109,7 @@ fn perform(disk: &mut Disk, model: &mut Model, op: &Op) -> Result<(), TestCaseEr
         return Ok(());
     };
     prop_assert_eq!(injected.len(), 1);
-    prop_assert_eq!(fault.fault, 1);
+    prop_assert_eq!(fault.fault, Some(1));
     let expected = match (fault.kind, op) {
         (DiskFault::IoError | DiskFault::Full, Op::Append(..) | Op::Write(..)) => {
             if let Some(part) = part(op, fault.bytes) {

@@ -77,8 +77,8 @@ pub struct InjectedDiskFault {
     /// The kind of fault.
     pub kind: DiskFault,
     /// The ID that the responsible fault was given in [`Disk::set_fault`](super::Disk::set_fault),
-    /// or 0 if there was another cause, such as the disk's baseline options.
-    pub fault: u32,
+    /// or `None` if there was another cause, such as the disk's baseline options.
+    pub fault: Option<u32>,
     /// The affected file or directory. Empty if the fault affected the whole disk.
     pub path: FilePath,
     /// The number of bytes affected. For a failed write, this is the length of the stored prefix.

@@ -840,7 +840,7 @@ impl SimNode {
         let cause = self.cause;
         let injected = self.disk.borrow_mut().take_injected_faults();
         for squall_environment::InjectedDiskFault { kind: what, fault, path, bytes } in injected {
-            let fault = if fault == 0 { number } else { fault };
+            let fault = fault.unwrap_or(number);
             world.record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes });
         }
     }
