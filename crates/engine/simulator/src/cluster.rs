@@ -3,8 +3,13 @@
 
 mod clock;
 mod crashes;
+mod durability;
+mod foreground;
+mod hosted;
 mod mailbox;
 mod node;
+mod role;
+mod storage;
 mod submissions;
 mod timers;
 
@@ -23,10 +28,11 @@ use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageI
 use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::operator::Operator;
 use crate::world::{Arrival, ScheduledEvent, World, initial_learners, initial_voters};
-use node::{RECALL_INTERVAL, new_effects};
+use node::RECALL_INTERVAL;
 
 pub(crate) use crashes::{ArmedCrash, CrashLoopState};
-pub(crate) use node::{Damage, NodeLifecycle, SimNode};
+pub(crate) use node::{NodeLifecycle, SimNode};
+pub(crate) use storage::Damage;
 
 /// All nodes of a run, indexed by node id.
 pub(crate) struct Cluster {
@@ -80,7 +86,7 @@ impl Cluster {
 
     /// Returns `true` if any node has ever reported its role.
     pub(crate) fn reports_roles(&self) -> bool {
-        self.iter().any(|node| node.reported.role)
+        self.iter().any(|node| node.role.was_ever_reported())
     }
 
     /// Returns the leader with the highest term.
@@ -91,7 +97,7 @@ impl Cluster {
     /// Returns the leader with the highest term among `nodes`.
     pub(crate) fn leader_of(&self, nodes: NodeSet) -> Option<NodeId> {
         let leaders = self.iter().filter(|node| node.is_leader() && nodes.contains(node.id));
-        leaders.max_by_key(|node| node.term).map(|node| node.id)
+        leaders.max_by_key(|node| node.role.term()).map(|node| node.id)
     }
 
     /// Starts a node from the current contents of its disk.
@@ -116,14 +122,14 @@ impl Cluster {
         node.effects = effects;
         node.incarnation += 1;
         node.cause = cause;
-        if node.disk.borrow().has_injected_faults() {
+        if node.disk().has_injected_faults() {
             self[id].record_disk_faults(world, 0);
         }
         match booted {
             Ok(Ok(_)) if self.must_stay_down(world, id) => self[id].keep_down(world),
             Ok(Ok(system)) => {
                 let node = &mut self[id];
-                node.system = Some(system);
+                node.system.start(system);
                 node.lifecycle = NodeLifecycle::Up;
                 self[id].run_until_blocked(world);
             }
@@ -194,7 +200,7 @@ impl Cluster {
     fn boot(&mut self, world: &World<'_>, id: NodeId) -> (Box<dyn EffectQueue>, Booted) {
         let incarnation = self[id].incarnation;
         let random = world.rng.stream(StreamKey::Node { id, incarnation });
-        self[id].bounds = world.bounds();
+        self[id].system.set_bounds(world.bounds());
         let node = &self[id];
         let voters = initial_voters(world.plan);
         let learners = initial_learners(world.plan);
@@ -208,10 +214,10 @@ impl Cluster {
             } else {
                 StartMode::Join
             },
-            has_prior_state: node.has_prior_state,
+            has_prior_state: node.durability.has_prior_state(),
             random: Box::new(random),
         };
-        let effects = new_effects(&*self.program, &node.disk);
+        let effects = node.storage.new_effect_queue(&*self.program);
         let booted = world.call_node(id, || self.program.boot(&node.setup, boot, &*effects));
         // A forced membership applies to one start only.
         self[id].setup.0.retain(|(key, _)| *key != ConfigOverrides::MEMBERS_KEY);
@@ -223,14 +229,15 @@ impl Cluster {
     /// Up to `budget.silent-loss` such nodes may rejoin the cluster. A node that is allowed to
     /// rejoin counts toward that limit.
     fn must_stay_down(&mut self, world: &World<'_>, id: NodeId) -> bool {
-        let spent = self.iter().filter(|node| node.allows_silent_loss).count() as u64;
-        let budget = world.scenario().budget.silent_loss;
-        let node = &mut self[id];
-        if !node.disk.borrow().has_silent_data_loss() {
+        if !self[id].disk().has_silent_data_loss() {
             return false;
         }
-        node.allows_silent_loss |= spent < budget;
-        !node.allows_silent_loss
+
+        let spent = self.iter().filter(|node| node.durability.allows_silent_loss()).count() as u64;
+        if spent < world.scenario().budget.silent_loss {
+            self[id].durability.allow_silent_loss();
+        }
+        !self[id].durability.allows_silent_loss()
     }
 
     /// Returns `true` if the system exposes its log's index range and entries. This lets the final
@@ -242,7 +249,7 @@ impl Cluster {
         };
         let mut logs = self.iter().filter_map(|node| Some((node, last(node)?))).peekable();
         let is_hidden =
-            logs.peek().is_some() && !logs.any(|(node, index)| node.entry(index).is_some());
+            logs.peek().is_some() && !logs.any(|(node, index)| node.system.entry(index).is_some());
         !is_hidden
             && self.iter().filter_map(SimNode::status).all(|status| status.last_index.is_some())
     }
@@ -254,7 +261,7 @@ impl Cluster {
             let node = &mut self[id];
             node.clear();
             node.lifecycle = NodeLifecycle::Down;
-            node.lose_power(world, None);
+            node.storage.lose_power(world, None);
             let found = Box::new(self.read_disk(world, id));
             world.record(Event::NO_CAUSE, EventKind::DiskContents { node: id, found });
         }
@@ -276,7 +283,7 @@ impl Cluster {
         };
         let node = &mut self[id];
         let mut found = DiskContents::default();
-        node.system = Some(system);
+        node.system.start(system);
         while let Some(effect) = effects.pop() {
             if let Effect::RaftEvent(event) = &effect
                 && node.enforce(world, world.bounds().raft_event(event)).is_break()
@@ -309,9 +316,10 @@ impl Cluster {
         }
         let last = node.status().and_then(|status| status.last_index).unwrap_or(0);
         let mut kept = found.first_index..=last;
-        found.first_index = kept.find(|&index| node.entry(index).is_some()).unwrap_or(last + 1);
+        found.first_index =
+            kept.find(|&index| node.system.entry(index).is_some()).unwrap_or(last + 1);
         found.entries = (found.first_index..=last)
-            .map_while(|index| node.entry(index))
+            .map_while(|index| node.system.entry(index))
             .map(|mark| (mark.term, mark.digest))
             .collect();
         node.report_query_failure(world);

@@ -339,7 +339,7 @@ impl<'a> Simulator<'a> {
     /// indicates a leak or missing backpressure.
     fn memory_limit_failure(&self) -> Option<Violation> {
         self.cluster.iter().find_map(|node| {
-            let tables = node.query(|system| system.memory_usage())?;
+            let tables = node.system.query(|system| system.memory_usage())?;
             let max = |table: &MemoryUsage| match table.limit {
                 MemoryLimit::Fixed(max) => max,
                 MemoryLimit::PendingRequests => node.unanswered.len() as u64,

@@ -25,7 +25,7 @@ pub(super) struct QueuedInput {
 
 /// The inputs that wait while a node is blocked or paused.
 #[derive(Default)]
-pub(crate) struct Mailbox {
+pub(super) struct Mailbox {
     inputs: VecDeque<QueuedInput>,
     /// The number of inputs that are yet to be delivered one at a time.
     backlog: usize,
@@ -78,7 +78,7 @@ impl Mailbox {
     }
 
     /// Defers the receive events of arriving messages until [`Mailbox::record_receipts`].
-    pub(crate) fn defer_receipts(&mut self) {
+    pub(super) fn defer_receipts(&mut self) {
         self.defers_receipts = true;
     }
 

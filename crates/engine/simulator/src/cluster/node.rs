@@ -26,31 +26,35 @@
 //! The disk and the clock survive a restart. Scheduled events carry the node's incarnation number,
 //! so events for an earlier incarnation are ignored.
 
-use std::cell::{OnceCell, Ref, RefCell, RefMut};
+use std::cell::{Ref, RefMut};
 use std::ops::ControlFlow;
-use std::rc::Rc;
 
 use squall_checker::liveness::Liveness;
-use squall_environment::{Disk, NetworkOptions, PowerLossReport, RngStream, SharedDisk, StreamKey};
+use squall_environment::{Disk, NetworkOptions, PowerLossReport, RngStream, StreamKey};
 use squall_history::OpId;
 use squall_scenario::{CrashMode, EffectClass, EffectStage};
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    ConfigOverrides, CrashModel, DiskError, DiskFailure, DiskFault, Effect, EffectKind,
-    EntryFingerprint, FileEffect, Halt, HaltReason, Input, Nanos, NodeId, NodeStatus, RaftEvent,
-    RaftEventKind, Refusal, Reply, Request, RequestId, Role, Timer,
+    ConfigOverrides, DiskFailure, DiskFault, Effect, EffectKind, FileEffect, Halt, HaltReason,
+    Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind, Refusal, Reply, Request, RequestId,
+    Role, Timer,
 };
 use squall_trace::text::format_duration;
 use squall_trace::{CrashKind, Event, EventKind, FaultId, Violation};
 
 use crate::cluster::clock::Clock;
 use crate::cluster::crashes::{ArmedCrash, PendingCrashes, Stopping, is_in_class};
+use crate::cluster::durability::Durability;
+use crate::cluster::foreground::Foreground;
+use crate::cluster::hosted::{HostedSystem, QueryFailure};
 use crate::cluster::mailbox::{Mailbox, QueuedInput};
+use crate::cluster::role::ReportedRole;
+use crate::cluster::storage::Storage;
 use crate::cluster::submissions::{SubmissionStep, Submissions};
 use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS, Timers};
-use crate::erased::{EffectQueue, Instance, Message, Program};
+use crate::erased::{EffectQueue, Message, Program};
 use crate::operator::OPERATOR;
 use crate::plan;
 use crate::protocol::{self, Bounds, PathChecker, ProtocolError, ResponseKind};
@@ -95,12 +99,6 @@ pub(crate) struct OpenRequest {
     needs: ResponseKind,
 }
 
-/// A panic or an invalid result from one of the system's read-only methods, such as `status`.
-enum QueryFailure {
-    Panic(Panic),
-    Protocol(ProtocolError),
-}
-
 /// The lifecycle state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NodeLifecycle {
@@ -117,13 +115,6 @@ pub(crate) enum NodeLifecycle {
     Halted,
 }
 
-/// A `bit-rot` fault, with the incarnation of the node that it has hit.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Damage {
-    pub(crate) fault: FaultId,
-    pub(crate) incarnation: u64,
-}
-
 /// A simulated machine: its disk, its clock and, while it is running, an instance of the system
 /// under test.
 pub(crate) struct SimNode {
@@ -131,151 +122,77 @@ pub(crate) struct SimNode {
     pub(crate) lifecycle: NodeLifecycle,
     /// The time at which the node is due to restart, if it is down.
     pub(crate) down_until: Nanos,
-    /// The number of starts so far.
-    pub(crate) incarnation: u64,
-    pub(super) system: Option<Box<dyn Instance>>,
-    pub(super) effects: Box<dyn EffectQueue>,
-    pub(super) disk: Rc<RefCell<Disk>>,
-    /// Whether the node must refuse to start from an empty disk, because it has sent a message or
-    /// reply, or because a wipe has erased its durable term.
-    pub(super) has_prior_state: bool,
-    /// Whether the node has persisted or recovered a nonzero term on its current disk.
-    has_durable_term: bool,
-    /// The end time of the current disk stall, and the fault that caused it.
-    pub(crate) stall: (Nanos, FaultId),
-    /// Whether a probe has made the disk stall permanent.
-    is_hung: bool,
-    /// The time at which the latest disk operation completes.
-    pub(crate) busy_until: Nanos,
-    /// Whether a fault may have destroyed durable data on this node. Such nodes count toward
-    /// `budget.data-loss`.
-    pub(crate) may_have_lost_data: bool,
     /// Whether a fault has permanently destroyed the node, as opposed to the node halting by
     /// itself.
     pub(crate) is_destroyed: bool,
-    /// Whether the node may rejoin the cluster after silently losing durable data. Such nodes count
-    /// toward `budget.silent-loss`.
-    pub(super) allows_silent_loss: bool,
-    /// The bit rot that the node's server has not read yet.
-    pub(crate) unread_damage: Vec<Damage>,
-    pub(crate) mailbox: Mailbox,
-    /// The requests that the node has accepted but not answered.
-    pub(crate) unanswered: Vec<OpenRequest>,
-    /// The first failure of a [read-only call](Self::query) into the system that has not been
-    /// recorded yet.
-    query_failure: OnceCell<QueryFailure>,
-    /// The valid range of node IDs and log indexes as of the node's latest turn, used to validate
-    /// its status.
-    pub(super) bounds: Bounds,
-    paths: PathChecker,
-    /// Whether the node is blocked on an effect and cannot take inputs.
-    busy: bool,
-    /// The blocking disk operation in flight.
-    current: Option<Effect<Message>>,
-    /// The asynchronous disk operations in flight.
-    submissions: Submissions,
-    /// The accumulated latency of buffered writes and CPU work. It must elapse before the node's
-    /// next send, reply or sync.
-    pending_latency: Nanos,
-    timers: Timers,
-    pub(crate) crashes: PendingCrashes,
-    /// The ID of the fault that has paused the process, or 0 if it isn't paused.
-    pub(crate) paused_by: u32,
-    /// The ID of the fault that keeps the node's timers from firing, or 0 if there is none.
-    pub(crate) timers_stalled_by: u32,
-    /// The machine's clock, which keeps its offset across restarts.
-    pub(crate) clock: Clock,
+    /// The number of starts so far.
+    pub(crate) incarnation: u64,
     /// The settings overridden by the last `restart` fault.
     pub(crate) setup: ConfigOverrides,
     /// The sequence number of the event that caused the queued effects.
     pub(super) cause: u64,
-    /// The role that the node most recently reported.
-    role: Role,
-    pub(super) term: u64,
-    pub(super) reported: ReportedInfo,
-}
 
-/// Tracks which kinds of information a node has reported, so that checks can be skipped when the
-/// information they need is missing.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ReportedInfo {
-    /// Whether the node has emitted a role event since its last start. Until then, the simulator
-    /// reads the role from the node's status, because a node may restart as leader.
-    role_events: bool,
-    /// Whether the node has ever revealed its role, through an event or its status.
-    pub(super) role: bool,
+    // The process, which `clear` destroys.
+    pub(crate) system: HostedSystem,
+    pub(super) effects: Box<dyn EffectQueue>,
+    pub(super) mailbox: Mailbox,
+    /// The requests that the node has accepted but not answered.
+    pub(crate) unanswered: Vec<OpenRequest>,
+    foreground: Foreground,
+    submissions: Submissions,
+    /// The time at which the latest disk operation completes.
+    pub(crate) busy_until: Nanos,
+    pub(crate) timers: Timers,
+    pub(super) role: ReportedRole,
+    /// The fault that has paused the process.
+    paused_by: Option<FaultId>,
+
+    // The machine, which outlasts the process.
+    pub(crate) storage: Storage,
+    pub(crate) durability: Durability,
+    pub(crate) clock: Clock,
+    pub(crate) crashes: PendingCrashes,
+    paths: PathChecker,
 }
 
 impl SimNode {
     pub(super) fn new(id: NodeId, program: &dyn Program, disk: Disk, bounds: Bounds) -> Self {
-        let disk = Rc::new(RefCell::new(disk));
+        let storage = Storage::new(id, disk);
         SimNode {
             id,
             lifecycle: NodeLifecycle::New,
             down_until: 0,
-            incarnation: 0,
-            system: None,
-            effects: new_effects(program, &disk),
-            disk,
-            has_prior_state: false,
-            has_durable_term: false,
-            stall: (0, 0),
-            is_hung: false,
-            busy_until: 0,
-            may_have_lost_data: false,
             is_destroyed: false,
-            allows_silent_loss: false,
-            unread_damage: Vec::new(),
+            incarnation: 0,
+            setup: ConfigOverrides::default(),
+            cause: Event::NO_CAUSE,
+            system: HostedSystem::new(bounds),
+            effects: storage.new_effect_queue(program),
             mailbox: Mailbox::default(),
             unanswered: Vec::new(),
-            query_failure: OnceCell::new(),
-            bounds,
-            paths: PathChecker::default(),
-            busy: false,
-            current: None,
+            foreground: Foreground::default(),
             submissions: Submissions::default(),
-            pending_latency: 0,
+            busy_until: 0,
             timers: Timers::default(),
-            crashes: PendingCrashes::default(),
-            paused_by: 0,
-            timers_stalled_by: 0,
+            role: ReportedRole::default(),
+            paused_by: None,
+            storage,
+            durability: Durability::default(),
             clock: Clock::default(),
-            setup: ConfigOverrides::default(),
-            cause: squall_trace::Event::NO_CAUSE,
-            role: Role::Follower,
-            term: 0,
-            reported: ReportedInfo::default(),
+            crashes: PendingCrashes::default(),
+            paths: PathChecker::default(),
         }
-    }
-
-    /// Calls a read-only method of the system. Returns `None` if the node is not running or the
-    /// method panics. The panic is kept for [`Self::report_query_failure`].
-    #[inline]
-    pub(crate) fn query<T>(&self, method: impl FnOnce(&dyn Instance) -> T) -> Option<T> {
-        let system = self.system.as_deref()?;
-        let result = catch_panic(|| method(system));
-        result.map_err(|panic| drop(self.query_failure.set(QueryFailure::Panic(panic)))).ok()
     }
 
     /// Returns the node's status, or `None` if it is not running or its status is invalid.
     #[inline]
     pub(crate) fn status(&self) -> Option<NodeStatus> {
-        let status = self.query(|system| system.status())?;
-        if let Err(error) = self.bounds.status(&status) {
-            let _ = self.query_failure.set(QueryFailure::Protocol(error));
-            return None;
-        }
-        Some(status)
-    }
-
-    /// Returns the log entry at `index`, if the node is running and exposes it.
-    pub(super) fn entry(&self, index: u64) -> Option<EntryFingerprint> {
-        self.query(|system| system.entry(index))?
+        self.system.status()
     }
 
     /// If an earlier read-only call into the system failed, records the failure and stops the node.
     pub(crate) fn report_query_failure(&mut self, world: &mut World<'_>) {
-        match self.query_failure.take() {
+        match self.system.take_failure() {
             None => {}
             Some(QueryFailure::Panic(panic)) => self.panicked(world, panic),
             Some(QueryFailure::Protocol(error)) => self.halt(world, error.into()),
@@ -309,7 +226,11 @@ impl SimNode {
 
     /// Returns `true` if the node is running and neither blocked nor paused.
     fn is_runnable(&self) -> bool {
-        self.is_up() && !self.busy && self.paused_by == 0
+        self.is_up() && !self.foreground.is_blocked() && !self.is_paused()
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused_by.is_some()
     }
 
     /// Returns the node if it is running and has not restarted since the given incarnation, or
@@ -318,56 +239,54 @@ impl SimNode {
         (self.is_up() && self.incarnation == incarnation).then_some(self)
     }
 
-    /// Updates the cached role and term from the node's status. Does nothing if the node has
-    /// emitted a role event since its last start.
-    #[inline]
-    fn refresh_role(&mut self, world: &mut World<'_>) {
-        self.bounds = world.bounds();
-        if !self.reported.role_events {
+    /// Ends a turn of the node, and takes note of what the turn has revealed.
+    #[inline(always)]
+    fn end_turn(&mut self, world: &mut World<'_>) {
+        world.end_turn(self.cause);
+        self.storage.record_damage_reads(world, self.incarnation);
+
+        self.system.set_bounds(world.bounds());
+        if self.role.needs_status() {
             self.read_role_from_status(world);
         }
     }
 
     #[inline(never)]
     fn read_role_from_status(&mut self, world: &mut World<'_>) {
-        if let Some(status) = self.status() {
-            let previous = (self.role, self.term);
-            self.role = status.role.unwrap_or_default();
-            self.term = status.term.unwrap_or(0);
-            if let Some(role) = status.role.filter(|_| (self.role, self.term) != previous)
-                && !world.effective_plan.contract.raft_events.contains(RaftEventKind::Role)
-            {
-                let kind = EventKind::Role { node: self.id, role, term: status.term };
-                world.record(self.cause, kind);
-            }
-            self.reported.role |= status.role.is_some();
+        let Some(status) = self.status() else { return };
+        let has_changed = self.role.observe_status(&status);
+
+        // Without role events, the trace would not show the change.
+        if has_changed
+            && let Some(role) = status.role
+            && !world.effective_plan.contract.raft_events.contains(RaftEventKind::Role)
+        {
+            world.record(self.cause, EventKind::Role { node: self.id, role, term: status.term });
         }
     }
 
     pub(crate) fn is_leader(&self) -> bool {
-        self.is_up() && self.role == Role::Leader
+        self.is_up() && self.role.is_leader()
     }
 
     /// Destroys the process and all its volatile state. The disk is not affected.
     pub(super) fn clear(&mut self) {
         self.effects.clear();
         self.effects.set_batch_in_flight(false);
+
         // A killed process runs no destructors, so discard their effects and panics.
-        let _ = catch_panic(|| self.system = None);
+        self.system.kill();
         self.effects.clear();
+
         self.mailbox.clear();
         self.unanswered.clear();
-        self.timers.clear();
-        self.busy = false;
-        self.busy_until = 0;
-        self.current = None;
+        self.foreground = Foreground::default();
         self.submissions = Submissions::default();
-        self.pending_latency = 0;
+        self.busy_until = 0;
+        self.timers.clear();
+        self.role.process_ended();
+        self.paused_by = None;
         self.crashes.process_ended();
-        self.paused_by = 0;
-        self.timers_stalled_by = 0;
-        self.role = Role::Follower;
-        self.reported.role_events = false;
     }
 
     /// Handles an event that was scheduled for the node's current incarnation.
@@ -375,11 +294,13 @@ impl SimNode {
     pub(crate) fn wake(&mut self, world: &mut World<'_>, event: ScheduledNodeEvent) {
         match event {
             ScheduledNodeEvent::Timer { generation } => self.fire_timer(world, generation),
-            ScheduledNodeEvent::EffectDone if self.is_hung && self.current.is_some() => {
+            ScheduledNodeEvent::EffectDone
+                if self.storage.is_hung() && self.foreground.current().is_some() =>
+            {
                 self.schedule(world, STALLED_RETRY, event);
             }
             ScheduledNodeEvent::Submitted
-                if self.is_hung && self.submissions.current().is_some() =>
+                if self.storage.is_hung() && self.submissions.current().is_some() =>
             {
                 self.schedule(world, STALLED_RETRY, event);
             }
@@ -448,15 +369,13 @@ impl SimNode {
     ) {
         self.cause = cause;
         let now = self.clock.read(world.now());
-        let system = self.system.as_mut().expect("a running node has a system instance");
+        let system = self.system.running();
         world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
             system.handle(now, input());
             system.flush(now);
         });
-        world.end_turn(cause);
-        self.record_damage_reads(world);
-        self.refresh_role(world);
+        self.end_turn(world);
         let has_effects = !self.effects.is_empty();
         if let Some(timer) = timer
             && has_effects
@@ -490,8 +409,8 @@ impl SimNode {
                 let _ = self.wait(world, BACKLOG_GAP);
             }
         }
-        if self.paused_by != 0 {
-            world.misses_mut().confirm(self.paused_by);
+        if let Some(fault) = self.paused_by {
+            world.misses_mut().confirm(fault);
         }
     }
 
@@ -527,7 +446,7 @@ impl SimNode {
         if postponed.is_none() {
             self.timers.mailbox_drained();
         }
-        let system = self.system.as_mut().expect("a running node has a system instance");
+        let system = self.system.running();
         world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
             while let Some(QueuedInput { input, cause, .. }) = self.mailbox.pop() {
@@ -539,9 +458,7 @@ impl SimNode {
         if let Some(postponed) = postponed {
             self.mailbox.restore(postponed);
         }
-        world.end_turn(self.cause);
-        self.record_damage_reads(world);
-        self.refresh_role(world);
+        self.end_turn(world);
         let is_idle = self.effects.is_empty();
         // Don't record ticks that have no effects. They outnumber the others by hundreds to one.
         if let Some((timer, cause)) = last_timer
@@ -561,7 +478,7 @@ impl SimNode {
     /// Performs effects in order until one blocks. Returns `true` if the queue was drained.
     fn perform_effects(&mut self, world: &mut World<'_>) -> bool {
         loop {
-            if !self.is_up() || self.busy {
+            if !self.is_up() || self.foreground.is_blocked() {
                 return false;
             }
             let effect = match self.effects.pop() {
@@ -572,7 +489,7 @@ impl SimNode {
                     continue;
                 }
                 Some(Effect::Send { to, message, report })
-                    if !self.crashes.is_armed() && self.pending_latency == 0 =>
+                    if !self.crashes.is_armed() && self.foreground.pending_latency() == 0 =>
                 {
                     self.send(world, to, message, report);
                     continue;
@@ -581,7 +498,7 @@ impl SimNode {
             };
             if self.submissions.is_busy() && effect.is_disk_effect() {
                 self.effects.push_front(effect);
-                self.busy = true;
+                self.foreground.block();
                 self.submissions.mark_awaited();
                 return false;
             }
@@ -641,7 +558,7 @@ impl SimNode {
     fn perform_one(&mut self, world: &mut World<'_>, effect: Effect<Message>) -> ControlFlow<()> {
         match effect {
             Effect::RaftEvent(raft_event) => self.record_raft_event(world, raft_event),
-            Effect::Send { .. } | Effect::Reply { .. } if self.pending_latency > 0 => {
+            Effect::Send { .. } | Effect::Reply { .. } if self.foreground.pending_latency() > 0 => {
                 self.effects.push_front(effect);
                 return self.wait(world, 0);
             }
@@ -664,8 +581,8 @@ impl SimNode {
     /// Blocks the node for `latency` nanoseconds, in addition to the accumulated latency of earlier
     /// buffered writes and CPU work.
     fn wait(&mut self, world: &mut World<'_>, latency: Nanos) -> ControlFlow<()> {
-        self.busy = true;
-        let after = latency + std::mem::take(&mut self.pending_latency);
+        self.foreground.block();
+        let after = latency + self.foreground.take_latency();
         self.busy_until = self.busy_until.max(world.now() + after);
         self.schedule(world, after, ScheduledNodeEvent::EffectDone);
         ControlFlow::Break(())
@@ -677,14 +594,14 @@ impl SimNode {
         if let Some(bandwidth) = world.scenario().cluster.cpu_bandwidth
             && world.phases.ideal_timeout.is_none()
         {
-            self.pending_latency += bytes.saturating_mul(SECOND) / bandwidth;
+            self.foreground.add_latency(bytes.saturating_mul(SECOND) / bandwidth);
         }
     }
 
     /// Unblocks the node and completes the disk operation that it was waiting for, if any.
     fn effect_done(&mut self, world: &mut World<'_>) {
-        self.busy = false;
-        if let Some(effect) = self.current.take() {
+        self.foreground.unblock();
+        if let Some(effect) = self.foreground.take_current() {
             self.complete_disk(world, &effect);
         }
         self.run_until_blocked(world);
@@ -695,14 +612,9 @@ impl SimNode {
             return;
         }
         match raft_event {
-            RaftEvent::Role { role, term, .. } => {
-                self.role = role;
-                self.term = term;
-                self.reported.role_events = true;
-                self.reported.role = true;
-            }
+            RaftEvent::Role { role, term, .. } => self.role.observe_event(role, term),
             RaftEvent::Persisted { term: 1.., .. }
-            | RaftEvent::Recovered { term: Some(1..), .. } => self.has_durable_term = true,
+            | RaftEvent::Recovered { term: Some(1..), .. } => self.durability.record_durable_term(),
             _ => {}
         }
         let seq = world.record_raft_event(self.cause, self.id, raft_event);
@@ -712,22 +624,26 @@ impl SimNode {
     }
 
     fn perform_disk(&mut self, world: &mut World<'_>, effect: Effect<Message>) -> ControlFlow<()> {
+        // The operation may depend on a submitted one that has failed.
         if !is_resolved(&effect)
             && let Some(failure) = self.submissions.unreported_failure().cloned()
         {
             self.drop_effects(failure);
             return ControlFlow::Continue(());
         }
+
         if let Effect::Append { data, .. } | Effect::Write { data, .. } = &effect {
             self.charge_cpu(world, data.len() as u64);
         }
-        let pending_latency = self.pending_latency;
-        let (latency, blocks) = self.disk_latency(world, &effect, pending_latency);
-        if blocks && latency + self.pending_latency > 0 {
-            self.current = Some(effect);
-            return self.wait(world, latency);
+
+        let delay = self.foreground.pending_latency();
+        let latency = self.storage.begin(world, &effect, delay, self.cause);
+        if latency.blocks && latency.duration + delay > 0 {
+            self.foreground.set_current(effect);
+            return self.wait(world, latency.duration);
         }
-        self.pending_latency += latency;
+
+        self.foreground.add_latency(latency.duration);
         self.complete_disk(world, &effect);
         ControlFlow::Continue(())
     }
@@ -735,131 +651,17 @@ impl SimNode {
     /// Applies a disk operation whose latency has elapsed. If it fails, the remaining effects are
     /// dropped.
     fn complete_disk(&mut self, world: &mut World<'_>, effect: &Effect<Message>) {
-        let cause = self.cause;
-        if let Err(error) = self.apply_to_disk(world, effect, cause)
+        if let Err(error) = self.storage.apply(world, effect, self.cause, self.cause)
             && !is_resolved(effect)
         {
             self.drop_effects(DiskFailure::new(effect, error));
         }
     }
 
-    /// Samples the latency of a disk operation that starts `pending_latency` nanoseconds from now.
-    /// Returns the latency and whether the operation blocks the node. Syncs always block, and other
-    /// operations block only during a disk stall.
-    fn disk_latency<M>(
-        &mut self,
-        world: &mut World<'_>,
-        effect: &Effect<M>,
-        pending_latency: Nanos,
-    ) -> (Nanos, bool) {
-        let now = world.now();
-        let latency = self.disk.borrow_mut().sample_latency(effect);
-        let (until, fault) = self.stall;
-        let stalled = until.saturating_sub(now + pending_latency).max(self.is_hung.into());
-        if stalled > 0 {
-            let cause = self.cause;
-            let path = effect.path().clone();
-            let what = DiskFault::Stall;
-            world
-                .record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes: 0 });
-        }
-        // Only a node with threads can act while one of its syncs is in flight.
-        if effect.is_sync() && world.effective_plan.contract.crash_model != CrashModel::Minimal {
-            let path = effect.path().clone();
-            world.record(self.cause, EventKind::SyncStart { node: self.id, path });
-        }
-        (latency + stalled, stalled > 0 || effect.is_sync())
-    }
-
-    /// Applies an operation to the disk and records the result.
-    fn apply_to_disk<M>(
-        &mut self,
-        world: &mut World<'_>,
-        effect: &Effect<M>,
-        cause: u64,
-    ) -> Result<(), DiskError> {
-        self.disk.borrow_mut().advance(world.now());
-        self.record_write_back(world, Event::NO_CAUSE);
-        let result = self.disk.borrow_mut().perform(effect);
-        let result = self.disk.borrow_mut().record_if_error(result);
-        if self.disk.borrow().has_injected_faults() {
-            self.record_disk_faults(world, 0);
-        }
-        let bytes = result.unwrap_or(0);
-        let error = result.err();
-        let path = effect.path().clone();
-        let source = source_path(effect);
-        let values = world.values_in(effect);
-        let seq = world.record(
-            cause,
-            EventKind::Disk {
-                node: self.id,
-                act: effect.kind(),
-                path,
-                source,
-                bytes,
-                values,
-                error,
-            },
-        );
-        self.record_write_back(world, seq);
-        result.map(|_| ())
-    }
-
-    /// Records an event for each file and directory that the disk has made durable by itself.
-    #[inline(always)]
-    fn record_write_back(&mut self, world: &mut World<'_>, cause: u64) {
-        if !self.disk().has_written_back() {
-            return;
-        }
-        let paths = self.disk.borrow_mut().take_written_back();
-        for path in paths {
-            world.record(cause, EventKind::WriteBack { node: self.id, path });
-        }
-    }
-
-    /// Cuts the disk's power. `outcome` selects which unsynced changes survive, and `None` makes
-    /// the choice random.
-    pub(super) fn lose_power(
-        &mut self,
-        world: &mut World<'_>,
-        outcome: Option<u64>,
-    ) -> PowerLossReport {
-        self.disk_mut().advance(world.now());
-        let loss = match outcome {
-            Some(outcome) => self.disk_mut().simulate_power_loss_with(outcome),
-            None => self.disk_mut().simulate_power_loss(),
-        };
-        self.record_write_back(world, Event::NO_CAUSE);
-        loss
-    }
-
     /// Records a trace event for each fault that the disk has injected since the last call. Events
     /// that have no fault ID of their own are given the ID `number`.
     pub(crate) fn record_disk_faults(&mut self, world: &mut World<'_>, number: FaultId) {
-        let cause = self.cause;
-        let injected = self.disk.borrow_mut().take_injected_faults();
-        for squall_environment::InjectedDiskFault { kind: what, fault, path, bytes } in injected {
-            let fault = fault.unwrap_or(number);
-            world.record(cause, EventKind::DiskFault { node: self.id, fault, what, path, bytes });
-        }
-    }
-
-    /// Records that a server has read damaged bytes. Until it restarts, it reads an intact copy from
-    /// its page cache instead.
-    #[inline]
-    fn record_damage_reads(&mut self, world: &mut World<'_>) {
-        if !world.has_operator() {
-            return;
-        }
-        for path in self.disk.borrow_mut().take_damage_reads() {
-            let is_exposed = |damage: &mut Damage| damage.incarnation < self.incarnation;
-            let exposed: Vec<_> = self.unread_damage.extract_if(.., is_exposed).collect();
-            if !exposed.is_empty() {
-                world.record(Event::NO_CAUSE, EventKind::DamageRead { node: self.id, path });
-            }
-            exposed.iter().for_each(|damage| world.misses_mut().confirm(damage.fault));
-        }
+        self.storage.record_faults(world, number, self.cause);
     }
 
     /// Discards the effects queued behind a failed disk operation, and delivers the failure as the
@@ -910,14 +712,14 @@ impl SimNode {
             if let Some(armed) = crash.filter(|armed| !is_delayed(armed)) {
                 return self.crash_at(world, armed, &effect);
             }
-            let (latency, blocks) = self.disk_latency(world, &effect, pending_latency);
+            let latency = self.storage.begin(world, &effect, pending_latency, self.cause);
             if let Some(armed) = crash {
                 let mut stream = iteration_stream(world, armed.fault, self.id, self.incarnation);
-                let after = stream.uniform_below((pending_latency + latency).max(1));
+                let after = stream.uniform_below((pending_latency + latency.duration).max(1));
                 self.schedule(world, after, ScheduledNodeEvent::CrashDue);
             }
-            self.submissions.add_latency(latency);
-            if blocks && self.submissions.pending_latency() > 0 {
+            self.submissions.add_latency(latency.duration);
+            if latency.blocks && self.submissions.pending_latency() > 0 {
                 self.submissions.block_on(effect);
                 return self.wait_for_submission(world);
             }
@@ -925,7 +727,7 @@ impl SimNode {
         }
         self.effects.set_batch_in_flight(false);
         if self.submissions.take_awaited() {
-            self.busy = false;
+            self.foreground.unblock();
         }
     }
 
@@ -938,7 +740,8 @@ impl SimNode {
     /// Applies an asynchronous operation to the disk. If the operation fails, all pending batches
     /// of asynchronous operations fail too.
     fn complete_submitted(&mut self, world: &mut World<'_>, effect: &FileEffect) {
-        if let Err(error) = self.apply_to_disk(world, effect, self.submissions.cause()) {
+        if let Err(error) = self.storage.apply(world, effect, self.submissions.cause(), self.cause)
+        {
             self.submissions.fail(DiskFailure::new(effect, error), &mut self.mailbox);
         }
     }
@@ -968,7 +771,7 @@ impl SimNode {
         }
         let mut next = period.map(|period| self.clock.to_virtual(period));
         if let Some(after) = next
-            && self.timers_stalled_by == 0
+            && self.timers.stalled_by().is_none()
             && self.is_idle()
         {
             self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
@@ -979,10 +782,10 @@ impl SimNode {
                 Event::NO_CAUSE,
             );
         }
-        if self.timers_stalled_by > 0 {
+        if let Some(fault) = self.timers.stalled_by() {
             // During a stall, a periodic timer drops its ticks and a one-shot timer is delayed.
             next = next.or(Some(STALLED_RETRY));
-            world.misses_mut().confirm(self.timers_stalled_by);
+            world.misses_mut().confirm(fault);
         } else if self.timers.fire(generation) {
             self.mailbox.post(Input::Timer(timer), Event::NO_CAUSE);
         }
@@ -996,7 +799,7 @@ impl SimNode {
     fn crash_at<M>(&mut self, world: &mut World<'_>, armed: ArmedCrash, effect: &Effect<M>) {
         let mut next_is_immediate = false;
         if effect.is_disk_effect() {
-            let mut disk = self.disk.borrow_mut();
+            let mut disk = self.disk_mut();
             disk.advance(world.now());
             match armed.stage {
                 EffectStage::Before => {}
@@ -1023,7 +826,7 @@ impl SimNode {
     ) -> bool {
         let Some(armed) = self.crashes.count_down(effect) else { return false };
         // With pending latency, the send would have happened at a later instant.
-        let is_late = self.pending_latency > 0;
+        let is_late = self.foreground.pending_latency() > 0;
         match (armed.stage, effect) {
             (EffectStage::After, Effect::Send { to, message, .. }) => {
                 self.send(world, *to, message.duplicate(), None);
@@ -1078,14 +881,14 @@ impl SimNode {
     }
 
     fn reply(&mut self, world: &mut World<'_>, request: RequestId, reply: Reply) {
-        self.has_prior_state = true;
+        self.durability.record_output();
         self.unanswered.retain(|open| open.id != request);
         world.reply(self.id, request, reply, self.cause);
     }
 
     /// Sends a message to a peer.
     fn send(&mut self, world: &mut World<'_>, to: NodeId, message: Message, report: Option<u64>) {
-        self.has_prior_state = true;
+        self.durability.record_output();
         if let Err(error) = world.bounds().node("its message", to) {
             if to == OPERATOR && world.has_operator() {
                 return world.send_operator_message(self.id, to, message);
@@ -1172,7 +975,7 @@ impl SimNode {
         if world.scenario().net.checksum && !is_intact {
             return None;
         }
-        let system = self.system.as_ref().expect("a running node has a system instance");
+        let system = self.system.running();
         match world.call_node(self.id, || system.decode(bytes)) {
             Ok(decoded) => decoded.ok(),
             Err(panic) => {
@@ -1211,9 +1014,9 @@ impl SimNode {
         assert!(self.is_up(), "n{} is not up", self.id);
         let mut during = None;
         {
-            let mut disk = self.disk.borrow_mut();
+            let mut disk = self.storage.disk_mut();
             disk.advance(world.now());
-            if let Some(effect) = &self.current {
+            if let Some(effect) = self.foreground.current() {
                 during = Some(effect.kind());
                 disk.perform_interrupted(effect);
             } else if let Some(effect) = self.submissions.current() {
@@ -1254,7 +1057,7 @@ impl SimNode {
         self.clear();
         self.lifecycle = NodeLifecycle::Down;
         let (kind, loss) = match how {
-            CrashMode::Power => (CrashKind::Power, self.lose_power(world, outcome)),
+            CrashMode::Power => (CrashKind::Power, self.storage.lose_power(world, outcome)),
             // A stop that interrupts an effect cannot be graceful, so it counts as a kill.
             CrashMode::Kill | CrashMode::Stop => (CrashKind::Kill, PowerLossReport::default()),
         };
@@ -1402,10 +1205,18 @@ impl SimNode {
         }
     }
 
+    /// Suspends the process. If `is_gradual` is true, its backlog will arrive one input at a time.
+    pub(crate) fn pause(&mut self, fault: FaultId, is_gradual: bool) {
+        self.paused_by = Some(fault);
+        if is_gradual {
+            self.mailbox.defer_receipts();
+        }
+    }
+
     /// Resumes the process if it was suspended by `fault`.
     pub(crate) fn resume(&mut self, world: &mut World<'_>, fault: FaultId, is_gradual: bool) {
-        if self.paused_by == fault {
-            self.paused_by = 0;
+        if self.paused_by == Some(fault) {
+            self.paused_by = None;
             if is_gradual {
                 let mut stream = iteration_stream(world, fault, self.id, 0);
                 self.mailbox.make_gradual(world.scenario().net.in_order, &mut stream);
@@ -1420,38 +1231,31 @@ impl SimNode {
         let before = self.clock.read(world.now());
         self.clock.jump(world.now(), by);
         let by = self.clock.read(world.now()).wrapping_sub(before).cast_signed();
-        if let Some(system) = &mut self.system
+        if let Some(system) = self.system.get_mut()
             && let Err(panic) = world.call_node(self.id, || system.clock_jumped(by))
         {
             self.panicked(world, panic);
         }
     }
 
-    /// Lets the timers fire again if they were stalled by `fault`.
-    pub(crate) fn resume_timers(&mut self, fault: FaultId) {
-        if self.timers_stalled_by == fault {
-            self.timers_stalled_by = 0;
-        }
-    }
-
     pub(crate) fn disk(&self) -> Ref<'_, Disk> {
-        self.disk.borrow()
+        self.storage.disk()
     }
 
     pub(crate) fn disk_mut(&mut self) -> RefMut<'_, Disk> {
-        self.disk.borrow_mut()
+        self.storage.disk_mut()
     }
 
     /// Erases the node's disk. If `unnoticed` is true, the node is not told that it has lost state,
     /// so it restarts as if it were new.
     pub(crate) fn wipe(&mut self, unnoticed: bool) {
         self.disk_mut().wipe();
-        // The checks treat a durable term as binding even if the node has never sent anything.
-        self.has_prior_state |= std::mem::take(&mut self.has_durable_term);
-        if unnoticed {
-            self.has_prior_state = false;
-            self.allows_silent_loss = true;
-        }
+        self.durability.record_wipe(unnoticed);
+    }
+
+    /// Returns `true` if a fault may have destroyed durable data on this node.
+    pub(crate) fn may_have_lost_data(&self) -> bool {
+        self.durability.may_have_lost_data()
     }
 
     /// Returns `true` if a graceful stop is in progress.
@@ -1462,31 +1266,27 @@ impl SimNode {
     /// Returns `true` if the node is running on a healthy disk and is not paused, stopping or about
     /// to crash.
     pub(crate) fn is_available(&self, now: Nanos) -> bool {
-        let is_healthy =
-            !self.may_have_lost_data && self.stall.0 <= now && !self.disk().is_faulty();
-        self.is_up() && is_healthy && self.paused_by == 0 && self.crashes.is_empty()
+        let is_healthy = !self.may_have_lost_data()
+            && !self.storage.is_stalled_after(now)
+            && !self.disk().is_faulty();
+        self.is_up() && is_healthy && !self.is_paused() && self.crashes.is_empty()
     }
 
     /// Returns `true` if the node can run and has all its durable data. A node with a damaged disk
     /// may refuse its next start.
     pub(crate) fn is_intact(&self) -> bool {
-        self.lifecycle != NodeLifecycle::Halted && !self.may_have_lost_data
+        self.lifecycle != NodeLifecycle::Halted && !self.may_have_lost_data()
     }
 
     /// Returns `true` if a fault has stopped the node's process, disk or timers.
     pub(crate) fn is_suspended(&self, now: Nanos) -> bool {
-        self.paused_by != 0 || self.stall.0 > now || self.timers_stalled_by != 0
-    }
-
-    /// Returns `true` if a disk stall is active, or has lasted until this instant.
-    fn has_stalled_disk(&self, now: Nanos) -> bool {
-        self.is_hung || self.stall.1 != 0 && self.stall.0 >= now
+        self.is_paused() || self.storage.is_stalled_after(now) || self.timers.stalled_by().is_some()
     }
 
     /// Describes the active fault of the node's disk or clock, as in "has a faulty disk".
     pub(crate) fn degradation(&self, now: Nanos) -> Option<String> {
-        if self.has_stalled_disk(now) {
-            let blocking = self.current.as_ref().map(|effect| (effect.name(), effect.path()));
+        if self.storage.is_stalled_at(now) {
+            let blocking = self.foreground.current().map(|effect| (effect.name(), effect.path()));
             let submitted = self.submissions.current();
             let pending = blocking.or(submitted.map(|effect| (effect.name(), effect.path())));
             return Some(match pending {
@@ -1498,7 +1298,7 @@ impl SimNode {
         }
         let faults = [
             ("has a faulty disk", self.disk().is_faulty()),
-            ("has stalled timers", self.timers_stalled_by != 0),
+            ("has stalled timers", self.timers.stalled_by().is_some()),
             ("has a drifting clock", self.clock.fault != 0),
         ];
         faults.into_iter().find(|(_, is_active)| *is_active).map(|(text, _)| text.to_owned())
@@ -1507,24 +1307,17 @@ impl SimNode {
     /// Cancels the node's pending crashes, and makes its other faults last until they are cleared.
     pub(crate) fn freeze_faults(&mut self, now: Nanos) {
         self.crashes.cancel_all();
-        self.is_hung = self.has_stalled_disk(now);
+        self.storage.freeze_stall(now);
     }
 
     /// Ends the faults that are frozen on this node. Damage that they have already caused remains.
     pub(crate) fn clear_faults(&mut self, now: Nanos) {
-        self.is_hung = false;
         self.crashes.skip_downtime();
-        self.stall = (0, 0);
-        self.disk_mut().clear_all_faults();
-        self.paused_by = 0;
-        self.timers_stalled_by = 0;
+        self.storage.clear_faults();
+        self.paused_by = None;
+        self.timers.clear_stall();
         self.clock.drift(now, 0, 0);
     }
-}
-
-/// Creates an empty effect queue that is connected to `disk`.
-pub(super) fn new_effects(program: &dyn Program, disk: &Rc<RefCell<Disk>>) -> Box<dyn EffectQueue> {
-    program.new_queue(Rc::new(SharedDisk(Rc::clone(disk))), protocol::MAX_QUEUED_EFFECTS)
 }
 
 /// Creates the `Halt` that describes a node's panic in response to a disk error.
@@ -1532,13 +1325,6 @@ pub(super) fn disk_error_panic(Panic { place, message, .. }: Panic) -> Halt {
     let panic = squall_trace::PanicInfo { place, message };
     let detail = format!("panicked{}: {}", panic.location_suffix(), panic.message);
     Halt { reason: HaltReason::DiskFailed, detail }
-}
-
-impl Drop for SimNode {
-    fn drop(&mut self) {
-        // A panic in the system's destructor must not take the simulator with it.
-        let _ = catch_panic(|| self.system = None);
-    }
 }
 
 /// Returns `true` if the effect represents a synchronous disk call that has already returned its
@@ -1552,13 +1338,4 @@ fn iteration_stream(world: &World<'_>, fault: FaultId, id: NodeId, iteration: u6
     let mut stream = world.rng.stream(StreamKey::Target(number));
     stream.seek((id * MAX_ITERATIONS + iteration % MAX_ITERATIONS) * WORDS_PER_ITERATION);
     stream
-}
-
-/// Returns the previous path of the file that `effect` renames or links.
-fn source_path<M>(effect: &Effect<M>) -> Option<squall_system::FilePath> {
-    match effect {
-        Effect::Rename { from, .. } | Effect::Link { from, .. } => Some(from.clone()),
-        Effect::Resolved(called) => source_path(&called.effect),
-        _ => None,
-    }
 }

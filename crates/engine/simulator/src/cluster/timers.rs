@@ -4,6 +4,7 @@
 //! generation number whenever it is set, and firings with an outdated generation are ignored.
 
 use squall_system::{Nanos, Timer};
+use squall_trace::FaultId;
 
 /// A pending one-shot timer or an active periodic timer.
 struct ActiveTimer {
@@ -20,8 +21,11 @@ struct ActiveTimer {
 pub(crate) struct Timers {
     armed: Vec<ActiveTimer>,
     generation: u64,
-    /// The start of the current [`BURST_WINDOW`], and the number of firings since then.
-    burst: (Nanos, u32),
+    /// The start of the current [`BURST_WINDOW`].
+    burst_start: Nanos,
+    /// The number of firings since `burst_start`.
+    burst_firings: u32,
+    stalled_by: Option<FaultId>,
 }
 
 /// The number of firings within one [`BURST_WINDOW`] at which a node's timers are a livelock.
@@ -35,11 +39,13 @@ pub(super) const BURST_WINDOW: Nanos = 1_000_000;
 impl Timers {
     /// Counts a firing at the time `now`, and returns `true` if it reaches [`MAX_BURST_FIRINGS`].
     pub(crate) fn count_firing(&mut self, now: Nanos) -> bool {
-        if now - self.burst.0 >= BURST_WINDOW {
-            self.burst = (now, 0);
+        if now - self.burst_start >= BURST_WINDOW {
+            self.burst_start = now;
+            self.burst_firings = 0;
         }
-        self.burst.1 += 1;
-        self.burst.1 == MAX_BURST_FIRINGS
+
+        self.burst_firings += 1;
+        self.burst_firings == MAX_BURST_FIRINGS
     }
 
     /// Sets or replaces a timer, and returns its new generation.
@@ -60,9 +66,31 @@ impl Timers {
         self.armed.len()
     }
 
-    /// Cancels all timers.
+    /// Cancels all timers, and ends their stall.
     pub(crate) fn clear(&mut self) {
         self.armed.clear();
+        self.clear_stall();
+    }
+
+    /// Returns the fault that keeps the timers from firing.
+    #[inline]
+    pub(super) fn stalled_by(&self) -> Option<FaultId> {
+        self.stalled_by
+    }
+
+    /// Keeps the timers from firing, in place of any earlier stall.
+    pub(crate) fn stall(&mut self, fault: FaultId) {
+        self.stalled_by = Some(fault);
+    }
+
+    /// Lets the timers fire again if they were stalled by `fault`.
+    pub(crate) fn resume(&mut self, fault: FaultId) {
+        self.stalled_by.take_if(|stalled_by| *stalled_by == fault);
+    }
+
+    /// Lets the timers fire again, whichever fault has stalled them.
+    pub(super) fn clear_stall(&mut self) {
+        self.stalled_by = None;
     }
 
     /// Returns the timer that has the given generation number, along with its period. Returns
@@ -77,6 +105,7 @@ impl Timers {
     pub(crate) fn fire(&mut self, generation: u64) -> bool {
         let is_it = |armed: &ActiveTimer| armed.generation == generation;
         let at = self.armed.iter().position(is_it).expect("the timer is active");
+
         let is_new = !std::mem::replace(&mut self.armed[at].is_waiting, true);
         if self.armed[at].period.is_none() {
             self.armed.remove(at);

@@ -75,7 +75,7 @@ impl Inject for TickStall {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let victims = injector.require_targets(self.target, &mut injection.stream)?;
         for id in victims.iter() {
-            injector.cluster[id].timers_stalled_by = injection.number;
+            injector.cluster[id].timers.stall(injection.number);
         }
         let detail = FaultDetail::for_nodes("", victims);
         injector.fault_started(injection.number, detail);
@@ -83,7 +83,7 @@ impl Inject for TickStall {
     }
 
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
-        injector.cluster.iter_mut().for_each(|node| node.resume_timers(number));
+        injector.cluster.iter_mut().for_each(|node| node.timers.resume(number));
     }
 
     fn initial_miss_reason(&self) -> Option<MissReason> {

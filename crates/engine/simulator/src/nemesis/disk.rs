@@ -120,7 +120,7 @@ impl Injector<'_, '_> {
             DiskFaultKind::Stall => {
                 let until =
                     (self.world.now() + duration).min(self.world.scenario().limits.duration);
-                self.cluster[id].stall = (until, number);
+                self.cluster[id].storage.stall(number, until);
                 return;
             }
             DiskFaultKind::BitRot => {
@@ -129,7 +129,7 @@ impl Injector<'_, '_> {
                 if self.world.has_operator() {
                     let damage =
                         Damage { fault: number, incarnation: self.cluster[id].incarnation };
-                    self.cluster[id].unread_damage.push(damage);
+                    self.cluster[id].storage.add_damage(damage);
                     self.world.misses_mut().await_damage_read(number);
                 }
                 return;
@@ -176,7 +176,7 @@ impl Injector<'_, '_> {
         if victims.is_empty() && !matches!(target, FaultTarget::Node(_)) {
             // The budget is exhausted, so redirect the fault to a node that has already been
             // charged.
-            let up = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data);
+            let up = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data());
             victims = pick_one(up, stream).into_iter().collect();
         }
         victims
@@ -185,7 +185,7 @@ impl Injector<'_, '_> {
     /// Returns `true` if `budget.data-loss` allows this node to lose durable data. If so, the node
     /// counts toward that limit from now on.
     fn may_lose_data(&mut self, id: NodeId) -> bool {
-        let spent = self.cluster.iter().filter(|node| node.may_have_lost_data).count() as u64;
+        let spent = self.cluster.iter().filter(|node| node.may_have_lost_data()).count() as u64;
         let scenario = &self.world.scenario();
         let budget = scenario.budget.data_loss;
         let allows_majority_loss =
@@ -193,14 +193,14 @@ impl Injector<'_, '_> {
         let is_tolerated = allows_majority_loss || self.is_dispensable(id);
         let node = &mut self.cluster[id];
         if spent < budget && is_tolerated {
-            node.may_have_lost_data = true;
+            node.durability.allow_data_loss();
         }
-        node.may_have_lost_data
+        node.may_have_lost_data()
     }
 
     /// Returns the nodes, other than `id`, whose durable data is known to be intact.
     pub(super) fn intact_nodes_except(&self, id: NodeId) -> NodeSet {
-        self.cluster.ids(|node| !node.may_have_lost_data && !node.is_destroyed && node.id != id)
+        self.cluster.ids(|node| !node.may_have_lost_data() && !node.is_destroyed && node.id != id)
     }
 
     /// Returns `true` if a majority of voters would still have intact data after node `id` lost its

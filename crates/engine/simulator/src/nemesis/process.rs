@@ -124,10 +124,7 @@ impl Inject for Pause {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let victims = injector.victims(self.target, None, &mut injection.stream)?;
         for id in victims.iter() {
-            injector.cluster[id].paused_by = injection.number;
-            if self.gradual {
-                injector.cluster[id].mailbox.defer_receipts();
-            }
+            injector.cluster[id].pause(injection.number, self.gradual);
         }
         injector.fault_started(injection.number, FaultDetail::for_nodes("", victims));
         Ok(())

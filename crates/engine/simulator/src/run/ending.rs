@@ -378,7 +378,7 @@ impl Simulator<'_> {
                 || own.leader.is_none_or(|known| known == leader);
             let message = match own.applied.zip(status.applied) {
                 // A node that lost durable data is right to stay down.
-                _ if !node.is_up() && (node.may_have_lost_data || node.is_destroyed) => {
+                _ if !node.is_up() && (node.may_have_lost_data() || node.is_destroyed) => {
                     return None;
                 }
                 _ if !node.is_up() => format!("n{id} is down"),

@@ -335,7 +335,7 @@ impl Simulator<'_> {
         let is_open = |a, b| a == b || works(a, b) && works(b, a);
         let nodes = self.cluster.ids(|node| {
             !matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Halted)
-                && node.paused_by == 0
+                && !node.is_paused()
                 && node.degradation(now).is_none()
         });
         largest_connected_set(nodes, self.world.checker().membership(), is_open)
@@ -506,7 +506,7 @@ impl Simulator<'_> {
         let healed = self.world.phases.healed;
         self.cluster.ids(|node| {
             node.is_up()
-                && node.paused_by == 0
+                && !node.is_paused()
                 && !healed.contains(node.id)
                 && self.blocked_links(node.id) < 2 * healed.len()
         })

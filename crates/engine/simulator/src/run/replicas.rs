@@ -184,7 +184,7 @@ impl Simulator<'_> {
 
     fn start_round(&mut self) {
         // A server with damaged files need not respond, but must not return wrong data.
-        let damaged = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data);
+        let damaged = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data());
         let damaged = if self.world.has_operator() { damaged } else { NodeSet::EMPTY };
         let replicas = self.replicas().union(damaged.intersection(self.members()));
         let Some(state) = &mut self.replica_reads else { return };
@@ -214,7 +214,7 @@ impl Simulator<'_> {
         let Some(state) = &mut self.replica_reads else { return };
         for result in self.clients.iter_mut().flat_map(Client::take_replica_results) {
             let ReplicaRead { node, op } = result.read;
-            if self.cluster[node].may_have_lost_data {
+            if self.cluster[node].may_have_lost_data() {
                 continue;
             }
             if result.is_redirected {

@@ -1,0 +1,242 @@
+//! A node's disk, as the rest of the simulation sees it.
+//!
+//! [`Disk`] models files, latencies and errors, but knows nothing about the trace. [`Storage`]
+//! records what the disk does as events, and adds the stalls that faults and probes impose.
+
+use std::cell::{Ref, RefCell, RefMut};
+use std::rc::Rc;
+
+use squall_environment::{Disk, InjectedDiskFault, PowerLossReport, SharedDisk};
+use squall_system::{CrashModel, DiskError, DiskFault, Effect, FilePath, Nanos, NodeId};
+use squall_trace::{Event, EventKind, FaultId};
+
+use crate::erased::{EffectQueue, Program};
+use crate::protocol;
+use crate::world::World;
+
+/// The disk of one node, with the state of its `stall` and `bit-rot` faults. It survives restarts.
+pub(crate) struct Storage {
+    node: NodeId,
+    /// The disk, which the node's effect queue shares for synchronous calls.
+    disk: Rc<RefCell<Disk>>,
+    /// The latest stall, which may have ended.
+    stall: Option<Stall>,
+    /// The bit rot that the node's server has not read yet.
+    unread_damage: Vec<Damage>,
+}
+
+/// A `stall` fault, during which no disk operation completes.
+#[derive(Clone, Copy)]
+struct Stall {
+    fault: FaultId,
+    until: Nanos,
+    /// Whether a probe has made the stall permanent.
+    is_permanent: bool,
+}
+
+/// A `bit-rot` fault, with the incarnation of the node that it has hit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Damage {
+    pub(crate) fault: FaultId,
+    pub(crate) incarnation: u64,
+}
+
+/// The time that a disk operation takes.
+pub(super) struct Latency {
+    pub(super) duration: Nanos,
+    /// Whether the caller has to wait. Syncs always block, and other operations block only during a
+    /// stall.
+    pub(super) blocks: bool,
+}
+
+impl Storage {
+    pub(super) fn new(node: NodeId, disk: Disk) -> Self {
+        Storage { node, disk: Rc::new(RefCell::new(disk)), stall: None, unread_damage: Vec::new() }
+    }
+
+    #[inline]
+    pub(super) fn disk(&self) -> Ref<'_, Disk> {
+        self.disk.borrow()
+    }
+
+    #[inline]
+    pub(super) fn disk_mut(&mut self) -> RefMut<'_, Disk> {
+        self.disk.borrow_mut()
+    }
+
+    /// Creates an empty effect queue that is connected to the disk.
+    pub(super) fn new_effect_queue(&self, program: &dyn Program) -> Box<dyn EffectQueue> {
+        program.new_queue(Rc::new(SharedDisk(Rc::clone(&self.disk))), protocol::MAX_QUEUED_EFFECTS)
+    }
+
+    /// Samples the latency of an operation that starts `delay` nanoseconds from now.
+    pub(super) fn begin<M>(
+        &mut self,
+        world: &mut World<'_>,
+        effect: &Effect<M>,
+        delay: Nanos,
+        cause: u64,
+    ) -> Latency {
+        let node = self.node;
+        let sampled = self.disk_mut().sample_latency(effect);
+
+        let mut stalled = 0;
+        if let Some(Stall { fault, until, is_permanent }) = self.stall {
+            // A permanent stall holds up operations even after its planned end.
+            stalled = until.saturating_sub(world.now() + delay).max(is_permanent.into());
+            if stalled > 0 {
+                let path = effect.path().clone();
+                let what = DiskFault::Stall;
+                world.record(cause, EventKind::DiskFault { node, fault, what, path, bytes: 0 });
+            }
+        }
+
+        // Only a node with threads can act while one of its syncs is in flight.
+        if effect.is_sync() && world.effective_plan.contract.crash_model != CrashModel::Minimal {
+            world.record(cause, EventKind::SyncStart { node, path: effect.path().clone() });
+        }
+
+        Latency { duration: sampled + stalled, blocks: stalled > 0 || effect.is_sync() }
+    }
+
+    /// Applies an operation to the disk and records the result. `cause` is the event that caused
+    /// the operation, and `fault_cause` the one to cite for the faults that the disk injects.
+    pub(super) fn apply<M>(
+        &mut self,
+        world: &mut World<'_>,
+        effect: &Effect<M>,
+        cause: u64,
+        fault_cause: u64,
+    ) -> Result<(), DiskError> {
+        self.disk_mut().advance(world.now());
+        self.record_write_back(world, Event::NO_CAUSE);
+
+        let result = self.disk_mut().perform(effect);
+        let result = self.disk_mut().record_if_error(result);
+        if self.disk().has_injected_faults() {
+            self.record_faults(world, 0, fault_cause);
+        }
+
+        let event = EventKind::Disk {
+            node: self.node,
+            act: effect.kind(),
+            path: effect.path().clone(),
+            source: source_path(effect),
+            bytes: result.unwrap_or(0),
+            values: world.values_in(effect),
+            error: result.err(),
+        };
+        let seq = world.record(cause, event);
+        self.record_write_back(world, seq);
+
+        result.map(|_| ())
+    }
+
+    /// Records an event for each file and directory that the disk has made durable by itself.
+    #[inline(always)]
+    fn record_write_back(&mut self, world: &mut World<'_>, cause: u64) {
+        if !self.disk().has_written_back() {
+            return;
+        }
+
+        let paths = self.disk_mut().take_written_back();
+        for path in paths {
+            world.record(cause, EventKind::WriteBack { node: self.node, path });
+        }
+    }
+
+    /// Cuts the disk's power. `outcome` selects which unsynced changes survive, and `None` makes
+    /// the choice random.
+    pub(super) fn lose_power(
+        &mut self,
+        world: &mut World<'_>,
+        outcome: Option<u64>,
+    ) -> PowerLossReport {
+        self.disk_mut().advance(world.now());
+        let loss = match outcome {
+            Some(outcome) => self.disk_mut().simulate_power_loss_with(outcome),
+            None => self.disk_mut().simulate_power_loss(),
+        };
+
+        self.record_write_back(world, Event::NO_CAUSE);
+        loss
+    }
+
+    /// Records a trace event for each fault that the disk has injected since the last call. Events
+    /// that have no fault ID of their own are given the ID `number`.
+    pub(super) fn record_faults(&mut self, world: &mut World<'_>, number: FaultId, cause: u64) {
+        let injected = self.disk_mut().take_injected_faults();
+        for InjectedDiskFault { kind: what, fault, path, bytes } in injected {
+            let fault = fault.unwrap_or(number);
+            world.record(cause, EventKind::DiskFault { node: self.node, fault, what, path, bytes });
+        }
+    }
+
+    /// Remembers bit rot until the node's server reads it.
+    pub(crate) fn add_damage(&mut self, damage: Damage) {
+        self.unread_damage.push(damage);
+    }
+
+    /// Records that a server, in the given incarnation, has read damaged bytes. Until it restarts,
+    /// it reads an intact copy from its page cache instead.
+    #[inline]
+    pub(super) fn record_damage_reads(&mut self, world: &mut World<'_>, incarnation: u64) {
+        if !world.has_operator() {
+            return;
+        }
+
+        for path in self.disk.borrow_mut().take_damage_reads() {
+            let is_exposed = |damage: &mut Damage| damage.incarnation < incarnation;
+            let exposed: Vec<_> = self.unread_damage.extract_if(.., is_exposed).collect();
+            if !exposed.is_empty() {
+                world.record(Event::NO_CAUSE, EventKind::DamageRead { node: self.node, path });
+            }
+            for damage in exposed {
+                world.misses_mut().confirm(damage.fault);
+            }
+        }
+    }
+
+    /// Holds up all operations until the time `until`, in place of any earlier stall.
+    pub(crate) fn stall(&mut self, fault: FaultId, until: Nanos) {
+        self.stall = Some(Stall { fault, until, is_permanent: false });
+    }
+
+    /// Returns `true` if a stall is planned to last beyond the time `now`.
+    pub(super) fn is_stalled_after(&self, now: Nanos) -> bool {
+        self.stall.is_some_and(|stall| stall.until > now)
+    }
+
+    /// Returns `true` if a stall is active, or has lasted until this instant.
+    pub(super) fn is_stalled_at(&self, now: Nanos) -> bool {
+        self.stall.is_some_and(|stall| stall.is_permanent || stall.until >= now)
+    }
+
+    /// Returns `true` if a probe has made a stall permanent.
+    #[inline]
+    pub(super) fn is_hung(&self) -> bool {
+        self.stall.is_some_and(|stall| stall.is_permanent)
+    }
+
+    /// Makes the active stall, if there is one, last until [`Storage::clear_faults`].
+    pub(super) fn freeze_stall(&mut self, now: Nanos) {
+        if let Some(stall) = &mut self.stall {
+            stall.is_permanent |= stall.until >= now;
+        }
+    }
+
+    /// Ends all faults. Damage that they have already caused remains.
+    pub(super) fn clear_faults(&mut self) {
+        self.stall = None;
+        self.disk_mut().clear_all_faults();
+    }
+}
+
+/// Returns the previous path of the file that `effect` renames or links.
+fn source_path<M>(effect: &Effect<M>) -> Option<FilePath> {
+    match effect {
+        Effect::Rename { from, .. } | Effect::Link { from, .. } => Some(from.clone()),
+        Effect::Resolved(called) => source_path(&called.effect),
+        _ => None,
+    }
+}
