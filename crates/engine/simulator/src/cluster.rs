@@ -20,15 +20,13 @@ use squall_environment::{Disk, StreamKey};
 use squall_system::options::OptionValue;
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    BootContext, ConfigOverrides, Effect, Halt, HaltReason, NodeId, NodeSet, NodeStatus, RaftEvent,
-    StartMode,
+    BootContext, ConfigOverrides, Effect, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, StartMode,
 };
 use squall_trace::{DiskContents, DropReason, Event, EventKind, FaultId, MessageId};
 
 use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::operator::Operator;
-use crate::world::{Arrival, ScheduledEvent, World, initial_learners, initial_voters};
-use node::RECALL_INTERVAL;
+use crate::world::{Arrival, World, initial_learners, initial_voters};
 
 pub(crate) use crashes::{ArmedCrash, CrashLoopState};
 pub(crate) use node::{NodeLifecycle, SimNode};
@@ -107,31 +105,38 @@ impl Cluster {
             // The run is over, and starting a broken program can take as long as its timeout.
             return;
         }
+
         if let Some(OptionValue::Int(bits)) = self[id].setup.get(ConfigOverrides::MEMBERS_KEY) {
             self.abandon_non_members(world, NodeSet::from_bits(bits));
         }
+
         world.end_downtime(cause, id);
         let incarnation = self[id].incarnation;
         let reports = world.effective_plan.contract.raft_events;
         let cause = world.record(cause, EventKind::Start { node: id, incarnation, reports });
+
+        // A disk error that an earlier process received doesn't excuse an exit of this one.
         self[id].disk_mut().take_error_flag();
+
         world.begin_turn(id);
         let (effects, booted) = self.boot(world, id);
         world.end_turn(cause);
+
         let node = &mut self[id];
         node.effects = effects;
         node.incarnation += 1;
         node.cause = cause;
         if node.disk().has_injected_faults() {
-            self[id].record_disk_faults(world, 0);
+            node.record_disk_faults(world, 0);
         }
+
         match booted {
             Ok(Ok(_)) if self.must_stay_down(world, id) => self[id].keep_down(world),
             Ok(Ok(system)) => {
                 let node = &mut self[id];
                 node.system.start(system);
                 node.lifecycle = NodeLifecycle::Up;
-                self[id].run_until_blocked(world);
+                node.run_until_blocked(world);
             }
             Ok(Err(halt)) => self[id].halt(world, halt),
             Err(panic) if self[id].may_stop_on_disk_error(world) => {
@@ -181,6 +186,7 @@ impl Cluster {
         if node.lifecycle != NodeLifecycle::Removed || node.incarnation != incarnation {
             return;
         }
+
         let is_member = self.iter().any(|node| {
             let status = self.status(node.id);
             status.voters.union(status.outgoing).union(status.learners).contains(id)
@@ -189,38 +195,38 @@ impl Cluster {
             let cause = self[id].cause;
             self.start(world, id, cause);
         } else {
-            world.schedule(
-                world.now() + RECALL_INTERVAL,
-                ScheduledEvent::Recall { node: id, incarnation },
-            );
+            self[id].schedule_recall(world);
         }
     }
 
     /// Boots a node, and returns the effects it queued along with the result.
     fn boot(&mut self, world: &World<'_>, id: NodeId) -> (Box<dyn EffectQueue>, Booted) {
-        let incarnation = self[id].incarnation;
-        let random = world.rng.stream(StreamKey::Node { id, incarnation });
         self[id].system.set_bounds(world.bounds());
-        let node = &self[id];
+
         let voters = initial_voters(world.plan);
         let learners = initial_learners(world.plan);
-        let is_initial_member = voters.union(learners).contains(id);
+        let start = if voters.union(learners).contains(id) {
+            StartMode::Bootstrap { voters, learners }
+        } else {
+            StartMode::Join
+        };
+
+        let node = &self[id];
+        let incarnation = node.incarnation;
         let boot = BootContext {
             id,
             incarnation,
             now: node.clock.read(world.now()),
-            start: if is_initial_member {
-                StartMode::Bootstrap { voters, learners }
-            } else {
-                StartMode::Join
-            },
+            start,
             has_prior_state: node.durability.has_prior_state(),
-            random: Box::new(random),
+            random: Box::new(world.rng.stream(StreamKey::Node { id, incarnation })),
         };
         let effects = node.storage.new_effect_queue(&*self.program);
         let booted = world.call_node(id, || self.program.boot(&node.setup, boot, &*effects));
+
         // A forced membership applies to one start only.
         self[id].setup.0.retain(|(key, _)| *key != ConfigOverrides::MEMBERS_KEY);
+
         (effects, booted)
     }
 
@@ -247,9 +253,11 @@ impl Cluster {
             let status = node.status()?;
             status.last_index.filter(|last| *last >= status.first_index.unwrap_or(1).max(1))
         };
+
         let mut logs = self.iter().filter_map(|node| Some((node, last(node)?))).peekable();
         let is_hidden =
             logs.peek().is_some() && !logs.any(|(node, index)| node.system.entry(index).is_some());
+
         !is_hidden
             && self.iter().filter_map(SimNode::status).all(|status| status.last_index.is_some())
     }
@@ -262,34 +270,38 @@ impl Cluster {
             node.clear();
             node.lifecycle = NodeLifecycle::Down;
             node.storage.lose_power(world, None);
+
             let found = Box::new(self.read_disk(world, id));
             world.record(Event::NO_CAUSE, EventKind::DiskContents { node: id, found });
         }
     }
 
+    /// Runs a node's recovery, and returns the state that it finds on the disk.
     fn read_disk(&mut self, world: &mut World<'_>, id: NodeId) -> DiskContents {
         let refused = |reason| DiskContents { refused: Some(reason), ..DiskContents::default() };
         let (effects, booted) = self.boot(world, id);
         let system = match booted {
             Ok(Ok(system)) => system,
-            Ok(Err(halt))
-                if halt.reason.is_loss_of_control() || halt.reason == HaltReason::Unsupported =>
-            {
+            Ok(Err(halt)) if node::ends_run(halt.reason) => {
                 self[id].halt(world, halt.clone());
                 return refused(halt.detail);
             }
             Ok(Err(halt)) => return refused(halt.detail),
             Err(panic) => return refused(panic.message),
         };
+
         let node = &mut self[id];
         let mut found = DiskContents::default();
         node.system.start(system);
+
+        // The recovery's effects are only inspected, not performed.
         while let Some(effect) = effects.pop() {
             if let Effect::RaftEvent(event) = &effect
                 && node.enforce(world, world.bounds().raft_event(event)).is_break()
             {
                 return refused("recovery reported an invalid Raft event".to_owned());
             }
+
             match effect {
                 Effect::RaftEvent(RaftEvent::Recovered {
                     term,
@@ -314,6 +326,7 @@ impl Cluster {
                 _ => {}
             }
         }
+
         let last = node.status().and_then(|status| status.last_index).unwrap_or(0);
         let mut kept = found.first_index..=last;
         found.first_index =
@@ -322,6 +335,7 @@ impl Cluster {
             .map_while(|index| node.system.entry(index))
             .map(|mark| (mark.term, mark.digest))
             .collect();
+
         node.report_query_failure(world);
         node.clear();
         found
@@ -330,22 +344,26 @@ impl Cluster {
     /// Delivers a message to its receiver. The message is held back or dropped instead if its link
     /// is clogged or cut, the receiver is down or overloaded, or corruption is detected.
     pub(crate) fn deliver(&mut self, world: &mut World<'_>, mut arrival: Arrival) {
+        let MessageId { from, to, .. } = arrival.message;
+        let may_lose = world.effective_plan.contract.link.loss;
+
         if world.apply_holds(&arrival) {
             return world.transport.hold(arrival);
         }
-        let MessageId { from, to, .. } = arrival.message;
-        let may_lose = world.effective_plan.contract.link.loss;
+
         world.confirm_network_faults(from, to, None);
         if world.transport.is_delivery_blocked(from, to) {
             return world.transport.hold(arrival);
         }
         if let Some(fault) = world.transport.cut_by(from, to) {
+            // For a system that requires lossless links, a partition only delays messages.
             match may_lose {
                 true => self.drop_message(world, &arrival, DropReason::Partition, fault),
                 false => world.transport.hold(arrival),
             }
             return;
         }
+
         if !self[to].is_up() {
             self.drop_message(world, &arrival, DropReason::Down, 0);
             return self[from].notify_link_state(world, to, false, arrival.cause);
@@ -359,13 +377,23 @@ impl Cluster {
         if may_lose && self[to].is_full(world) {
             return self.drop_message(world, &arrival, DropReason::Queue, 0);
         }
+
+        self.hand_over(world, arrival);
+    }
+
+    /// Passes a message that has survived the network to its receiver, and notifies its sender.
+    #[inline(always)]
+    fn hand_over(&mut self, world: &mut World<'_>, arrival: Arrival) {
+        let MessageId { from, to, .. } = arrival.message;
         let is_deferred = self[to].mailbox.defers_receipts();
         let cause = match is_deferred {
             true => arrival.cause,
             false => world.receive(arrival.receipt(), arrival.cause),
         };
+
         self[from].report_delivery(world, to, arrival.report, true, cause);
         self[from].notify_link_state(world, to, true, cause);
+
         let receiver = &mut self[to];
         if world.scenario().cluster.cpu_bandwidth.is_some() {
             match catch_panic(|| arrival.body.summary()) {
@@ -373,6 +401,7 @@ impl Cluster {
                 Err(panic) => return receiver.panicked(world, panic),
             }
         }
+
         match is_deferred {
             true => receiver.defer_message(world, arrival),
             false => receiver.handle_message(world, from, arrival.body, cause),

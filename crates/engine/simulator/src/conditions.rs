@@ -78,6 +78,7 @@ impl TriggeringEvent {
             },
             _ => (about.node, None),
         };
+
         let sent = about.message.filter(|_| matches!(event.kind, EventKind::Send { .. }));
         TriggeringEvent { seq: event.seq, subject, peer, sent }
     }
@@ -114,6 +115,7 @@ impl Conditions {
             }
             Trigger::Coverage(point) => before = coverage.hit_count(*point),
         }
+
         self.waiting.push(PendingTrigger { action, when, prefilter, from, seen: 0, before });
     }
 
@@ -131,6 +133,7 @@ impl Conditions {
         let hits = coverage.total_hits();
         let has_new_hits = std::mem::replace(&mut self.hits, hits) != hits;
         let may_match = self.prefilter.may_match(&event.kind);
+
         let is_affected = |waiting: &PendingTrigger| match &waiting.when.trigger {
             Trigger::Event(query) => may_match && waiting.matches(query, event),
             Trigger::Coverage(point) => coverage.hit_count(*point) != waiting.before + waiting.seen,
@@ -143,6 +146,7 @@ impl Conditions {
     #[cold]
     fn count(&mut self, event: &Event, coverage: &CoverageTracker) {
         let Conditions { waiting, triggered, causes, .. } = self;
+
         // The conditions that this event has triggered and whose later repetitions must observe a
         // cooldown.
         let mut spaced: Vec<TriggerCondition> = Vec::new();
@@ -152,6 +156,7 @@ impl Conditions {
                 waiting.from = waiting.from.max(event.at + cooldown);
                 waiting.seen = 0;
             }
+
             let counts = event.at >= waiting.from;
             match trigger {
                 Trigger::Event(query) => waiting.seen += u32::from(waiting.matches(query, event)),
@@ -163,6 +168,7 @@ impl Conditions {
             if waiting.seen < *nth {
                 return true;
             }
+
             triggered.push_back(Triggered { action: waiting.action, after: *after });
             causes.push((waiting.action, TriggeringEvent::new(event)));
             if *cooldown > 0 {

@@ -212,6 +212,19 @@ enum Progress {
     Missed(MissReason),
 }
 
+impl Progress {
+    /// Returns why a step that has got this far at the end of a run had no effect. Returns `None`
+    /// if it had one, or might still have had one because the fault phase is not complete.
+    fn miss_reason(self, is_complete: bool) -> Option<MissReason> {
+        match self {
+            Progress::Planned if is_complete => Some(MissReason::FaultPhaseEnded),
+            Progress::Waiting(reason) if is_complete => Some(reason),
+            Progress::Missed(reason) => Some(reason),
+            Progress::Planned | Progress::Waiting(_) | Progress::Effective => None,
+        }
+    }
+}
+
 /// Tracks the effect of every planned fault and scripted operation during a run.
 #[derive(Debug, Default)]
 pub(crate) struct MissTracker {
@@ -243,8 +256,10 @@ impl MissTracker {
             Some(reason) => Progress::Missed(MissReason::Unsupported(reason)),
             None => Progress::Planned,
         };
+
         let links = plan.scenario.links.iter().enumerate();
         let required = links.filter(|(_, link)| !link.optional);
+
         MissTracker {
             unmatched_links: required.map(|(index, _)| index).collect(),
             faults: (1..=plan.faults.len()).map(initial).collect(),
@@ -340,34 +355,39 @@ impl MissTracker {
     /// Returns the faults and scripted operations that had no effect. If the run ended during the
     /// fault phase, those that might still have taken effect are omitted.
     pub(crate) fn finish(self, effective_plan: &EffectivePlan<'_>, is_complete: bool) -> Misses {
-        let reason = |progress: Progress| match progress {
-            Progress::Planned if is_complete => Some(MissReason::FaultPhaseEnded),
-            Progress::Waiting(reason) if is_complete => Some(reason),
-            Progress::Missed(reason) => Some(reason),
-            Progress::Planned | Progress::Waiting(_) | Progress::Effective => None,
-        };
         let plan = &effective_plan.plan;
+
         let mut faults = Vec::new();
         let mut fault_kinds = BTreeMap::new();
         for ((number, fault), progress) in (1..).zip(&plan.faults).zip(self.faults) {
             let weakened = effective_plan.weakening_reason(number).map(MissReason::Weakened);
-            let missed = reason(progress).or(weakened).map(|reason| missed_fault(fault, reason));
+            let reason = progress.miss_reason(is_complete).or(weakened);
+            let missed = reason.map(|reason| missed_fault(fault, reason));
+
+            // A fault that was skipped, or that might still have taken effect, says nothing about
+            // its kind.
             let had_effect = match &missed {
                 Some(missed) if missed.unsupported && !missed.partial => None,
                 Some(missed) => Some(missed.partial),
-                None => (progress == Progress::Effective).then_some(true),
+                None if progress == Progress::Effective => Some(true),
+                None => None,
             };
             if let Some(had_effect) = had_effect {
                 *fault_kinds.entry(kind_name(&fault.fault)).or_default() |= had_effect;
             }
+
             faults.extend(missed);
         }
-        let script = plan.scenario.workload.script.iter().zip(self.operations);
-        let missed =
-            script.filter_map(|(op, state)| Some(MissedOperation::new(op, reason(state)?)));
+
         let unsupported = |op| MissedOperation::new(op, MissReason::Unsupported(OPERATION));
-        let operations =
-            effective_plan.skipped_operations.iter().map(unsupported).chain(missed).collect();
+        let mut operations: Vec<_> =
+            effective_plan.skipped_operations.iter().map(unsupported).collect();
+        for (op, progress) in plan.scenario.workload.script.iter().zip(self.operations) {
+            if let Some(reason) = progress.miss_reason(is_complete) {
+                operations.push(MissedOperation::new(op, reason));
+            }
+        }
+
         let links = if is_complete { self.unmatched_links } else { Vec::new() };
         Misses { faults, operations, links, fault_kinds }
     }
@@ -415,6 +435,7 @@ impl Misses {
         let steps =
             faults.map(MissedFault::message).chain(operations.map(MissedOperation::message));
         let mut messages = steps.chain(links);
+
         let first = messages.next()?;
         Some(match messages.count() {
             0 => first,

@@ -112,6 +112,7 @@ fn run_cluster(
     let effective_plan = EffectivePlan::new(plan, contract);
     let mut hindsight = Hindsight::default();
     let mut earlier = None;
+
     loop {
         // The events that the observer has already received are only hashed, to verify that the
         // simulations match.
@@ -130,22 +131,28 @@ fn run_cluster(
                 &mut skip_observed
             }
         };
+
         let mut world = World::new(&effective_plan, observer);
         world.repeat(observed.map_or(0, |seen| seen.events));
         let cluster = create_cluster(&world);
         let mut run = Simulator::new(world, cluster, hindsight);
         simulate(&mut run);
+
+        // A trial probe found no stall, so start over without that probe.
         if run.hindsight.dismissed > hindsight.dismissed {
             hindsight = Hindsight { observed: run.world.abandoned_at(), ..run.hindsight };
             continue;
         }
+
         drop(run.cluster);
         let (mut report, abandoned) = run.world.finish();
         if abandoned.is_some() {
+            // The run ended within a trial, so repeat it for the observer to see.
             hindsight = Hindsight { is_confirmed: true, observed: abandoned, ..hindsight };
             earlier = Some(report.verdict);
             continue;
         }
+
         // If the simulations diverged, the passing of the last one says nothing about the others.
         let has_diverged = observed.is_some_and(|seen| seen.hash != hash.value());
         if has_diverged && !matches!(report.verdict, Verdict::Fail(_)) {
@@ -227,6 +234,7 @@ impl<'a> Simulator<'a> {
         let world = &mut self.world;
         world.begin(self.cluster.operator.is_some());
         world.update_health(NodeSet::EMPTY);
+
         let options = &world.scenario().cluster;
         for id in 1..=options.nodes + options.learners {
             self.cluster.start(world, id, Event::NO_CAUSE);
@@ -236,6 +244,7 @@ impl<'a> Simulator<'a> {
             self.update_health();
         }
         self.begin_clients();
+
         let world = &mut self.world;
         for (at, fault) in backup_times(world.plan) {
             world.schedule(at, ScheduledEvent::Backup(fault));
@@ -316,11 +325,13 @@ impl<'a> Simulator<'a> {
         if !self.world.phases.is_fault_phase() || self.probe.loaded.is_some() {
             return;
         }
+
         self.world.check_recovery_time();
         self.cluster.report_query_failures(&mut self.world);
         if let Some(failure) = self.memory_limit_failure() {
             return self.world.fail_liveness(failure);
         }
+
         let next = self.world.now() + LIVENESS_CHECK_INTERVAL;
         self.world.schedule(next, ScheduledEvent::LivenessCheck);
         if self.world.scenario().limits.available_within > 0 {
@@ -345,6 +356,7 @@ impl<'a> Simulator<'a> {
                 MemoryLimit::PendingRequests => node.unanswered.len() as u64,
             };
             let table = tables.into_iter().find(|table| table.size > max(table))?;
+
             let reason = match table.limit {
                 MemoryLimit::Fixed(max) => format!("its declared limit is {max}"),
                 MemoryLimit::PendingRequests => {
@@ -412,12 +424,15 @@ pub fn first_divergence(
         let is_same = first.as_ref().map(hash) == second.map(hash);
         (!is_same).then(|| RunDivergence { seq, at, first, second: second.cloned() })
     };
+
     let mut divergence = None;
     let report = run(&mut |event| {
         if divergence.is_none() {
             divergence = compare(event.seq, event.at, Some(event));
         }
     });
+
+    // The earlier run may have had more events.
     let divergence = divergence.or_else(|| compare(report.events, report.end_time, None));
     (report, divergence)
 }

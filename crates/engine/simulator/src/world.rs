@@ -14,7 +14,7 @@ use std::sync::Arc;
 use squall_checker::liveness::{Availability, AvailabilityMeter, Liveness, LivenessNote};
 use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint};
 use squall_environment::network::MessageInfo;
-use squall_environment::{EventQueue, KeyedRng, Network, StreamKey};
+use squall_environment::{EventQueue, KeyedRng, LossCause, Network, StreamKey};
 use squall_history::linearizability::{SearchLimits, has_violation};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_scenario::{DiskOptions, Evidence, Plan, Scenario, TriggerCondition};
@@ -24,12 +24,13 @@ use squall_system::{
     ClientId, Effect, EffectKind, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
     Output, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Reply, Request, RequestId,
 };
+use squall_trace::text::format_time;
 use squall_trace::{
     DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind, Inconclusive, MessageId,
     PanicInfo, ReplyKind, SystemContract, UnknownCause, Verdict, Violation,
 };
 
-use crate::assertions::{AssertionMonitor, AssertionResults};
+use crate::assertions::AssertionMonitor;
 use crate::conditions::{Action, TriggeringEvent};
 use crate::contract::{EffectivePlan, UnsupportedFeature};
 use crate::counters::Counters;
@@ -138,6 +139,7 @@ impl<'a> World<'a> {
         let plan = &*effective_plan.plan;
         let contract = &effective_plan.contract;
         let rng = KeyedRng::new(plan.seed);
+
         let members = initial_members(plan);
         let cluster = &plan.scenario.cluster;
         let election_timeout = effective_plan.election_timeout();
@@ -154,12 +156,14 @@ impl<'a> World<'a> {
         }
         recorder.misses = MissTracker::new(effective_plan);
         recorder.assertions = AssertionMonitor::new(plan);
+
         let session = DiagnosticsContext::current();
         if session.wants_message_contents()
             && !contract.raft_events.contains(RaftEventKind::Persisted)
         {
             recorder.written_values = Some(WrittenValues::default());
         }
+
         World {
             plan,
             effective_plan,
@@ -202,9 +206,11 @@ impl<'a> World<'a> {
             ..SystemContract::new(&self.effective_plan.contract, &scenario.node)
         });
         self.record(Event::NO_CAUSE, EventKind::Contract { contract });
+
         if self.tests_only_the_operator() {
             self.recorder.checker.allow_zero_successful_ops();
         }
+
         self.enter(Phase::Faults);
     }
 
@@ -248,6 +254,7 @@ impl<'a> World<'a> {
             returned_at: self.now(),
             ..open.clone()
         };
+
         let operations = history.operations_on_key(open.op.key());
         let operations: Vec<_> =
             operations.map(|own| if own.id == id { &read } else { own }).collect();
@@ -363,6 +370,7 @@ impl<'a> World<'a> {
         if !self.session.wants_message_contents() {
             return None;
         }
+
         // Recording a trace must not change the run, so a panic here is not a failure.
         let text = catch_panic(|| format_truncated(message, MAX_CONTENTS_BYTES));
         let text = text.unwrap_or_else(|panic| format!("<`describe` panicked: {}>", panic.message));
@@ -469,8 +477,9 @@ impl<'a> World<'a> {
             self.active_faults.iter_mut().find(|fault| fault.awaited.contains(node))
         {
             fault.awaited.remove(node);
-            if let Some(fault) = fault.awaited.is_empty().then_some(fault.id) {
-                self.record_fault_end(cause, fault);
+            if fault.awaited.is_empty() {
+                let id = fault.id;
+                self.record_fault_end(cause, id);
             }
         }
     }
@@ -495,10 +504,12 @@ impl<'a> World<'a> {
         let nodes = self.nodes();
         let network = self.transport.network();
         let is_open = |a, b| !network.is_blocked(now, a, b) && !network.is_blocked(now, b, a);
-        let mut clients = (1..=self.scenario().cluster.clients).map(client_endpoint);
+
         // To the clients, a cluster that they can't reach is not running.
+        let mut clients = (1..=self.scenario().cluster.clients).map(client_endpoint);
         let is_reachable = !self.has_client_link_faults
             || clients.any(|client| (1..=nodes).any(|node| is_open(client, node)));
+
         let peers = |node| match is_reachable && !suspended.contains(node) {
             true => (1..=nodes).filter(|&peer| is_open(node, peer)).collect(),
             false => NodeSet::EMPTY,
@@ -554,30 +565,32 @@ impl<'a> World<'a> {
         if summary.kind == MessageKind::Snapshot && self.phases.healed.contains(to) {
             self.snapshot_bytes += u64::from(summary.bytes);
         }
+
         let contents = self.message_contents(&message);
         let info = self.transport.message_info(summary);
         let sent = self.transport.network_mut().send(self.queue.now(), from, to, info);
         self.confirm_network_faults(from, to, Some(info));
+
         let id = MessageId { from, to, number: sent.number };
         let cause = self.record_by(|recorder| recorder.record_send(cause, id, summary, contents));
+
         let kind = summary.kind;
         let name = summary.name;
         let corruption = sent.outcome.corruption;
         let arrival = Arrival { message: id, kind, name, body: message, cause, report, corruption };
-        let max_bytes = self.plan.scenario.net.message_bytes_max.unwrap_or(u64::MAX);
-        if u64::from(summary.bytes)
-            > max_bytes.min(self.effective_plan.contract.link.max_message_bytes.into())
-        {
+
+        if u64::from(summary.bytes) > self.max_message_bytes() {
             return Some(self.drop_message(&arrival, DropReason::Size, 0));
         }
         if let Some(lost) = sent.outcome.lost {
             let (reason, fault) = match lost {
-                squall_environment::LossCause::Random => (DropReason::Loss, 0),
-                squall_environment::LossCause::Partition(fault) => (DropReason::Partition, fault),
-                squall_environment::LossCause::Backlog => (DropReason::Queue, 0),
+                LossCause::Random => (DropReason::Loss, 0),
+                LossCause::Partition(fault) => (DropReason::Partition, fault),
+                LossCause::Backlog => (DropReason::Queue, 0),
             };
             return Some(self.drop_message(&arrival, reason, fault));
         }
+
         if let Some(at) = sent.outcome.duplicate {
             self.record(cause, EventKind::Duplicate { message: id, kind, name });
             let copy = Arrival {
@@ -591,9 +604,17 @@ impl<'a> World<'a> {
         if corruption.is_some() {
             self.record(cause, EventKind::Corrupt { message: id, kind, name });
         }
+
         let at = sent.outcome.arrival.expect("a message that is not lost has an arrival time");
         self.queue.push(at, ScheduledEvent::Arrival(arrival));
         None
+    }
+
+    /// Returns the size of the largest message that both the scenario and the system allow.
+    #[inline]
+    fn max_message_bytes(&self) -> u64 {
+        let scenario_max = self.scenario().net.message_bytes_max.unwrap_or(u64::MAX);
+        scenario_max.min(self.effective_plan.contract.link.max_message_bytes.into())
     }
 
     /// Records that the network faults on a link have affected a message. `message` describes a
@@ -629,12 +650,15 @@ impl<'a> World<'a> {
         else {
             return false;
         };
+
         let fault = hold.fault;
         let needs_copy = std::mem::take(&mut hold.needs_copy);
         self.recorder.misses.confirm(fault);
         if !needs_copy {
             return true;
         }
+
+        // The original is delivered, and a duplicate is held in its place.
         let Arrival { message, kind, name, cause, .. } = *arrival;
         self.record(cause, EventKind::Duplicate { message, kind, name });
         let body = arrival.body.duplicate();
@@ -682,6 +706,7 @@ impl<'a> World<'a> {
             Reply::Unknown(reason) => (ReplyKind::Unknown, Some((*reason).into())),
         };
         let cause = self.record(cause, EventKind::Reply { node: from, request: id, result, error });
+
         if let Some(at) = self.send_client_message(from, requester_endpoint(id)) {
             self.queue.push(at, ScheduledEvent::Reply { id, from, reply: Box::new(reply), cause });
         }
@@ -717,6 +742,7 @@ impl<'a> World<'a> {
             }
             _ => return Some(event),
         };
+
         self.confirm_network_faults(from, to, None);
         if self.transport.is_delivery_blocked(from, to) {
             self.held_client_messages.push(event);
@@ -744,32 +770,29 @@ impl<'a> World<'a> {
     /// protocol error, violated an invariant long ago, or has any violation while
     /// `stop-on-violation` is set.
     pub(crate) fn is_within_limits(&mut self) -> bool {
-        let limits = &self.plan.scenario.limits;
-        if self.has_protocol_error
-            || self.setup_error.is_some()
-            || self.has_old_violation()
-            || limits.stop_on_violation
-                && (self.slow_recovery.is_some() || self.recorder.has_violation(limits.check_max))
-        {
+        if self.is_decided() {
             return self.cut_off(None);
         }
+
         if self.queue.len() > MAX_SCHEDULED_EVENTS {
             let reason = format!(
                 "the nodes scheduled more than {MAX_SCHEDULED_EVENTS} timers and messages at once"
             );
             return self.cut_off(Some(Inconclusive::new(UnknownCause::RunLimit, reason)));
         }
-        let now = || squall_trace::text::format_time(self.queue.now());
+
         if self.steps.within_instant > MAX_INSTANT_STEPS {
             let message = format!(
                 "livelock: the simulation took {MAX_INSTANT_STEPS} steps at {} without time \
-                     advancing",
-                now()
+                 advancing",
+                format_time(self.now())
             );
             self.fail_liveness(Violation::new(Liveness::Livelock, message));
             return false;
         }
-        let (what, max) = if self.recorder.events.count() > limits.events_max {
+
+        let limits = &self.scenario().limits;
+        let (what, max) = if self.events() > limits.events_max {
             ("events", limits.events_max)
         } else if self.steps.total > limits.steps_max {
             ("steps", limits.steps_max)
@@ -778,9 +801,21 @@ impl<'a> World<'a> {
         };
         let reason = format!(
             "the run exceeded its limit of {max} {what} at {}; increase `limits.{what}-max`",
-            now()
+            format_time(self.now())
         );
         self.cut_off(Some(Inconclusive::new(UnknownCause::RunLimit, reason)))
+    }
+
+    /// Returns `true` if the run has found an error or a violation, and need not continue.
+    #[inline(always)]
+    fn is_decided(&mut self) -> bool {
+        if self.has_protocol_error || self.setup_error.is_some() || self.has_old_violation() {
+            return true;
+        }
+
+        let limits = &self.scenario().limits;
+        limits.stop_on_violation
+            && (self.slow_recovery.is_some() || self.recorder.has_violation(limits.check_max))
     }
 
     /// Ends the run early. Always returns `false`, so that callers can return the result directly.
@@ -807,6 +842,7 @@ impl<'a> World<'a> {
         if let Some(formation) = self.checker().formation() {
             formation.qualify(&mut violation);
         }
+
         self.record(Event::NO_CAUSE, EventKind::Violation { found: Box::new(violation.clone()) });
         self.liveness.get_or_insert(violation);
         self.phases.enter(Phase::Finished);
@@ -865,6 +901,7 @@ impl<'a> World<'a> {
         for (check, was_exercised) in &mut checks {
             *was_exercised &= !(self.is_durability_unverified && *check == "durability");
         }
+
         checks.push(("liveness", self.phases.recovery.is_some() || self.liveness.is_some()));
         if self.scenario().recovery.iter().next().is_some() {
             checks.push(("recovery", availability.recoveries.count() > 0));
@@ -882,70 +919,91 @@ impl<'a> World<'a> {
             self.recorder.availability.note(note);
             self.recorder.counters.mostly_unsuccessful = 1;
         }
+
         let writes = self.outcomes.describe_unknown_writes()?;
         let shortfalls = ideal::shortfalls(self.scenario(), self.effective_plan.election_timeout());
-        (self.recorder.counters.faults == 0 && shortfalls.is_empty())
-            .then(|| format!("{writes}, under ideal conditions and without any fault"))
+        if self.recorder.counters.faults > 0 || !shortfalls.is_empty() {
+            return None;
+        }
+        Some(format!("{writes}, under ideal conditions and without any fault"))
     }
 
-    /// Runs the final checks and builds the report. If the run must be repeated,
-    /// also returns the length and hash of the events that the observer has already
-    /// received.
+    /// Returns the reason for an inconclusive verdict if the run has exercised no check, although it
+    /// was meant to.
+    fn assess_coverage(&self, exercised: ExercisedChecks) -> Option<String> {
+        let may_test_nothing =
+            self.scenario().exempt.contains_key("linearizable") || self.tests_only_the_operator();
+        if may_test_nothing || !exercised.is_nothing_exercised() {
+            return None;
+        }
+        Some(NOTHING_TESTED_MESSAGE.to_owned())
+    }
+
+    /// Returns the counters, including those that are only known at the end of the run.
+    fn final_counters(&self, availability: &Availability, missed: &[MissedFault]) -> Counters {
+        let is_long = |note: &LivenessNote| matches!(note, LivenessNote::LongOutage(_));
+
+        let mut counters = self.recorder.counters.clone();
+        counters.slow_recoveries |= u64::from(availability.notes.iter().any(is_long));
+        counters.count_missed(missed);
+        counters.mark_reported(self.recorder.checker.reported_raft_events());
+        counters
+    }
+
+    /// Runs the final checks and builds the report. If the run must be repeated, also returns the
+    /// length and hash of the events that the observer has already received.
     pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
+        // The assessment adds notes to the meter, so it comes before the meter is finished.
         let unexplained = self.assess_outcomes();
         let availability = self.recorder.availability.finish(self.queue.now());
         self.check_recovery_time();
-        let may_test_nothing =
-            self.scenario().exempt.contains_key("linearizable") || self.tests_only_the_operator();
+
         let history = std::mem::take(&mut self.recorder.history).finish();
         let is_complete = self.phases.healed_at > 0;
         let misses =
             std::mem::take(&mut self.recorder.misses).finish(self.effective_plan, is_complete);
-        let mut counters = self.recorder.counters.clone();
-        let is_long = |note: &LivenessNote| matches!(note, LivenessNote::LongOutage(_));
-        counters.slow_recoveries |= u64::from(availability.notes.iter().any(is_long));
-        counters.count_missed(&misses.faults);
+        let counters = self.final_counters(&availability, &misses.faults);
+
         let mut exercised = self.recorder.exercised;
         exercised.finish(&history);
+        let vacuous = self.assess_coverage(exercised);
         let mut checks = self.exercised_checks(exercised, &availability);
         let raft_events = self.recorder.checker.reported_raft_events();
         let undetectable = self.recorder.checker.undetectable_signatures().collect();
-        counters.mark_reported(raft_events);
+
         let limits = self.check_limits();
-        let checked = self.recorder.checker.finish(&history, limits);
-        let AssertionResults { violations: failed_assertions, undecided } =
-            std::mem::take(&mut self.recorder.assertions).finish();
-        let (mut found, unchecked) = match checked {
+        let (mut violations, unchecked) = match self.recorder.checker.finish(&history, limits) {
             Verdict::Pass => (Vec::new(), None),
             Verdict::Fail(found) => (found, None),
             Verdict::Unknown(reason) => (Vec::new(), Some(reason)),
         };
-        self.recorder.events.add_violations(&found);
-        self.recorder.events.add_violations(&failed_assertions);
-        let hash = self.recorder.events.hash();
-        let events = self.recorder.events.count();
-        found.extend(self.liveness.into_iter().chain(self.slow_recovery).chain(failed_assertions));
-        let has_assertions = !self.plan.scenario.assertions.is_empty();
-        checks.extend(has_assertions.then_some(("assertion", undecided.is_none())));
-        let verdict = if found.is_empty() {
-            let is_vacuous = exercised.is_nothing_exercised() && !may_test_nothing;
-            let vacuous = is_vacuous.then(|| NOTHING_TESTED_MESSAGE.to_owned());
-            let because = |cause, reason: Option<String>| Some(Inconclusive::new(cause, reason?));
-            because(UnknownCause::Unsupported, self.setup_error)
-                .or(self.cut_off)
-                .or(because(UnknownCause::MissedStep, misses.inconclusive_reason()))
-                .or(unchecked)
-                .or(because(UnknownCause::UndecidedAssertion, undecided))
-                .or(because(UnknownCause::NothingTested, vacuous))
-                .or(because(UnknownCause::UnknownOutcomes, unexplained))
-                .map_or(Verdict::Pass, Verdict::Unknown)
-        } else {
-            Verdict::Fail(found)
-        };
+        let assertions = std::mem::take(&mut self.recorder.assertions).finish();
+        if !self.plan.scenario.assertions.is_empty() {
+            checks.push(("assertion", assertions.undecided.is_none()));
+        }
+
+        // Liveness violations and slow recoveries were added to the trace when they were found.
+        self.recorder.events.add_violations(&violations);
+        self.recorder.events.add_violations(&assertions.violations);
+        violations.extend(self.liveness);
+        violations.extend(self.slow_recovery);
+        violations.extend(assertions.violations);
+
+        let because = |cause, reason: Option<String>| Some(Inconclusive::new(cause, reason?));
+        let doubts = [
+            because(UnknownCause::Unsupported, self.setup_error),
+            self.cut_off,
+            because(UnknownCause::MissedStep, misses.inconclusive_reason()),
+            unchecked,
+            because(UnknownCause::UndecidedAssertion, assertions.undecided),
+            because(UnknownCause::NothingTested, vacuous),
+            because(UnknownCause::UnknownOutcomes, unexplained),
+        ];
+
         let report = RunReport {
-            verdict,
-            hash,
-            events,
+            verdict: decide(violations, doubts),
+            hash: self.recorder.events.hash(),
+            events: self.recorder.events.count(),
             steps: self.steps.total,
             end_time: self.queue.now(),
             election_timeout: self.effective_plan.election_timeout(),
@@ -968,6 +1026,22 @@ impl<'a> World<'a> {
             knobs: self.plan.knobs.clone(),
         };
         (report, self.recorder.events.abandoned)
+    }
+}
+
+/// Returns a run's verdict. Any violation fails the run. Otherwise, the first of the `doubts` that
+/// is present makes it inconclusive.
+fn decide(
+    violations: Vec<Violation>,
+    doubts: impl IntoIterator<Item = Option<Inconclusive>>,
+) -> Verdict {
+    if !violations.is_empty() {
+        return Verdict::Fail(violations);
+    }
+
+    match doubts.into_iter().flatten().next() {
+        Some(doubt) => Verdict::Unknown(doubt),
+        None => Verdict::Pass,
     }
 }
 
@@ -1152,12 +1226,15 @@ impl RunReport {
     #[must_use]
     pub fn evidence(&self) -> Evidence {
         let mut evidence = Evidence::default();
-        self.verdict
-            .violations()
-            .iter()
-            .for_each(|found| evidence.add_violation(&found.signature()));
-        self.coverage.iter().for_each(|reached| evidence.add_coverage(reached.point));
-        self.exercised.iter().for_each(|(check, exercised)| evidence.add_check(check, *exercised));
+        for violation in self.verdict.violations() {
+            evidence.add_violation(&violation.signature());
+        }
+        for reached in &self.coverage {
+            evidence.add_coverage(reached.point);
+        }
+        for (check, was_exercised) in &self.exercised {
+            evidence.add_check(check, *was_exercised);
+        }
         evidence
     }
 }

@@ -24,6 +24,14 @@ pub(crate) struct ArmedCrash {
     pub(crate) downtime: Nanos,
 }
 
+impl ArmedCrash {
+    /// Returns `true` if the crash comes at a random moment during `effect`, a submitted operation.
+    /// The exhaustive crash test chooses the outcome, and needs no random timing.
+    pub(super) fn is_timed_within<M>(&self, effect: &Effect<M>) -> bool {
+        self.stage == EffectStage::Inside && effect.is_sync() && self.outcome.is_none()
+    }
+}
+
 /// The state of a `crash-loop` fault on one node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CrashLoopState {
@@ -83,6 +91,7 @@ impl PendingCrashes {
         if armed.remaining == 0 || !is_in_class(armed.class, effect) {
             return None;
         }
+
         armed.remaining -= 1;
         (armed.remaining == 0).then_some(*armed)
     }
@@ -148,6 +157,7 @@ impl PendingCrashes {
         let state = self.crash_loop.as_mut().filter(|state| now < state.until)?;
         state.iteration += 1;
         let CrashLoopState { how, fault, up, iteration, .. } = *state;
+
         let mut stream = stream(fault, iteration);
         let uptime = stream.uniform_between(up.0, up.1);
         let downtime = stream.uniform_between(up.0, up.1);
@@ -155,6 +165,7 @@ impl PendingCrashes {
         // A graceful stop is only triggered by the uptime, never by an effect.
         let remaining = if how == CrashMode::Stop { u32::MAX } else { remaining };
         let stage = *stream.choose(&[EffectStage::Before, EffectStage::Inside, EffectStage::After]);
+
         let class = EffectClass::Any;
         self.arm(ArmedCrash { remaining, class, stage, outcome: None, how, fault, downtime });
         Some(uptime)

@@ -92,6 +92,7 @@ impl Mailbox {
         if !std::mem::take(&mut self.defers_receipts) {
             return;
         }
+
         for queued in &mut self.inputs {
             if let Some(receipt) = queued.receipt.take() {
                 queued.cause = world.receive(*receipt, queued.cause);
@@ -106,6 +107,7 @@ impl Mailbox {
     /// unlikely.
     pub(super) fn make_gradual(&mut self, in_order: bool, stream: &mut RngStream) {
         const SPAN: u64 = 1 << 32;
+
         let mut senders = BTreeMap::new();
         let len = self.inputs.len() as u64;
         self.inputs.make_contiguous().sort_by_cached_key(|queued| {
@@ -119,12 +121,14 @@ impl Mailbox {
                 Input::DiskFailed(_) => return 0,
                 _ => (0, 0),
             };
+
             let (next, gap) = senders.entry(sender).or_insert_with(|| {
                 (stream.uniform_below(SPAN), stream.uniform_below(4 * SPAN / len))
             });
             *next += *gap;
             *next
         });
+
         self.backlog = self.inputs.len();
     }
 

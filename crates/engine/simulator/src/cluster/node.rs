@@ -29,7 +29,6 @@
 use std::cell::{Ref, RefMut};
 use std::ops::ControlFlow;
 
-use squall_checker::liveness::Liveness;
 use squall_environment::{Disk, NetworkOptions, PowerLossReport, RngStream, StreamKey};
 use squall_history::OpId;
 use squall_scenario::{CrashMode, EffectClass, EffectStage};
@@ -41,8 +40,7 @@ use squall_system::{
     Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind, Refusal, Reply, Request, RequestId,
     Role, Timer,
 };
-use squall_trace::text::format_duration;
-use squall_trace::{CrashKind, Event, EventKind, FaultId, Violation};
+use squall_trace::{CrashKind, Event, EventKind, FaultId};
 
 use crate::cluster::clock::Clock;
 use crate::cluster::crashes::{ArmedCrash, PendingCrashes, Stopping, is_in_class};
@@ -53,7 +51,7 @@ use crate::cluster::mailbox::{Mailbox, QueuedInput};
 use crate::cluster::role::ReportedRole;
 use crate::cluster::storage::Storage;
 use crate::cluster::submissions::{SubmissionStep, Submissions};
-use crate::cluster::timers::{BURST_WINDOW, MAX_BURST_FIRINGS, Timers};
+use crate::cluster::timers::{self, Timers};
 use crate::erased::{EffectQueue, Message, Program};
 use crate::operator::OPERATOR;
 use crate::plan;
@@ -71,7 +69,7 @@ const LOSS_REPORT_DELAY: u64 = 200_000_000;
 const DELIVERY_REPORT_DELAY: u64 = 1_000_000;
 
 /// How often to check whether a node that was removed from the cluster needs to be restarted.
-pub(super) const RECALL_INTERVAL: Nanos = 500_000_000;
+const RECALL_INTERVAL: Nanos = 500_000_000;
 
 /// The delay before a supervisor restarts a node that exited after a disk error.
 const SUPERVISOR_DELAY: u64 = 500_000_000;
@@ -97,6 +95,14 @@ pub(crate) struct OpenRequest {
     pub(crate) id: RequestId,
     pub(crate) accepted_at: Nanos,
     needs: ResponseKind,
+}
+
+/// The timer inputs of a batch, which determine the timer event that the trace shows for it.
+struct BatchTimers {
+    /// Whether the batch has no other inputs.
+    only_timers: bool,
+    /// The last timer in the batch, with its cause.
+    last_timer: Option<(Timer, u64)>,
 }
 
 /// The lifecycle state of a node.
@@ -370,12 +376,15 @@ impl SimNode {
         self.cause = cause;
         let now = self.clock.read(world.now());
         let system = self.system.running();
+
         world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
             system.handle(now, input());
             system.flush(now);
         });
         self.end_turn(world);
+
+        // As in `drain_mailbox`, a tick without effects is not recorded.
         let has_effects = !self.effects.is_empty();
         if let Some(timer) = timer
             && has_effects
@@ -383,6 +392,7 @@ impl SimNode {
             self.cause =
                 world.record(cause, EventKind::Timer { node: self.id, timer: timer.0.into() });
         }
+
         if let Err(panic) = result {
             self.turn_panicked(world, panic);
         } else if !has_effects {
@@ -396,56 +406,49 @@ impl SimNode {
     pub(crate) fn run_until_blocked(&mut self, world: &mut World<'_>) {
         let mut turns = 0;
         while self.is_runnable() && self.perform_effects(world) && !self.mailbox.is_empty() {
+            // The run's limits are only checked between steps, and this loop is a single step.
             turns += 1;
             if turns > protocol::MAX_TURNS_WITHOUT_WAITING {
                 return self.halt(world, ProtocolError::TooManyTurns.into());
             } else if turns > 1 && world.is_aborting() {
                 return;
             }
+
             self.mailbox.record_receipts(world);
             let is_gradual = self.mailbox.take_gradual_turn();
-            self.drain_mailbox(world, is_gradual.then_some(1));
+            self.drain_mailbox(world, is_gradual);
             if is_gradual && self.perform_effects(world) {
                 let _ = self.wait(world, BACKLOG_GAP);
             }
         }
+
         if let Some(fault) = self.paused_by {
             world.misses_mut().confirm(fault);
         }
     }
 
-    /// Delivers up to `limit` queued inputs as one batch, followed by a single `flush`. See
-    /// [`Input::batch_limit`] for the only other case in which some inputs stay in the mailbox.
-    fn drain_mailbox(&mut self, world: &mut World<'_>, limit: Option<usize>) {
-        let now = self.clock.read(world.now());
-        let mut only_timers = true;
-        let mut last_timer = None;
-        let limit = limit.filter(|limit| *limit < self.mailbox.len()).or_else(|| {
-            self.submissions.unreported_failure()?;
+    /// Returns the number of queued inputs that belong to the next batch, or `None` if all of them
+    /// do. A gradual backlog arrives one input at a time. See [`Input::batch_limit`] for the only
+    /// other case in which some inputs stay in the mailbox.
+    fn batch_limit(&self, is_gradual: bool) -> Option<usize> {
+        if is_gradual && self.mailbox.len() > 1 {
+            Some(1)
+        } else if self.submissions.unreported_failure().is_some() {
             Input::batch_limit(self.mailbox.iter().map(|queued| &queued.input))
-        });
-        let postponed = limit.map(|limit| self.mailbox.postpone(limit));
-        for QueuedInput { input, cause, .. } in self.mailbox.iter() {
-            only_timers &= matches!(input, Input::Timer(_));
-            match input {
-                Input::Timer(timer) => last_timer = Some((*timer, *cause)),
-                Input::Request { id, request } => {
-                    world.record(
-                        *cause,
-                        EventKind::Request { node: self.id, id: OpId::from_request_id(*id) },
-                    );
-                    let needs = ResponseKind::needed_by(request);
-                    self.unanswered.push(OpenRequest { id: *id, accepted_at: world.now(), needs });
-                }
-                Input::Completed { failure: Some(_), .. } => {
-                    self.submissions.mark_failure_reported()
-                }
-                _ => {}
-            }
+        } else {
+            None
         }
+    }
+
+    /// Delivers the next batch of queued inputs, followed by a single `flush`.
+    fn drain_mailbox(&mut self, world: &mut World<'_>, is_gradual: bool) {
+        let postponed = self.batch_limit(is_gradual).map(|limit| self.mailbox.postpone(limit));
+        let BatchTimers { only_timers, last_timer } = self.accept_batch(world);
         if postponed.is_none() {
             self.timers.mailbox_drained();
         }
+
+        let now = self.clock.read(world.now());
         let system = self.system.running();
         world.begin_turn(self.id);
         let result = world.call_node(self.id, || {
@@ -459,8 +462,9 @@ impl SimNode {
             self.mailbox.restore(postponed);
         }
         self.end_turn(world);
-        let is_idle = self.effects.is_empty();
+
         // Don't record ticks that have no effects. They outnumber the others by hundreds to one.
+        let is_idle = self.effects.is_empty();
         if let Some((timer, cause)) = last_timer
             && !(only_timers && is_idle)
         {
@@ -470,9 +474,35 @@ impl SimNode {
                 self.cause = cause;
             }
         }
+
         if let Err(panic) = result {
             self.turn_panicked(world, panic);
         }
+    }
+
+    /// Takes note of the requests and disk failures in the mailbox, which the node is about to
+    /// receive, and returns a summary of the timers among its inputs.
+    #[inline]
+    fn accept_batch(&mut self, world: &mut World<'_>) -> BatchTimers {
+        let mut timers = BatchTimers { only_timers: true, last_timer: None };
+        for QueuedInput { input, cause, .. } in self.mailbox.iter() {
+            timers.only_timers &= matches!(input, Input::Timer(_));
+            match input {
+                Input::Timer(timer) => timers.last_timer = Some((*timer, *cause)),
+                Input::Request { id, request } => {
+                    let op = OpId::from_request_id(*id);
+                    world.record(*cause, EventKind::Request { node: self.id, id: op });
+
+                    let needs = ResponseKind::needed_by(request);
+                    self.unanswered.push(OpenRequest { id: *id, accepted_at: world.now(), needs });
+                }
+                Input::Completed { failure: Some(_), .. } => {
+                    self.submissions.mark_failure_reported()
+                }
+                _ => {}
+            }
+        }
+        timers
     }
 
     /// Performs effects in order until one blocks. Returns `true` if the queue was drained.
@@ -481,6 +511,7 @@ impl SimNode {
             if !self.is_up() || self.foreground.is_blocked() {
                 return false;
             }
+
             let effect = match self.effects.pop() {
                 None => return true,
                 // Most effects are Raft events, or messages that can be sent without delay.
@@ -496,12 +527,15 @@ impl SimNode {
                 }
                 Some(effect) => effect,
             };
+
+            // Disk operations keep their order, so this one waits for the submitted ones.
             if self.submissions.is_busy() && effect.is_disk_effect() {
                 self.effects.push_front(effect);
                 self.foreground.block();
                 self.submissions.mark_awaited();
                 return false;
             }
+
             let checked = self.check_effect(world, &effect);
             if self.enforce(world, checked).is_break() {
                 return false;
@@ -611,12 +645,14 @@ impl SimNode {
         if self.enforce(world, world.bounds().raft_event(&raft_event)).is_break() {
             return;
         }
+
         match raft_event {
             RaftEvent::Role { role, term, .. } => self.role.observe_event(role, term),
             RaftEvent::Persisted { term: 1.., .. }
             | RaftEvent::Recovered { term: Some(1..), .. } => self.durability.record_durable_term(),
             _ => {}
         }
+
         let seq = world.record_raft_event(self.cause, self.id, raft_event);
         if let RaftEvent::Role { role: Role::Leader, .. } = raft_event {
             self.cause = seq;
@@ -703,21 +739,23 @@ impl SimNode {
                 SubmissionStep::Wait => return self.wait_for_submission(world),
                 SubmissionStep::Idle => break,
             };
-            let pending_latency = self.submissions.pending_latency();
+
             let crash = self.crashes.count_down(&effect);
-            // The exhaustive crash test chooses the outcome, and needs no random timing.
-            let is_delayed = |armed: &ArmedCrash| {
-                armed.stage == EffectStage::Inside && effect.is_sync() && armed.outcome.is_none()
-            };
-            if let Some(armed) = crash.filter(|armed| !is_delayed(armed)) {
+            if let Some(armed) = crash
+                && !armed.is_timed_within(&effect)
+            {
                 return self.crash_at(world, armed, &effect);
             }
-            let latency = self.storage.begin(world, &effect, pending_latency, self.cause);
+
+            let delay = self.submissions.pending_latency();
+            let latency = self.storage.begin(world, &effect, delay, self.cause);
             if let Some(armed) = crash {
+                // The node keeps running during the sync, so the moment of the crash matters.
                 let mut stream = iteration_stream(world, armed.fault, self.id, self.incarnation);
-                let after = stream.uniform_below((pending_latency + latency.duration).max(1));
+                let after = stream.uniform_below((delay + latency.duration).max(1));
                 self.schedule(world, after, ScheduledNodeEvent::CrashDue);
             }
+
             self.submissions.add_latency(latency.duration);
             if latency.blocks && self.submissions.pending_latency() > 0 {
                 self.submissions.block_on(effect);
@@ -725,6 +763,7 @@ impl SimNode {
             }
             self.complete_submitted(world, &effect);
         }
+
         self.effects.set_batch_in_flight(false);
         if self.submissions.take_awaited() {
             self.foreground.unblock();
@@ -748,47 +787,36 @@ impl SimNode {
 
     fn set_timer(&mut self, world: &mut World<'_>, timer: Timer, after: Nanos, is_periodic: bool) {
         let generation = self.timers.set(timer, is_periodic.then_some(after));
-        self.schedule(
-            world,
-            self.clock.to_virtual(after),
-            ScheduledNodeEvent::Timer { generation },
-        );
+        let after = self.clock.to_virtual(after);
+        self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
     }
 
     /// Fires the timer with this generation, unless it was cancelled or replaced.
     fn fire_timer(&mut self, world: &mut World<'_>, generation: u64) {
         let Some((timer, period)) = self.timers.find(generation) else { return };
         if self.timers.count_firing(world.now()) {
-            let message = format!(
-                "livelock: the timers of n{} fired {MAX_BURST_FIRINGS} times within {}, most \
-                 recently `{}`",
-                self.id,
-                format_duration(BURST_WINDOW),
-                timer.0
-            );
-            let failure = Violation::new(Liveness::Livelock, message);
-            return world.fail_liveness(Violation { nodes: vec![self.id], ..failure });
+            return world.fail_liveness(timers::livelock(self.id, timer));
         }
+
+        // The ticks of an idle node bypass the mailbox.
         let mut next = period.map(|period| self.clock.to_virtual(period));
         if let Some(after) = next
             && self.timers.stalled_by().is_none()
             && self.is_idle()
         {
             self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
-            return self.handle_immediately(
-                world,
-                || Input::Timer(timer),
-                Some(timer),
-                Event::NO_CAUSE,
-            );
+            let input = || Input::Timer(timer);
+            return self.handle_immediately(world, input, Some(timer), Event::NO_CAUSE);
         }
+
         if let Some(fault) = self.timers.stalled_by() {
             // During a stall, a periodic timer drops its ticks and a one-shot timer is delayed.
-            next = next.or(Some(STALLED_RETRY));
+            next.get_or_insert(STALLED_RETRY);
             world.misses_mut().confirm(fault);
         } else if self.timers.fire(generation) {
             self.mailbox.post(Input::Timer(timer), Event::NO_CAUSE);
         }
+
         if let Some(after) = next {
             self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
         }
@@ -812,6 +840,7 @@ impl SimNode {
                 }
             }
         }
+
         self.fire_crash(world, armed, effect, next_is_immediate);
     }
 
@@ -825,6 +854,7 @@ impl SimNode {
         effect: &Effect<Message>,
     ) -> bool {
         let Some(armed) = self.crashes.count_down(effect) else { return false };
+
         // With pending latency, the send would have happened at a later instant.
         let is_late = self.foreground.pending_latency() > 0;
         match (armed.stage, effect) {
@@ -836,6 +866,7 @@ impl SimNode {
             }
             _ => self.crash_at(world, armed, effect),
         }
+
         if self.is_up() {
             self.fire_crash(world, armed, effect, !is_late);
         }
@@ -860,6 +891,7 @@ impl SimNode {
             });
             world.set_next_effect(next.map(|next| next.kind()));
         }
+
         self.terminate(world, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
         self.restart_after(world, armed.downtime);
     }
@@ -889,21 +921,25 @@ impl SimNode {
     /// Sends a message to a peer.
     fn send(&mut self, world: &mut World<'_>, to: NodeId, message: Message, report: Option<u64>) {
         self.durability.record_output();
+
         if let Err(error) = world.bounds().node("its message", to) {
             if to == OPERATOR && world.has_operator() {
                 return world.send_operator_message(self.id, to, message);
             }
+
             // Without checksums, the address may come from a corrupted message.
             if world.scenario().net.checksum {
                 self.halt(world, error.into());
             }
             return;
         }
+
         let summary = catch_panic(|| message.summary());
         let summary = match summary {
             Ok(ref summary) => summary,
             Err(panic) => return self.panicked(world, panic),
         };
+
         self.charge_cpu(world, summary.bytes.into());
         if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {
             self.report_delivery(world, to, report, false, loss);
@@ -967,14 +1003,17 @@ impl SimNode {
             self.panicked(world, panic);
             return None;
         }
+
         let sum = crc32fast::hash(&frame).to_le_bytes();
         frame.extend_from_slice(&sum);
         squall_environment::corrupt_bytes(&mut frame, random);
+
         let (bytes, sum) = frame.split_last_chunk().expect("a frame ends with its checksum");
         let is_intact = crc32fast::hash(bytes) == u32::from_le_bytes(*sum);
         if world.scenario().net.checksum && !is_intact {
             return None;
         }
+
         let system = self.system.running();
         match world.call_node(self.id, || system.decode(bytes)) {
             Ok(decoded) => decoded.ok(),
@@ -1008,24 +1047,29 @@ impl SimNode {
         &mut self,
         world: &mut World<'_>,
         how: CrashMode,
-        fault: u32,
-        downtime: u64,
+        fault: FaultId,
+        downtime: Nanos,
     ) {
         assert!(self.is_up(), "n{} is not up", self.id);
-        let mut during = None;
-        {
-            let mut disk = self.storage.disk_mut();
-            disk.advance(world.now());
-            if let Some(effect) = self.foreground.current() {
-                during = Some(effect.kind());
-                disk.perform_interrupted(effect);
-            } else if let Some(effect) = self.submissions.current() {
-                during = Some(effect.kind());
-                disk.perform_interrupted(effect);
-            }
-        }
+
+        let during = self.interrupt_disk_operation(world.now());
         self.terminate(world, how, fault, during, None);
         self.restart_after(world, downtime);
+    }
+
+    /// Partly applies the disk operation in flight, if there is one, and returns its kind.
+    fn interrupt_disk_operation(&mut self, now: Nanos) -> Option<EffectKind> {
+        let mut disk = self.storage.disk_mut();
+        disk.advance(now);
+
+        if let Some(effect) = self.foreground.current() {
+            disk.perform_interrupted(effect);
+            return Some(effect.kind());
+        }
+
+        let effect = self.submissions.current()?;
+        disk.perform_interrupted(effect);
+        Some(effect.kind())
     }
 
     /// Kills the node if it is running, and prevents it from ever starting again.
@@ -1056,12 +1100,14 @@ impl SimNode {
     ) {
         self.clear();
         self.lifecycle = NodeLifecycle::Down;
+
         let (kind, loss) = match how {
             CrashMode::Power => (CrashKind::Power, self.storage.lose_power(world, outcome)),
             // A stop that interrupts an effect cannot be graceful, so it counts as a kill.
             CrashMode::Kill | CrashMode::Stop => (CrashKind::Kill, PowerLossReport::default()),
         };
         world.count_loss(&loss);
+
         self.cause = world.record(
             self.cause,
             EventKind::Crash {
@@ -1077,28 +1123,25 @@ impl SimNode {
 
     /// Handles a node that exited on its own. Depending on the halt reason, this may schedule a
     /// restart.
-    pub(super) fn halt(&mut self, world: &mut World<'_>, mut halt: Halt) {
-        let is_planned = matches!(halt.reason, HaltReason::Stopped | HaltReason::Removed);
-        let is_fatal = halt.reason.is_loss_of_control() || halt.reason == HaltReason::Unsupported;
-        if !is_planned && !is_fatal && self.may_stop_on_disk_error(world) {
-            halt.reason = HaltReason::DiskFailed;
-        }
+    pub(super) fn halt(&mut self, world: &mut World<'_>, halt: Halt) {
+        let reason = self.classify_exit(world, halt.reason);
+        let detail = format_truncated(&halt.detail, MAX_DETAIL_BYTES).into_boxed_str();
+
+        // `clear` forgets the graceful stop.
         let stopping = self.crashes.stopping();
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
-        let cause = self.cause;
-        let incarnation = self.incarnation;
-        let detail = format_truncated(&halt.detail, MAX_DETAIL_BYTES).into_boxed_str();
-        world.has_protocol_error |= halt.reason.is_loss_of_control();
-        if halt.reason == HaltReason::Unsupported {
+
+        world.has_protocol_error |= reason.is_loss_of_control();
+        if reason == HaltReason::Unsupported {
             world.setup_error.get_or_insert(format!("n{} cannot be simulated: {detail}", self.id));
         }
-        let cause =
-            world.record(cause, EventKind::Halt { node: self.id, reason: halt.reason, detail });
-        match (halt.reason, stopping) {
+        let exit = world.record(self.cause, EventKind::Halt { node: self.id, reason, detail });
+
+        match (reason, stopping) {
             (HaltReason::Stopped, Some(stopping)) => {
                 self.lifecycle = NodeLifecycle::Down;
-                self.cause = cause;
+                self.cause = exit;
                 self.restart_after(world, stopping.downtime);
             }
             (HaltReason::DiskFailed, _) if world.effective_plan.allows_restarts() => {
@@ -1107,19 +1150,34 @@ impl SimNode {
             }
             (HaltReason::Removed, _) if world.effective_plan.allows_restarts() => {
                 self.lifecycle = NodeLifecycle::Removed;
-                world.schedule(
-                    world.now() + RECALL_INTERVAL,
-                    ScheduledEvent::Recall { node: self.id, incarnation },
-                );
+                self.schedule_recall(world);
             }
             _ => {}
         }
+    }
+
+    /// Returns the reason to record for an exit. An unplanned exit counts as a response to a disk
+    /// error if the node [may stop on one](Self::may_stop_on_disk_error).
+    fn classify_exit(&mut self, world: &World<'_>, reason: HaltReason) -> HaltReason {
+        let is_planned = matches!(reason, HaltReason::Stopped | HaltReason::Removed);
+        if !is_planned && !ends_run(reason) && self.may_stop_on_disk_error(world) {
+            HaltReason::DiskFailed
+        } else {
+            reason
+        }
+    }
+
+    /// Schedules a check of whether the cluster needs this node, which it has removed, again.
+    pub(super) fn schedule_recall(&self, world: &mut World<'_>) {
+        let recall = ScheduledEvent::Recall { node: self.id, incarnation: self.incarnation };
+        world.schedule(world.now() + RECALL_INTERVAL, recall);
     }
 
     /// Keeps the node down permanently, because it has silently lost data.
     pub(super) fn keep_down(&mut self, world: &mut World<'_>) {
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
+
         let cause = self.cause;
         let path = String::new().into();
         let what = DiskFault::Quarantined;
@@ -1149,6 +1207,7 @@ impl SimNode {
         if self.effects.len() >= protocol::MAX_QUEUED_EFFECTS {
             return self.halt(world, ProtocolError::TooManyEffects.into());
         }
+
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
         world.record_panic(self.cause, self.id, panic);
@@ -1186,6 +1245,7 @@ impl SimNode {
     pub(super) fn prepare_crash_loop(&mut self, world: &mut World<'_>) {
         let stream = |fault, iteration| iteration_stream(world, fault, self.id, iteration);
         let Some(uptime) = self.crashes.next_iteration(world.now(), stream) else { return };
+
         // The upcoming start increments the incarnation.
         let incarnation = self.incarnation + 1;
         world.schedule(
@@ -1231,6 +1291,7 @@ impl SimNode {
         let before = self.clock.read(world.now());
         self.clock.jump(world.now(), by);
         let by = self.clock.read(world.now()).wrapping_sub(before).cast_signed();
+
         if let Some(system) = self.system.get_mut()
             && let Err(panic) = world.call_node(self.id, || system.clock_jumped(by))
         {
@@ -1286,22 +1347,25 @@ impl SimNode {
     /// Describes the active fault of the node's disk or clock, as in "has a faulty disk".
     pub(crate) fn degradation(&self, now: Nanos) -> Option<String> {
         if self.storage.is_stalled_at(now) {
-            let blocking = self.foreground.current().map(|effect| (effect.name(), effect.path()));
-            let submitted = self.submissions.current();
-            let pending = blocking.or(submitted.map(|effect| (effect.name(), effect.path())));
-            return Some(match pending {
-                Some((name, path)) => {
-                    format!("has a hung disk, with an unfinished {name} of `{path}`")
-                }
-                None => "has a hung disk".to_owned(),
-            });
+            Some(self.describe_hung_disk())
+        } else if self.disk().is_faulty() {
+            Some("has a faulty disk".to_owned())
+        } else if self.timers.stalled_by().is_some() {
+            Some("has stalled timers".to_owned())
+        } else if self.clock.fault != 0 {
+            Some("has a drifting clock".to_owned())
+        } else {
+            None
         }
-        let faults = [
-            ("has a faulty disk", self.disk().is_faulty()),
-            ("has stalled timers", self.timers.stalled_by().is_some()),
-            ("has a drifting clock", self.clock.fault != 0),
-        ];
-        faults.into_iter().find(|(_, is_active)| *is_active).map(|(text, _)| text.to_owned())
+    }
+
+    fn describe_hung_disk(&self) -> String {
+        let (name, path) = match (self.foreground.current(), self.submissions.current()) {
+            (Some(effect), _) => (effect.name(), effect.path()),
+            (None, Some(effect)) => (effect.name(), effect.path()),
+            (None, None) => return "has a hung disk".to_owned(),
+        };
+        format!("has a hung disk, with an unfinished {name} of `{path}`")
     }
 
     /// Cancels the node's pending crashes, and makes its other faults last until they are cleared.
@@ -1325,6 +1389,11 @@ pub(super) fn disk_error_panic(Panic { place, message, .. }: Panic) -> Halt {
     let panic = squall_trace::PanicInfo { place, message };
     let detail = format!("panicked{}: {}", panic.location_suffix(), panic.message);
     Halt { reason: HaltReason::DiskFailed, detail }
+}
+
+/// Returns `true` if an exit for this reason ends the run, because the node can't be simulated.
+pub(super) fn ends_run(reason: HaltReason) -> bool {
+    reason.is_loss_of_control() || reason == HaltReason::Unsupported
 }
 
 /// Returns `true` if the effect represents a synchronous disk call that has already returned its

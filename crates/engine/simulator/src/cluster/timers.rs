@@ -3,8 +3,10 @@
 //! Scheduled firings cannot be removed from the event queue. Each timer therefore gets a new
 //! generation number whenever it is set, and firings with an outdated generation are ignored.
 
-use squall_system::{Nanos, Timer};
-use squall_trace::FaultId;
+use squall_checker::liveness::Liveness;
+use squall_system::{Nanos, NodeId, Timer};
+use squall_trace::text::format_duration;
+use squall_trace::{FaultId, Violation};
 
 /// A pending one-shot timer or an active periodic timer.
 struct ActiveTimer {
@@ -32,9 +34,21 @@ pub(crate) struct Timers {
 ///
 /// The limit on steps per instant would catch a zero-length timer too, but only after a million
 /// turns, which takes minutes if the node is a subprocess.
-pub(super) const MAX_BURST_FIRINGS: u32 = 10_000;
+const MAX_BURST_FIRINGS: u32 = 10_000;
 
-pub(super) const BURST_WINDOW: Nanos = 1_000_000;
+const BURST_WINDOW: Nanos = 1_000_000;
+
+/// Returns the violation for a node whose `timer` has just reached [`MAX_BURST_FIRINGS`].
+#[cold]
+pub(super) fn livelock(node: NodeId, timer: Timer) -> Violation {
+    let message = format!(
+        "livelock: the timers of n{node} fired {MAX_BURST_FIRINGS} times within {}, most recently \
+         `{}`",
+        format_duration(BURST_WINDOW),
+        timer.0
+    );
+    Violation { nodes: vec![node], ..Violation::new(Liveness::Livelock, message) }
+}
 
 impl Timers {
     /// Counts a firing at the time `now`, and returns `true` if it reaches [`MAX_BURST_FIRINGS`].

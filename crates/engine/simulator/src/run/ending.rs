@@ -9,7 +9,7 @@ use squall_checker::liveness::{Liveness, LivenessNote, Outage};
 use squall_checker::resources::IDLE_TIMEOUTS;
 use squall_history::OpId;
 use squall_scenario::CrashMode;
-use squall_system::{Nanos, NodeId, NodeSet, Op};
+use squall_system::{Nanos, NodeId, NodeSet, NodeStatus, Op};
 use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind, Inconclusive, UnknownCause, Violation};
 
@@ -34,6 +34,9 @@ const OVERHEAD_BYTES: u64 = 64;
 /// How long a snapshot transfer may take, as a multiple of `limits.settle`. A trace doesn't show
 /// whether a transfer is advancing or starting over.
 const SNAPSHOT_PATIENCE: u64 = 4;
+
+/// The number of snapshots per healed node whose transfer counts as progress.
+const SNAPSHOTS_PER_NODE: u64 = 2;
 
 /// The state of the wait for a phase's goal.
 ///
@@ -64,6 +67,7 @@ impl Simulator<'_> {
     pub(super) fn check_phase(&mut self) {
         self.world.check_recovery_time();
         self.cluster.report_query_failures(&mut self.world);
+
         if let Some(outage) = self.probe.loaded {
             self.check_loaded_probe(outage);
         } else if self.world.phases.is_fault_phase() {
@@ -74,6 +78,7 @@ impl Simulator<'_> {
                 Some(failure) => self.wait_for_goal(failure),
             }
         }
+
         self.world.schedule(self.world.now() + PHASE_CHECK_INTERVAL, ScheduledEvent::PhaseCheck);
     }
 
@@ -84,6 +89,7 @@ impl Simulator<'_> {
         if healed == NodeSet::first_n(self.cluster.len()) {
             return false;
         }
+
         let missing = self.completed_to_quorum(healed).difference(healed);
         if !missing.is_empty() {
             self.heal_nodes(missing);
@@ -101,6 +107,7 @@ impl Simulator<'_> {
                 let healed = self.world.phases.healed;
                 let leader = self.cluster.leader_of(healed);
                 let leader = leader.or_else(|| self.cluster.leader_of(self.interfering_nodes()));
+
                 // The leader may be deposed by the last operation or request that the probe needs.
                 if self.probe.is_requesting {
                     let unfinished = operations.or_else(|| self.injector().unfinished_request())?;
@@ -119,28 +126,32 @@ impl Simulator<'_> {
     /// Like [`unmet_goal`](Self::unmet_goal), for servers. Their roles come from patterns for log
     /// lines, which may be wrong, so a missing leader only names a stall that the clients observe.
     fn unmet_server_goal(&mut self, operations: Option<Violation>) -> Option<Violation> {
-        let is_probing = self.world.phases.phase() == Phase::Probe;
-        let leaders = self.world.phases.healed.union(self.interfering_nodes());
-        let unfinished = match is_probing {
-            true => operations.or_else(|| self.injector().unfinished_request()),
-            false => self.continue_replica_reads().or(operations),
+        if self.world.phases.phase() == Phase::Probe {
+            let stalled = operations.or_else(|| self.injector().unfinished_request())?;
+            return Some(self.blame_leader(stalled));
+        }
+
+        let stalled = self.continue_replica_reads().or(operations);
+        let stalled = stalled.map(|stalled| self.blame_leader(stalled));
+        self.unmet_operator_goal().or(stalled)
+    }
+
+    /// Renames a stall after the lack of a stable leader, if there is none.
+    fn blame_leader(&self, stalled: Violation) -> Violation {
+        let candidates = self.world.phases.healed.union(self.interfering_nodes());
+        let Some(leaderless) = self.unstable_leader(self.cluster.leader_of(candidates)) else {
+            return stalled;
         };
-        let unfinished =
-            unfinished.map(|stalled| match self.unstable_leader(self.cluster.leader_of(leaders)) {
-                Some(leaderless) => Violation {
-                    message: format!("{}, and {}", leaderless.message, stalled.message),
-                    ops: stalled.ops,
-                    ..leaderless
-                },
-                None => stalled,
-            });
-        if is_probing { unfinished } else { self.unmet_operator_goal().or(unfinished) }
+
+        let message = format!("{}, and {}", leaderless.message, stalled.message);
+        Violation { message, ops: stalled.ops, ..leaderless }
     }
 
     fn advance(&mut self) {
         if let Some(outage) = self.wait.outage.take() {
             self.note_slow_recovery(outage);
         }
+
         let workload = &self.world.scenario().workload;
         match self.world.phases.phase() {
             Phase::Probe if !self.probe.is_requesting => {
@@ -179,6 +190,7 @@ impl Simulator<'_> {
             Phase::DurabilityCheck if self.assign_next_job() => {}
             _ => self.read_disks(),
         }
+
         self.restart_wait();
     }
 
@@ -189,12 +201,14 @@ impl Simulator<'_> {
         if scenario.limits.idle && self.world.phases.idle_until.is_none() {
             let timeout = self.longest_election_timeout();
             self.world.network_mut().set_baseline(ideal::idle_network(scenario, timeout));
+
             let running = self.cluster.ids(SimNode::is_up).intersection(self.world.phases.healed);
             let nodes = running.intersection(self.members());
             let duration = timeout.saturating_mul(IDLE_TIMEOUTS);
             self.world.record(Event::NO_CAUSE, EventKind::Idle { nodes, duration });
             self.world.phases.idle_until = Some(now.saturating_add(duration));
         }
+
         self.world.phases.idle_until.is_some_and(|end| now < end)
     }
 
@@ -222,29 +236,41 @@ impl Simulator<'_> {
         if self.world.phases.ideal_timeout.is_none() {
             return;
         }
+        self.world.phases.progress_at = self.backlog_ends_at();
+
+        let statuses = self.cluster.iter().filter_map(SimNode::status);
+        let indexes = statuses.filter_map(|status| status.last_index.max(status.applied));
+
+        let state_bytes = self.cluster.iter().map(|node| node.disk().used_bytes()).max();
+        let healed = self.world.phases.healed.len() as u64;
+        let transfer_bytes = SNAPSHOTS_PER_NODE * healed * state_bytes.unwrap_or(0);
+        let transfer_time = self.patience().saturating_mul(SNAPSHOT_PATIENCE);
+
+        self.wait = Wait {
+            index_max: indexes.max().unwrap_or(0),
+            index_sum: 0,
+            snapshot_bytes_max: self.world.snapshot_bytes + transfer_bytes,
+            snapshot_bytes: self.world.snapshot_bytes,
+            snapshots_until: self.world.now().saturating_add(transfer_time),
+            outage: self.wait.outage,
+        };
+    }
+
+    /// Returns the time, now or later, at which the healed nodes' disks and their links to each other
+    /// and to the clients have finished their current work.
+    fn backlog_ends_at(&self) -> Nanos {
         let healed = self.world.phases.healed;
         let network = self.world.network();
         let clients = (0..=self.clients.len() as u64).map(client_endpoint);
-        let busy_until = healed.iter().flat_map(|id| {
-            let links = healed.iter().chain(clients.clone());
-            let links =
-                links.map(move |to| network.busy_until(id, to).max(network.busy_until(to, id)));
-            links.chain([self.cluster[id].busy_until])
-        });
-        self.world.phases.progress_at = busy_until.fold(self.world.now(), Nanos::max);
-        let statuses = self.cluster.iter().filter_map(SimNode::status);
-        let indexes = statuses.filter_map(|status| status.last_index.max(status.applied));
-        let state_bytes = self.cluster.iter().map(|node| node.disk().used_bytes()).max();
-        self.wait = Wait {
-            index_max: indexes.max().unwrap_or(0),
-            snapshot_bytes_max: self.world.snapshot_bytes
-                + 2 * healed.len() as u64 * state_bytes.unwrap_or(0),
-            index_sum: 0,
-            snapshot_bytes: self.world.snapshot_bytes,
-            snapshots_until: (self.world.now())
-                .saturating_add(self.patience().saturating_mul(SNAPSHOT_PATIENCE)),
-            outage: self.wait.outage,
-        };
+
+        let mut end = self.world.now();
+        for id in healed.iter() {
+            end = end.max(self.cluster[id].busy_until);
+            for peer in healed.iter().chain(clients.clone()) {
+                end = end.max(network.busy_until(id, peer)).max(network.busy_until(peer, id));
+            }
+        }
+        end
     }
 
     /// Returns `true` if a healed node has caught up further since the last call.
@@ -252,14 +278,17 @@ impl Simulator<'_> {
         let healed = self.world.phases.healed.iter();
         let statuses: Vec<_> = healed.filter_map(|id| self.cluster[id].status()).collect();
         let wait = &mut self.wait;
+
         let indexes = statuses.iter().flat_map(|status| [status.last_index, status.applied]);
         let sum = indexes.flatten().map(|index| index.min(wait.index_max)).sum();
         let has_advanced = sum > wait.index_sum;
         wait.index_sum = wait.index_sum.max(sum);
+
         let sent = self.world.snapshot_bytes.min(wait.snapshot_bytes_max);
         let is_receiving = sent > std::mem::replace(&mut wait.snapshot_bytes, sent)
             && self.world.now() < wait.snapshots_until
             && statuses.iter().any(|status| status.applied.is_none_or(|own| own < wait.index_max));
+
         has_advanced || is_receiving
     }
 
@@ -270,20 +299,24 @@ impl Simulator<'_> {
         if is_ideal && self.is_catching_up() {
             self.world.phases.progress_at = self.world.phases.progress_at.max(now);
         }
+
         let waited = now.saturating_sub(self.world.phases.progress_at);
         self.world.phases.accepts_stale_reads |= is_ideal && waited >= self.patience() / 2;
         if waited < self.suspicious_outage().min(self.patience()) {
             return;
         }
+
         if !self.has_intact_quorum() {
             self.skip_goal();
         } else if !is_ideal {
             // The meter sees no outage if the baseline conditions leave no quorum connected.
-            let start = now - waited;
-            let first_event = self.world.phases.start_event;
-            let unmeasured = Outage { start, duration: waited, first_event };
-            let unmeasured = (self.world.phases.phase() == Phase::Settle).then_some(unmeasured);
-            self.wait.outage = self.world.availability_mut().current_outage(now).or(unmeasured);
+            self.wait.outage = self.world.availability_mut().current_outage(now);
+            if self.wait.outage.is_none() && self.world.phases.phase() == Phase::Settle {
+                let first_event = self.world.phases.start_event;
+                self.wait.outage =
+                    Some(Outage { start: now - waited, duration: waited, first_event });
+            }
+
             self.make_ideal();
             self.record_probe();
             self.restart_wait();
@@ -292,9 +325,13 @@ impl Simulator<'_> {
         }
     }
 
+    /// Handles a goal that is still unmet after `waited` nanoseconds of ideal conditions. The run
+    /// fails only once no other explanation or remedy is left.
     fn give_up(&mut self, mut failure: Violation, waited: Nanos) {
         let scenario = self.world.scenario();
         let healed = self.world.phases.healed;
+
+        // A stall that the scenario or the user's programs account for is not the system's fault.
         let entry_bytes = u64::from(scenario.workload.value_bytes) + OVERHEAD_BYTES;
         if scenario.net.message_bytes_max.is_some_and(|max| max < entry_bytes) {
             let reason = "the cluster stalled, but a value of `workload.value-bytes` does not fit in \
@@ -306,14 +343,17 @@ impl Simulator<'_> {
             self.world.cut_off(Some(Inconclusive::new(UnknownCause::UnfinishedProgram, problem)));
             return;
         }
+
         if self.restart_after_disk_errors() || self.synchronize_clocks() {
             return;
         }
+
         let healthy: NodeSet = self.cluster.ids(SimNode::is_up).intersection(healed);
         let problem = &failure.message;
         let waited = format_time(waited);
         failure.message = format!("{problem}, after {waited} of ideal conditions for {healthy}");
         failure.core = vec![self.world.phases.start_event];
+
         if !self.isolate_suspects(&failure) && !self.recall_retired_nodes(&failure) {
             self.world.fail_liveness(failure);
         }
@@ -343,18 +383,17 @@ impl Simulator<'_> {
     /// Returns a violation unless there is a `leader` that has left any joint configuration. A
     /// system that doesn't report roles shows its progress only by responding.
     fn unstable_leader(&self, leader: Option<NodeId>) -> Option<Violation> {
-        let Some(leader) = leader else {
-            let message = "the cluster has no leader".to_owned();
-            let healed = self.world.phases.healed;
-            return self
-                .cluster
-                .reports_roles()
-                .then(|| stall(Liveness::NoLeader, message, healed.iter()));
-        };
-        (!self.cluster.status(leader).outgoing.is_empty()).then(|| {
-            let message = format!("leader n{leader} is still in a joint configuration");
-            stall(Liveness::NoMemberChange, message, [leader])
-        })
+        match leader {
+            None if self.cluster.reports_roles() => {
+                let message = "the cluster has no leader".to_owned();
+                Some(stall(Liveness::NoLeader, message, self.world.phases.healed.iter()))
+            }
+            Some(leader) if !self.cluster.status(leader).outgoing.is_empty() => {
+                let message = format!("leader n{leader} is still in a joint configuration");
+                Some(stall(Liveness::NoMemberChange, message, [leader]))
+            }
+            _ => None,
+        }
     }
 
     /// Returns a violation unless a leader has committed its whole log, and the healed members have
@@ -362,8 +401,11 @@ impl Simulator<'_> {
     fn unsettled(&self) -> Option<Violation> {
         let healed = self.world.phases.healed;
         let leader = self.cluster.leader_of(healed);
-        let unstable = self.unstable_leader(leader);
-        let (Some(leader), None) = (leader, &unstable) else { return unstable };
+        if let Some(unstable) = self.unstable_leader(leader) {
+            return Some(unstable);
+        }
+
+        let leader = leader?;
         let status = self.cluster.status(leader);
         if let Some((commit, last)) = status.commit.zip(status.last_index)
             && commit < last
@@ -371,27 +413,39 @@ impl Simulator<'_> {
             let message = format!("leader n{leader} has committed {commit} of {last} entries");
             return Some(stall(Liveness::NoCommit, message, [leader]));
         }
-        let lagging = |id: NodeId| {
-            let node = &self.cluster[id];
-            let own = self.cluster.status(id);
-            let follows = status.leader.is_none_or(|known| known == 0)
-                || own.leader.is_none_or(|known| known == leader);
-            let message = match own.applied.zip(status.applied) {
-                // A node that lost durable data is right to stay down.
-                _ if !node.is_up() && (node.may_have_lost_data() || node.is_destroyed) => {
-                    return None;
-                }
-                _ if !node.is_up() => format!("n{id} is down"),
-                Some((applied, total)) if applied != total => {
-                    format!("n{id} has applied {applied} of {total} entries")
-                }
-                _ if !follows => format!("n{id} does not recognize n{leader} as its leader"),
-                _ => return None,
-            };
-            Some(stall(Liveness::NotConverged, message, [id]))
-        };
+
         let members = status.voters.union(status.learners).intersection(healed);
-        members.iter().find_map(lagging)
+        members.iter().find_map(|id| {
+            let message = self.describe_lag(id, leader, &status)?;
+            Some(stall(Liveness::NotConverged, message, [id]))
+        })
+    }
+
+    /// Describes how the member `id` lags behind `leader`, whose status is `status`. Returns `None`
+    /// if the member has caught up, or is not required to.
+    fn describe_lag(&self, id: NodeId, leader: NodeId, status: &NodeStatus) -> Option<String> {
+        let node = &self.cluster[id];
+        let own = self.cluster.status(id);
+
+        if !node.is_up() {
+            // A node that lost durable data is right to stay down.
+            if node.may_have_lost_data() || node.is_destroyed {
+                return None;
+            }
+            return Some(format!("n{id} is down"));
+        }
+
+        if let Some((applied, total)) = own.applied.zip(status.applied)
+            && applied != total
+        {
+            return Some(format!("n{id} has applied {applied} of {total} entries"));
+        }
+
+        let reports_leader = status.leader.is_some_and(|known| known != 0);
+        if reports_leader && own.leader.is_some_and(|known| known != leader) {
+            return Some(format!("n{id} does not recognize n{leader} as its leader"));
+        }
+        None
     }
 
     /// Returns a violation for the oldest request that a healed node has not answered, if the system
@@ -400,10 +454,12 @@ impl Simulator<'_> {
         if !self.world.effective_plan.contract.capabilities.always_replies {
             return None;
         }
+
         let healed = self.cluster.iter().filter(|node| self.world.phases.healed.contains(node.id));
         let pending =
             healed.flat_map(|node| node.unanswered.iter().map(|request| (node.id, *request)));
         let (node, request) = pending.min_by_key(|(_, request)| request.accepted_at)?;
+
         let id = OpId::from_request_id(request.id);
         let at = format_time(request.accepted_at);
         let message = format!(
@@ -442,10 +498,12 @@ impl Simulator<'_> {
         if !self.world.effective_plan.allows_restarts() {
             return self.world.phases.enter(Phase::Finished);
         }
+
         let healed = self.world.phases.healed;
         let can_serve = self.cluster.ids(|node| {
             node.is_intact() || node.lifecycle == NodeLifecycle::Up && healed.contains(node.id)
         });
+
         if self.cluster.exposes_logs() && self.world.checker().can_verify_durability_from_logs() {
             self.read_disks();
         } else if self.world.checker().membership().is_quorum(can_serve) {
@@ -473,6 +531,7 @@ impl Simulator<'_> {
                 self.cluster[id].crash(&mut self.world, CrashMode::Power, 0, BLACKOUT);
             }
         }
+
         self.read_keys(&self.durability_reads());
         if let Some(client) = self.clients.first_mut() {
             client.require_new_key(&mut self.world);

@@ -24,12 +24,13 @@ pub(super) struct Operating {
 impl Simulator<'_> {
     /// Starts the clients, or leaves that until the operator has initialized the cluster.
     pub(super) fn begin_clients(&mut self) {
-        let is_due = self
-            .cluster
-            .operator
-            .as_ref()
-            .is_none_or(|operator| operator.is_initialized() && !self.ready_nodes().is_empty());
-        if is_due && !std::mem::replace(&mut self.operating.have_clients_begun, true) {
+        let is_due = match &self.cluster.operator {
+            Some(operator) => operator.is_initialized() && !self.ready_nodes().is_empty(),
+            None => true,
+        };
+
+        if is_due && !self.operating.have_clients_begun {
+            self.operating.have_clients_begun = true;
             self.clients.iter_mut().for_each(|client| client.begin(&mut self.world));
         }
     }
@@ -66,6 +67,7 @@ impl Simulator<'_> {
         let now = self.world.now();
         let Some(operator) = &mut self.cluster.operator else { return };
         let turn = operator.run(now);
+
         let events = self.world.events();
         self.world.end_turn(Event::NO_CAUSE);
         for (to, message) in turn.messages {
@@ -74,15 +76,19 @@ impl Simulator<'_> {
         if let Some(error) = turn.setup_error {
             self.world.setup_error.get_or_insert(error);
         }
+
         let wake_at = now.saturating_add(turn.wake_after);
         if self.operating.wake_at.is_none_or(|scheduled| wake_at < scheduled) {
             self.operating.wake_at = Some(wake_at);
             self.world.schedule(wake_at, ScheduledEvent::Operator);
         }
+
         self.check_formation();
         if self.world.phases.is_fault_phase() {
             self.begin_clients();
         }
+
+        // The new events may show that a node is ready, or that the cluster has formed.
         if self.world.events() > events {
             self.update_health();
         }
@@ -92,6 +98,7 @@ impl Simulator<'_> {
     fn check_formation(&mut self) {
         let Some(formation) = self.world.checker().formation() else { return };
         let Some(operator) = &mut self.cluster.operator else { return };
+
         let is_complete = operator.is_initialized()
             && initial_voters(self.world.plan).difference(formation.ever_ready()).is_empty()
             && (formation.has_served() || self.clients.is_empty());
@@ -142,11 +149,13 @@ impl Simulator<'_> {
     /// Returns a violation unless every member is ready and the operator has finished its jobs.
     pub(super) fn unmet_operator_goal(&self) -> Option<Violation> {
         self.cluster.operator.as_ref()?;
+
         let unready = self.required_members().difference(self.ready_nodes());
         if let Some(node) = unready.iter().next() {
             let violation = self.world.checker().not_ready(node);
             return Some(Violation { nodes: unready.iter().collect(), ..violation });
         }
+
         Some(match self.obstacle()? {
             Obstacle::Program(problem) => Violation::new(Liveness::NoProgress, problem),
             Obstacle::NoDigest(node, problem) => {
@@ -162,9 +171,12 @@ impl Simulator<'_> {
     pub(super) fn assign_next_job(&mut self) -> bool {
         let phase = self.world.phases.phase();
         while self.cluster.operator.is_some() {
-            let earlier = self.operating.assigned.filter(|(own, _)| *own == phase);
-            let count = earlier.map_or(0, |(_, count)| count);
+            let count = match self.operating.assigned {
+                Some((latest, count)) if latest == phase => count,
+                _ => 0,
+            };
             self.operating.assigned = Some((phase, count + 1));
+
             let job = match (phase, count) {
                 (Phase::FinalWrites, 0) => Job::AwaitWorkload,
                 (Phase::FinalWrites, 1) | (Phase::DurabilityCheck, 0) => {
@@ -177,6 +189,7 @@ impl Simulator<'_> {
                 }
                 _ => break,
             };
+
             if self.cluster.operator.as_mut().is_some_and(|operator| operator.assign(job)) {
                 return true;
             }

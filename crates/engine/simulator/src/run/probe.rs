@@ -110,6 +110,7 @@ impl Simulator<'_> {
             self.suspicious_outage().saturating_mul(1 << self.probe.suspicions.min(63));
         let outage = self.world.availability_mut().current_outage(now);
         let outage = outage.filter(|outage| outage.duration >= suspicious);
+
         let is_expiring = self.injector().take_expiring_request(now + LIVENESS_CHECK_INTERVAL);
         if (outage.is_some() || is_expiring) && self.has_intact_quorum() {
             self.test_suspicion(outage);
@@ -125,6 +126,7 @@ impl Simulator<'_> {
         if self.probe.suspicions <= self.hindsight.dismissed {
             return false;
         }
+
         if !self.hindsight.is_confirmed {
             self.probe.trial = Some(self.world.checker().violations().len());
             self.world.abandon();
@@ -139,6 +141,7 @@ impl Simulator<'_> {
             }
             return;
         }
+
         self.injector().suspend_requests();
         self.probe.retired = self.retired_nodes();
         self.begin_probe(self.pick_probed_nodes());
@@ -147,23 +150,25 @@ impl Simulator<'_> {
 
     /// Reports an outage that ended under ideal conditions. Only the first one is described.
     pub(super) fn note_slow_recovery(&mut self, outage: Outage) {
-        if std::mem::replace(&mut self.world.counters_mut().slow_recoveries, 1) == 0 {
-            let relaxed = self.shortfalls();
-            let removed = self.world.availability_mut().removed_nodes();
-            let down = self.cluster.ids(|node| node.lifecycle == NodeLifecycle::Down);
-            let needed = self.pick_probed_nodes().difference(self.retired_nodes());
-            let restarted = needed.intersection(removed).intersection(down);
-            let note = LivenessNote::SlowRecovery { outage, relaxed, restarted };
-            self.world.availability_mut().note(note);
+        let is_first = self.world.counters_mut().slow_recoveries == 0;
+        self.world.counters_mut().slow_recoveries = 1;
+        if !is_first {
+            return;
         }
+
+        let removed = self.world.availability_mut().removed_nodes();
+        let down = self.cluster.ids(|node| node.lifecycle == NodeLifecycle::Down);
+        let needed = self.pick_probed_nodes().difference(self.retired_nodes());
+        let restarted = needed.intersection(removed).intersection(down);
+
+        let note = LivenessNote::SlowRecovery { outage, relaxed: self.shortfalls(), restarted };
+        self.world.availability_mut().note(note);
     }
 
     /// Returns the removed nodes that stay down for longer than a cluster may be stuck.
     fn retired_nodes(&mut self) -> NodeSet {
-        let horizon = self
-            .world
-            .now()
-            .saturating_add(ideal::default_patience(self.longest_election_timeout()));
+        let patience = ideal::default_patience(self.longest_election_timeout());
+        let horizon = self.world.now().saturating_add(patience);
         let is_off =
             |node: &SimNode| node.lifecycle == NodeLifecycle::Down && node.down_until > horizon;
         self.cluster.ids(is_off).intersection(self.world.availability_mut().removed_nodes())
@@ -178,6 +183,7 @@ impl Simulator<'_> {
         if needed.is_empty() {
             return false;
         }
+
         let stall = &failure.message;
         let message = format!(
             "{needed} had been removed and switched off, but the cluster still needed it: \
@@ -189,6 +195,7 @@ impl Simulator<'_> {
             nodes: healed.iter().collect(),
             ..Violation::new(Liveness::NeedsRemovedNode, message)
         });
+
         self.heal_nodes(needed);
         true
     }
@@ -202,6 +209,7 @@ impl Simulator<'_> {
         if !self.world.has_operator() {
             return false;
         }
+
         let mut restarted = NodeSet::EMPTY;
         for id in self.world.phases.healed.iter() {
             let node = &mut self.cluster[id];
@@ -213,6 +221,7 @@ impl Simulator<'_> {
         if restarted.is_empty() {
             return false;
         }
+
         self.world.availability_mut().note(LivenessNote::RestartedAfterDiskError(restarted));
         self.restart_wait();
         true
@@ -227,9 +236,11 @@ impl Simulator<'_> {
         if !self.world.has_operator() {
             return false;
         }
+
         let now = self.world.now();
         let latest = self.cluster.iter().map(|node| node.clock.read(now)).fold(now, Nanos::max);
         let tolerance = self.longest_election_timeout();
+
         let mut stepped = NodeSet::EMPTY;
         for id in self.world.phases.healed.iter() {
             let lag = latest - self.cluster[id].clock.read(now);
@@ -241,6 +252,7 @@ impl Simulator<'_> {
         if stepped.is_empty() {
             return false;
         }
+
         self.world.availability_mut().note(LivenessNote::ClocksSynchronized(stepped));
         self.restart_wait();
         true
@@ -267,6 +279,7 @@ impl Simulator<'_> {
             self.probe.faults_until = self.world.now();
             return self.note_slow_recovery(outage);
         }
+
         self.probe.loaded = Some(outage);
         self.world.phases.healed = NodeSet::first_n(self.cluster.len());
         self.make_ideal();
@@ -281,25 +294,17 @@ impl Simulator<'_> {
         let now = self.world.now();
         let patience = self.loaded_patience();
         let waited = now.saturating_sub(self.world.phases.progress_at);
+
         let meter = self.world.availability_mut();
         meter.current_outage(now);
-        match meter.current_stall().filter(|(_, outage)| outage.start <= tested.start) {
+        // An outage that started later is a different one.
+        let stall = meter.current_stall().filter(|(_, outage)| outage.start <= tested.start);
+
+        match stall {
             Some((kind, outage))
                 if waited.min(outage.duration.saturating_sub(tested.duration)) >= patience =>
             {
-                let start = format_time(outage.start);
-                let waited = format_time(waited);
-                let class = match kind {
-                    Liveness::NoRead => "read",
-                    Liveness::NoWrite => "write",
-                    _ => "operation",
-                };
-                let message = format!(
-                    "no {class} of the workload has succeeded since {start}, after {waited} of \
-                     ideal conditions for all nodes"
-                );
-                let evidence = [(0, outage.first_event), (0, self.world.phases.start_event)];
-                self.world.fail_liveness(Violation::new(kind, message).with_events(&evidence));
+                self.fail_loaded_probe(kind, outage, waited);
             }
             Some(_) if waited < patience.saturating_mul(2) => {}
             _ => {
@@ -309,22 +314,52 @@ impl Simulator<'_> {
         }
     }
 
+    /// Fails the run with an outage that has survived `waited` nanoseconds of a loaded probe.
+    fn fail_loaded_probe(&mut self, kind: Liveness, outage: Outage, waited: Nanos) {
+        let start = format_time(outage.start);
+        let waited = format_time(waited);
+        let class = match kind {
+            Liveness::NoRead => "read",
+            Liveness::NoWrite => "write",
+            _ => "operation",
+        };
+        let message = format!(
+            "no {class} of the workload has succeeded since {start}, after {waited} of ideal \
+             conditions for all nodes"
+        );
+
+        let evidence = [(0, outage.first_event), (0, self.world.phases.start_event)];
+        self.world.fail_liveness(Violation::new(kind, message).with_events(&evidence));
+    }
+
     /// Ends the fault phase with a probe if this seed has one and a member would stay faulty, and
     /// otherwise by healing the cluster.
     pub(super) fn end_fault_phase(&mut self) {
-        let scenario = self.world.scenario();
         self.world.record_untriggered_steps();
         self.clients.iter_mut().for_each(|client| client.record_late_steps(&mut self.world));
+
         // An assertion presupposes that the faults end as written, so its probe is only a trial.
-        let has_assertions = !scenario.assertions.is_empty();
-        let may_probe = scenario.limits.available_within > 0
-            && !self.clients.is_empty()
-            && self.world.rng.stream(StreamKey::Probe).with_probability(scenario.limits.probe);
-        let probed = (may_probe && self.has_intact_quorum()).then(|| self.pick_probed_nodes());
-        match probed.filter(|probed| !self.members().difference(*probed).is_empty()) {
+        let has_assertions = !self.world.scenario().assertions.is_empty();
+        match self.final_probe() {
             Some(probed) if !has_assertions || self.begin_trial() => self.begin_probe(probed),
             _ => self.heal(),
         }
+    }
+
+    /// Returns the nodes to probe at the end of the fault phase, or `None` if this seed has no such
+    /// probe or the probe would heal every member.
+    fn final_probe(&self) -> Option<NodeSet> {
+        let limits = &self.world.scenario().limits;
+        let may_probe = limits.available_within > 0
+            && !self.clients.is_empty()
+            && self.world.rng.stream(StreamKey::Probe).with_probability(limits.probe);
+        if !may_probe || !self.has_intact_quorum() {
+            return None;
+        }
+
+        let probed = self.pick_probed_nodes();
+        let faulty = self.members().difference(probed);
+        if faulty.is_empty() { None } else { Some(probed) }
     }
 
     /// Returns a large set of nodes that are free of faults and have healthy links to each other.
@@ -333,6 +368,7 @@ impl Simulator<'_> {
         let network = self.world.network();
         let works = |from, to| !network.is_blocked(now, from, to) && !network.is_degraded(from, to);
         let is_open = |a, b| a == b || works(a, b) && works(b, a);
+
         let nodes = self.cluster.ids(|node| {
             !matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Halted)
                 && !node.is_paused()
@@ -353,11 +389,13 @@ impl Simulator<'_> {
             let NodeStatus { voters, outgoing, .. } = self.cluster.status(id);
             Membership { voters, outgoing, ..Membership::default() }
         });
+
         for membership in [self.world.checker().membership()].into_iter().chain(own) {
             let is_enough = |nodes: NodeSet| membership.is_quorum(nodes.intersection(intact));
             if is_enough(nodes) {
                 continue;
             }
+
             let mut stream = self.world.rng.stream(StreamKey::Target(0));
             for id in shuffled(membership.possible_voters(), &mut stream) {
                 if intact.contains(id) && !is_enough(nodes) {
@@ -393,6 +431,7 @@ impl Simulator<'_> {
         let blocked = links.filter(|&(from, to)| from != to && network.is_blocked(now, from, to));
         let fault = |(from, to)| network.partitioning_fault(from, to).unwrap_or(UNHEALED);
         self.probe.cuts = blocked.map(|link| (fault(link), link)).collect();
+
         self.world.enter(Phase::Probe);
         self.injector().freeze_faults();
         self.make_ideal();
@@ -404,11 +443,13 @@ impl Simulator<'_> {
         self.world.enter(Phase::Settle);
         self.probe.retired = NodeSet::EMPTY;
         self.world.phases.healed_at = self.world.now();
+
         self.world.network_mut().heal_all();
         self.injector().freeze_faults();
         let now = self.world.now();
-        let all = NodeSet::first_n(self.cluster.len());
         self.cluster.iter_mut().for_each(|node| node.clear_faults(now));
+
+        let all = NodeSet::first_n(self.cluster.len());
         let healed = match self.world.scenario().limits.heal {
             HealScope::All => all,
             HealScope::Quorum => self.completed_to_quorum(NodeSet::EMPTY),
@@ -427,17 +468,20 @@ impl Simulator<'_> {
         self.probe.isolated = self.probe.isolated.difference(nodes);
         self.injector().record_healed_faults();
         self.apply_partitions();
+
         for id in nodes.iter() {
             self.cluster[id].clear_faults(now);
             if self.cluster[id].lifecycle == NodeLifecycle::Down {
                 self.cluster.start(&mut self.world, id, Event::NO_CAUSE);
             }
         }
+
         let exempt = self.exempt_nodes();
         if !exempt.is_empty() {
             self.world.availability_mut().note(LivenessNote::Exempt(exempt));
             self.isolate(exempt);
         }
+
         // Let paused nodes process their mailboxes.
         self.cluster.iter_mut().for_each(|node| node.run_until_blocked(&mut self.world));
         self.cluster.release_held(&mut self.world);
@@ -455,17 +499,20 @@ impl Simulator<'_> {
     fn apply_partitions(&mut self) {
         let healed = self.world.phases.healed;
         let isolated = self.probe.isolated;
+
         self.world.record_fault_end(Event::NO_CAUSE, UNHEALED);
         if !isolated.is_empty() {
             let detail = FaultDetail::for_nodes("", isolated);
             self.world.record_fault_start(Event::NO_CAUSE, UNHEALED, FaultKind::Unhealed, detail);
         }
+
         let is_probing = self.world.phases.phase() == Phase::Probe;
         let network = self.world.network_mut();
         network.unblock_all();
         if is_probing {
             network.spare(healed);
         }
+
         for &(fault, (from, to)) in &self.probe.cuts {
             if !healed.contains(from) || !healed.contains(to) {
                 network.partition(fault, [(from, to)]);
@@ -473,6 +520,7 @@ impl Simulator<'_> {
         }
         let all = NodeSet::first_n(self.cluster.len());
         network.partition(UNHEALED, isolated.iter().flat_map(|id| partition::isolate(id, all)));
+
         self.update_health();
         self.record_probe();
     }
@@ -490,9 +538,9 @@ impl Simulator<'_> {
     /// Replaces the scenario's baseline conditions with ideal ones for the rest of the run.
     pub(super) fn make_ideal(&mut self) {
         let scenario = self.world.scenario();
-        let shortest = self.election_timeouts().min();
-        let shortest = shortest.unwrap_or(0);
+        let shortest = self.election_timeouts().min().unwrap_or(0);
         self.world.phases.ideal_timeout = Some(self.longest_election_timeout());
+
         self.world.network_mut().set_baseline(ideal::network(scenario, shortest));
         for node in self.cluster.iter_mut() {
             node.disk_mut().set_baseline(ideal::disk(scenario, shortest));
@@ -529,8 +577,10 @@ impl Simulator<'_> {
 
     /// Describes the fault that degrades a node, if there is one.
     fn degradation(&self, id: NodeId) -> Option<String> {
-        let links = || self.has_degraded_links(id).then(|| "has slow or lossy links".to_owned());
-        self.cluster[id].degradation(self.world.now()).or_else(links)
+        match self.cluster[id].degradation(self.world.now()) {
+            None if self.has_degraded_links(id) => Some("has slow or lossy links".to_owned()),
+            own => own,
+        }
     }
 
     /// Returns `true` if the system promises that no node can disrupt a leader with elections. Only
@@ -560,43 +610,59 @@ impl Simulator<'_> {
     /// Isolates the next group of nodes that may be the cause of `failure`, and waits again. Returns
     /// `false` if there is no such group.
     pub(super) fn isolate_suspects(&mut self, failure: &Violation) -> bool {
-        let interfering = self.interfering_nodes();
-        let degraded = interfering.iter().filter_map(|id| Some((id, self.degradation(id)?)));
-        let partial = interfering.iter().filter(|id| self.blocked_links(*id) > 0);
-        let partial = partial.map(|id| (id, "is partially connected".to_owned()));
-        let groups: [(_, Vec<_>); 2] = [
-            (Liveness::DegradedNode, degraded.collect()),
-            (Liveness::PartialPartition, partial.collect()),
-        ];
         // An operator would stop a node that never learned of its removal.
-        let removed = self.world.phases.healed.difference(self.members().union(self.probe.evicted));
-        let mut suspects: NodeSet = removed
-            .iter()
-            .filter(|&id| {
-                let status = self.cluster.status(id);
-                let may_campaign = status.voters.union(status.outgoing).contains(id);
-                may_campaign && !self.tolerates_disruption()
-            })
-            .collect();
+        let mut suspects = self.disruptive_former_members();
         if !suspects.is_empty() {
             self.probe.evicted = self.probe.evicted.union(suspects);
             self.probe.diagnosis = None;
-        } else if let Some((kind, nodes)) = groups.iter().find(|(_, nodes)| !nodes.is_empty()) {
+        } else if let Some((kind, nodes)) = self.faulty_suspects() {
             suspects = nodes.iter().map(|(id, _)| *id).collect();
             let causes: Vec<_> = nodes.iter().map(|(id, why)| format!("n{id} {why}")).collect();
             let causes = causes.join("; ");
             let stall = &failure.message;
             let message = format!("{causes}: {stall}; isolating {suspects} ended the stall");
-            let at = self.world.now();
-            let core = failure.core.clone();
-            let nodes = suspects.iter().collect();
-            self.probe.diagnosis =
-                Some(Violation { at, core, nodes, ..Violation::new(*kind, message) });
+
+            self.probe.diagnosis = Some(Violation {
+                at: self.world.now(),
+                core: failure.core.clone(),
+                nodes: suspects.iter().collect(),
+                ..Violation::new(kind, message)
+            });
         } else {
             return false;
         }
+
         self.isolate(suspects);
         self.restart_wait();
         true
+    }
+
+    /// Returns the healed nodes that still consider themselves voters after their removal, if the
+    /// system doesn't promise to tolerate their elections. Nodes that were evicted before are
+    /// omitted.
+    fn disruptive_former_members(&self) -> NodeSet {
+        let removed = self.world.phases.healed.difference(self.members().union(self.probe.evicted));
+        let is_disruptive = |&id: &NodeId| {
+            let status = self.cluster.status(id);
+            let may_campaign = status.voters.union(status.outgoing).contains(id);
+            may_campaign && !self.tolerates_disruption()
+        };
+        removed.iter().filter(is_disruptive).collect()
+    }
+
+    /// Returns the interfering nodes that are degraded or, if there are none, partially connected.
+    /// The result has the kind of violation to blame on them, and a description of each one's fault.
+    fn faulty_suspects(&self) -> Option<(Liveness, Vec<(NodeId, String)>)> {
+        let interfering = self.interfering_nodes();
+
+        let degraded: Vec<_> =
+            interfering.iter().filter_map(|id| Some((id, self.degradation(id)?))).collect();
+        if !degraded.is_empty() {
+            return Some((Liveness::DegradedNode, degraded));
+        }
+
+        let partial = interfering.iter().filter(|id| self.blocked_links(*id) > 0);
+        let partial: Vec<_> = partial.map(|id| (id, "is partially connected".to_owned())).collect();
+        if partial.is_empty() { None } else { Some((Liveness::PartialPartition, partial)) }
     }
 }

@@ -26,7 +26,7 @@ use squall_system::{Key, Nanos, NodeId, NodeSet, Op};
 use squall_trace::Violation;
 
 use super::Simulator;
-use crate::client::{Client, ReplicaRead};
+use crate::client::{Client, ReplicaRead, ReplicaResult};
 use crate::phase::Phase;
 
 /// The number of rounds in which followers get the chance to serve a read.
@@ -76,6 +76,7 @@ impl Round {
             let nodes = self.stale.intersection(lagging);
             return Some(Outliers { nodes, peers: NodeSet::EMPTY, verb: "catch up with" });
         }
+
         let answering = self.serving.union(self.redirecting);
         let outliers = match self.serving.len() {
             0 => return None,
@@ -110,16 +111,38 @@ impl ReplicaReads {
         replicas.iter().filter(|node| self.unserved(*node).next().is_some()).collect()
     }
 
+    /// Adds a read's result to the current round. Returns `true` if the replica has served that key
+    /// for the first time.
+    fn add_result(&mut self, result: &ReplicaResult) -> bool {
+        let node = result.read.node;
+        if result.is_redirected {
+            self.round.redirecting.insert(node);
+        }
+        if result.is_stale {
+            self.round.stale.insert(node);
+        }
+
+        if !result.is_served {
+            self.failed.insert(node, result.id);
+            return false;
+        }
+
+        self.round.serving.insert(node);
+        self.served.entry(node).or_default().insert(result.read.op.key().clone())
+    }
+
     /// Returns the violation to report if the lagging replicas never serve their reads.
     fn violation(&self, replicas: NodeSet) -> Violation {
         let lagging =
             Outliers { nodes: self.lagging(replicas), peers: NodeSet::EMPTY, verb: "serve" };
         let Outliers { nodes, peers, verb } = self.outliers.unwrap_or(lagging);
         let node = nodes.iter().next().unwrap_or_default();
+
         let mut message = format!("n{node} is running but does not {verb} the final reads");
         if !peers.is_empty() {
             message += &format!(", unlike {peers}");
         }
+
         Violation {
             nodes: nodes.iter().collect(),
             ops: self.failed.get(&node).copied().into_iter().collect(),
@@ -152,9 +175,11 @@ impl Simulator<'_> {
         {
             return false;
         }
+
         let now = self.world.now();
         // A read that a follower refuses is not an outage.
         self.world.availability_mut().set_probing(now, true);
+
         self.replica_reads = Some(ReplicaReads {
             phase,
             reads: reads(self),
@@ -177,6 +202,7 @@ impl Simulator<'_> {
             Step::Reading => self.collect_results(),
             Step::Waiting(_) | Step::Compared | Step::Incomparable => {}
         }
+
         let state = self.replica_reads.as_ref()?;
         let is_active = matches!(state.step, Step::Waiting(_) | Step::Reading);
         is_active.then(|| state.violation(self.replicas()))
@@ -187,18 +213,22 @@ impl Simulator<'_> {
         let damaged = self.cluster.ids(|node| node.is_up() && node.may_have_lost_data());
         let damaged = if self.world.has_operator() { damaged } else { NodeSet::EMPTY };
         let replicas = self.replicas().union(damaged.intersection(self.members()));
+
         let Some(state) = &mut self.replica_reads else { return };
         state.step = Step::Reading;
         state.round = Round::default();
+
         let mut shares = vec![Vec::new(); self.clients.len()];
         for (turn, node) in replicas.iter().enumerate() {
             let mut reads: Vec<&Op> = state.unserved(node).collect();
             if reads.is_empty() {
+                // A member that has served every read is sent one more, as a control.
                 reads.extend(state.reads.first());
             }
             let share = &mut shares[turn % self.clients.len()];
             share.extend(reads.into_iter().map(|op| ReplicaRead { node, op: op.clone() }));
         }
+
         for (client, share) in self.clients.iter_mut().zip(shares) {
             client.read_replicas(&mut self.world, share);
         }
@@ -208,33 +238,22 @@ impl Simulator<'_> {
     fn collect_results(&mut self) {
         let now = self.world.now();
         let replicas = self.replicas();
-        let waited = now.saturating_sub(self.world.phases.progress_at);
-        let growing = if self.world.has_operator() { waited / PAUSES_PER_WAIT } else { 0 };
-        let pause = self.longest_election_timeout().max(growing);
+        let pause = self.pause_between_rounds();
         let Some(state) = &mut self.replica_reads else { return };
+
         for result in self.clients.iter_mut().flat_map(Client::take_replica_results) {
-            let ReplicaRead { node, op } = result.read;
-            if self.cluster[node].may_have_lost_data() {
+            // A damaged server is only read for the sake of the linearizability check.
+            if self.cluster[result.read.node].may_have_lost_data() {
                 continue;
             }
-            if result.is_redirected {
-                state.round.redirecting.insert(node);
-            }
-            if result.is_stale {
-                state.round.stale.insert(node);
-            }
-            if !result.is_served {
-                state.failed.insert(node, result.id);
-                continue;
-            }
-            state.round.serving.insert(node);
-            if state.served.entry(node).or_default().insert(op.key().clone()) {
+            if state.add_result(&result) {
                 self.world.phases.progress_at = self.world.phases.progress_at.max(now);
             }
         }
         if self.clients.iter().any(Client::is_reading_replicas) {
             return;
         }
+
         let lagging = state.lagging(replicas);
         match state.round.outliers(lagging) {
             Some(outliers) => {
@@ -243,6 +262,7 @@ impl Simulator<'_> {
             }
             None => state.lone_rounds += 1,
         }
+
         let meter = self.world.availability_mut();
         if lagging.is_empty() {
             state.step = Step::Compared;
@@ -257,5 +277,11 @@ impl Simulator<'_> {
         } else {
             state.step = Step::Waiting(now + pause);
         }
+    }
+
+    fn pause_between_rounds(&self) -> Nanos {
+        let waited = self.world.now().saturating_sub(self.world.phases.progress_at);
+        let growing = if self.world.has_operator() { waited / PAUSES_PER_WAIT } else { 0 };
+        self.longest_election_timeout().max(growing)
     }
 }

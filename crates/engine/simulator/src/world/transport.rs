@@ -63,8 +63,10 @@ impl Transport {
         let cluster = &scenario.cluster;
         let nodes = cluster.total_nodes();
         assert!(nodes <= NodeSet::MAX, "{nodes} nodes exceed the maximum of {}", NodeSet::MAX);
+
         let mut names = Vec::new();
         let network = network(scenario, NodeSet::first_n(nodes), &mut names, rng);
+
         let ends = nodes as usize + 1;
         Transport {
             network: if link.loss { network } else { network.with_caller_managed_partitions() },
@@ -181,6 +183,7 @@ fn network(
     rng: &KeyedRng,
 ) -> Network {
     let mut network = Network::new(scenario.net, rng);
+
     // `[[net.link]]` entries name their nodes, so the random stream doesn't affect the result.
     let mut unused = rng.stream(StreamKey::Target(0));
     for LinkOptions { shape, kinds, quality: conditions, .. } in &scenario.links {
