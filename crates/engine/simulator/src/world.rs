@@ -5,40 +5,39 @@
 //! messages and record what happened. It also enforces the run's limits and produces the final
 //! [`RunReport`].
 
+mod report;
 mod transport;
 
 use std::backtrace::Backtrace;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use squall_checker::liveness::{Availability, AvailabilityMeter, Liveness, LivenessNote};
-use squall_checker::{Checker, ExercisedChecks, InitialMembers, ReachedPoint};
+use squall_checker::liveness::{AvailabilityMeter, Liveness};
+use squall_checker::{Checker, InitialMembers};
 use squall_environment::network::MessageInfo;
-use squall_environment::{EventQueue, KeyedRng, LossCause, Network, StreamKey};
-use squall_history::linearizability::{SearchLimits, has_violation};
-use squall_history::{History, OpId, Operation, Outcome};
-use squall_scenario::{DiskOptions, Evidence, Plan, Scenario, TriggerCondition};
+use squall_environment::{EventQueue, KeyedRng, LossCause, Network};
+use squall_history::linearizability::has_violation;
+use squall_history::{OpId, Operation, Outcome};
+use squall_scenario::{DiskOptions, Plan, Scenario, TriggerCondition};
 use squall_system::diagnostics::{DiagnosticsContext, Turn, format_truncated};
 use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
     ClientId, Effect, EffectKind, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
-    Output, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Reply, Request, RequestId,
+    Output, RaftEvent, RaftEventKind, ReadPath, Reply, Request, RequestId,
 };
 use squall_trace::text::format_time;
 use squall_trace::{
     DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind, Inconclusive, MessageId,
-    PanicInfo, ReplyKind, SystemContract, UnknownCause, Verdict, Violation,
+    PanicInfo, ReplyKind, SystemContract, UnknownCause, Violation,
 };
 
 use crate::assertions::AssertionMonitor;
 use crate::conditions::{Action, TriggeringEvent};
-use crate::contract::{EffectivePlan, UnsupportedFeature};
+use crate::contract::EffectivePlan;
 use crate::counters::Counters;
 use crate::erased::Message;
-use crate::ideal;
 use crate::instrumentation::Instrumentation;
 use crate::links::client_endpoint;
-use crate::missed::{MissReason, MissTracker, MissedFault, MissedOperation};
+use crate::missed::{MissReason, MissTracker};
 use crate::operator::OPERATOR;
 use crate::outcomes::Outcomes;
 use crate::phase::{Phase, PhaseState};
@@ -47,6 +46,7 @@ use crate::recorder::{Prefix, Recorder};
 use crate::written_values::WrittenValues;
 use transport::Transport;
 
+pub use report::RunReport;
 pub(crate) use transport::{Arrival, MessageHold, Receipt};
 
 /// The shortest delay before a rejected attempt is retried.
@@ -72,10 +72,6 @@ const MAX_SCHEDULED_EVENTS: usize = 1 << 22;
 /// The number of events for which a run continues after an invariant is violated, to show the
 /// consequences. A broken system may produce events without bound, for example in a retry loop.
 const MAX_EVENTS_AFTER_VIOLATION: u64 = 200_000;
-
-/// The message for a run that is inconclusive because it produced nothing for the checks to verify.
-const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded or no read did, \
-    and no node reported a vote or a log entry; check that `workload.mix` includes writes";
 
 /// A fault whose start has been recorded, but not its end.
 #[derive(Clone, Copy)]
@@ -860,14 +856,6 @@ impl<'a> World<'a> {
         self.slow_recovery = Some(violation);
     }
 
-    /// Returns the limits for the linearizability search. These include whether the search may try
-    /// the Raft log order as a candidate linearization, which is chosen at random for each seed.
-    fn check_limits(&self) -> SearchLimits {
-        let limits = &self.plan.scenario.limits;
-        let witness = self.rng.stream(StreamKey::LogOrder).with_probability(limits.witness);
-        SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
-    }
-
     /// Declares that this simulation repeats one that was abandoned after `observed` events.
     pub(crate) fn repeat(&mut self, observed: u64) {
         self.recorder.events.already_observed = observed;
@@ -888,160 +876,6 @@ impl<'a> World<'a> {
     /// exhaustive crash test uses this to skip equivalent crash points.
     pub(crate) fn set_next_effect(&mut self, next: Option<EffectKind>) {
         self.chosen_loss.next_effect = next;
-    }
-
-    /// Returns the name of each invariant and liveness check, and whether the run exercised it. The
-    /// `recovery` and `resources` checks are only included if the scenario enables them.
-    fn exercised_checks(
-        &self,
-        seen: ExercisedChecks,
-        availability: &Availability,
-    ) -> Vec<(&'static str, bool)> {
-        let mut checks = self.recorder.checker.exercise_status_by_check(seen);
-        for (check, was_exercised) in &mut checks {
-            *was_exercised &= !(self.is_durability_unverified && *check == "durability");
-        }
-
-        checks.push(("liveness", self.phases.recovery.is_some() || self.liveness.is_some()));
-        if self.scenario().recovery.iter().next().is_some() {
-            checks.push(("recovery", availability.recoveries.count() > 0));
-        }
-        if self.scenario().limits.idle {
-            checks.push(("resources", self.phases.idle_until.is_some()));
-        }
-        checks
-    }
-
-    /// Adds a note if most operations didn't succeed. Returns the reason for an inconclusive verdict
-    /// if most writes had an unknown outcome, and neither a fault nor the conditions account for it.
-    fn assess_outcomes(&mut self) -> Option<String> {
-        for note in self.outcomes.notes() {
-            self.recorder.availability.note(note);
-            self.recorder.counters.mostly_unsuccessful = 1;
-        }
-
-        let writes = self.outcomes.describe_unknown_writes()?;
-        let shortfalls = ideal::shortfalls(self.scenario(), self.effective_plan.election_timeout());
-        if self.recorder.counters.faults > 0 || !shortfalls.is_empty() {
-            return None;
-        }
-        Some(format!("{writes}, under ideal conditions and without any fault"))
-    }
-
-    /// Returns the reason for an inconclusive verdict if the run has exercised no check, although it
-    /// was meant to.
-    fn assess_coverage(&self, exercised: ExercisedChecks) -> Option<String> {
-        let may_test_nothing =
-            self.scenario().exempt.contains_key("linearizable") || self.tests_only_the_operator();
-        if may_test_nothing || !exercised.is_nothing_exercised() {
-            return None;
-        }
-        Some(NOTHING_TESTED_MESSAGE.to_owned())
-    }
-
-    /// Returns the counters, including those that are only known at the end of the run.
-    fn final_counters(&self, availability: &Availability, missed: &[MissedFault]) -> Counters {
-        let is_long = |note: &LivenessNote| matches!(note, LivenessNote::LongOutage(_));
-
-        let mut counters = self.recorder.counters.clone();
-        counters.slow_recoveries |= u64::from(availability.notes.iter().any(is_long));
-        counters.count_missed(missed);
-        counters.mark_reported(self.recorder.checker.reported_raft_events());
-        counters
-    }
-
-    /// Runs the final checks and builds the report. If the run must be repeated, also returns the
-    /// length and hash of the events that the observer has already received.
-    pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
-        // The assessment adds notes to the meter, so it comes before the meter is finished.
-        let unexplained = self.assess_outcomes();
-        let availability = self.recorder.availability.finish(self.queue.now());
-        self.check_recovery_time();
-
-        let history = std::mem::take(&mut self.recorder.history).finish();
-        let is_complete = self.phases.healed_at > 0;
-        let misses =
-            std::mem::take(&mut self.recorder.misses).finish(self.effective_plan, is_complete);
-        let counters = self.final_counters(&availability, &misses.faults);
-
-        let mut exercised = self.recorder.exercised;
-        exercised.finish(&history);
-        let vacuous = self.assess_coverage(exercised);
-        let mut checks = self.exercised_checks(exercised, &availability);
-        let raft_events = self.recorder.checker.reported_raft_events();
-        let undetectable = self.recorder.checker.undetectable_signatures().collect();
-
-        let limits = self.check_limits();
-        let (mut violations, unchecked) = match self.recorder.checker.finish(&history, limits) {
-            Verdict::Pass => (Vec::new(), None),
-            Verdict::Fail(found) => (found, None),
-            Verdict::Unknown(reason) => (Vec::new(), Some(reason)),
-        };
-        let assertions = std::mem::take(&mut self.recorder.assertions).finish();
-        if !self.plan.scenario.assertions.is_empty() {
-            checks.push(("assertion", assertions.undecided.is_none()));
-        }
-
-        // Liveness violations and slow recoveries were added to the trace when they were found.
-        self.recorder.events.add_violations(&violations);
-        self.recorder.events.add_violations(&assertions.violations);
-        violations.extend(self.liveness);
-        violations.extend(self.slow_recovery);
-        violations.extend(assertions.violations);
-
-        let because = |cause, reason: Option<String>| Some(Inconclusive::new(cause, reason?));
-        let doubts = [
-            because(UnknownCause::Unsupported, self.setup_error),
-            self.cut_off,
-            because(UnknownCause::MissedStep, misses.inconclusive_reason()),
-            unchecked,
-            because(UnknownCause::UndecidedAssertion, assertions.undecided),
-            because(UnknownCause::NothingTested, vacuous),
-            because(UnknownCause::UnknownOutcomes, unexplained),
-        ];
-
-        let report = RunReport {
-            verdict: decide(violations, doubts),
-            hash: self.recorder.events.hash(),
-            events: self.recorder.events.count(),
-            steps: self.steps.total,
-            end_time: self.queue.now(),
-            election_timeout: self.effective_plan.election_timeout(),
-            counters,
-            coverage: self.recorder.coverage.reached_points(),
-            application_coverage: self.recorder.coverage.application_points().clone(),
-            exercised: checks,
-            raft_events,
-            undetectable,
-            backtrace: self.backtrace,
-            history,
-            recovery: self.phases.recovery.unwrap_or(0),
-            availability,
-            missed: misses.faults,
-            missed_operations: misses.operations,
-            fault_kinds: misses.fault_kinds,
-            crash_outcomes: self.chosen_loss.outcomes,
-            next_effect: self.chosen_loss.next_effect,
-            unsupported: self.effective_plan.unsupported.clone(),
-            knobs: self.plan.knobs.clone(),
-        };
-        (report, self.recorder.events.abandoned)
-    }
-}
-
-/// Returns a run's verdict. Any violation fails the run. Otherwise, the first of the `doubts` that
-/// is present makes it inconclusive.
-fn decide(
-    violations: Vec<Violation>,
-    doubts: impl IntoIterator<Item = Option<Inconclusive>>,
-) -> Verdict {
-    if !violations.is_empty() {
-        return Verdict::Fail(violations);
-    }
-
-    match doubts.into_iter().flatten().next() {
-        Some(doubt) => Verdict::Unknown(doubt),
-        None => Verdict::Pass,
     }
 }
 
@@ -1154,88 +988,6 @@ impl Steps {
         self.total += 1;
         self.within_instant = if now == self.instant { self.within_instant + 1 } else { 0 };
         self.instant = now;
-    }
-}
-
-/// The verdict and statistics of a run.
-#[derive(Clone, Debug)]
-pub struct RunReport {
-    /// Whether the run passed, failed or was inconclusive.
-    pub verdict: Verdict,
-    /// The hash of all events. Identical runs have identical hashes.
-    pub hash: u64,
-    /// The number of events recorded.
-    pub events: u64,
-    /// The number of simulation steps, one per entry taken from the event queue.
-    pub steps: u64,
-    /// The virtual time at which the run ended, in nanoseconds.
-    pub end_time: Nanos,
-    /// The nodes' initial election timeout, in nanoseconds.
-    pub election_timeout: Nanos,
-    /// Counts of notable events in the run, such as crashes, elections and lost messages.
-    pub counters: Counters,
-    /// The coverage points that the run reached.
-    pub coverage: Vec<ReachedPoint>,
-    /// The hit count of each `sometimes!` and `buggify!` macro in application code, keyed by
-    /// `app/NAME` and `buggify/NAME` respectively. A `sometimes!` that was evaluated but never true
-    /// has a count of 0.
-    pub application_coverage: BTreeMap<String, u32>,
-    /// The name of each check, and whether the run produced anything for it to verify.
-    pub exercised: Vec<(&'static str, bool)>,
-    /// The kinds of Raft event that the system declared or emitted.
-    pub raft_events: RaftEventKinds,
-    /// The failure signatures that this run could not have detected, because they depend on Raft
-    /// events that the system doesn't report.
-    pub undetectable: Vec<String>,
-    /// The backtrace of the first panic in a node, if there was one and `RUST_BACKTRACE` is set.
-    pub backtrace: Option<Arc<Backtrace>>,
-    /// The client operations and their results.
-    pub history: History,
-    /// The virtual time, in nanoseconds, that the cluster took to converge after the faults ended,
-    /// or 0 if it did not converge.
-    pub recovery: Nanos,
-    /// The outages and recoveries that the clients observed.
-    pub availability: Availability,
-    /// The planned faults that had no effect.
-    pub missed: Vec<MissedFault>,
-    /// The scripted operations that never started or are unsupported.
-    pub missed_operations: Vec<MissedOperation>,
-    /// For each kind of fault in the plan, such as `clog` or `disk/bit-rot`, whether at least one
-    /// fault of that kind had an effect. Faults that the system doesn't support are omitted.
-    pub fault_kinds: BTreeMap<String, bool>,
-    /// The number of disk states that the power failure under test could have left. Used by the
-    /// exhaustive crash test.
-    ///
-    /// This is 0 unless the plan specifies the disk state that results from a power failure.
-    pub crash_outcomes: u64,
-    /// The effect that the node would have performed immediately after the power failure under
-    /// test, if any. The exhaustive crash test uses this to skip equivalent crash points.
-    ///
-    /// This is set only if the plan specifies the disk state that results from the power failure.
-    pub next_effect: Option<EffectKind>,
-    /// The settings and faults that were skipped because the system doesn't support them, with
-    /// their counts.
-    pub unsupported: BTreeMap<UnsupportedFeature, u64>,
-    /// The parameters that were randomly chosen for this seed, such as fault rates. Copied from
-    /// [`squall_scenario::Plan::knobs`].
-    pub knobs: Vec<(String, u64)>,
-}
-
-impl RunReport {
-    /// Returns the results that a scenario's expectations refer to.
-    #[must_use]
-    pub fn evidence(&self) -> Evidence {
-        let mut evidence = Evidence::default();
-        for violation in self.verdict.violations() {
-            evidence.add_violation(&violation.signature());
-        }
-        for reached in &self.coverage {
-            evidence.add_coverage(reached.point);
-        }
-        for (check, was_exercised) in &self.exercised {
-            evidence.add_check(check, *was_exercised);
-        }
-        evidence
     }
 }
 

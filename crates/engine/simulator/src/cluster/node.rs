@@ -17,40 +17,35 @@
 //!
 //! # Termination
 //!
-//! * A **crash** destroys the process immediately, or at an effect that was armed in advance. A
-//!   power failure also loses unsynced data.
-//! * A **graceful stop** is an ordinary input, like a signal handled by the event loop. A node that
-//!   hasn't exited within [`STOP_TIMEOUT`] is killed.
-//! * A node can also **halt** by itself, **panic**, or be halted for a **protocol error**.
-//!
-//! The disk and the clock survive a restart. Scheduled events carry the node's incarnation number,
-//! so events for an earlier incarnation are ignored.
+//! A node's process can [end in several ways](termination). The disk and the clock survive a
+//! restart. Scheduled events carry the node's incarnation number, so events for an earlier
+//! incarnation are ignored.
+
+mod disk_io;
+mod messaging;
+mod termination;
 
 use std::cell::{Ref, RefMut};
 use std::ops::ControlFlow;
 
-use squall_environment::{Disk, NetworkOptions, PowerLossReport, RngStream, StreamKey};
+use squall_environment::{Disk, RngStream, StreamKey};
 use squall_history::OpId;
-use squall_scenario::{CrashMode, EffectClass, EffectStage};
-use squall_system::diagnostics::format_truncated;
 use squall_system::options::SECOND;
-use squall_system::panics::{Panic, catch_panic};
 use squall_system::{
-    ConfigOverrides, DiskFailure, DiskFault, Effect, EffectKind, FileEffect, Halt, HaltReason,
-    Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind, Refusal, Reply, Request, RequestId,
+    ConfigOverrides, Effect, Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind, RequestId,
     Role, Timer,
 };
-use squall_trace::{CrashKind, Event, EventKind, FaultId};
+use squall_trace::{Event, EventKind, FaultId};
 
 use crate::cluster::clock::Clock;
-use crate::cluster::crashes::{ArmedCrash, PendingCrashes, Stopping, is_in_class};
+use crate::cluster::crashes::PendingCrashes;
 use crate::cluster::durability::Durability;
 use crate::cluster::foreground::Foreground;
 use crate::cluster::hosted::{HostedSystem, QueryFailure};
 use crate::cluster::mailbox::{Mailbox, QueuedInput};
 use crate::cluster::role::ReportedRole;
 use crate::cluster::storage::Storage;
-use crate::cluster::submissions::{SubmissionStep, Submissions};
+use crate::cluster::submissions::Submissions;
 use crate::cluster::timers::{self, Timers};
 use crate::erased::{EffectQueue, Message, Program};
 use crate::operator::OPERATOR;
@@ -58,24 +53,11 @@ use crate::plan;
 use crate::protocol::{self, Bounds, PathChecker, ProtocolError, ResponseKind};
 use crate::world::{Arrival, ScheduledEvent, ScheduledNodeEvent, World};
 
+pub(super) use termination::{disk_error_panic, ends_run};
+
 /// The interval at which an expired one-shot timer or a disk operation is rescheduled while a fault
 /// holds it up.
 const STALLED_RETRY: Nanos = 1_000_000;
-
-/// The delay before a sender learns that a message was not delivered.
-const LOSS_REPORT_DELAY: u64 = 200_000_000;
-
-/// The delay before a sender is notified of a successful delivery or a change in link state.
-const DELIVERY_REPORT_DELAY: u64 = 1_000_000;
-
-/// How often to check whether a node that was removed from the cluster needs to be restarted.
-const RECALL_INTERVAL: Nanos = 500_000_000;
-
-/// The delay before a supervisor restarts a node that exited after a disk error.
-const SUPERVISOR_DELAY: u64 = 500_000_000;
-
-/// The timeout for a graceful stop, after which the node is killed.
-const STOP_TIMEOUT: Nanos = 5_000_000_000;
 
 /// The number of values reserved in the random stream for each iteration of a crash loop.
 const WORDS_PER_ITERATION: u64 = 8;
@@ -85,9 +67,6 @@ const MAX_ITERATIONS: u64 = 1 << 20;
 
 /// The gap between two inputs of a backlog that arrives gradually.
 const BACKLOG_GAP: Nanos = 100_000;
-
-/// The maximum length of a node's halt message, in bytes. Longer messages are truncated.
-const MAX_DETAIL_BYTES: usize = 4096;
 
 /// A request that a node has accepted but not answered.
 #[derive(Clone, Copy, Debug)]
@@ -659,132 +638,6 @@ impl SimNode {
         }
     }
 
-    fn perform_disk(&mut self, world: &mut World<'_>, effect: Effect<Message>) -> ControlFlow<()> {
-        // The operation may depend on a submitted one that has failed.
-        if !is_resolved(&effect)
-            && let Some(failure) = self.submissions.unreported_failure().cloned()
-        {
-            self.drop_effects(failure);
-            return ControlFlow::Continue(());
-        }
-
-        if let Effect::Append { data, .. } | Effect::Write { data, .. } = &effect {
-            self.charge_cpu(world, data.len() as u64);
-        }
-
-        let delay = self.foreground.pending_latency();
-        let latency = self.storage.begin(world, &effect, delay, self.cause);
-        if latency.blocks && latency.duration + delay > 0 {
-            self.foreground.set_current(effect);
-            return self.wait(world, latency.duration);
-        }
-
-        self.foreground.add_latency(latency.duration);
-        self.complete_disk(world, &effect);
-        ControlFlow::Continue(())
-    }
-
-    /// Applies a disk operation whose latency has elapsed. If it fails, the remaining effects are
-    /// dropped.
-    fn complete_disk(&mut self, world: &mut World<'_>, effect: &Effect<Message>) {
-        if let Err(error) = self.storage.apply(world, effect, self.cause, self.cause)
-            && !is_resolved(effect)
-        {
-            self.drop_effects(DiskFailure::new(effect, error));
-        }
-    }
-
-    /// Records a trace event for each fault that the disk has injected since the last call. Events
-    /// that have no fault ID of their own are given the ID `number`.
-    pub(crate) fn record_disk_faults(&mut self, world: &mut World<'_>, number: FaultId) {
-        self.storage.record_faults(world, number, self.cause);
-    }
-
-    /// Discards the effects queued behind a failed disk operation, and delivers the failure as the
-    /// node's next input.
-    fn drop_effects(&mut self, failure: DiskFailure) {
-        let dropped = self.effects.len();
-        self.effects.clear();
-        let input = Input::DiskFailed(DiskFailure { dropped, ..failure });
-        self.mailbox.post_first(input, self.cause);
-    }
-
-    /// Queues a batch of asynchronous disk operations. The batch fails immediately if an earlier
-    /// disk failure has not yet been reported to the node.
-    fn submit(&mut self, world: &mut World<'_>, token: u64, effects: Vec<FileEffect>) {
-        let was_idle = !self.submissions.is_busy();
-        self.submissions.push(token, effects, self.cause, &mut self.mailbox);
-        if was_idle && self.submissions.is_busy() {
-            self.effects.set_batch_in_flight(true);
-            self.drive_submissions(world);
-        }
-    }
-
-    /// Resumes the queue of asynchronous disk operations once the current operation's latency has
-    /// elapsed.
-    fn submitted_done(&mut self, world: &mut World<'_>) {
-        if let Some(effect) = self.submissions.take_current() {
-            self.complete_submitted(world, &effect);
-        }
-        self.drive_submissions(world);
-        self.run_until_blocked(world);
-    }
-
-    /// Performs the queued asynchronous disk operations in order, until one of them has to wait for
-    /// its latency.
-    fn drive_submissions(&mut self, world: &mut World<'_>) {
-        loop {
-            let effect = match self.submissions.next_step(&mut self.mailbox) {
-                SubmissionStep::Perform(effect) => effect,
-                SubmissionStep::Wait => return self.wait_for_submission(world),
-                SubmissionStep::Idle => break,
-            };
-
-            let crash = self.crashes.count_down(&effect);
-            if let Some(armed) = crash
-                && !armed.is_timed_within(&effect)
-            {
-                return self.crash_at(world, armed, &effect);
-            }
-
-            let delay = self.submissions.pending_latency();
-            let latency = self.storage.begin(world, &effect, delay, self.cause);
-            if let Some(armed) = crash {
-                // The node keeps running during the sync, so the moment of the crash matters.
-                let mut stream = iteration_stream(world, armed.fault, self.id, self.incarnation);
-                let after = stream.uniform_below((delay + latency.duration).max(1));
-                self.schedule(world, after, ScheduledNodeEvent::CrashDue);
-            }
-
-            self.submissions.add_latency(latency.duration);
-            if latency.blocks && self.submissions.pending_latency() > 0 {
-                self.submissions.block_on(effect);
-                return self.wait_for_submission(world);
-            }
-            self.complete_submitted(world, &effect);
-        }
-
-        self.effects.set_batch_in_flight(false);
-        if self.submissions.take_awaited() {
-            self.foreground.unblock();
-        }
-    }
-
-    fn wait_for_submission(&mut self, world: &mut World<'_>) {
-        let after = self.submissions.take_latency();
-        self.busy_until = self.busy_until.max(world.now() + after);
-        self.schedule(world, after, ScheduledNodeEvent::Submitted);
-    }
-
-    /// Applies an asynchronous operation to the disk. If the operation fails, all pending batches
-    /// of asynchronous operations fail too.
-    fn complete_submitted(&mut self, world: &mut World<'_>, effect: &FileEffect) {
-        if let Err(error) = self.storage.apply(world, effect, self.submissions.cause(), self.cause)
-        {
-            self.submissions.fail(DiskFailure::new(effect, error), &mut self.mailbox);
-        }
-    }
-
     fn set_timer(&mut self, world: &mut World<'_>, timer: Timer, after: Nanos, is_periodic: bool) {
         let generation = self.timers.set(timer, is_periodic.then_some(after));
         let after = self.clock.to_virtual(after);
@@ -821,448 +674,6 @@ impl SimNode {
             self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
         }
         self.run_until_blocked(world);
-    }
-
-    /// Crashes the node before, during or after an effect that doesn't leave the node.
-    fn crash_at<M>(&mut self, world: &mut World<'_>, armed: ArmedCrash, effect: &Effect<M>) {
-        let mut next_is_immediate = false;
-        if effect.is_disk_effect() {
-            let mut disk = self.disk_mut();
-            disk.advance(world.now());
-            match armed.stage {
-                EffectStage::Before => {}
-                EffectStage::Inside => {
-                    disk.perform_interrupted(effect);
-                }
-                // A sync takes time, so the next effect would not have started at the same instant.
-                EffectStage::After => {
-                    next_is_immediate = disk.perform(effect).is_ok() && !effect.is_sync()
-                }
-            }
-        }
-
-        self.fire_crash(world, armed, effect, next_is_immediate);
-    }
-
-    /// Counts an effect from the node's main effect queue toward the pending crash. Returns `true`
-    /// if the node crashed.
-    ///
-    /// If the crash is set to occur just after a message or a reply, that is sent first.
-    fn crashes_at_queued_effect(
-        &mut self,
-        world: &mut World<'_>,
-        effect: &Effect<Message>,
-    ) -> bool {
-        let Some(armed) = self.crashes.count_down(effect) else { return false };
-
-        // With pending latency, the send would have happened at a later instant.
-        let is_late = self.foreground.pending_latency() > 0;
-        match (armed.stage, effect) {
-            (EffectStage::After, Effect::Send { to, message, .. }) => {
-                self.send(world, *to, message.duplicate(), None);
-            }
-            (EffectStage::After, Effect::Reply { request, reply }) => {
-                self.reply(world, *request, reply.clone());
-            }
-            _ => self.crash_at(world, armed, effect),
-        }
-
-        if self.is_up() {
-            self.fire_crash(world, armed, effect, !is_late);
-        }
-        true
-    }
-
-    /// Crashes the node at `effect` and schedules its restart.
-    ///
-    /// `next_is_immediate` indicates that the next effect would have started at the same instant.
-    /// The exhaustive crash test uses this to skip equivalent crash points.
-    fn fire_crash<M>(
-        &mut self,
-        world: &mut World<'_>,
-        armed: ArmedCrash,
-        effect: &Effect<M>,
-        next_is_immediate: bool,
-    ) {
-        if next_is_immediate && armed.outcome.is_some() {
-            let is_submitting = self.submissions.is_busy();
-            let next = self.effects.pop().filter(|next| {
-                is_in_class(EffectClass::Any, next) && !(is_submitting && next.is_disk_effect())
-            });
-            world.set_next_effect(next.map(|next| next.kind()));
-        }
-
-        self.terminate(world, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
-        self.restart_after(world, armed.downtime);
-    }
-
-    /// Delivers a client request. A node that is down refuses the connection, and a node with a
-    /// full mailbox drops the request silently.
-    pub(crate) fn handle_request(
-        &mut self,
-        world: &mut World<'_>,
-        id: RequestId,
-        request: Request,
-        cause: u64,
-    ) {
-        if !self.is_up() {
-            world.reply(self.id, id, Reply::Failed(Refusal::Stopping), cause);
-        } else if !self.is_full(world) {
-            self.handle_input(world, Input::Request { id, request }, cause);
-        }
-    }
-
-    fn reply(&mut self, world: &mut World<'_>, request: RequestId, reply: Reply) {
-        self.durability.record_output();
-        self.unanswered.retain(|open| open.id != request);
-        world.reply(self.id, request, reply, self.cause);
-    }
-
-    /// Sends a message to a peer.
-    fn send(&mut self, world: &mut World<'_>, to: NodeId, message: Message, report: Option<u64>) {
-        self.durability.record_output();
-
-        if let Err(error) = world.bounds().node("its message", to) {
-            if to == OPERATOR && world.has_operator() {
-                return world.send_operator_message(self.id, to, message);
-            }
-
-            // Without checksums, the address may come from a corrupted message.
-            if world.scenario().net.checksum {
-                self.halt(world, error.into());
-            }
-            return;
-        }
-
-        let summary = catch_panic(|| message.summary());
-        let summary = match summary {
-            Ok(ref summary) => summary,
-            Err(panic) => return self.panicked(world, panic),
-        };
-
-        self.charge_cpu(world, summary.bytes.into());
-        if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {
-            self.report_delivery(world, to, report, false, loss);
-        }
-    }
-
-    /// Schedules a delivery report, if the sender requested one.
-    #[inline]
-    pub(super) fn report_delivery(
-        &self,
-        world: &mut World<'_>,
-        to: NodeId,
-        report: Option<u64>,
-        delivered: bool,
-        cause: u64,
-    ) {
-        let Some(token) = report else { return };
-        let input = Box::new(Input::Delivery { to, token, delivered });
-        let after = if delivered { DELIVERY_REPORT_DELAY } else { LOSS_REPORT_DELAY };
-        self.schedule(world, after, ScheduledNodeEvent::Notice { input, cause });
-    }
-
-    /// Notifies the node if the state of its connection to `peer` has changed.
-    #[inline(always)]
-    pub(super) fn notify_link_state(
-        &self,
-        world: &mut World<'_>,
-        peer: NodeId,
-        up: bool,
-        cause: u64,
-    ) {
-        if world.transport.update_link_state(self.id, peer, up) {
-            let input = Box::new(Input::Link { peer, up });
-            self.schedule(
-                world,
-                DELIVERY_REPORT_DELAY,
-                ScheduledNodeEvent::Notice { input, cause },
-            );
-        }
-    }
-
-    /// Returns `true` if the mailbox is at capacity.
-    pub(super) fn is_full(&self, world: &World<'_>) -> bool {
-        let capacity = match world.phases.ideal_timeout {
-            Some(_) => NetworkOptions::default().mailbox.max(world.scenario().net.mailbox),
-            None => world.scenario().net.mailbox,
-        };
-        self.mailbox.len() >= capacity as usize
-    }
-
-    /// Encodes a message, flips bits in the frame and decodes it again. Returns `None` if the
-    /// checksum or the decoder rejects it.
-    pub(super) fn corrupt_message(
-        &mut self,
-        world: &mut World<'_>,
-        message: &Message,
-        random: u64,
-    ) -> Option<Message> {
-        let mut frame = Vec::new();
-        if let Err(panic) = catch_panic(|| message.encode(&mut frame)) {
-            self.panicked(world, panic);
-            return None;
-        }
-
-        let sum = crc32fast::hash(&frame).to_le_bytes();
-        frame.extend_from_slice(&sum);
-        squall_environment::corrupt_bytes(&mut frame, random);
-
-        let (bytes, sum) = frame.split_last_chunk().expect("a frame ends with its checksum");
-        let is_intact = crc32fast::hash(bytes) == u32::from_le_bytes(*sum);
-        if world.scenario().net.checksum && !is_intact {
-            return None;
-        }
-
-        let system = self.system.running();
-        match world.call_node(self.id, || system.decode(bytes)) {
-            Ok(decoded) => decoded.ok(),
-            Err(panic) => {
-                self.panicked(world, panic);
-                None
-            }
-        }
-    }
-
-    /// Crashes or gracefully stops the node, and restarts it after it has been down for `downtime`.
-    pub(crate) fn take_down(
-        &mut self,
-        world: &mut World<'_>,
-        how: CrashMode,
-        number: FaultId,
-        downtime: Nanos,
-        cause: u64,
-    ) {
-        match how {
-            CrashMode::Power | CrashMode::Kill => self.crash(world, how, number, downtime),
-            CrashMode::Stop => {
-                self.request_stop(world, Stopping { fault: number, downtime }, cause)
-            }
-        }
-    }
-
-    /// Crashes the node immediately and schedules its restart. A disk operation in flight is partly
-    /// applied.
-    pub(crate) fn crash(
-        &mut self,
-        world: &mut World<'_>,
-        how: CrashMode,
-        fault: FaultId,
-        downtime: Nanos,
-    ) {
-        assert!(self.is_up(), "n{} is not up", self.id);
-
-        let during = self.interrupt_disk_operation(world.now());
-        self.terminate(world, how, fault, during, None);
-        self.restart_after(world, downtime);
-    }
-
-    /// Partly applies the disk operation in flight, if there is one, and returns its kind.
-    fn interrupt_disk_operation(&mut self, now: Nanos) -> Option<EffectKind> {
-        let mut disk = self.storage.disk_mut();
-        disk.advance(now);
-
-        if let Some(effect) = self.foreground.current() {
-            disk.perform_interrupted(effect);
-            return Some(effect.kind());
-        }
-
-        let effect = self.submissions.current()?;
-        disk.perform_interrupted(effect);
-        Some(effect.kind())
-    }
-
-    /// Kills the node if it is running, and prevents it from ever starting again.
-    pub(crate) fn destroy(&mut self, world: &mut World<'_>, fault: FaultId) {
-        if self.is_up() {
-            self.terminate(world, CrashMode::Kill, fault, None, None);
-        }
-        self.lifecycle = NodeLifecycle::Halted;
-        self.is_destroyed = true;
-    }
-
-    /// Schedules a restart after `downtime` nanoseconds.
-    pub(crate) fn restart_after(&mut self, world: &mut World<'_>, downtime: Nanos) {
-        let incarnation = self.incarnation;
-        self.down_until = world.now() + downtime;
-        world.schedule(self.down_until, ScheduledEvent::Restart { node: self.id, incarnation });
-    }
-
-    /// Terminates the process and records the crash. A power failure also loses unsynced data:
-    /// `outcome` selects which data survives, and `None` makes the choice random.
-    fn terminate(
-        &mut self,
-        world: &mut World<'_>,
-        how: CrashMode,
-        fault: u32,
-        during: Option<EffectKind>,
-        outcome: Option<u64>,
-    ) {
-        self.clear();
-        self.lifecycle = NodeLifecycle::Down;
-
-        let (kind, loss) = match how {
-            CrashMode::Power => (CrashKind::Power, self.storage.lose_power(world, outcome)),
-            // A stop that interrupts an effect cannot be graceful, so it counts as a kill.
-            CrashMode::Kill | CrashMode::Stop => (CrashKind::Kill, PowerLossReport::default()),
-        };
-        world.count_loss(&loss);
-
-        self.cause = world.record(
-            self.cause,
-            EventKind::Crash {
-                node: self.id,
-                how: kind,
-                fault,
-                during,
-                lost_bytes: loss.lost_bytes,
-                torn_writes: loss.torn_writes,
-            },
-        );
-    }
-
-    /// Handles a node that exited on its own. Depending on the halt reason, this may schedule a
-    /// restart.
-    pub(super) fn halt(&mut self, world: &mut World<'_>, halt: Halt) {
-        let reason = self.classify_exit(world, halt.reason);
-        let detail = format_truncated(&halt.detail, MAX_DETAIL_BYTES).into_boxed_str();
-
-        // `clear` forgets the graceful stop.
-        let stopping = self.crashes.stopping();
-        self.clear();
-        self.lifecycle = NodeLifecycle::Halted;
-
-        world.has_protocol_error |= reason.is_loss_of_control();
-        if reason == HaltReason::Unsupported {
-            world.setup_error.get_or_insert(format!("n{} cannot be simulated: {detail}", self.id));
-        }
-        let exit = world.record(self.cause, EventKind::Halt { node: self.id, reason, detail });
-
-        match (reason, stopping) {
-            (HaltReason::Stopped, Some(stopping)) => {
-                self.lifecycle = NodeLifecycle::Down;
-                self.cause = exit;
-                self.restart_after(world, stopping.downtime);
-            }
-            (HaltReason::DiskFailed, _) if world.effective_plan.allows_restarts() => {
-                self.lifecycle = NodeLifecycle::Down;
-                self.restart_after(world, SUPERVISOR_DELAY);
-            }
-            (HaltReason::Removed, _) if world.effective_plan.allows_restarts() => {
-                self.lifecycle = NodeLifecycle::Removed;
-                self.schedule_recall(world);
-            }
-            _ => {}
-        }
-    }
-
-    /// Returns the reason to record for an exit. An unplanned exit counts as a response to a disk
-    /// error if the node [may stop on one](Self::may_stop_on_disk_error).
-    fn classify_exit(&mut self, world: &World<'_>, reason: HaltReason) -> HaltReason {
-        let is_planned = matches!(reason, HaltReason::Stopped | HaltReason::Removed);
-        if !is_planned && !ends_run(reason) && self.may_stop_on_disk_error(world) {
-            HaltReason::DiskFailed
-        } else {
-            reason
-        }
-    }
-
-    /// Schedules a check of whether the cluster needs this node, which it has removed, again.
-    pub(super) fn schedule_recall(&self, world: &mut World<'_>) {
-        let recall = ScheduledEvent::Recall { node: self.id, incarnation: self.incarnation };
-        world.schedule(world.now() + RECALL_INTERVAL, recall);
-    }
-
-    /// Keeps the node down permanently, because it has silently lost data.
-    pub(super) fn keep_down(&mut self, world: &mut World<'_>) {
-        self.clear();
-        self.lifecycle = NodeLifecycle::Halted;
-
-        let cause = self.cause;
-        let path = String::new().into();
-        let what = DiskFault::Quarantined;
-        world.record(cause, EventKind::DiskFault { node: self.id, fault: 0, what, path, bytes: 0 });
-    }
-
-    /// Returns `true` if the system's contract allows stopping on a disk error, and the node has
-    /// received such an error since it started. Call this only when the node is stopping.
-    pub(crate) fn may_stop_on_disk_error(&mut self, world: &World<'_>) -> bool {
-        world.effective_plan.contract.stops_on_disk_error && self.disk_mut().take_error_flag()
-    }
-
-    /// Handles a panic while the node is processing input.
-    ///
-    /// If the panic is an acceptable response to a disk error, the node first performs its queued
-    /// effects, including the failed disk operation, and then exits.
-    fn turn_panicked(&mut self, world: &mut World<'_>, panic: Panic) {
-        if self.may_stop_on_disk_error(world) {
-            self.effects.halt(disk_error_panic(panic));
-        } else {
-            self.panicked(world, panic);
-        }
-    }
-
-    /// Records a panic in the node's code, which fails the run. The node is not restarted.
-    pub(super) fn panicked(&mut self, world: &mut World<'_>, panic: Panic) {
-        if self.effects.len() >= protocol::MAX_QUEUED_EFFECTS {
-            return self.halt(world, ProtocolError::TooManyEffects.into());
-        }
-
-        self.clear();
-        self.lifecycle = NodeLifecycle::Halted;
-        world.record_panic(self.cause, self.id, panic);
-    }
-
-    /// Requests a graceful stop, unless one is already in progress.
-    fn request_stop(&mut self, world: &mut World<'_>, stopping: Stopping, cause: u64) {
-        assert!(self.is_up(), "n{} is not up", self.id);
-        if self.crashes.begin_stop(stopping) {
-            self.schedule(world, STOP_TIMEOUT, ScheduledNodeEvent::StopOverdue);
-            self.handle_input(world, Input::Stop, cause);
-        }
-    }
-
-    /// Kills the node if its graceful stop is still in progress.
-    fn stop_overdue(&mut self, world: &mut World<'_>) {
-        if let Some(Stopping { fault, downtime }) = self.crashes.stopping() {
-            self.crash(world, CrashMode::Kill, fault, downtime);
-        }
-    }
-
-    /// Prepares the node to restart when `fault` ends. `cause` is the event that ended the fault.
-    ///
-    /// If the fault has not taken the node down yet, its pending crash is cancelled. If a graceful
-    /// stop is in progress, the node restarts as soon as it exits.
-    pub(crate) fn end_downtime(&mut self, fault: FaultId, cause: u64) {
-        self.crashes.cancel(fault);
-        if self.lifecycle == NodeLifecycle::Down {
-            self.cause = cause;
-        }
-    }
-
-    /// Sets up the next crash of a node in a crash loop, just before the node restarts. The node
-    /// will crash at one of its first effects or after a random uptime, whichever comes first.
-    pub(super) fn prepare_crash_loop(&mut self, world: &mut World<'_>) {
-        let stream = |fault, iteration| iteration_stream(world, fault, self.id, iteration);
-        let Some(uptime) = self.crashes.next_iteration(world.now(), stream) else { return };
-
-        // The upcoming start increments the incarnation.
-        let incarnation = self.incarnation + 1;
-        world.schedule(
-            world.now() + uptime,
-            ScheduledEvent::Node {
-                node: self.id,
-                incarnation,
-                event: ScheduledNodeEvent::CrashAgain,
-            },
-        );
-    }
-
-    /// Takes down a node in a crash loop whose uptime has expired.
-    fn crash_loop_expired(&mut self, world: &mut World<'_>) {
-        if let Some(armed) = self.crashes.armed_by_loop() {
-            self.take_down(world, armed.how, armed.fault, armed.downtime, Event::NO_CAUSE);
-        }
     }
 
     /// Suspends the process. If `is_gradual` is true, its backlog will arrive one input at a time.
@@ -1382,24 +793,6 @@ impl SimNode {
         self.timers.clear_stall();
         self.clock.drift(now, 0, 0);
     }
-}
-
-/// Creates the `Halt` that describes a node's panic in response to a disk error.
-pub(super) fn disk_error_panic(Panic { place, message, .. }: Panic) -> Halt {
-    let panic = squall_trace::PanicInfo { place, message };
-    let detail = format!("panicked{}: {}", panic.location_suffix(), panic.message);
-    Halt { reason: HaltReason::DiskFailed, detail }
-}
-
-/// Returns `true` if an exit for this reason ends the run, because the node can't be simulated.
-pub(super) fn ends_run(reason: HaltReason) -> bool {
-    reason.is_loss_of_control() || reason == HaltReason::Unsupported
-}
-
-/// Returns `true` if the effect represents a synchronous disk call that has already returned its
-/// result to the node.
-fn is_resolved<M>(effect: &Effect<M>) -> bool {
-    matches!(effect, Effect::Resolved(called) if called.is_result_returned)
 }
 
 fn iteration_stream(world: &World<'_>, fault: FaultId, id: NodeId, iteration: u64) -> RngStream {

@@ -1,0 +1,365 @@
+//! The ways in which a node's process ends, and whether it is restarted.
+//!
+//! * A **crash** destroys the process immediately, or at an effect that was armed in advance. A
+//!   power failure also loses unsynced data.
+//! * A **graceful stop** is an ordinary input, like a signal handled by the event loop. A node that
+//!   hasn't exited within [`STOP_TIMEOUT`] is killed.
+//! * A node can also **halt** by itself, **panic**, or be halted for a **protocol error**.
+
+use squall_environment::PowerLossReport;
+use squall_scenario::{CrashMode, EffectClass, EffectStage};
+use squall_system::diagnostics::format_truncated;
+use squall_system::panics::Panic;
+use squall_system::{DiskFault, Effect, EffectKind, Halt, HaltReason, Input, Nanos};
+use squall_trace::{CrashKind, Event, EventKind, FaultId};
+
+use super::{NodeLifecycle, SimNode, iteration_stream};
+use crate::cluster::crashes::{ArmedCrash, Stopping, is_in_class};
+use crate::erased::Message;
+use crate::protocol::{self, ProtocolError};
+use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
+
+/// How often to check whether a node that was removed from the cluster needs to be restarted.
+const RECALL_INTERVAL: Nanos = 500_000_000;
+
+/// The delay before a supervisor restarts a node that exited after a disk error.
+const SUPERVISOR_DELAY: u64 = 500_000_000;
+
+/// The timeout for a graceful stop, after which the node is killed.
+const STOP_TIMEOUT: Nanos = 5_000_000_000;
+
+/// The maximum length of a node's halt message, in bytes. Longer messages are truncated.
+const MAX_DETAIL_BYTES: usize = 4096;
+
+impl SimNode {
+    /// Crashes or gracefully stops the node, and restarts it after it has been down for `downtime`.
+    pub(crate) fn take_down(
+        &mut self,
+        world: &mut World<'_>,
+        how: CrashMode,
+        number: FaultId,
+        downtime: Nanos,
+        cause: u64,
+    ) {
+        match how {
+            CrashMode::Power | CrashMode::Kill => self.crash(world, how, number, downtime),
+            CrashMode::Stop => {
+                self.request_stop(world, Stopping { fault: number, downtime }, cause)
+            }
+        }
+    }
+
+    /// Crashes the node immediately and schedules its restart. A disk operation in flight is partly
+    /// applied.
+    pub(crate) fn crash(
+        &mut self,
+        world: &mut World<'_>,
+        how: CrashMode,
+        fault: FaultId,
+        downtime: Nanos,
+    ) {
+        assert!(self.is_up(), "n{} is not up", self.id);
+
+        let during = self.interrupt_disk_operation(world.now());
+        self.terminate(world, how, fault, during, None);
+        self.restart_after(world, downtime);
+    }
+
+    /// Partly applies the disk operation in flight, if there is one, and returns its kind.
+    fn interrupt_disk_operation(&mut self, now: Nanos) -> Option<EffectKind> {
+        let mut disk = self.storage.disk_mut();
+        disk.advance(now);
+
+        if let Some(effect) = self.foreground.current() {
+            disk.perform_interrupted(effect);
+            return Some(effect.kind());
+        }
+
+        let effect = self.submissions.current()?;
+        disk.perform_interrupted(effect);
+        Some(effect.kind())
+    }
+
+    /// Counts an effect from the node's main effect queue toward the pending crash. Returns `true`
+    /// if the node crashed.
+    ///
+    /// If the crash is set to occur just after a message or a reply, that is sent first.
+    pub(super) fn crashes_at_queued_effect(
+        &mut self,
+        world: &mut World<'_>,
+        effect: &Effect<Message>,
+    ) -> bool {
+        let Some(armed) = self.crashes.count_down(effect) else { return false };
+
+        // With pending latency, the send would have happened at a later instant.
+        let is_late = self.foreground.pending_latency() > 0;
+        match (armed.stage, effect) {
+            (EffectStage::After, Effect::Send { to, message, .. }) => {
+                self.send(world, *to, message.duplicate(), None);
+            }
+            (EffectStage::After, Effect::Reply { request, reply }) => {
+                self.reply(world, *request, reply.clone());
+            }
+            _ => self.crash_at(world, armed, effect),
+        }
+
+        if self.is_up() {
+            self.fire_crash(world, armed, effect, !is_late);
+        }
+        true
+    }
+
+    /// Crashes the node before, during or after an effect that doesn't leave the node.
+    pub(super) fn crash_at<M>(
+        &mut self,
+        world: &mut World<'_>,
+        armed: ArmedCrash,
+        effect: &Effect<M>,
+    ) {
+        let mut next_is_immediate = false;
+        if effect.is_disk_effect() {
+            let mut disk = self.disk_mut();
+            disk.advance(world.now());
+            match armed.stage {
+                EffectStage::Before => {}
+                EffectStage::Inside => {
+                    disk.perform_interrupted(effect);
+                }
+                // A sync takes time, so the next effect would not have started at the same instant.
+                EffectStage::After => {
+                    next_is_immediate = disk.perform(effect).is_ok() && !effect.is_sync()
+                }
+            }
+        }
+
+        self.fire_crash(world, armed, effect, next_is_immediate);
+    }
+
+    /// Crashes the node at `effect` and schedules its restart.
+    ///
+    /// `next_is_immediate` indicates that the next effect would have started at the same instant.
+    /// The exhaustive crash test uses this to skip equivalent crash points.
+    fn fire_crash<M>(
+        &mut self,
+        world: &mut World<'_>,
+        armed: ArmedCrash,
+        effect: &Effect<M>,
+        next_is_immediate: bool,
+    ) {
+        if next_is_immediate && armed.outcome.is_some() {
+            let is_submitting = self.submissions.is_busy();
+            let next = self.effects.pop().filter(|next| {
+                is_in_class(EffectClass::Any, next) && !(is_submitting && next.is_disk_effect())
+            });
+            world.set_next_effect(next.map(|next| next.kind()));
+        }
+
+        self.terminate(world, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
+        self.restart_after(world, armed.downtime);
+    }
+
+    /// Kills the node if it is running, and prevents it from ever starting again.
+    pub(crate) fn destroy(&mut self, world: &mut World<'_>, fault: FaultId) {
+        if self.is_up() {
+            self.terminate(world, CrashMode::Kill, fault, None, None);
+        }
+        self.lifecycle = NodeLifecycle::Halted;
+        self.is_destroyed = true;
+    }
+
+    /// Terminates the process and records the crash. A power failure also loses unsynced data:
+    /// `outcome` selects which data survives, and `None` makes the choice random.
+    fn terminate(
+        &mut self,
+        world: &mut World<'_>,
+        how: CrashMode,
+        fault: u32,
+        during: Option<EffectKind>,
+        outcome: Option<u64>,
+    ) {
+        self.clear();
+        self.lifecycle = NodeLifecycle::Down;
+
+        let (kind, loss) = match how {
+            CrashMode::Power => (CrashKind::Power, self.storage.lose_power(world, outcome)),
+            // A stop that interrupts an effect cannot be graceful, so it counts as a kill.
+            CrashMode::Kill | CrashMode::Stop => (CrashKind::Kill, PowerLossReport::default()),
+        };
+        world.count_loss(&loss);
+
+        self.cause = world.record(
+            self.cause,
+            EventKind::Crash {
+                node: self.id,
+                how: kind,
+                fault,
+                during,
+                lost_bytes: loss.lost_bytes,
+                torn_writes: loss.torn_writes,
+            },
+        );
+    }
+
+    /// Schedules a restart after `downtime` nanoseconds.
+    pub(crate) fn restart_after(&mut self, world: &mut World<'_>, downtime: Nanos) {
+        let incarnation = self.incarnation;
+        self.down_until = world.now() + downtime;
+        world.schedule(self.down_until, ScheduledEvent::Restart { node: self.id, incarnation });
+    }
+
+    /// Prepares the node to restart when `fault` ends. `cause` is the event that ended the fault.
+    ///
+    /// If the fault has not taken the node down yet, its pending crash is cancelled. If a graceful
+    /// stop is in progress, the node restarts as soon as it exits.
+    pub(crate) fn end_downtime(&mut self, fault: FaultId, cause: u64) {
+        self.crashes.cancel(fault);
+        if self.lifecycle == NodeLifecycle::Down {
+            self.cause = cause;
+        }
+    }
+
+    /// Sets up the next crash of a node in a crash loop, just before the node restarts. The node
+    /// will crash at one of its first effects or after a random uptime, whichever comes first.
+    pub(in crate::cluster) fn prepare_crash_loop(&mut self, world: &mut World<'_>) {
+        let stream = |fault, iteration| iteration_stream(world, fault, self.id, iteration);
+        let Some(uptime) = self.crashes.next_iteration(world.now(), stream) else { return };
+
+        // The upcoming start increments the incarnation.
+        let incarnation = self.incarnation + 1;
+        world.schedule(
+            world.now() + uptime,
+            ScheduledEvent::Node {
+                node: self.id,
+                incarnation,
+                event: ScheduledNodeEvent::CrashAgain,
+            },
+        );
+    }
+
+    /// Takes down a node in a crash loop whose uptime has expired.
+    pub(super) fn crash_loop_expired(&mut self, world: &mut World<'_>) {
+        if let Some(armed) = self.crashes.armed_by_loop() {
+            self.take_down(world, armed.how, armed.fault, armed.downtime, Event::NO_CAUSE);
+        }
+    }
+
+    /// Requests a graceful stop, unless one is already in progress.
+    fn request_stop(&mut self, world: &mut World<'_>, stopping: Stopping, cause: u64) {
+        assert!(self.is_up(), "n{} is not up", self.id);
+        if self.crashes.begin_stop(stopping) {
+            self.schedule(world, STOP_TIMEOUT, ScheduledNodeEvent::StopOverdue);
+            self.handle_input(world, Input::Stop, cause);
+        }
+    }
+
+    /// Kills the node if its graceful stop is still in progress.
+    pub(super) fn stop_overdue(&mut self, world: &mut World<'_>) {
+        if let Some(Stopping { fault, downtime }) = self.crashes.stopping() {
+            self.crash(world, CrashMode::Kill, fault, downtime);
+        }
+    }
+
+    /// Handles a node that exited on its own. Depending on the halt reason, this may schedule a
+    /// restart.
+    pub(in crate::cluster) fn halt(&mut self, world: &mut World<'_>, halt: Halt) {
+        let reason = self.classify_exit(world, halt.reason);
+        let detail = format_truncated(&halt.detail, MAX_DETAIL_BYTES).into_boxed_str();
+
+        // `clear` forgets the graceful stop.
+        let stopping = self.crashes.stopping();
+        self.clear();
+        self.lifecycle = NodeLifecycle::Halted;
+
+        world.has_protocol_error |= reason.is_loss_of_control();
+        if reason == HaltReason::Unsupported {
+            world.setup_error.get_or_insert(format!("n{} cannot be simulated: {detail}", self.id));
+        }
+        let exit = world.record(self.cause, EventKind::Halt { node: self.id, reason, detail });
+
+        match (reason, stopping) {
+            (HaltReason::Stopped, Some(stopping)) => {
+                self.lifecycle = NodeLifecycle::Down;
+                self.cause = exit;
+                self.restart_after(world, stopping.downtime);
+            }
+            (HaltReason::DiskFailed, _) if world.effective_plan.allows_restarts() => {
+                self.lifecycle = NodeLifecycle::Down;
+                self.restart_after(world, SUPERVISOR_DELAY);
+            }
+            (HaltReason::Removed, _) if world.effective_plan.allows_restarts() => {
+                self.lifecycle = NodeLifecycle::Removed;
+                self.schedule_recall(world);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the reason to record for an exit. An unplanned exit counts as a response to a disk
+    /// error if the node [may stop on one](Self::may_stop_on_disk_error).
+    fn classify_exit(&mut self, world: &World<'_>, reason: HaltReason) -> HaltReason {
+        let is_planned = matches!(reason, HaltReason::Stopped | HaltReason::Removed);
+        if !is_planned && !ends_run(reason) && self.may_stop_on_disk_error(world) {
+            HaltReason::DiskFailed
+        } else {
+            reason
+        }
+    }
+
+    /// Returns `true` if the system's contract allows stopping on a disk error, and the node has
+    /// received such an error since it started. Call this only when the node is stopping.
+    pub(crate) fn may_stop_on_disk_error(&mut self, world: &World<'_>) -> bool {
+        world.effective_plan.contract.stops_on_disk_error && self.disk_mut().take_error_flag()
+    }
+
+    /// Schedules a check of whether the cluster needs this node, which it has removed, again.
+    pub(in crate::cluster) fn schedule_recall(&self, world: &mut World<'_>) {
+        let recall = ScheduledEvent::Recall { node: self.id, incarnation: self.incarnation };
+        world.schedule(world.now() + RECALL_INTERVAL, recall);
+    }
+
+    /// Keeps the node down permanently, because it has silently lost data.
+    pub(in crate::cluster) fn keep_down(&mut self, world: &mut World<'_>) {
+        self.clear();
+        self.lifecycle = NodeLifecycle::Halted;
+
+        let cause = self.cause;
+        let path = String::new().into();
+        let what = DiskFault::Quarantined;
+        world.record(cause, EventKind::DiskFault { node: self.id, fault: 0, what, path, bytes: 0 });
+    }
+
+    /// Handles a panic while the node is processing input.
+    ///
+    /// If the panic is an acceptable response to a disk error, the node first performs its queued
+    /// effects, including the failed disk operation, and then exits.
+    pub(super) fn turn_panicked(&mut self, world: &mut World<'_>, panic: Panic) {
+        if self.may_stop_on_disk_error(world) {
+            self.effects.halt(disk_error_panic(panic));
+        } else {
+            self.panicked(world, panic);
+        }
+    }
+
+    /// Records a panic in the node's code, which fails the run. The node is not restarted.
+    pub(in crate::cluster) fn panicked(&mut self, world: &mut World<'_>, panic: Panic) {
+        if self.effects.len() >= protocol::MAX_QUEUED_EFFECTS {
+            return self.halt(world, ProtocolError::TooManyEffects.into());
+        }
+
+        self.clear();
+        self.lifecycle = NodeLifecycle::Halted;
+        world.record_panic(self.cause, self.id, panic);
+    }
+}
+
+/// Creates the `Halt` that describes a node's panic in response to a disk error.
+pub(in crate::cluster) fn disk_error_panic(Panic { place, message, .. }: Panic) -> Halt {
+    let panic = squall_trace::PanicInfo { place, message };
+    let detail = format!("panicked{}: {}", panic.location_suffix(), panic.message);
+    Halt { reason: HaltReason::DiskFailed, detail }
+}
+
+/// Returns `true` if an exit for this reason ends the run, because the node can't be simulated.
+pub(in crate::cluster) fn ends_run(reason: HaltReason) -> bool {
+    reason.is_loss_of_control() || reason == HaltReason::Unsupported
+}

@@ -1,0 +1,271 @@
+//! The end of a run: its final checks, its verdict and its [`RunReport`].
+
+use std::backtrace::Backtrace;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use squall_checker::liveness::{Availability, LivenessNote};
+use squall_checker::{ExercisedChecks, ReachedPoint};
+use squall_environment::StreamKey;
+use squall_history::History;
+use squall_history::linearizability::SearchLimits;
+use squall_scenario::Evidence;
+use squall_system::{EffectKind, Nanos, RaftEventKinds};
+use squall_trace::{Inconclusive, UnknownCause, Verdict, Violation};
+
+use super::World;
+use crate::contract::UnsupportedFeature;
+use crate::counters::Counters;
+use crate::ideal;
+use crate::missed::{MissedFault, MissedOperation};
+use crate::recorder::Prefix;
+
+/// The message for a run that is inconclusive because it produced nothing for the checks to verify.
+const NOTHING_TESTED_MESSAGE: &str = "the run tested nothing: no write succeeded or no read did, \
+    and no node reported a vote or a log entry; check that `workload.mix` includes writes";
+
+impl World<'_> {
+    /// Runs the final checks and builds the report. If the run must be repeated, also returns the
+    /// length and hash of the events that the observer has already received.
+    pub(crate) fn finish(mut self) -> (RunReport, Option<Prefix>) {
+        // The assessment adds notes to the meter, so it comes before the meter is finished.
+        let unexplained = self.assess_outcomes();
+        let availability = self.recorder.availability.finish(self.queue.now());
+        self.check_recovery_time();
+
+        let history = std::mem::take(&mut self.recorder.history).finish();
+        let is_complete = self.phases.healed_at > 0;
+        let misses =
+            std::mem::take(&mut self.recorder.misses).finish(self.effective_plan, is_complete);
+        let counters = self.final_counters(&availability, &misses.faults);
+
+        let mut exercised = self.recorder.exercised;
+        exercised.finish(&history);
+        let vacuous = self.assess_coverage(exercised);
+        let mut checks = self.exercised_checks(exercised, &availability);
+        let raft_events = self.recorder.checker.reported_raft_events();
+        let undetectable = self.recorder.checker.undetectable_signatures().collect();
+
+        let limits = self.check_limits();
+        let (mut violations, unchecked) = match self.recorder.checker.finish(&history, limits) {
+            Verdict::Pass => (Vec::new(), None),
+            Verdict::Fail(found) => (found, None),
+            Verdict::Unknown(reason) => (Vec::new(), Some(reason)),
+        };
+        let assertions = std::mem::take(&mut self.recorder.assertions).finish();
+        if !self.plan.scenario.assertions.is_empty() {
+            checks.push(("assertion", assertions.undecided.is_none()));
+        }
+
+        // Liveness violations and slow recoveries were added to the trace when they were found.
+        self.recorder.events.add_violations(&violations);
+        self.recorder.events.add_violations(&assertions.violations);
+        violations.extend(self.liveness);
+        violations.extend(self.slow_recovery);
+        violations.extend(assertions.violations);
+
+        let because = |cause, reason: Option<String>| Some(Inconclusive::new(cause, reason?));
+        let doubts = [
+            because(UnknownCause::Unsupported, self.setup_error),
+            self.cut_off,
+            because(UnknownCause::MissedStep, misses.inconclusive_reason()),
+            unchecked,
+            because(UnknownCause::UndecidedAssertion, assertions.undecided),
+            because(UnknownCause::NothingTested, vacuous),
+            because(UnknownCause::UnknownOutcomes, unexplained),
+        ];
+
+        let report = RunReport {
+            verdict: decide(violations, doubts),
+            hash: self.recorder.events.hash(),
+            events: self.recorder.events.count(),
+            steps: self.steps.total,
+            end_time: self.queue.now(),
+            election_timeout: self.effective_plan.election_timeout(),
+            counters,
+            coverage: self.recorder.coverage.reached_points(),
+            application_coverage: self.recorder.coverage.application_points().clone(),
+            exercised: checks,
+            raft_events,
+            undetectable,
+            backtrace: self.backtrace,
+            history,
+            recovery: self.phases.recovery.unwrap_or(0),
+            availability,
+            missed: misses.faults,
+            missed_operations: misses.operations,
+            fault_kinds: misses.fault_kinds,
+            crash_outcomes: self.chosen_loss.outcomes,
+            next_effect: self.chosen_loss.next_effect,
+            unsupported: self.effective_plan.unsupported.clone(),
+            knobs: self.plan.knobs.clone(),
+        };
+        (report, self.recorder.events.abandoned)
+    }
+
+    /// Adds a note if most operations didn't succeed. Returns the reason for an inconclusive verdict
+    /// if most writes had an unknown outcome, and neither a fault nor the conditions account for it.
+    fn assess_outcomes(&mut self) -> Option<String> {
+        for note in self.outcomes.notes() {
+            self.recorder.availability.note(note);
+            self.recorder.counters.mostly_unsuccessful = 1;
+        }
+
+        let writes = self.outcomes.describe_unknown_writes()?;
+        let shortfalls = ideal::shortfalls(self.scenario(), self.effective_plan.election_timeout());
+        if self.recorder.counters.faults > 0 || !shortfalls.is_empty() {
+            return None;
+        }
+        Some(format!("{writes}, under ideal conditions and without any fault"))
+    }
+
+    /// Returns the reason for an inconclusive verdict if the run has exercised no check, although it
+    /// was meant to.
+    fn assess_coverage(&self, exercised: ExercisedChecks) -> Option<String> {
+        let may_test_nothing =
+            self.scenario().exempt.contains_key("linearizable") || self.tests_only_the_operator();
+        if may_test_nothing || !exercised.is_nothing_exercised() {
+            return None;
+        }
+        Some(NOTHING_TESTED_MESSAGE.to_owned())
+    }
+
+    /// Returns the counters, including those that are only known at the end of the run.
+    fn final_counters(&self, availability: &Availability, missed: &[MissedFault]) -> Counters {
+        let is_long = |note: &LivenessNote| matches!(note, LivenessNote::LongOutage(_));
+
+        let mut counters = self.recorder.counters.clone();
+        counters.slow_recoveries |= u64::from(availability.notes.iter().any(is_long));
+        counters.count_missed(missed);
+        counters.mark_reported(self.recorder.checker.reported_raft_events());
+        counters
+    }
+
+    /// Returns the name of each invariant and liveness check, and whether the run exercised it. The
+    /// `recovery` and `resources` checks are only included if the scenario enables them.
+    fn exercised_checks(
+        &self,
+        seen: ExercisedChecks,
+        availability: &Availability,
+    ) -> Vec<(&'static str, bool)> {
+        let mut checks = self.recorder.checker.exercise_status_by_check(seen);
+        for (check, was_exercised) in &mut checks {
+            *was_exercised &= !(self.is_durability_unverified && *check == "durability");
+        }
+
+        checks.push(("liveness", self.phases.recovery.is_some() || self.liveness.is_some()));
+        if self.scenario().recovery.iter().next().is_some() {
+            checks.push(("recovery", availability.recoveries.count() > 0));
+        }
+        if self.scenario().limits.idle {
+            checks.push(("resources", self.phases.idle_until.is_some()));
+        }
+        checks
+    }
+
+    /// Returns the limits for the linearizability search. These include whether the search may try
+    /// the Raft log order as a candidate linearization, which is chosen at random for each seed.
+    fn check_limits(&self) -> SearchLimits {
+        let limits = &self.plan.scenario.limits;
+        let witness = self.rng.stream(StreamKey::LogOrder).with_probability(limits.witness);
+        SearchLimits { use_log_order: witness, ..SearchLimits::new(limits.check_max) }
+    }
+}
+
+/// Returns a run's verdict. Any violation fails the run. Otherwise, the first of the `doubts` that
+/// is present makes it inconclusive.
+fn decide(
+    violations: Vec<Violation>,
+    doubts: impl IntoIterator<Item = Option<Inconclusive>>,
+) -> Verdict {
+    if !violations.is_empty() {
+        return Verdict::Fail(violations);
+    }
+
+    match doubts.into_iter().flatten().next() {
+        Some(doubt) => Verdict::Unknown(doubt),
+        None => Verdict::Pass,
+    }
+}
+
+/// The verdict and statistics of a run.
+#[derive(Clone, Debug)]
+pub struct RunReport {
+    /// Whether the run passed, failed or was inconclusive.
+    pub verdict: Verdict,
+    /// The hash of all events. Identical runs have identical hashes.
+    pub hash: u64,
+    /// The number of events recorded.
+    pub events: u64,
+    /// The number of simulation steps, one per entry taken from the event queue.
+    pub steps: u64,
+    /// The virtual time at which the run ended, in nanoseconds.
+    pub end_time: Nanos,
+    /// The nodes' initial election timeout, in nanoseconds.
+    pub election_timeout: Nanos,
+    /// Counts of notable events in the run, such as crashes, elections and lost messages.
+    pub counters: Counters,
+    /// The coverage points that the run reached.
+    pub coverage: Vec<ReachedPoint>,
+    /// The hit count of each `sometimes!` and `buggify!` macro in application code, keyed by
+    /// `app/NAME` and `buggify/NAME` respectively. A `sometimes!` that was evaluated but never true
+    /// has a count of 0.
+    pub application_coverage: BTreeMap<String, u32>,
+    /// The name of each check, and whether the run produced anything for it to verify.
+    pub exercised: Vec<(&'static str, bool)>,
+    /// The kinds of Raft event that the system declared or emitted.
+    pub raft_events: RaftEventKinds,
+    /// The failure signatures that this run could not have detected, because they depend on Raft
+    /// events that the system doesn't report.
+    pub undetectable: Vec<String>,
+    /// The backtrace of the first panic in a node, if there was one and `RUST_BACKTRACE` is set.
+    pub backtrace: Option<Arc<Backtrace>>,
+    /// The client operations and their results.
+    pub history: History,
+    /// The virtual time, in nanoseconds, that the cluster took to converge after the faults ended,
+    /// or 0 if it did not converge.
+    pub recovery: Nanos,
+    /// The outages and recoveries that the clients observed.
+    pub availability: Availability,
+    /// The planned faults that had no effect.
+    pub missed: Vec<MissedFault>,
+    /// The scripted operations that never started or are unsupported.
+    pub missed_operations: Vec<MissedOperation>,
+    /// For each kind of fault in the plan, such as `clog` or `disk/bit-rot`, whether at least one
+    /// fault of that kind had an effect. Faults that the system doesn't support are omitted.
+    pub fault_kinds: BTreeMap<String, bool>,
+    /// The number of disk states that the power failure under test could have left. Used by the
+    /// exhaustive crash test.
+    ///
+    /// This is 0 unless the plan specifies the disk state that results from a power failure.
+    pub crash_outcomes: u64,
+    /// The effect that the node would have performed immediately after the power failure under
+    /// test, if any. The exhaustive crash test uses this to skip equivalent crash points.
+    ///
+    /// This is set only if the plan specifies the disk state that results from the power failure.
+    pub next_effect: Option<EffectKind>,
+    /// The settings and faults that were skipped because the system doesn't support them, with
+    /// their counts.
+    pub unsupported: BTreeMap<UnsupportedFeature, u64>,
+    /// The parameters that were randomly chosen for this seed, such as fault rates. Copied from
+    /// [`squall_scenario::Plan::knobs`].
+    pub knobs: Vec<(String, u64)>,
+}
+
+impl RunReport {
+    /// Returns the results that a scenario's expectations refer to.
+    #[must_use]
+    pub fn evidence(&self) -> Evidence {
+        let mut evidence = Evidence::default();
+        for violation in self.verdict.violations() {
+            evidence.add_violation(&violation.signature());
+        }
+        for reached in &self.coverage {
+            evidence.add_coverage(reached.point);
+        }
+        for (check, was_exercised) in &self.exercised {
+            evidence.add_check(check, *was_exercised);
+        }
+        evidence
+    }
+}
