@@ -86,6 +86,7 @@ impl AssertionMonitor {
         self.observed_until = event.at;
         self.reported = self.reported.union(event.kind.reported_raft_events());
         self.is_closed = matches!(event.kind, EventKind::Phase { name: Phase::DurabilityCheck });
+
         for counter in &mut self.counters {
             counter.observe(event);
             self.is_violated |= counter.exceeded.is_some();
@@ -111,6 +112,7 @@ impl AssertionMonitor {
                 results.violations.push(counter.too_few(self.observed_until));
             }
         }
+
         results.violations.sort_by_key(|violation| violation.at);
         results
     }
@@ -121,6 +123,7 @@ impl AssertionMonitor {
         let is_unreported = |kinds: RaftEventKinds| {
             !kinds.is_empty() && kinds.intersection(self.reported).is_empty()
         };
+
         let reason = if at_most.is_none() && counter.matches >= at_least {
             return None;
         } else if counter.raft_kinds.is_some_and(is_unreported) {
@@ -149,10 +152,12 @@ impl Counter {
 
     fn observe(&mut self, event: &Event) {
         self.audit.observe(event);
+
         let Assertion { filter, at_most, after, before, .. } = &self.assertion;
         if self.exceeded.is_some() || before.is_some_and(|before| event.at >= before) {
             return;
         }
+
         self.last_seq = event.seq;
         if event.at >= *after && self.prefilter.may_match(&event.kind) && filter.matches(event) {
             self.matches += 1;
@@ -168,6 +173,7 @@ impl Counter {
         let at = format_time(event.at);
         let actor = actor_name(&event.kind);
         let what = describe_event(&event.kind);
+
         let message = match self.matches - 1 {
             0 => format!(
                 "no event may match `{filter}` {window}, but one did at {at}: {actor} {what}"
@@ -177,6 +183,7 @@ impl Counter {
                  at {at}: {actor} {what}"
             ),
         };
+
         let node = event.kind.subject().node.unwrap_or(0);
         let found = violation(AssertionFailure::TooMany, &self.assertion, &message);
         Violation { at: event.at, ..found }.with_events(&[(node, event.seq)])
@@ -193,6 +200,7 @@ impl Counter {
                 self.matches
             ),
         };
+
         let found = violation(AssertionFailure::TooFew, &self.assertion, &message);
         Violation { at: before.unwrap_or(observed_until), core: vec![self.last_seq], ..found }
     }

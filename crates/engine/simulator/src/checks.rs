@@ -61,6 +61,7 @@ pub fn check_events(
     let mut checker = Checker::new(initial_members(plan));
     let mut assertions = AssertionMonitor::new(plan);
     let mut outcomes = Vec::new();
+
     for event in events {
         if let Some(found) = event.kind.violation() {
             if ![Liveness::CHECK.name, Recovery::CHECK.name].contains(&&*found.check) {
@@ -71,6 +72,7 @@ pub fn check_events(
         checker.observe(&event);
         assertions.observe(&event);
     }
+
     outcomes.sort_by_key(|found| found.check != Liveness::CHECK.name);
     let found = match checker.finish(history, limits) {
         Verdict::Fail(found) => found,

@@ -37,6 +37,10 @@ use crate::world::{BACKOFF, ScheduledEvent, World, request_id, split_request_id}
 /// on a network without latency would keep virtual time from advancing.
 const MIN_PAUSE: Nanos = 1_000_000;
 
+/// Under ideal conditions, the time without progress is divided among the nodes to get the timeout
+/// of an attempt. This is the least number of shares.
+const MIN_TURNS: u64 = 8;
+
 pub(crate) struct Client {
     id: ClientId,
     generator: WorkloadGenerator,
@@ -113,6 +117,15 @@ pub(crate) struct ReplicaResult {
     pub(crate) is_redirected: bool,
     /// Whether the node returned an outdated value, which the system allows for a while.
     pub(crate) is_stale: bool,
+}
+
+/// An operation that is about to start.
+struct NextOp {
+    op: Op,
+    /// The index of the key, if the operation is randomly generated.
+    key: Option<usize>,
+    /// The node for the first attempt, if it overrides the client's preferred node.
+    to: Option<NodeId>,
 }
 
 /// An operation in flight.
@@ -194,11 +207,13 @@ impl Client {
     pub(crate) fn begin(&mut self, world: &mut World<'_>) {
         self.preferred_node = 1 + (self.id - 1) % world.scenario().cluster.nodes;
         self.pace_at = world.now();
+
         for (index, scripted) in self.script.iter().flatten() {
             if let Some(when) = &scripted.when {
                 world.wait_for(Action::StartOperation(*index), when, scripted.at);
             }
         }
+
         self.schedule_next_op(world);
     }
 
@@ -209,6 +224,7 @@ impl Client {
             scripted.when = None;
             scripted.at = world.now();
         }
+
         if self.is_idle() && world.phases.is_fault_phase() {
             self.schedule_next_op(world);
         }
@@ -239,41 +255,16 @@ impl Client {
     /// Schedules the start of the client's next operation, if the current phase has one.
     fn schedule_next_op(&mut self, world: &mut World<'_>) {
         let now = world.now();
-        let workload = &world.scenario().workload;
         let at = match world.phases.phase() {
-            Phase::Faults => match (&self.script, workload.pace) {
-                (Some(script), _) => match script.front() {
+            Phase::Faults => match &self.script {
+                Some(script) => match script.front() {
                     Some((_, next)) if next.when.is_none() => next.at.max(now),
                     _ => return,
                 },
-                (None, pace) => {
-                    let pause = self.generator.pause(workload, self.number + 1);
-                    let pause =
-                        self.load_override.map_or(pause, |load| load.scale_pause(pause, pace));
-                    let at = match pace {
-                        Pacing::Closed { .. } => now + pause,
-                        Pacing::Open { .. } => {
-                            self.pace_at += pause;
-                            self.pace_at.max(now)
-                        }
-                    };
-                    let at = if self.invoked_at == Some(at) { at + MIN_PAUSE } else { at };
-                    match self.load_override {
-                        Some(load) if load.earliest_start() > at => {
-                            world.misses_mut().confirm(load.fault);
-                            load.earliest_start()
-                        }
-                        _ => at,
-                    }
-                }
+                None => self.pace_next_op(world),
             },
             _ if self.is_reading_replicas() => now,
-            _ if !self.needs_write
-                && self.pending_reads.is_empty()
-                && self.last_write.is_none() =>
-            {
-                return;
-            }
+            _ if !self.has_required_ops() => return,
             _ if self.last_failure.is_some() => now + Timeouts::of(world).backoff,
             Phase::DurabilityCheck if world.has_operator() => now + BACKOFF,
             Phase::DurabilityCheck => now + Timeouts::of(world).backoff,
@@ -282,17 +273,52 @@ impl Client {
         self.sleep_until(world, at);
     }
 
+    fn has_required_ops(&self) -> bool {
+        self.needs_write || !self.pending_reads.is_empty() || self.last_write.is_some()
+    }
+
+    /// Chooses the start time of the next operation of a random workload.
+    fn pace_next_op(&mut self, world: &mut World<'_>) -> Nanos {
+        let workload = &world.scenario().workload;
+        let mut pause = self.generator.pause(workload, self.number + 1);
+        if let Some(load) = self.load_override {
+            pause = load.scale_pause(pause, workload.pace);
+        }
+
+        let mut at = match workload.pace {
+            Pacing::Closed { .. } => world.now() + pause,
+            Pacing::Open { .. } => {
+                self.pace_at += pause;
+                self.pace_at.max(world.now())
+            }
+        };
+        if self.invoked_at == Some(at) {
+            at += MIN_PAUSE;
+        }
+
+        match self.load_override {
+            Some(load) if load.earliest_start() > at => {
+                world.misses_mut().confirm(load.fault);
+                load.earliest_start()
+            }
+            _ => at,
+        }
+    }
+
     /// Handles a wake-up by starting an operation, retrying, or timing out.
     pub(crate) fn wake(&mut self, world: &mut World<'_>) {
         let now = world.now();
+        // `sleep_until` has superseded this wake-up with an earlier one.
         if self.scheduled != Some(now) {
             return;
         }
+
         self.scheduled = None;
         if now < self.wake_at {
             let at = self.wake_at;
             return self.sleep_until(world, at);
         }
+
         match &self.operation {
             None => self.begin_operation(world),
             Some(operation) if now >= operation.deadline => self.give_up(world, "timeout"),
@@ -301,64 +327,69 @@ impl Client {
         }
     }
 
-    /// Returns the next operation, the index of its key, and the node to send it to.
-    ///
-    /// The key index is set only for randomly generated operations. The node is set only if it
-    /// overrides the client's preferred node.
-    fn next_operation(
-        &mut self,
-        world: &mut World<'_>,
-    ) -> Option<(Op, Option<usize>, Option<NodeId>)> {
-        let workload = &world.scenario().workload;
-        let nodes = world.nodes();
-        match world.phases.phase() {
-            Phase::Faults => match &mut self.script {
-                Some(script) => {
-                    script.front().filter(|(_, next)| next.when.is_none())?;
-                    let (index, next) = script.pop_front()?;
-                    world.misses_mut().start_operation(index);
-                    self.script_index = Some(index);
-                    Some((next.op, None, next.to))
-                }
-                None => {
-                    if let Some(load) = self.load_override.filter(|load| load.alters(workload.pace))
-                    {
-                        world.misses_mut().confirm(load.fault);
-                    }
-                    let generated = self.generator.generate(workload, self.number + 1);
-                    let forced = self.load_override.and_then(|load| load.to);
-                    let to = forced.or(generated.random_node_pick.map(|word| 1 + word % nodes));
-                    Some((generated.op, Some(generated.key_index), to))
-                }
-            },
-            _ if self.is_reading_replicas() => {
-                self.replica_reads.front().map(|read| (read.op.clone(), None, None))
-            }
-            // Reads and writes take turns, so that a stall of one doesn't hide the other.
-            _ if self.needs_write
-                && (self.pending_reads.is_empty()
-                    || self.last_failure.as_ref().is_none_or(|failure| failure.op.is_read())) =>
-            {
-                let write = self.generator.final_write(workload, self.id, self.number + 1);
-                write.map(|op| (op, None, None))
-            }
-            _ => {
-                let repeat = |write| self.generator.repeat(workload, write, self.number + 1);
-                let read = self.pending_reads.front().cloned();
-                read.or_else(|| self.last_write.as_ref().map(repeat)).map(|op| (op, None, None))
-            }
+    /// Returns the next operation of the current phase, if there is one.
+    fn next_operation(&mut self, world: &mut World<'_>) -> Option<NextOp> {
+        if !world.phases.is_fault_phase() {
+            let op = self.next_required_op(&world.scenario().workload)?;
+            return Some(NextOp { op, key: None, to: None });
         }
+
+        let Some(script) = &mut self.script else { return Some(self.generate_op(world)) };
+        if script.front()?.1.when.is_some() {
+            return None;
+        }
+
+        let (index, next) = script.pop_front()?;
+        world.misses_mut().start_operation(index);
+        self.script_index = Some(index);
+        Some(NextOp { op: next.op, key: None, to: next.to })
+    }
+
+    fn generate_op(&mut self, world: &mut World<'_>) -> NextOp {
+        let workload = &world.scenario().workload;
+        if let Some(load) = self.load_override
+            && load.alters(workload.pace)
+        {
+            world.misses_mut().confirm(load.fault);
+        }
+
+        let generated = self.generator.generate(workload, self.number + 1);
+        let forced = self.load_override.and_then(|load| load.to);
+        let picked = generated.random_node_pick.map(|word| 1 + word % world.nodes());
+        NextOp { op: generated.op, key: Some(generated.key_index), to: forced.or(picked) }
+    }
+
+    /// Returns the next operation that a phase after the fault phase requires.
+    fn next_required_op(&mut self, workload: &Workload) -> Option<Op> {
+        if let Some(read) = self.replica_reads.front() {
+            return Some(read.op.clone());
+        }
+
+        // Reads and writes take turns, so that a stall of one doesn't hide the other.
+        let has_write_failed = self.last_failure.as_ref().is_some_and(|last| !last.op.is_read());
+        if self.needs_write && (self.pending_reads.is_empty() || !has_write_failed) {
+            return self.generator.final_write(workload, self.id, self.number + 1);
+        }
+        if let Some(read) = self.pending_reads.front() {
+            return Some(read.clone());
+        }
+
+        let write = self.last_write.as_ref()?;
+        Some(self.generator.repeat(workload, write, self.number + 1))
     }
 
     fn begin_operation(&mut self, world: &mut World<'_>) {
         let deadline = world.now() + Timeouts::of(world).operation;
-        let Some((op, key, to)) = self.next_operation(world) else { return };
+        let Some(NextOp { op, key, to }) = self.next_operation(world) else { return };
+
         self.number += 1;
         self.invoked_at = Some(world.now());
         let id = OpId { client: self.id, number: self.number };
+
         let trigger = self.script_index.map(|index| world.cause_of(Action::StartOperation(index)));
         let cause = trigger.unwrap_or(Event::NO_CAUSE);
         let cause = world.record(cause, EventKind::Invoke { id, op: Box::new(op.clone()) });
+
         self.operation = Some(Operation {
             op,
             key,
@@ -382,12 +413,14 @@ impl Client {
     fn attempt(&mut self, world: &mut World<'_>) {
         let workload = &world.scenario().workload;
         let read = workload.read;
+
         let operation = self.operation.as_mut().expect("an operation is in flight");
         let to = operation.replica.or(operation.to.take()).unwrap_or(self.preferred_node);
         operation.attempt += 1;
         if operation.is_required {
             operation.replies.insert(to, "no reply");
         }
+
         let is_logged = !operation.op.is_read() || read == ReadMode::Log;
         let needs_session = workload.sessions && is_logged;
         let request = if needs_session && self.session.is_none() {
@@ -402,10 +435,12 @@ impl Client {
             operation.waiting_for = WaitingFor::Reply;
             Request::Op { op: operation.op.clone(), read, session: operation.session }
         };
+
         let id = operation.id;
         let attempt = operation.attempt;
         let cause = operation.cause;
         let wake = (world.now() + Timeouts::of(world).attempt).min(operation.deadline);
+
         let cause = world.record(cause, EventKind::Attempt { id, to, attempt });
         let request_id = request_id(id.client, id.number, attempt);
         world.send_request(id.client, to, request_id, request, cause);
@@ -420,6 +455,7 @@ impl Client {
         let is_usable =
             hint > 0 && hint <= nodes && hint != *preferred && world.phases.ideal_timeout.is_none();
         *preferred = if is_usable { hint } else { 1 + *preferred % nodes };
+
         // After healing, skip the nodes that were left out. In a probe, one of them may be leader.
         for _ in 0..nodes {
             if !world.phases.includes(*preferred) && world.phases.phase() != Phase::Probe {
@@ -442,6 +478,7 @@ impl Client {
         if operation.id.number != number {
             return;
         }
+
         let is_latest = operation.attempt == attempt && operation.waiting_for != WaitingFor::Retry;
         if let Some(latest) = operation.replies.get_mut(&from) {
             match &reply {
@@ -450,6 +487,7 @@ impl Client {
                 Reply::Ok { .. } => {}
             }
         }
+
         match reply {
             Reply::Ok { response: Response::Session(session), .. } => {
                 if operation.waiting_for == WaitingFor::Session {
@@ -485,12 +523,15 @@ impl Client {
         if operation.replica.is_some() {
             return self.give_up(world, "timeout");
         }
+
+        // The attempt may still take effect, so only a session makes it safe to repeat a write.
         if operation.waiting_for == WaitingFor::Reply {
             operation.ambiguous = true;
             if !operation.op.is_read() && operation.session.is_none() {
                 return self.give_up(world, "timeout");
             }
         }
+
         self.choose_next_node(world, 0);
         self.attempt(world);
     }
@@ -506,6 +547,7 @@ impl Client {
         let is_read = operation.op.is_read();
         let is_safe = is_read || operation.session.is_some() || !operation.ambiguous;
         let may_retry = is_safe && operation.replica.is_none();
+
         match refusal {
             Refusal::NotLeader { hint } => self.choose_next_node(world, hint),
             // Retrying in a new session is safe for reads, and for writes that cannot have been
@@ -526,9 +568,11 @@ impl Client {
             }
             _ => self.choose_next_node(world, 0),
         }
+
         if !may_retry {
             return self.give_up(world, refusal.name());
         }
+
         let at = world.now() + Timeouts::of(world).backoff;
         let is_generated = self.script.is_none() && world.phases.is_fault_phase();
         let operation = self.operation();
@@ -544,6 +588,7 @@ impl Client {
             }
             return;
         }
+
         operation.waiting_for = WaitingFor::Retry;
         operation.cause = cause;
         let at = at.min(operation.deadline);
@@ -559,6 +604,7 @@ impl Client {
             true => Outcome::Unknown(reason.into()),
             false => Outcome::Failed(reason.into()),
         };
+
         let cause = operation.cause;
         self.choose_next_node(world, 0);
         self.end_operation(world, 0, outcome, cause);
@@ -571,6 +617,7 @@ impl Client {
         if matches!(outcome, Outcome::Unknown(_)) {
             self.session = None;
         }
+
         let is_unsupported =
             matches!(&outcome, Outcome::Failed(reason) if *reason == Refusal::Unsupported.name());
         if is_required {
@@ -591,6 +638,7 @@ impl Client {
             // An unsupported step of a script is reported as missed instead.
             world.outcomes.observe(op, &outcome);
         }
+
         world.record(cause, EventKind::Return { id, outcome: Box::new(outcome), node: from });
         self.schedule_next_op(world);
     }
@@ -628,6 +676,7 @@ impl Client {
         if !is_served {
             self.replica_reads.retain(|other| other.node != read.node);
         }
+
         let redirect = Refusal::NotLeader { hint: 0 }.name();
         let is_redirected = matches!(outcome, Outcome::Failed(reason) if *reason == redirect);
         let is_stale = matches!(outcome, Outcome::Ok { path: ReadPath::Stale, .. });
@@ -644,9 +693,11 @@ impl Client {
             (false, true) => (Liveness::NoRead, "a read"),
             _ => (Liveness::NoProgress, "any operation"),
         };
+
         let failure = self.last_failure.as_ref();
         let current = self.operation.as_ref().map(|operation| operation.id);
         let ops = failure.map(|failure| failure.id).or(current).into_iter().collect();
+
         let mut message = format!("client c{} could not complete {problem}", self.id);
         if let Some(failure) = failure {
             message += &format!(" ({failure})");
@@ -680,12 +731,15 @@ impl Client {
         self.last_failure = None;
         self.replica_reads.clear();
         self.replica_results.clear();
+
         if !world.phases.healed.contains(self.preferred_node) {
             self.choose_next_node(world, 0);
         }
+
         if self.is_idle() {
             self.schedule_next_op(world);
         } else {
+            // The operation in flight started earlier, so it doesn't count toward the new requirements.
             self.operation().is_required = false;
         }
     }
@@ -718,6 +772,7 @@ impl Client {
         else {
             return;
         };
+
         operation.deadline = operation.deadline.min(world.now() + timeout);
         let at = self.wake_at.min(operation.deadline);
         self.sleep_until(world, at);
@@ -779,10 +834,13 @@ fn is_done(world: &World<'_>, op: &Op, outcome: &Outcome) -> bool {
 /// of failure.
 fn describe_contradiction(op: &Op, outcome: &Outcome) -> Option<String> {
     let Outcome::Failed(reason) = outcome else { return None };
-    is_permanent_refusal(reason).then(|| match *reason == Refusal::TooLarge.name() {
-        true => "an operation of at least that size has succeeded".to_owned(),
-        false => format!("the contract declares `{}`", op.name()),
-    })
+    if !is_permanent_refusal(reason) {
+        None
+    } else if *reason == Refusal::TooLarge.name() {
+        Some("an operation of at least that size has succeeded".to_owned())
+    } else {
+        Some(format!("the contract declares `{}`", op.name()))
+    }
 }
 
 /// The timeouts of a client, in nanoseconds.
@@ -802,11 +860,13 @@ impl Timeouts {
             let backoff = world.backoff();
             return Timeouts { attempt: attempt_timeout, operation: op_timeout, backoff };
         };
-        let turns = world.nodes().max(8);
+
+        let turns = world.nodes().max(MIN_TURNS);
         let waited = world.now().saturating_sub(world.phases.progress_at);
         let attempt = least.max(waited / turns);
         let growing = if world.has_operator() { waited / turns } else { waited / turns / turns };
         let backoff = world.backoff().max(growing);
+
         Timeouts {
             attempt,
             operation: attempt.saturating_add(backoff * turns).saturating_mul(2),

@@ -90,12 +90,14 @@ impl<'a> EffectivePlan<'a> {
             weakened_faults: BTreeMap::new(),
             skipped_operations: Vec::new(),
         };
+
         effective.restrict_environment(&plan.scenario);
         effective.restrict_workload(&plan.scenario.workload);
         for key in contract.settings.unsupported_settings(&effective.plan.scenario.node_settings())
         {
             effective.record_unsupported(key, UNSUPPORTED_SETTING);
         }
+
         for (index, planned) in plan.faults.iter().enumerate() {
             match fault_support(&planned.fault, &contract) {
                 FaultSupport::Full => effective.drop_unsupported_changes(index),
@@ -110,6 +112,7 @@ impl<'a> EffectivePlan<'a> {
                 }
             }
         }
+
         assert_eq!(effective.plan.faults.len(), plan.faults.len(), "fault numbers must not change");
         effective
     }
@@ -119,6 +122,7 @@ impl<'a> EffectivePlan<'a> {
     fn restrict_environment(&mut self, original: &Scenario) {
         let Scenario { net, links, disk, cluster, .. } = original;
         let Contract { link, capabilities, min_voters, .. } = self.contract;
+
         if net.loss > 0 && !link.loss {
             self.replace_unsupported("net.loss", LOSS).net.loss = 0;
         }
@@ -130,6 +134,7 @@ impl<'a> EffectivePlan<'a> {
         if net.bandwidth.is_some() && !link.loss {
             self.replace_unsupported("net.bandwidth", LOSS).net.bandwidth = None;
         }
+
         if net.duplicate > 0 && !link.duplicates {
             self.replace_unsupported("net.duplicate", DUPLICATES).net.duplicate = 0;
         }
@@ -139,16 +144,19 @@ impl<'a> EffectivePlan<'a> {
         if !net.in_order && !link.reordering {
             self.replace_unsupported("net.in-order = false", ORDER).net.in_order = true;
         }
+
         if links.iter().any(|entry| tolerated_conditions(entry.quality, link).1.is_some()) {
             for entry in &mut self.replace_unsupported("net.link", LINK_CONDITIONS).links {
                 entry.quality = tolerated_conditions(entry.quality, link).0;
             }
         }
+
         let DiskOptions { write, sync, sector_bytes, survive, tear, .. } = *disk;
         let fault_free = DiskOptions::fault_free(write, sync, sector_bytes, survive, tear);
         if !self.allows_restarts() && *disk != fault_free {
             self.replace_unsupported("disk", VOLATILE).disk = fault_free;
         }
+
         if cluster.nodes < min_voters {
             self.replace_unsupported("cluster.nodes", "it requires more voters").cluster.nodes =
                 min_voters;
@@ -179,6 +187,7 @@ impl<'a> EffectivePlan<'a> {
             }
             _ => {}
         }
+
         let is_supported = |scripted: &ScriptedOp| capabilities.supports(scripted.op.kind());
         if !original.script.iter().all(is_supported) {
             let skipped = original.script.iter().filter(|scripted| !is_supported(scripted));
@@ -190,6 +199,7 @@ impl<'a> EffectivePlan<'a> {
                 scenario.cluster.clients = 0;
             }
         }
+
         if original.sessions && !capabilities.sessions {
             self.replace_unsupported("workload.sessions", SESSIONS).workload.sessions = false;
         }
@@ -212,6 +222,7 @@ impl<'a> EffectivePlan<'a> {
                 self.record_unsupported(key, OPERATION);
             }
         }
+
         if mix != original {
             if OpKind::ALL.into_iter().all(|kind| mix.weight(kind) == 0) {
                 mix.put = 1;
@@ -240,11 +251,13 @@ impl<'a> EffectivePlan<'a> {
                 self.contract.overrides.contains(&key.as_ref())
                     || self.contract.settings.can_change(key, *value)
             });
+
         if !dropped.is_empty() {
             let restart = Restart { setup: ConfigOverrides(supported), ..restart.clone() };
             self.plan.to_mut().faults[index].fault = Fault::Restart(restart);
             self.weakened_faults.insert(index as FaultId + 1, UNSUPPORTED_SETTING);
         }
+
         for (key, _) in dropped {
             self.record_unsupported(format!("restart.setup.{key}"), UNSUPPORTED_SETTING);
         }
@@ -304,9 +317,13 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
         Fault::Restart(_) if is_volatile => Some(VOLATILE),
         Fault::Restart(Restart { setup, .. }) => {
             let is_unknown = |key| setup.get(key).is_some() && !contract.overrides.contains(&key);
-            let unknown =
-                [(ConfigOverrides::MEMBERS_KEY, FORCE), (ConfigOverrides::RELEASE_KEY, RELEASES)];
-            unknown.into_iter().find_map(|(key, reason)| is_unknown(key).then_some(reason))
+            if is_unknown(ConfigOverrides::MEMBERS_KEY) {
+                Some(FORCE)
+            } else if is_unknown(ConfigOverrides::RELEASE_KEY) {
+                Some(RELEASES)
+            } else {
+                None
+            }
         }
         // Slow and stalled disks never force a restart, so every system can tolerate them.
         Fault::Disk(Disk { fault, .. }) => {
@@ -338,16 +355,18 @@ fn fault_support(fault: &Fault, contract: &Contract) -> FaultSupport {
 /// checked only on request.
 fn missing_feature(
     capabilities: &Capabilities,
-
     joint: bool,
     learners: bool,
 ) -> Option<&'static str> {
-    let needs = [
-        (!capabilities.membership, MEMBERS),
-        (joint && !capabilities.joint, JOINT),
-        (learners && !capabilities.learners, LEARNERS),
-    ];
-    needs.into_iter().find_map(|(is_lacking, reason)| is_lacking.then_some(reason))
+    if !capabilities.membership {
+        Some(MEMBERS)
+    } else if joint && !capabilities.joint {
+        Some(JOINT)
+    } else if learners && !capabilities.learners {
+        Some(LEARNERS)
+    } else {
+        None
+    }
 }
 
 /// Determines whether the system supports a randomly generated membership change, based on the
@@ -371,6 +390,7 @@ fn membership_support(change: MemberChange, contract: &Contract) -> FaultSupport
         }
         MemberChangeKind::Reshape => missing_feature(capabilities, true, true),
     };
+
     match reason {
         Some(reason) => FaultSupport::Skipped(reason),
         None if change.joint && !capabilities.joint => {
@@ -403,23 +423,31 @@ fn tolerated_conditions(
 ) -> (LinkConditions, Option<&'static str>) {
     let mut allowed = conditions;
     let mut reason = None;
+
     if !link.loss {
         // Corruption and bandwidth limits also lose messages, through checksum failures and full
         // send buffers.
         allowed.loss = None;
         allowed.corrupt = None;
         allowed.bandwidth = None;
-        reason = (allowed != conditions).then_some(LOSS);
+        if allowed != conditions {
+            reason = Some(LOSS);
+        }
     }
+
     if !link.duplicates && allowed.duplicate.take().is_some() {
-        reason = reason.or(Some(DUPLICATES));
+        reason.get_or_insert(DUPLICATES);
     }
+
     if !link.reordering {
         let before = allowed;
         allowed.reorder = None;
         allowed.in_order = allowed.in_order.filter(|in_order| *in_order);
-        reason = reason.or((allowed != before).then_some(ORDER));
+        if allowed != before {
+            reason.get_or_insert(ORDER);
+        }
     }
+
     (allowed, reason)
 }
 

@@ -139,6 +139,7 @@ pub fn limit_plan_operations(
     run: &mut RunFn<'_>,
 ) -> Result<Plan, CrashTestPlanError> {
     let mut short = ShrinkCandidate::from_plan(plan);
+
     let mut signature = None;
     let mut script =
         fault_phase_operations(|observer| signature = run(plan, observer).verdict.signature());
@@ -146,8 +147,10 @@ pub fn limit_plan_operations(
     if let Some(signature) = signature {
         return Err(CrashTestPlanError::AlreadyFails(signature));
     }
+
     let Some(last) = script.last() else { return Err(CrashTestPlanError::NoOperations) };
     let mut ends = last.at;
+
     // The added crashes and the shorter workload change the run. Its assertions no longer apply, and
     // its faults may lose their effect.
     short.scenario.assertions.clear();
@@ -155,6 +158,7 @@ pub fn limit_plan_operations(
     let workload = &mut short.scenario.workload;
     workload.script = script;
     workload.attempt_timeout = workload.attempt_timeout.min(MAX_ATTEMPT_TIMEOUT);
+
     // Run the script once to find out when its last operation completes.
     let mut in_fault_phase = true;
     let adds_spare = plan.faults.iter().any(|planned| {
@@ -170,6 +174,7 @@ pub fn limit_plan_operations(
     if let Some(signature) = report.verdict.signature() {
         return Err(CrashTestPlanError::AlreadyFails(signature));
     }
+
     short.scenario.limits.duration = ends + MARGIN;
     short.scenario.faults.retain(|fault| fault.at < ends + MARGIN);
     Ok(crate::build_plan(&short.scenario, short.seed))
@@ -188,6 +193,7 @@ pub fn crash_test(
 ) -> CrashTestReport {
     let report = CrashTestReport::default();
     let mut search = Search { plan, options, run, on_progress, report };
+
     let members = initial_members(plan);
     for node in 1..=members + plan.scenario.cluster.spares {
         let effects = search.cover_node(node);
@@ -197,6 +203,7 @@ pub fn crash_test(
             search.report.idle_spares.insert(node);
         }
     }
+
     search.cover_pairs();
     search.report
 }
@@ -253,6 +260,7 @@ impl Search<'_, '_> {
                 outcome: 0,
             };
             let Some(next) = self.cover_effect(first, known) else { break };
+            // With several shards, this shard's next effect is not the node's next one.
             known = next.filter(|_| shards == 1);
             effect = effect.saturating_add(shards);
         }
@@ -277,6 +285,7 @@ impl Search<'_, '_> {
                 before
             }
         };
+
         let CrashState { effect: kind, outcomes } = before;
         let is_sync = matches!(kind, EffectKind::Sync | EffectKind::SyncDir);
         let mut points = self.count_tested(outcomes);
@@ -289,14 +298,17 @@ impl Search<'_, '_> {
                 points += outcomes.max(1);
                 continue;
             }
+
             let (all, site) = self.cover_stage(point, before);
             points += self.count_tested(all);
             next = site.and_then(|site| site.next);
         }
+
         if kind.is_disk_effect() {
             self.crash(&[CrashSpec { stage: EffectStage::Inside, how: CrashMode::Kill, ..first }]);
             points += 1;
         }
+
         *self.report.points.entry(kind.name()).or_default() += points;
         Some(next)
     }
@@ -314,6 +326,7 @@ impl Search<'_, '_> {
         } else {
             0
         };
+
         let site = self.crash(&[CrashSpec { outcome: known, ..point }]);
         let all = site.as_ref().map_or(0, |site| site.before.outcomes);
         if known > 0 && all == 2 * known {
@@ -352,12 +365,14 @@ impl Search<'_, '_> {
         if self.report.is_cancelled {
             return None;
         }
+
         let mut plan = self.plan.clone();
         let faults = (1..)
             .zip(points)
             .map(|(number, point)| point.fault(self.plan, number, self.options.downtime));
         plan.faults.splice(0..0, faults);
         crate::plan::assign_unique_ids(&mut plan.faults);
+
         let mut site = None;
         let report = (self.run)(&plan, &mut |event| {
             // The injected crashes come first in the plan. Crashes with other fault numbers belong
@@ -366,6 +381,7 @@ impl Search<'_, '_> {
                 site = during;
             }
         });
+
         match (&report.verdict, site) {
             (Verdict::Fail(_), _) => {
                 let signature = report.verdict.signature().unwrap_or_default();
@@ -380,6 +396,7 @@ impl Search<'_, '_> {
             }
             _ => {}
         }
+
         self.report.is_cancelled = !(self.on_progress)(self.report.points_covered());
         let state = |effect| CrashState { effect, outcomes: report.crash_outcomes };
         site.map(|effect| CrashSite { before: state(effect), next: report.next_effect.map(state) })
@@ -392,14 +409,18 @@ impl Search<'_, '_> {
         let nodes: Vec<(NodeId, u64)> = self.report.effects.clone().into_iter().collect();
         let nodes: Vec<_> = nodes.into_iter().filter(|(_, effects)| *effects > 0).collect();
         let (shard, shards) = self.options.shard;
+
         for number in 0..self.options.pairs {
             if nodes.len() < 2 || self.report.is_cancelled {
                 return;
             }
+
             let first = stream.uniform_below(nodes.len() as u64) as usize;
             let second =
                 (first + 1 + stream.uniform_below(nodes.len() as u64 - 1) as usize) % nodes.len();
             let points = [first, second].map(|index| CrashSpec::random(nodes[index], &mut stream));
+
+            // Every shard draws all pairs, so that the shards agree on them.
             if number % shards == shard - 1 {
                 self.crash(&points);
                 self.report.pairs += 1;
@@ -422,6 +443,7 @@ impl CrashSpec {
         let outcome = (how == CrashMode::Power).then_some(outcome);
         let point = CrashPoint::Effect { n, class, stage, outcome };
         let fault = Fault::Crash(Crash { target: FaultTarget::Node(node), how, point });
+
         // A crash can only be armed on a running node, and a spare doesn't run until it is added.
         let when = (node > initial_members(plan)).then(|| {
             let start = Query::parse(&format!("k:node.start node:n{node}")).expect("valid filter");
@@ -433,6 +455,7 @@ impl CrashSpec {
                 cooldown: 0,
             }
         });
+
         ScriptedFault {
             id: format!("crash{number}"),
             at: 0,

@@ -5,13 +5,13 @@
 //! bandwidth limits, and caps each latency at a small fraction of the election timeout. The default
 //! network and disk are ideal for the default election timeout.
 
+use squall_environment::KeyedRng;
 use squall_environment::network::LinkConditions;
-use squall_environment::{KeyedRng, RngStream, StreamKey};
-use squall_scenario::{DiskOptions, FaultTarget, NetworkOptions, Scenario};
+use squall_scenario::{DiskOptions, NetworkOptions, Scenario};
 use squall_system::options::{Delay, SECOND};
 use squall_system::{Nanos, NodeSet};
 
-use crate::links::resolve_links;
+use crate::links::resolve_named_links;
 
 /// The length of a suspicious outage, and the least that `limits.settle` can be, in election
 /// timeouts.
@@ -24,6 +24,18 @@ const PATIENCE_TIMEOUTS: u64 = 200;
 /// node that hit a disk error, don't scale with the election timeout.
 const MIN_PATIENCE: Nanos = 10 * SECOND;
 
+/// The number of the longest ideal network delays that fit in an election timeout.
+const DELAYS_PER_TIMEOUT: u64 = 15;
+
+/// The number of network delays that fit in an election timeout during the idle period.
+const IDLE_DELAYS_PER_TIMEOUT: u64 = 1_000;
+
+/// The number of the longest ideal disk operations that fit in an election timeout.
+const DISK_OPERATIONS_PER_TIMEOUT: u64 = 75;
+
+/// The shortest client timeout that counts as ideal, in ideal network delays.
+const MIN_TIMEOUT_DELAYS: u64 = 10;
+
 /// Returns the time without progress after which a cluster is stuck beyond reasonable doubt.
 pub(crate) fn default_patience(election_timeout: Nanos) -> Nanos {
     election_timeout.saturating_mul(PATIENCE_TIMEOUTS).max(MIN_PATIENCE)
@@ -33,7 +45,7 @@ pub(crate) fn default_patience(election_timeout: Nanos) -> Nanos {
 pub(crate) fn network(scenario: &Scenario, election_timeout: Nanos) -> NetworkOptions {
     let net = scenario.net;
     NetworkOptions {
-        delay: capped(net.delay, election_timeout / 15),
+        delay: capped(net.delay, election_timeout / DELAYS_PER_TIMEOUT),
         in_order: net.in_order,
         ..NetworkOptions::default()
     }
@@ -42,14 +54,15 @@ pub(crate) fn network(scenario: &Scenario, election_timeout: Nanos) -> NetworkOp
 /// Returns the network for the idle period. It is so fast that messages which answer each other
 /// far outnumber those that timers send.
 pub(crate) fn idle_network(scenario: &Scenario, election_timeout: Nanos) -> NetworkOptions {
-    let delay = Delay::Fixed(election_timeout.div_ceil(1_000));
+    let delay = Delay::Fixed(election_timeout.div_ceil(IDLE_DELAYS_PER_TIMEOUT));
     NetworkOptions { delay, ..network(scenario, election_timeout) }
 }
 
 /// Returns the ideal counterpart of the scenario's disks.
 pub(crate) fn disk(scenario: &Scenario, election_timeout: Nanos) -> DiskOptions {
     let DiskOptions { write, sync, sector_bytes, survive, tear, .. } = scenario.disk;
-    let [write, sync] = [write, sync].map(|delay| capped(delay, election_timeout / 75));
+    let [write, sync] =
+        [write, sync].map(|delay| capped(delay, election_timeout / DISK_OPERATIONS_PER_TIMEOUT));
     DiskOptions::fault_free(write, sync, sector_bytes, survive, tear)
 }
 
@@ -60,27 +73,31 @@ fn capped(delay: Delay, max: Nanos) -> Delay {
 /// Returns the settings of `scenario` that are not ideal, each as a phrase that names its key.
 pub(crate) fn shortfalls(scenario: &Scenario, election_timeout: Nanos) -> Vec<String> {
     let Scenario { net, workload, cluster, .. } = scenario;
+    let mut shortfalls = Vec::new();
+
+    for (index, link) in scenario.links.iter().enumerate() {
+        if link.quality != LinkConditions::default() {
+            let all = NodeSet::first_n(cluster.total_nodes());
+            let (_, detail) = resolve_named_links(&link.shape, all, &KeyedRng::new(0));
+            shortfalls.push(format!("`net.link.{index}` ({detail})"));
+        }
+    }
+
     let ideal = network(scenario, election_timeout);
     let timeout = workload.attempt_timeout.min(workload.op_timeout);
-    let reasonable = 10 * ideal.delay.longest()..election_timeout * SUSPICIOUS_TIMEOUTS;
+    let shortest = MIN_TIMEOUT_DELAYS * ideal.delay.longest();
+    let reasonable = shortest..election_timeout * SUSPICIOUS_TIMEOUTS;
     let settings = [
         ("`[net]`", *net != ideal),
         ("`[disk]`", scenario.disk != disk(scenario, election_timeout)),
         ("`cluster.cpu-bandwidth`", cluster.cpu_bandwidth.is_some()),
         ("the clients' timeouts", !reasonable.contains(&timeout)),
     ];
-    let settings = settings.into_iter().filter(|(_, differs)| *differs);
-    let links = scenario.links.iter().enumerate();
-    let links = links.filter(|(_, link)| link.quality != LinkConditions::default());
-    let links = links.map(|(index, link)| {
-        // The entries name their nodes, so the random stream doesn't affect the result.
-        let mut unused = KeyedRng::new(0).stream(StreamKey::Target(0));
-        let named = |target, _: &mut RngStream| match target {
-            FaultTarget::Node(id) => Some(id),
-            _ => None,
-        };
-        let all = NodeSet::first_n(cluster.total_nodes());
-        format!("`net.link.{index}` ({})", resolve_links(&link.shape, all, named, &mut unused).1)
-    });
-    links.chain(settings.map(|(key, _)| key.to_owned())).collect()
+    for (key, differs) in settings {
+        if differs {
+            shortfalls.push(key.to_owned());
+        }
+    }
+
+    shortfalls
 }

@@ -79,6 +79,15 @@ impl Instrumentation {
         Some(self.node.load(Relaxed)).filter(|node| *node != 0)
     }
 
+    /// Returns the random stream of a fault point on `node`, or `None` if this run disables the point.
+    fn fault_point_stream(&self, name: &str, node: NodeId) -> Option<RngStream> {
+        let point = Digest::new().add_bytes(name.as_bytes()).finish();
+        let stream = |node| self.rng.stream(StreamKey::FaultPoint { point, node });
+
+        // The decision uses the stream of node 0, so that it is the same on all nodes.
+        if stream(0).with_probability(self.enable_probability) { Some(stream(node)) } else { None }
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -106,17 +115,17 @@ impl squall_assert::AssertionHandler for Instrumentation {
     }
 
     fn should_inject(&self, name: &'static str) -> bool {
-        let Some(node) = self.current_node().filter(|_| self.is_fault_phase.load(Relaxed)) else {
+        let Some(node) = self.current_node() else { return false };
+        if !self.is_fault_phase.load(Relaxed) {
             return false;
-        };
-        let stream = |node| {
-            let point = Digest::new().add_bytes(name.as_bytes()).finish();
-            self.rng.stream(StreamKey::FaultPoint { point, node })
-        };
-        let create = || stream(0).with_probability(self.enable_probability).then(|| stream(node));
+        }
+
         let mut state = self.state();
+        let create = || self.fault_point_stream(name, node);
         let random = state.fault_points.entry((name, node)).or_insert_with(create);
         let fires = random.as_mut().is_some_and(|random| random.with_probability(FIRE_PROBABILITY));
+
+        // `push` takes the lock again.
         drop(state);
         if fires {
             self.push(EventKind::Buggify { node, name: name.into() });

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use squall_environment::network::FIRST_CLIENT_ADDRESS;
 use squall_environment::partition::DirectedLink;
-use squall_environment::{RngStream, partition};
+use squall_environment::{KeyedRng, RngStream, StreamKey, partition};
 use squall_scenario::{Endpoint, FaultTarget, LinkGroup, LinkSelector};
 use squall_system::{NodeId, NodeSet};
 use squall_trace::FaultDetail;
@@ -40,77 +40,154 @@ pub fn resolve_links(
     stream: &mut RngStream,
 ) -> (Vec<DirectedLink>, FaultDetail) {
     let order = shuffled(all, stream);
-    let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
-    let victim = |target, stream: &mut RngStream| victim(target, stream).unwrap_or(order[0]);
-    let separate = |groups: Vec<NodeSet>| FaultDetail { groups, ..FaultDetail::default() };
-    let affects = |how, nodes: &[NodeId]| FaultDetail::for_nodes(how, set(nodes));
-    let addresses = |ends: &[Endpoint], stream: &mut RngStream| {
-        let resolve = |end: &Endpoint| match *end {
-            Endpoint::Nodes(FaultTarget::All) => all.iter().collect(),
-            Endpoint::Nodes(one) => vec![victim(one, stream)],
-            Endpoint::Client(id) => vec![client_endpoint(id)],
-        };
-        ends.iter().flat_map(resolve).collect::<BTreeSet<u64>>()
-    };
-    let (pairs, detail) = match shape {
-        LinkSelector::Groups(groups) => {
-            let groups = resolve_roles(groups, all, |role| victim(role, stream));
-            let sides: Vec<NodeSet> =
-                groups.iter().map(|group| group.nodes).filter(|nodes| !nodes.is_empty()).collect();
-            let mut links = partition::split_into_groups(&sides, all);
-            links.extend(groups.iter().flat_map(|group| links_leaving(group, all)));
-            (links, separate(sides))
-        }
-        LinkSelector::Halves => {
-            let small = 1 + stream.uniform_below((order.len() as u64 / 2).max(1)) as usize;
-            let groups = [set(&order[..small]), set(&order[small..])];
-            (partition::split_into_groups(&groups, all), separate(groups.into()))
-        }
-        LinkSelector::Isolate(target) => {
-            let node = victim(*target, stream);
-            (partition::isolate(node, all), affects("isolation", &[node]))
-        }
-        LinkSelector::Mute(target) => {
-            let node = victim(*target, stream);
-            (partition::cut_outgoing(node, all), affects("mute", &[node]))
-        }
-        LinkSelector::Deaf(target) => {
-            let node = victim(*target, stream);
-            (partition::cut_incoming(node, all), affects("deaf", &[node]))
-        }
-        LinkSelector::Pair => {
-            let (a, b) = (order[0], order[order.len() - 1]);
-            (partition::cut_between(a, b), affects("pair", &[a, b]))
-        }
-        LinkSelector::OneWay => {
-            let (from, to) = (order[0], order[order.len() - 1]);
-            (partition::cut_one_way(from, to), FaultDetail::new("one-way"))
-        }
-        LinkSelector::Bridge => {
-            let middle = order.len() / 2;
-            let (left, right) = (set(&order[..middle]), set(&order[middle + 1..]));
-            let detail = affects("bridge", &[order[middle]]);
-            let detail = FaultDetail { groups: vec![left, right], ..detail };
-            (partition::cut_with_bridge(order[middle], left, right), detail)
-        }
-        LinkSelector::Pairs(named) => {
-            let mut links = Vec::new();
-            for &(a, b) in named {
-                let (a, b) = (addresses(&[a], stream), addresses(&[b], stream));
-                links.extend(links_between(&a, &b).flat_map(|(a, b)| partition::cut_between(a, b)));
+    let mut resolver = Resolver { all, order, pick: &victim, stream };
+
+    let (links, detail) = resolver.resolve(shape);
+    let detail = with_links(detail, &links);
+    (links, detail)
+}
+
+/// The links of a shape, and a description of the shape that doesn't list them yet.
+type Resolved = (Vec<DirectedLink>, FaultDetail);
+
+/// Makes the choices that turn one shape into links.
+struct Resolver<'a> {
+    all: NodeSet,
+    /// All nodes in a random order, from which the shapes without targets take theirs.
+    order: Vec<NodeId>,
+    pick: &'a dyn Fn(FaultTarget, &mut RngStream) -> Option<NodeId>,
+    stream: &'a mut RngStream,
+}
+
+impl Resolver<'_> {
+    fn resolve(&mut self, shape: &LinkSelector) -> Resolved {
+        match shape {
+            LinkSelector::Groups(groups) => self.groups(groups),
+            LinkSelector::Halves => self.halves(),
+            LinkSelector::Bridge => self.bridge(),
+            LinkSelector::Pairs(pairs) => self.pairs(pairs),
+            LinkSelector::Isolate(target) => {
+                let node = self.victim(*target);
+                (partition::isolate(node, self.all), affects("isolation", &[node]))
             }
-            let between_nodes = links.iter().filter(|link| is_between_nodes(link));
-            let ends: Vec<NodeId> = between_nodes.map(|link| link.0).collect();
-            (links, affects("pair", &ends))
+            LinkSelector::Mute(target) => {
+                let node = self.victim(*target);
+                (partition::cut_outgoing(node, self.all), affects("mute", &[node]))
+            }
+            LinkSelector::Deaf(target) => {
+                let node = self.victim(*target);
+                (partition::cut_incoming(node, self.all), affects("deaf", &[node]))
+            }
+            LinkSelector::Pair => {
+                let (a, b) = self.random_link();
+                (partition::cut_between(a, b), affects("pair", &[a, b]))
+            }
+            LinkSelector::OneWay => {
+                let (from, to) = self.random_link();
+                (partition::cut_one_way(from, to), FaultDetail::new("one-way"))
+            }
+            LinkSelector::FromTo(from, to) => {
+                let from = self.addresses(from);
+                let to = self.addresses(to);
+                (links_between(&from, &to).collect(), FaultDetail::new("one-way"))
+            }
+            LinkSelector::MajorityRing => {
+                (partition::majority_ring(&self.order), affects("ring", &self.order))
+            }
         }
-        LinkSelector::FromTo(from, to) => {
-            let (from, to) = (addresses(from, stream), addresses(to, stream));
-            (links_between(&from, &to).collect(), FaultDetail::new("one-way"))
+    }
+
+    /// Separates the given groups of nodes and clients.
+    fn groups(&mut self, groups: &[LinkGroup]) -> Resolved {
+        let all = self.all;
+        let groups = resolve_roles(groups, all, |role| self.victim(role));
+        let sides: Vec<NodeSet> =
+            groups.iter().map(|group| group.nodes).filter(|nodes| !nodes.is_empty()).collect();
+
+        let mut links = partition::split_into_groups(&sides, all);
+        links.extend(groups.iter().flat_map(|group| links_leaving(group, all)));
+        (links, FaultDetail { groups: sides, ..FaultDetail::default() })
+    }
+
+    /// Separates up to half of the nodes from the others.
+    fn halves(&mut self) -> Resolved {
+        let half = (self.order.len() as u64 / 2).max(1);
+        let size = 1 + self.stream.uniform_below(half) as usize;
+        let groups = vec![node_set(&self.order[..size]), node_set(&self.order[size..])];
+
+        let links = partition::split_into_groups(&groups, self.all);
+        (links, FaultDetail { groups, ..FaultDetail::default() })
+    }
+
+    /// Separates two groups of nodes, both of which stay connected to one remaining node.
+    fn bridge(&self) -> Resolved {
+        let middle = self.order.len() / 2;
+        let bridge = self.order[middle];
+        let left = node_set(&self.order[..middle]);
+        let right = node_set(&self.order[middle + 1..]);
+
+        let detail = FaultDetail { groups: vec![left, right], ..affects("bridge", &[bridge]) };
+        (partition::cut_with_bridge(bridge, left, right), detail)
+    }
+
+    /// Cuts both directions between the two ends of each pair.
+    fn pairs(&mut self, pairs: &[(Endpoint, Endpoint)]) -> Resolved {
+        let mut links = Vec::new();
+        for &(a, b) in pairs {
+            let a = self.addresses(&[a]);
+            let b = self.addresses(&[b]);
+            links.extend(links_between(&a, &b).flat_map(|(a, b)| partition::cut_between(a, b)));
         }
-        LinkSelector::MajorityRing => (partition::majority_ring(&order), affects("ring", &order)),
+
+        let between_nodes = links.iter().filter(|link| is_between_nodes(link));
+        let ends: Vec<NodeId> = between_nodes.map(|link| link.0).collect();
+        (links, affects("pair", &ends))
+    }
+
+    fn random_link(&self) -> DirectedLink {
+        (self.order[0], self.order[self.order.len() - 1])
+    }
+
+    /// Resolves a target to a node, or to a random one if no node matches.
+    fn victim(&mut self, target: FaultTarget) -> NodeId {
+        (self.pick)(target, self.stream).unwrap_or(self.order[0])
+    }
+
+    /// Resolves endpoints to network addresses.
+    fn addresses(&mut self, ends: &[Endpoint]) -> BTreeSet<u64> {
+        let mut addresses = BTreeSet::new();
+        for end in ends {
+            match *end {
+                Endpoint::Nodes(FaultTarget::All) => addresses.extend(self.all.iter()),
+                Endpoint::Nodes(target) => addresses.extend([self.victim(target)]),
+                Endpoint::Client(id) => addresses.extend([client_endpoint(id)]),
+            }
+        }
+        addresses
+    }
+}
+
+fn node_set(ids: &[NodeId]) -> NodeSet {
+    ids.iter().copied().collect()
+}
+
+fn affects(how: &'static str, nodes: &[NodeId]) -> FaultDetail {
+    FaultDetail::for_nodes(how, node_set(nodes))
+}
+
+/// Resolves the shape of a `[[net.link]]` entry, like [`resolve_links`].
+pub(crate) fn resolve_named_links(
+    shape: &LinkSelector,
+    all: NodeSet,
+    rng: &KeyedRng,
+) -> (Vec<DirectedLink>, FaultDetail) {
+    let named = |target, _: &mut RngStream| match target {
+        FaultTarget::Node(id) => Some(id),
+        _ => None,
     };
-    let detail = with_links(detail, &pairs);
-    (pairs, detail)
+
+    // These entries name their nodes, so the random stream doesn't affect the result.
+    resolve_links(shape, all, named, &mut rng.stream(StreamKey::Target(0)))
 }
 
 /// Adds a node to the groups for each of their roles, skipping a role that has no node left.
@@ -121,6 +198,7 @@ fn resolve_roles(
 ) -> Vec<LinkGroup> {
     let mut resolved = groups.to_vec();
     let mut free = groups.iter().fold(all, |free, group| free.difference(group.nodes));
+
     let roles = groups
         .iter()
         .enumerate()
@@ -128,6 +206,7 @@ fn resolve_roles(
     let mut roles: Vec<(FaultTarget, usize)> = roles.collect();
     // A random role must not take the leader first, and the rest is only known at the end.
     roles.sort_by_key(|(role, _)| (*role == FaultTarget::All, role.is_random()));
+
     for (role, index) in roles {
         // With this many draws, the chance of missing the last free node is below one in 10^13.
         let draws = (0..30 * all.len()).map(|_| pick(role));
@@ -170,6 +249,7 @@ fn with_links(detail: FaultDetail, all_links: &[DirectedLink]) -> FaultDetail {
     if client_links.is_empty() {
         return detail;
     }
+
     let name = |address: u64| match address.checked_sub(FIRST_CLIENT_ADDRESS) {
         Some(client) => Endpoint::Client(client).to_string(),
         None => format!("n{address}"),

@@ -83,6 +83,7 @@ impl Outcomes {
         tally.total += 1;
         tally.succeeded += u64::from(matches!(outcome, Outcome::Ok { .. }));
         tally.unknown += u64::from(matches!(outcome, Outcome::Unknown(_)));
+
         let class = || Class::of(&op);
         match outcome {
             Outcome::Ok { .. } => self.observe_success(&op),
@@ -101,6 +102,7 @@ impl Outcomes {
     fn observe_success(&mut self, op: &Op) {
         let most = self.accepted.entry(op.key().len()).or_default();
         *most = value_bytes(op).max(*most);
+
         if !self.failures.is_empty() || !self.refusals.is_empty() {
             let class = Class::of(op);
             self.failures.remove(&class);
@@ -121,10 +123,13 @@ impl Outcomes {
     /// most often. If the cluster is stuck only for some keys or kinds of operation, it is the most
     /// likely to be one of those.
     pub(crate) fn worst(&self) -> Option<Op> {
-        let mut refusals = self.refusals.values();
-        let refused = refusals.find(|refused| !self.is_justified(&refused.op, &refused.reason));
-        let failed = self.failures.values().max_by_key(|failures| failures.count);
-        refused.map(|refused| &refused.op).or(failed.map(|failures| &failures.first)).cloned()
+        let is_unjustified = |refused: &&Refused| !self.is_justified(&refused.op, &refused.reason);
+        if let Some(refused) = self.refusals.values().find(is_unjustified) {
+            return Some(refused.op.clone());
+        }
+
+        let failures = self.failures.values().max_by_key(|failures| failures.count)?;
+        Some(failures.first.clone())
     }
 
     /// Returns a note for the reads, and one for the writes, if most of them didn't succeed.
@@ -140,10 +145,12 @@ impl Outcomes {
     /// to take effect at any time or never, so it says little about the system.
     pub(crate) fn describe_unknown_writes(&self) -> Option<String> {
         let Tally { total, succeeded, unknown } = self.writes;
-        (total >= MIN_SAMPLE && 2 * unknown > total).then(|| {
-            format!(
-                "only {succeeded} of {total} writes succeeded, and {unknown} had an unknown outcome"
-            )
-        })
+        if total < MIN_SAMPLE || 2 * unknown <= total {
+            return None;
+        }
+
+        Some(format!(
+            "only {succeeded} of {total} writes succeeded, and {unknown} had an unknown outcome"
+        ))
     }
 }

@@ -26,6 +26,7 @@
 
 use std::collections::BTreeSet;
 
+use squall_environment::rng::MILLION;
 use squall_environment::{KeyedRng, RngStream, StreamKey};
 use squall_history::OpId;
 use squall_scenario::{
@@ -47,6 +48,7 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
     let (scenario, sampled) = scenario.resolve_sampled_options(|entry, choices| {
         rng.stream(StreamKey::Swarm(entry as u64)).uniform_below(choices as u64) as usize
     });
+
     let mut faults: Vec<ScriptedFault> =
         scenario.faults.iter().flat_map(expand_repetitions).collect();
     let mut knobs: Vec<(String, u64)> = sampled.into_iter().map(|message| (message, 1)).collect();
@@ -59,12 +61,14 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
             faults.extend(occurrences.iter().flat_map(expand_repetitions));
         }
     }
+
     knobs.sort();
     faults.sort_by_cached_key(|fault| fault.at);
     for fault in faults.iter_mut().filter(|fault| fault.until.is_some()) {
         // Without `for`, the fault may last for the whole fault phase.
         fault.duration = fault.duration.min(scenario.limits.duration);
     }
+
     assign_unique_ids(&mut faults);
     Plan { scenario, seed, faults, knobs }
 }
@@ -81,6 +85,7 @@ pub(crate) fn assign_unique_ids(faults: &mut [ScriptedFault]) {
             unnamed.push(position);
         }
     }
+
     for position in unnamed {
         let numbers = [position + 1].into_iter().chain(faults.len() + 1..);
         let id = numbers.map(|number| format!("f{number}")).find(|id| used.insert(id.clone()));
@@ -127,6 +132,7 @@ pub fn planned_operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp
     let workload = &plan.scenario.workload;
     let clients = plan.scenario.cluster.clients;
     assert!((1..=clients).contains(&client), "the client must be one of c1 to c{clients}");
+
     let id = |number| OpId { client, number };
     if !workload.script.is_empty() {
         let own = workload.script.iter().filter(|op| op.client == client);
@@ -135,6 +141,7 @@ pub fn planned_operations(plan: &Plan, client: u64, count: u64) -> Vec<PlannedOp
             .map(|(n, op)| PlannedOp { id: id(n), at: op.at, scripted: true, op: op.op.clone() })
             .collect();
     }
+
     let mut generator = WorkloadGenerator::new(workload, client, &KeyedRng::new(plan.seed));
     let mut planned = |number| {
         let sampled = generator.generate(workload, number);
@@ -160,17 +167,21 @@ pub(crate) fn sample_swarm(
     if !suits_theme && !swarm.themes.is_empty() {
         return None;
     }
+
     let mut stream = rng.stream(StreamKey::Nemesis(kind));
-    let scaled = u64::from(swarm.probability) * u64::from(scenario.budget.swarm_share) / 1_000_000;
+    let scaled =
+        u64::from(swarm.probability) * u64::from(scenario.budget.swarm_share) / u64::from(MILLION);
     if !stream.with_probability(scaled as u32) {
         return None;
     }
+
     let mut knobs = rng.stream(StreamKey::Knob(kind));
     let every = swarm.every.map(|(least, most)| knobs.uniform_between(least, most));
     let mut fault = swarm.fault.clone();
     let mut values = Vec::new();
     fault.sample_knobs(&mut knobs, &mut values);
     values.extend(every.map(|every| ("every", every)));
+
     let mut at = 0;
     let mut faults = Vec::new();
     let mut aim = None;
@@ -183,17 +194,20 @@ pub(crate) fn sample_swarm(
         if at >= scenario.limits.duration || swarm.limit == Some(faults.len() as u64) {
             return Some((values, faults));
         }
+
         let fault = sample_occurrence(&fault, &mut stream);
         let when = (!swarm.when.is_empty()).then(|| stream.choose(&swarm.when).clone());
         let id = String::new();
         let mut planned =
             ScriptedFault { id, at, when, duration, until: None, optional: true, fault };
+
         // Use the knobs' random stream, so that setting `aimed` doesn't change the faults that are
         // not aimed.
         if knobs.with_probability(swarm.aimed) {
             let aim = aim.get_or_insert_with(|| Aim::sample(&planned.fault, &mut knobs));
             aim.apply(&mut planned, &mut knobs);
         }
+
         faults.push(planned);
         at += duration;
     }

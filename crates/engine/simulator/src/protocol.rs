@@ -210,6 +210,7 @@ impl Bounds {
             | RaftEvent::Proposed { .. }
             | RaftEvent::LeaseRefused { .. } => return Ok(()),
         };
+
         if term > MAX_TERM {
             return Err(ProtocolError::HugeTerm { place, term });
         }
@@ -238,6 +239,7 @@ impl Bounds {
     ) -> Checked {
         let needed = needed.ok_or(ProtocolError::UnexpectedReply(request))?;
         let Reply::Ok { response, index, .. } = reply else { return Ok(()) };
+
         let found = ResponseKind::of(response);
         if found != needed {
             let found = found.name();

@@ -201,6 +201,7 @@ impl<'a> Recorder<'a> {
     fn dispatch(&mut self, cause: u64, kind: impl FnOnce() -> EventKind) -> u64 {
         let event = self.events.next(cause, kind);
         self.events.add(&event);
+
         self.counters.observe(&event);
         self.misses.observe(&event);
         self.coverage.observe(&event, &self.checker);
@@ -209,10 +210,10 @@ impl<'a> Recorder<'a> {
         if !matches!(event.kind, EventKind::Send { .. } | EventKind::Receive { .. }) {
             self.availability.set_membership(&event, self.checker.membership());
         }
-
         self.exercised.observe(&event);
         self.conditions.observe(&event, &self.coverage);
         self.assertions.observe(&event);
+
         if matches!(event.kind, EventKind::Invoke { .. } | EventKind::Return { .. }) {
             squall_trace::client_history::add_to_history(&mut self.history, &event);
             if let (Some(values), EventKind::Invoke { id, op }) =
@@ -225,8 +226,10 @@ impl<'a> Recorder<'a> {
             self.answered = Some(*id);
             self.answers += 1;
         }
+
         (self.events.observer)(&event);
         let seq = event.seq;
+
         // The most frequent events own no memory, but calling their destructor would cost 1% of a run.
         if let EventKind::Raft { .. }
         | EventKind::Receive { .. }
@@ -250,6 +253,7 @@ impl<'a> Recorder<'a> {
             // Only the final check knows which acknowledged writes may be lost.
             return false;
         }
+
         let Some(operation) = self.answered.take().and_then(|id| self.history.find_operation(id))
         else {
             return false;
@@ -257,6 +261,7 @@ impl<'a> Recorder<'a> {
         if !self.answers.is_multiple_of(1 + self.answers / EARLY_CHECK_INTERVAL) {
             return false;
         }
+
         let operations: Vec<_> = self.history.operations_on_key(operation.op.key()).collect();
         has_violation(&operations, check_max.min(EARLY_CHECK_BUDGET))
     }

@@ -70,6 +70,21 @@ const LONG_RUN_EVENTS: u64 = 5_000;
 /// removes much from a longer run, so those events are better spent on the random search.
 const DDMIN_EVENTS: u64 = 300_000;
 
+/// The number of attempts without progress that the search makes for each event of the best run.
+const ATTEMPTS_PER_EVENT: u64 = 4;
+
+/// The most attempts that the search makes without progress.
+const MAX_ATTEMPTS: u64 = 3_000;
+
+/// The most events beyond those of the best run that a candidate is granted for its weight limit.
+const MAX_HEADROOM_EVENTS: u64 = 2_000;
+
+/// The events that a candidate is granted in addition to its headroom.
+const EXTRA_EVENTS: u64 = 100;
+
+/// The steps that a candidate is granted in addition to twice those of the best run.
+const EXTRA_STEPS: u64 = 5_000;
+
 /// The signature of a non-linearizable history that matches no named anomaly.
 const GENERIC_SIGNATURE: &str = "linearizable/not-linearizable";
 
@@ -121,11 +136,44 @@ pub fn shrink(
     run: &mut RunFn<'_>,
     on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
 ) -> Result<ShrinkResult, String> {
+    let plan = relaxed(plan, signature);
+    let mut search = Search::new(&plan, signature, budget, run, on_progress)?;
+    let before = search.best.size;
+
+    let restriction = search.constraints.restriction_message();
+    if restriction.is_none() {
+        explore(&mut search);
+    }
+    tidy(&mut search);
+
+    // The sensitivity analysis may exhaust the budget, but doesn't change the best run.
+    let is_minimal = !search.is_stopped;
+    let timing_notes = match restriction {
+        Some(_) => Vec::new(),
+        None => sensitivity::ranges(&mut search),
+    };
+
+    Ok(ShrinkResult {
+        best: search.best.candidate,
+        signature: search.best.signature,
+        size: [before, search.best.size],
+        timing_notes,
+        restriction,
+        other_failures: search.other_failures.into_iter().collect(),
+        runs: search.runs,
+        events: search.events,
+        is_minimal,
+    })
+}
+
+/// Returns `plan` without the requirements that the failure `signature` doesn't depend on.
+fn relaxed(plan: &Plan, signature: &str) -> Plan {
     let mut plan = plan.clone();
     if signature != RecoveryBounds::FAILURE_SIGNATURE {
         // A slow recovery would stop candidates before they reach the failure.
         plan.scenario.recovery = RecoveryBounds::default();
     }
+
     // The shrunk run has to be conclusive once the bug is fixed, even if some of its faults then
     // have no effect. An assertion presupposes its scripted faults, so they remain required.
     if !signature.starts_with("assertion/") {
@@ -140,47 +188,34 @@ pub fn shrink(
         plan.scenario.links.iter_mut().for_each(|link| link.optional = true);
         plan.scenario.workload.script.iter_mut().for_each(|op| op.optional = true);
     }
-    let mut search = Search::new(&plan, signature, budget, run, on_progress)?;
-    let before = search.best.size;
-    let restriction = search.constraints.restriction_message();
-    if restriction.is_none() {
-        deadlines::shorten(&mut search);
-        if search.best.size.events > LONG_RUN_EVENTS {
-            times::truncate(&mut search);
-        }
-        pin::remove_unused(&mut search);
-        if search.best.size.faults * search.best.size.events <= DDMIN_EVENTS {
-            ddmin::faults(&mut search);
-        }
-        let mut random = RandomSearch::new(search.best.clone());
-        while !search.is_stopped && search.events - search.progress_at < search.patience() {
-            random.round(&mut search);
-            deadlines::shorten(&mut search);
-            let RunSize { faults, events, .. } = search.best.size;
-            if events <= LONG_RUN_EVENTS {
-                tidy(&mut search);
-            } else if faults * events <= DDMIN_EVENTS {
-                ddmin::faults(&mut search);
-            }
+
+    plan
+}
+
+/// Applies the cheap passes, and then alternates between the random search and the systematic passes
+/// that the best run's size allows, until the search runs out of patience.
+fn explore(search: &mut Search<'_>) {
+    deadlines::shorten(search);
+    if search.best.size.events > LONG_RUN_EVENTS {
+        times::truncate(search);
+    }
+    pin::remove_unused(search);
+    if search.best.size.faults * search.best.size.events <= DDMIN_EVENTS {
+        ddmin::faults(search);
+    }
+
+    let mut random = RandomSearch::new(search.best.clone());
+    while !search.is_stopped && search.events - search.progress_at < search.patience() {
+        random.round(search);
+        deadlines::shorten(search);
+
+        let RunSize { faults, events, .. } = search.best.size;
+        if events <= LONG_RUN_EVENTS {
+            tidy(search);
+        } else if faults * events <= DDMIN_EVENTS {
+            ddmin::faults(search);
         }
     }
-    tidy(&mut search);
-    let is_minimal = !search.is_stopped;
-    let timing_notes = match restriction {
-        Some(_) => Vec::new(),
-        None => sensitivity::ranges(&mut search),
-    };
-    Ok(ShrinkResult {
-        best: search.best.candidate,
-        signature: search.best.signature,
-        size: [before, search.best.size],
-        timing_notes,
-        restriction,
-        other_failures: search.other_failures.into_iter().collect(),
-        runs: search.runs,
-        events: search.events,
-        is_minimal,
-    })
 }
 
 /// Repeats the systematic passes until the best run stops getting smaller.
@@ -188,6 +223,7 @@ fn tidy(search: &mut Search<'_>) {
     ddmin::faults(search);
     pin::pin(search);
     operations::script_workload(search);
+
     loop {
         let before = search.best.size.weight();
         cluster::fewer_nodes(search);
@@ -198,6 +234,7 @@ fn tidy(search: &mut Search<'_>) {
         ddmin::operations(search);
         cluster::fewer_clients(search);
         ddmin::faults(search);
+
         if search.best.size.weight() >= before {
             return;
         }
@@ -324,6 +361,11 @@ fn violating_operations(report: &RunReport) -> &[OpId] {
     report.verdict.violations().first().map_or(&[], |violation| &violation.ops)
 }
 
+/// Returns the highest weight that is not significantly more than `weight`.
+fn with_tolerance(weight: u64) -> u64 {
+    weight + weight / 32
+}
+
 /// Returns `true` if the signature `found` counts as the failure `target`. A generic
 /// linearizability failure also matches any named anomaly.
 fn is_same_failure(target: &str, found: &str) -> bool {
@@ -368,8 +410,10 @@ impl<'a> Search<'a> {
         let mut whole = ShrinkCandidate::from_plan(plan);
         let constraints = ShrinkConstraints::new(plan, signature);
         constraints.remove_unrelated_assertions(&mut whole.scenario);
+
         let mut short = whole.clone();
         short.scenario.limits.stop_on_violation = true;
+
         let mut runs = 0;
         let mut events = 0;
         let mut reproduce = |candidate: ShrinkCandidate| {
@@ -385,6 +429,7 @@ impl<'a> Search<'a> {
             }
         };
         let best = reproduce(short).or_else(|_| reproduce(whole))?;
+
         Ok(Search {
             run,
             on_progress,
@@ -409,7 +454,8 @@ impl<'a> Search<'a> {
     /// gets more attempts, because there is more to gain.
     fn patience(&self) -> u64 {
         let events = self.best.size.events;
-        (4 * events).min(3_000) * (events + SETUP_EVENTS)
+        let attempts = (ATTEMPTS_PER_EVENT * events).min(MAX_ATTEMPTS);
+        attempts * (events + SETUP_EVENTS)
     }
 
     /// Applies `change` to a copy of the best scenario and tries the result, unless nothing
@@ -424,7 +470,7 @@ impl<'a> Search<'a> {
     /// larger, because a simpler scenario is worth a few events.
     fn attempt(&mut self, candidate: ShrinkCandidate) -> bool {
         let weight = self.progress_weight.min(self.best.size.weight());
-        self.attempt_within(candidate, (weight + weight / 32).max(self.best.size.weight()))
+        self.attempt_within(candidate, with_tolerance(weight).max(self.best.size.weight()))
     }
 
     /// Makes a candidate the best run, and returns `true`, if it reproduces the failure with at
@@ -451,11 +497,13 @@ impl<'a> Search<'a> {
         if let Some(best) = new_best {
             self.best = best;
         }
+
         let weight = self.best.size.weight();
-        if weight + weight / 32 < self.progress_weight {
+        if with_tolerance(weight) < self.progress_weight {
             self.progress_at = self.events;
             self.progress_weight = weight;
         }
+
         let progress = ShrinkProgress {
             pass: self.pass,
             runs: self.runs,
@@ -504,27 +552,31 @@ impl<'a> Search<'a> {
         if self.is_stopped {
             return None;
         }
+
         self.events += SETUP_EVENTS;
         let is_unfair =
             could_stall_correct_system(&candidate.scenario, &self.original, &self.best.signature);
         if !self.constraints.allow(&candidate) || is_unfair {
             return None;
         }
+
         let mut plan = crate::build_plan(&candidate.scenario, candidate.seed);
         // Most passing candidates would run far longer than the failure takes.
         let limits = &mut plan.scenario.limits;
-        let headroom = weight_max.saturating_sub(self.best.size.weight()).min(2_000);
+        let headroom = weight_max.saturating_sub(self.best.size.weight()).min(MAX_HEADROOM_EVENTS);
         let events = self.best.size.events;
-        limits.events_max = limits.events_max.min(events + headroom.max(events / 8) + 100);
+        limits.events_max = limits.events_max.min(events + headroom.max(events / 8) + EXTRA_EVENTS);
         let whole_run_max = limits.events_max;
         limits.events_max = whole_run_max.min(events_max);
-        limits.steps_max = limits.steps_max.min(2 * self.best.steps + 5_000);
+        limits.steps_max = limits.steps_max.min(2 * self.best.steps + EXTRA_STEPS);
+
         // In a long run, the linearizability search can take longer than the simulation.
         let skips_search =
             events > LONG_RUN_EVENTS && !self.best.signature.starts_with("linearizable/");
         if skips_search {
             limits.check_max = 1;
         }
+
         let mut report = self.simulate(&plan, &mut |_| {});
         let limits = &mut plan.scenario.limits;
         if is_stall(&self.best.signature)
@@ -541,8 +593,10 @@ impl<'a> Search<'a> {
         if is_cut_off || could_stall_correct_system(&plan.scenario, &self.original, &found) {
             return None;
         }
+
         let patient = deadlines::restored(&candidate.scenario, &self.original);
         let patient = patient.filter(|_| is_stall(&found));
+
         let is_data_loss = |signature: &str| {
             signature.starts_with("linearizable/") || signature.starts_with("durability/")
         };
@@ -557,11 +611,14 @@ impl<'a> Search<'a> {
             }
             return None;
         }
+
         self.failing_runs += 1;
         let failure = Reproduction::new(candidate, found, &plan, &report);
         if failure.size.weight() > weight_max {
             return None;
         }
+
+        // Confirm the failure with the full linearizability search and the original deadline.
         if skips_search || patient.is_some() {
             let ShrinkCandidate { scenario, seed } = &failure.candidate;
             let plan = crate::build_plan(patient.as_ref().unwrap_or(scenario), *seed);

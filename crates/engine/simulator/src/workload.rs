@@ -86,31 +86,51 @@ impl WorkloadGenerator {
 
     /// Generates the client's operation with this 1-based number.
     pub fn generate(&mut self, workload: &Workload, number: u64) -> GeneratedOp {
-        if let Some((_, generated)) = self.next.take().filter(|(of, _)| *of == number) {
+        if let Some((cached, generated)) = self.next.take()
+            && cached == number
+        {
             return generated;
         }
+
         let may_roam = workload.roam > 0;
         let is_long = may_roam || workload.small_values > 0;
         let words = if is_long { WORDS_PER_LONG_OP } else { WORDS_PER_OP };
         self.stream.seek(number * words);
-        let roams = (may_roam && self.stream.with_probability(workload.roam))
-            .then(|| self.stream.next_u64());
-        let large =
-            workload.large_values.filter(|large| self.stream.with_probability(large.probability));
-        self.value_bytes = large.map_or(workload.value_bytes, |large| large.bytes) as usize;
+
+        let mut random_node_pick = None;
+        if may_roam && self.stream.with_probability(workload.roam) {
+            random_node_pick = Some(self.stream.next_u64());
+        }
+
+        self.value_bytes = match workload.large_values {
+            Some(large) if self.stream.with_probability(large.probability) => large.bytes as usize,
+            _ => workload.value_bytes as usize,
+        };
         self.is_small =
             workload.small_values > 0 && self.stream.with_probability(workload.small_values);
-        let key = self.draw_key();
+
+        let key_index = self.draw_key();
         if self.keys.len() > MAX_UNCONDITIONAL_READS {
-            self.used.insert(key);
+            self.used.insert(key_index);
         }
-        let op = self.draw_op(workload, key, number);
-        GeneratedOp {
-            op,
-            key_index: key,
-            random_node_pick: roams,
-            pause: self.draw_pause(workload.pace),
+
+        let op = self.draw_op(workload, key_index, number);
+        let pause = self.draw_pause(workload.pace);
+        GeneratedOp { op, key_index, random_node_pick, pause }
+    }
+
+    /// Draws a kind of operation, according to the weights of the workload's mix.
+    fn draw_kind(&mut self, workload: &Workload) -> OpKind {
+        let weights = OpKind::ALL.map(|kind| (kind, u64::from(workload.mix.weight(kind))));
+        let mut at = self.stream.uniform_below(weights.iter().map(|(_, weight)| weight).sum());
+
+        for (kind, weight) in weights {
+            if at < weight {
+                return kind;
+            }
+            at -= weight;
         }
+        unreachable!("the sample is below the total weight")
     }
 
     fn draw_key(&mut self) -> usize {
@@ -120,20 +140,12 @@ impl WorkloadGenerator {
     }
 
     fn draw_op(&mut self, workload: &Workload, key: usize, number: u64) -> Op {
-        let shares = OpKind::ALL.map(|kind| (kind, workload.mix.weight(kind)));
-        let mut at =
-            self.stream.uniform_below(shares.iter().map(|share| u64::from(share.1)).sum()) as u32;
+        let kind = self.draw_kind(workload);
         let name = self.keys[key].clone();
+
         if self.client <= workload.readers {
             return read_op(model_of(workload), name);
         }
-        let falls_in = |share: &(OpKind, u32)| {
-            let inside = at < share.1;
-            at = at.wrapping_sub(share.1);
-            inside
-        };
-        let kind =
-            shares.into_iter().find(falls_in).expect("the sample is below the total weight").0;
         if let Some(model) = model_of(workload) {
             return self.call(model, name, kind == OpKind::Get, number);
         }
@@ -157,14 +169,17 @@ impl WorkloadGenerator {
             [] => workload.mix.weight(*kind) > 0,
             script => script.iter().any(|scripted| scripted.op.kind() == *kind),
         };
+
         self.value_bytes = workload.value_bytes as usize;
         self.is_small = false;
         let key = final_write_key(workload, owner);
         if let Some(model) = final_write_model(workload) {
             return Some(self.call(model, key, false, number));
         }
+
         let kinds = OpKind::ALL.into_iter().filter(|kind| *kind != OpKind::Call).filter(has);
         let ops = kinds.map(|kind| self.op(kind, key.clone(), None, number));
+
         // Prefer an unconditional write that leaves a value, because its loss is easiest to detect.
         let rank = |op: &Op| (op.value().is_none(), op.expected_value().is_some());
         ops.filter(|op| !op.is_read()).min_by_key(rank)
@@ -174,6 +189,7 @@ impl WorkloadGenerator {
     pub(crate) fn repeat(&mut self, workload: &Workload, write: &Op, number: u64) -> Op {
         self.value_bytes = workload.value_bytes as usize;
         self.is_small = false;
+
         let key = write.key().clone();
         let expect = write.expected_value().flatten().cloned();
         match called_model(write) {
@@ -209,6 +225,7 @@ impl WorkloadGenerator {
             let byte = char::from(b'a' + (number / 2 % 26) as u8).to_string();
             return if number.is_multiple_of(2) { Value::new() } else { Bytes::from(byte) };
         }
+
         let mut text = Vec::with_capacity(self.value_bytes);
         write!(text, "{}.{number}", self.client).expect("writing to a Vec cannot fail");
         text.resize(text.len().max(self.value_bytes), b'_');
@@ -221,6 +238,7 @@ impl WorkloadGenerator {
         if key >= self.seen.len() {
             return;
         }
+
         self.next = None;
         match (op.value_change(), output) {
             (_, Output::Value(value)) => self.seen[key] = value.clone(),
@@ -250,6 +268,7 @@ pub fn final_reads<'a>(
         let names = keys.into_iter().map(|number| key_name(number as u64, workload.key_bytes));
         return names.map(|key| read_op(model_of(workload), key)).collect();
     }
+
     let mut seen = BTreeSet::new();
     let ops = workload.script.iter().map(|scripted| &scripted.op);
     ops.filter(|op| seen.insert(op.key())).map(read_of).collect()

@@ -41,6 +41,7 @@ impl WrittenValues {
         for dot in (0..data.len()).filter(|at| data[*at] == b'.') {
             let after = &data[dot + 1..];
             let Some(number) = parse(&after[..count_digits(after.iter())]) else { continue };
+
             // The byte before a value, such as its length, may happen to be a digit.
             for start in dot - count_digits(data[..dot].iter().rev())..dot {
                 let Some(client) = parse(&data[start..dot]) else { continue };

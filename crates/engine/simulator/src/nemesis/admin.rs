@@ -14,7 +14,6 @@ use squall_trace::{Event, EventKind, FaultDetail, FaultId, Violation};
 
 use super::{Inject, Injection, Injector, StartResult, members};
 use crate::cluster::{NodeLifecycle, SimNode};
-
 use crate::missed::MissReason;
 use crate::nemesis::members::ClusterMembers;
 use crate::phase::Phase;
@@ -78,6 +77,7 @@ pub(super) struct AdminRequests {
 }
 
 impl Injector<'_, '_> {
+    /// Issues the first of `steps`. The others follow, one at a time, as each succeeds.
     fn begin_step(
         &mut self,
         mut steps: VecDeque<AdminRequest>,
@@ -90,6 +90,7 @@ impl Injector<'_, '_> {
         let id = OpId { client: 0, number: index as u64 + 1 };
         let cause =
             self.world.record(cause, EventKind::AdminInvoke { id, admin: Box::new(admin.clone()) });
+
         self.nemesis.admin.operations.push(AdminOp {
             admin,
             next: steps,
@@ -107,13 +108,14 @@ impl Injector<'_, '_> {
         self.wake_admin(index);
     }
 
+    /// Sends the request at `index` and schedules its next attempt, or gives up on it.
     pub(crate) fn wake_admin(&mut self, index: usize) {
         let now = self.world.now();
-        let leader = self.cluster.leader_of(self.world.phases.healed).or(self.cluster.leader());
         let op = &self.nemesis.admin.operations[index];
         if op.done {
             return;
         }
+
         let is_over = match (self.world.phases.phase(), self.nemesis.admin.probe_mode) {
             (Phase::Faults, _) => now >= op.deadline,
             (Phase::Probe, ProbeMode::Suspend) => {
@@ -130,32 +132,36 @@ impl Injector<'_, '_> {
         if is_over {
             return self.end_admin(index, Some("timeout"), Event::NO_CAUSE);
         }
-        let op = &mut self.nemesis.admin.operations[index];
-        let to = if op.hint > 0 { Some(std::mem::take(&mut op.hint)) } else { leader };
-        for node in joiners(&self.nemesis.admin.operations[index].admin).iter() {
-            if matches!(self.cluster[node].lifecycle, NodeLifecycle::New | NodeLifecycle::Removed) {
-                self.cluster.start(self.world, node, self.nemesis.admin.operations[index].cause);
-            }
-        }
-        let op = &mut self.nemesis.admin.operations[index];
-        if let Some(to) = to.filter(|&to| to <= self.cluster.len()) {
-            op.attempt += 1;
-            let attempt = op.attempt;
-            let admin = op.admin.clone();
-            let cause = op.cause;
-            let number = index as u64 + 1;
-            let id = OpId { client: 0, number };
-            let cause = self.world.record(cause, EventKind::Attempt { id, to, attempt });
-            self.world.send_request(
-                0,
-                to,
-                request_id(0, number, attempt),
-                Request::Admin(admin),
-                cause,
-            );
-        }
+
+        self.attempt_admin(index);
         let retry = RETRY.max(ADMIN_BACKOFFS * self.world.backoff());
         self.world.schedule(now + retry, ScheduledEvent::Admin { index });
+    }
+
+    /// Starts the nodes that the request at `index` adds, and sends it to the presumed leader, if
+    /// there is one.
+    fn attempt_admin(&mut self, index: usize) {
+        let op = &mut self.nemesis.admin.operations[index];
+        let to = match std::mem::take(&mut op.hint) {
+            0 => self.cluster.leader_of(self.world.phases.healed).or(self.cluster.leader()),
+            hint => Some(hint),
+        };
+
+        for node in joiners(&op.admin).iter() {
+            if matches!(self.cluster[node].lifecycle, NodeLifecycle::New | NodeLifecycle::Removed) {
+                self.cluster.start(self.world, node, op.cause);
+            }
+        }
+
+        // A hint may name a node that doesn't exist.
+        let Some(to) = to.filter(|&to| to <= self.cluster.len()) else { return };
+        op.attempt += 1;
+        let attempt = op.attempt;
+        let id = OpId { client: 0, number: index as u64 + 1 };
+        let cause = self.world.record(op.cause, EventKind::Attempt { id, to, attempt });
+
+        let request = Request::Admin(op.admin.clone());
+        self.world.send_request(0, to, request_id(0, id.number, attempt), request, cause);
     }
 
     pub(crate) fn handle_admin_reply(&mut self, number: u64, reply: Reply, cause: u64) {
@@ -164,6 +170,7 @@ impl Injector<'_, '_> {
         if op.done {
             return;
         }
+
         op.may_be_duplicate = op.attempt > 1 && reply == UNRECOGNIZED_ERROR;
         match reply {
             Reply::Ok { .. } => self.end_admin(index, None, cause),
@@ -190,17 +197,21 @@ impl Injector<'_, '_> {
         let repeated = op.attempt > 1;
         let last_refusal = op.last_refusal;
         let next = std::mem::take(&mut op.next);
+
         let id = OpId { client: 0, number: index as u64 + 1 };
         let kind = match error {
             None => EventKind::AdminDone { id },
             Some(error) => EventKind::AdminFailed { id, error: error.into() },
         };
         let cause = self.world.record(cause, kind);
+
+        // A retry may be invalid because an earlier attempt has already made the change.
         let may_be_done =
             error.is_none() || repeated && error == Some(Refusal::InvalidChange.name());
         if may_be_done && !next.is_empty() {
             return self.begin_step(next, fault, deadline, cause);
         }
+
         if may_be_done {
             self.world.misses_mut().confirm(fault);
         } else {
@@ -235,6 +246,7 @@ impl Injector<'_, '_> {
         let mut operations = operations.iter().zip(1..);
         let (op, number) =
             operations.find(|(op, _)| !op.done && *probe_mode == ProbeMode::Retry)?;
+
         let kind = match op.admin {
             AdminRequest::Transfer { .. } => Liveness::NoTransfer,
             AdminRequest::Reconfigure { .. } => Liveness::NoMemberChange,
@@ -252,6 +264,7 @@ impl Injector<'_, '_> {
     fn is_possible(&self, admin: &AdminRequest) -> bool {
         let mut able = self.cluster.ids(SimNode::is_intact).intersection(self.world.phases.healed);
         let current = self.members();
+
         // An unhealed leader that reaches a majority stays in office, and can't involve the others.
         if current.leader != 0 {
             let peers = self.peers_of(current.leader);
@@ -259,6 +272,7 @@ impl Injector<'_, '_> {
                 able = able.intersection(peers);
             }
         }
+
         let after = members::voters_after_each(std::slice::from_ref(admin), current);
         let is_valid = match admin {
             // Leadership cannot be transferred to the current leader.
@@ -269,6 +283,7 @@ impl Injector<'_, '_> {
                 after.iter().all(|voters| !voters.is_empty() && voters.has_majority_in(able))
             }
         };
+
         // Requests are only sent to a known leader.
         is_valid && joiners(admin).difference(able).is_empty() && self.cluster.reports_roles()
     }
@@ -288,6 +303,7 @@ impl Injector<'_, '_> {
         });
         let best = views.max_by_key(|&(leads, term, applied, _)| (leads, term, applied));
         let mut view = best.map(|(.., view)| view).unwrap_or_default();
+
         if view.voters.is_empty() && self.cluster.leader().is_some() {
             // The system doesn't include its configuration in its status.
             let known = self.world.checker().membership();
@@ -296,12 +312,14 @@ impl Injector<'_, '_> {
             view.outgoing = known.outgoing.union(known.uncertain);
         }
         let members = view.voters.union(view.learners).union(view.outgoing);
+
         // A removed node will exit even if it is still running, so it can only rejoin if the system
         // supports restarts.
         let plan = self.world.effective_plan;
         let restarts = plan.allows_restarts() && plan.contract.allows_rejoining;
         let may_join =
             |status| status == NodeLifecycle::New || restarts && status != NodeLifecycle::Halted;
+
         ClusterMembers {
             voters: view.voters,
             learners: view.learners,
@@ -322,6 +340,7 @@ impl Injector<'_, '_> {
         let cause = self.fault_started(injection.number, detail);
         // All steps share one deadline.
         let deadline = self.world.now() + injection.duration.max(RETRY);
+
         let voters = members::voters_after_each(&steps, self.members());
         self.nemesis.admin.requested_voters.extend(voters);
         self.begin_step(steps.into(), injection.number, deadline, cause);
@@ -367,6 +386,7 @@ impl Inject for Membership {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let members = injector.members();
         let steps = members::admin_requests_for(&self.change, members);
+
         // A sensible operator doesn't request a configuration whose majority depends on nodes that
         // lost data.
         let intact = injector.intact_nodes_except(0);
@@ -374,6 +394,7 @@ impl Inject for Membership {
         if steps.is_empty() || !voters.all(|voters| voters.has_majority_in(intact)) {
             return Err(MissReason::NoChange);
         }
+
         injector.request_changes(injection, steps, self.change.kind.name());
         Ok(())
     }

@@ -12,23 +12,29 @@ impl Inject for Drift {
         if !injector.world.scenario().budget.clock_errors {
             return Err(MissReason::ClockErrors);
         }
+
         let stream = &mut injection.stream;
         let now = injector.world.now();
         let mut detail = FaultDetail::default();
         for id in injector.require_targets(self.target, stream)?.iter() {
             let amount = stream.uniform_between(self.rate.0.into(), self.rate.1.into());
             let rate = signed(amount, *stream.choose(&self.directions));
+
             let old = injector.cluster[id].clock;
             injector.cluster[id].clock.drift(now, rate, injection.number);
+
+            // A drift that is replaced on all its nodes at the instant it starts has had no effect.
             if old.fault != 0
                 && old.drift_since == now
                 && injector.cluster.iter().all(|node| node.clock.fault != old.fault)
             {
                 injector.world.misses_mut().record(old.fault, MissReason::Replaced);
             }
+
             detail = detail.with_number(format!("n{id}_ppm"), rate);
             detail.nodes.insert(id);
         }
+
         injector.fault_started(injection.number, detail);
         Ok(())
     }
@@ -53,6 +59,7 @@ impl Inject for Jump {
         if !injector.world.scenario().budget.clock_errors {
             return Err(MissReason::ClockErrors);
         }
+
         let stream = &mut injection.stream;
         let mut detail = FaultDetail::default();
         for id in injector.require_targets(self.target, stream)?.iter() {
@@ -62,6 +69,7 @@ impl Inject for Jump {
             detail = detail.with_number(format!("n{id}_ns"), by);
             detail.nodes.insert(id);
         }
+
         injector.fault_started(injection.number, detail);
         Ok(())
     }

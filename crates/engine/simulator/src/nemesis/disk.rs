@@ -34,10 +34,12 @@ impl Inject for Disk {
         let Disk { target, fault } = self;
         let targets = injector.targets(*target, &mut injection.stream);
         let targets = targets.union(injector.offline_target(*target, fault.kind));
+
         // A removed node is not a member, so it doesn't count toward `budget.unavailable`.
         let removed = injector.cluster.ids(|node| node.lifecycle == NodeLifecycle::Removed);
         let allowed = injector.within_budget(targets.difference(removed), &mut injection.stream);
         let allowed = allowed.union(targets.intersection(removed));
+
         let victims = injector.within_data_loss_budget(
             allowed,
             *target,
@@ -53,22 +55,8 @@ impl Inject for Disk {
                 MissReason::DataLoss
             });
         }
-        let mut detail = FaultDetail::for_nodes(fault.kind.name(), victims);
-        if fault.kind == DiskFaultKind::Slow && fault.times > 1 {
-            detail = detail.with_number("times", fault.times);
-        }
-        for (name, time) in [("sync_ns", fault.sync), ("age_ns", fault.age)] {
-            if time > 0 {
-                detail = detail.with_number(name, time);
-            }
-        }
-        if let Some(from) = fault.from {
-            detail = detail.with_text("from", format!("n{from}"));
-        }
-        if let Some(files) = &fault.files {
-            detail = detail.with_text("files", files.as_str().to_owned());
-        }
-        injector.fault_started(injection.number, detail);
+
+        injector.fault_started(injection.number, describe(fault, victims));
         for id in victims.iter() {
             injector.inject_disk_fault(injection, id, fault);
         }
@@ -87,6 +75,29 @@ impl Inject for Disk {
     }
 }
 
+/// Describes a disk fault for the trace.
+fn describe(fault: &DiskFaultOptions, victims: NodeSet) -> FaultDetail {
+    let mut detail = FaultDetail::for_nodes(fault.kind.name(), victims);
+
+    if fault.kind == DiskFaultKind::Slow && fault.times > 1 {
+        detail = detail.with_number("times", fault.times);
+    }
+    for (name, time) in [("sync_ns", fault.sync), ("age_ns", fault.age)] {
+        if time > 0 {
+            detail = detail.with_number(name, time);
+        }
+    }
+
+    if let Some(from) = fault.from {
+        detail = detail.with_text("from", format!("n{from}"));
+    }
+    if let Some(files) = &fault.files {
+        detail = detail.with_text("files", files.as_str().to_owned());
+    }
+
+    detail
+}
+
 impl Injector<'_, '_> {
     /// Returns the target of a disk fault that can be applied while the node isn't running, or an
     /// empty set if there is none.
@@ -97,7 +108,7 @@ impl Injector<'_, '_> {
         let FaultTarget::Node(named) = target else { return NodeSet::EMPTY };
         let is_down =
             matches!(self.cluster[named].lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed);
-        (is_down && !kind.has_duration()).then_some(named).into_iter().collect()
+        if is_down && !kind.has_duration() { [named].into_iter().collect() } else { NodeSet::EMPTY }
     }
 
     fn inject_disk_fault(
@@ -110,6 +121,7 @@ impl Injector<'_, '_> {
         let chance = fault.chance;
         let mut rates = DiskFaultRates::default();
         let files = fault.files.as_ref();
+
         match fault.kind {
             DiskFaultKind::IoError => rates.io_error = chance,
             DiskFaultKind::SyncDrops => rates.sync_drops = chance,
@@ -141,6 +153,8 @@ impl Injector<'_, '_> {
             DiskFaultKind::Restore => return self.restore_disk(number, id, fault, duration),
             DiskFaultKind::Wipe => return self.replace_disk(number, id, fault.unnoticed, duration),
         }
+
+        // The remaining kinds affect the disk's operations until the fault ends.
         let spec = DiskFaultSpec {
             rates,
             free_bytes: (fault.kind == DiskFaultKind::Full).then_some(fault.room),
@@ -172,6 +186,7 @@ impl Injector<'_, '_> {
         if loss == DataLoss::Nothing {
             return wanted;
         }
+
         let mut victims: NodeSet = wanted.iter().filter(|&id| self.may_lose_data(id)).collect();
         if victims.is_empty() && !matches!(target, FaultTarget::Node(_)) {
             // The budget is exhausted, so redirect the fault to a node that has already been
@@ -191,6 +206,7 @@ impl Injector<'_, '_> {
         let allows_majority_loss =
             budget >= NodeSet::first_n(scenario.cluster.nodes).majority() as u64;
         let is_tolerated = allows_majority_loss || self.is_dispensable(id);
+
         let node = &mut self.cluster[id];
         if spent < budget && is_tolerated {
             node.durability.allow_data_loss();
@@ -221,6 +237,7 @@ impl Injector<'_, '_> {
             matches!(plan::fault(self.world.plan, number).fault, Fault::Disk(_)),
             "f{number} is not a disk fault"
         );
+
         let copies = self.cluster.iter().map(|node| node.disk().capture_image()).collect();
         self.nemesis.backups.insert(number, copies);
     }
@@ -236,11 +253,13 @@ impl Injector<'_, '_> {
         if self.cluster[id].is_up() {
             self.cluster[id].crash(self.world, CrashMode::Kill, number, downtime);
         }
+
         let from = fault.from.unwrap_or(id);
         let copy = match self.nemesis.backups.get(&number) {
             Some(copies) => copies[from as usize - 1].clone(),
             None => self.cluster[from].disk().capture_image(),
         };
+
         self.cluster[id].disk_mut().restore_image(&copy);
         self.cluster[id].record_disk_faults(self.world, number);
     }

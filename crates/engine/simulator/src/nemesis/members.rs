@@ -29,81 +29,89 @@ pub struct ClusterMembers {
 /// few or too many voters.
 #[must_use]
 pub fn admin_requests_for(change: &MemberChange, members: ClusterMembers) -> Vec<AdminRequest> {
+    try_admin_requests(change, members).unwrap_or_default()
+}
+
+/// Implements [`admin_requests_for`], with `None` for a change that is impossible.
+fn try_admin_requests(change: &MemberChange, members: ClusterMembers) -> Option<Vec<AdminRequest>> {
     use ConfChange::{AddLearner, AddVoter, Remove};
+
     let ClusterMembers { voters, learners, non_members, leader } = members;
-    let stream = &mut KeyedRng::new(change.seed).stream(StreamKey::Nemesis(0));
     let count = voters.len() as u64;
     let room = change.voters.max.saturating_sub(count);
     let spare = count.saturating_sub(change.voters.min);
+
+    let stream = &mut KeyedRng::new(change.seed).stream(StreamKey::Nemesis(0));
     let non_member = pick_one(non_members, stream);
     let voter = pick_one(voters, stream);
-    let single = |changes: &[ConfChange]| {
-        let step = |one: &ConfChange| {
-            let transition =
-                if change.joint { ConfTransition::Joint } else { ConfTransition::Auto };
-            AdminRequest::Reconfigure { changes: vec![*one], transition }
-        };
-        Some(changes.iter().map(step).collect())
-    };
-    let together = |changes: Vec<ConfChange>| {
-        (!changes.is_empty())
-            .then(|| vec![AdminRequest::Reconfigure { changes, transition: ConfTransition::Auto }])
-    };
-    let found = match change.kind {
-        MemberChangeKind::Add if room > 0 => non_member.and_then(|id| single(&[AddVoter(id)])),
-        MemberChangeKind::AddLearner => non_member.and_then(|id| single(&[AddLearner(id)])),
+
+    let in_turn = |changes: &[ConfChange]| one_at_a_time(changes, change.joint);
+    let requests = match change.kind {
+        MemberChangeKind::Add if room > 0 => in_turn(&[AddVoter(non_member?)]),
+        MemberChangeKind::AddLearner => in_turn(&[AddLearner(non_member?)]),
         MemberChangeKind::Promote if room > 0 => match pick_one(learners, stream) {
-            Some(id) => single(&[AddVoter(id)]),
-            None => non_member.and_then(|id| single(&[AddLearner(id), AddVoter(id)])),
+            Some(id) => in_turn(&[AddVoter(id)]),
+            None => in_turn(&[AddLearner(non_member?), AddVoter(non_member?)]),
         },
-        MemberChangeKind::Demote if spare > 0 => voter.and_then(|id| single(&[AddLearner(id)])),
+        MemberChangeKind::Demote if spare > 0 => in_turn(&[AddLearner(voter?)]),
         MemberChangeKind::Remove => {
-            let followers = voters.difference([leader].into_iter().filter(|&id| id > 0).collect());
-            let removable = if spare > 0 { followers.union(learners) } else { learners };
-            pick_one(removable, stream).and_then(|id| single(&[Remove(id)]))
+            let followers = voters.iter().filter(|&id| id != leader).collect();
+            let removable = if spare > 0 { learners.union(followers) } else { learners };
+            in_turn(&[Remove(pick_one(removable, stream)?)])
         }
         MemberChangeKind::RemoveLeader if spare > 0 && voters.contains(leader) => {
-            single(&[Remove(leader)])
+            in_turn(&[Remove(leader)])
         }
-        MemberChangeKind::Replace => match (non_member, voter) {
-            (Some(new), Some(old)) => together(vec![AddVoter(new), Remove(old)]),
-            _ => None,
-        },
-        MemberChangeKind::Rejoin if spare > 0 => {
-            voter.and_then(|id| single(&[Remove(id), AddVoter(id)]))
-        }
+        MemberChangeKind::Replace => all_at_once(vec![AddVoter(non_member?), Remove(voter?)]),
+        MemberChangeKind::Rejoin if spare > 0 => in_turn(&[Remove(voter?), AddVoter(voter?)]),
         MemberChangeKind::Grow if room > 0 => {
             let more = 1 + stream.uniform_below(room);
-            together(pick_many(non_members, more, stream).iter().map(AddVoter).collect())
+            all_at_once(pick_many(non_members, more, stream).iter().map(AddVoter).collect())
         }
         MemberChangeKind::Shrink if spare > 0 => {
             let fewer = 1 + stream.uniform_below(spare);
-            together(pick_many(voters, fewer, stream).iter().map(Remove).collect())
+            all_at_once(pick_many(voters, fewer, stream).iter().map(Remove).collect())
         }
-        MemberChangeKind::Reshape => together(reshape(change, members, stream)),
+        MemberChangeKind::Reshape => all_at_once(reshape(change, members, stream)),
         MemberChangeKind::Transfer => {
             let others = voters.iter().filter(|&id| id != leader).collect();
-            pick_one(others, stream).map(|to| vec![AdminRequest::Transfer { to }])
+            vec![AdminRequest::Transfer { to: pick_one(others, stream)? }]
         }
-        _ => None,
+        _ => return None,
     };
-    found.unwrap_or_default()
+    Some(requests)
+}
+
+/// Returns one request for each change.
+fn one_at_a_time(changes: &[ConfChange], is_joint: bool) -> Vec<AdminRequest> {
+    let transition = if is_joint { ConfTransition::Joint } else { ConfTransition::Auto };
+    let request = |one: &ConfChange| AdminRequest::Reconfigure { changes: vec![*one], transition };
+    changes.iter().map(request).collect()
+}
+
+/// Returns a single request for all changes, or no request if there are none.
+fn all_at_once(changes: Vec<ConfChange>) -> Vec<AdminRequest> {
+    if changes.is_empty() {
+        return Vec::new();
+    }
+    vec![AdminRequest::Reconfigure { changes, transition: ConfTransition::Auto }]
 }
 
 /// Returns the voter set after each reconfiguration in `steps`.
 pub(crate) fn voters_after_each(steps: &[AdminRequest], members: ClusterMembers) -> Vec<NodeSet> {
     let mut voters = members.voters;
-    let after = steps.iter().filter_map(|step| {
-        let AdminRequest::Reconfigure { changes, .. } = step else { return None };
+    let mut after = Vec::new();
+    for step in steps {
+        let AdminRequest::Reconfigure { changes, .. } = step else { continue };
         for change in changes {
             match *change {
                 ConfChange::AddVoter(id) => voters.insert(id),
                 ConfChange::AddLearner(id) | ConfChange::Remove(id) => voters.remove(id),
             }
         }
-        Some(voters)
-    });
-    after.collect()
+        after.push(voters);
+    }
+    after
 }
 
 /// Returns the membership changes that turn the current voters into a randomly chosen set. Each
@@ -119,6 +127,7 @@ fn reshape(
     let max = bounds.max.min(all.len() as u64);
     let count = min + stream.uniform_below(max - min + 1);
     let voters = pick_many(all, count, stream);
+
     let new = voters.difference(members.voters).iter().map(ConfChange::AddVoter);
     let old = members.voters.difference(voters).iter().map(|id| match stream.uniform_below(2) {
         0 => ConfChange::Remove(id),

@@ -106,6 +106,7 @@ impl Injector<'_, '_> {
         {
             return false;
         }
+
         let formation = self.world.checker().formation();
         if formation.is_some_and(|formation| !formation.is_formed())
             && !self.world.scenario().budget.first_start
@@ -113,12 +114,14 @@ impl Injector<'_, '_> {
             self.world.misses_mut().record(number, MissReason::FirstStart);
             return false;
         }
+
         let planned = plan::fault(self.world.plan, number);
         let name = StreamKey::Target(planned.rng_stream_id(number));
         let mut stream = self.world.rng.stream(name);
         let mut fault = planned.fault.clone();
         let duration = planned.duration;
         self.name_targets(&mut fault, number, &mut stream);
+
         let fault = &fault;
         let mut injection =
             Injection { number, duration, may_end_early: planned.until.is_some(), stream };
@@ -127,6 +130,7 @@ impl Injector<'_, '_> {
             self.world.misses_mut().record(number, reason);
             return false;
         }
+
         if fault.has_duration() || planned.until.is_some() {
             self.world.schedule(self.world.now() + duration, ScheduledEvent::FaultEnd(number));
         } else {
@@ -136,6 +140,7 @@ impl Injector<'_, '_> {
             self.nemesis.open_ended.push(number);
             self.world.wait_for(Action::EndFault(number), until, self.world.now());
         }
+
         true
     }
 
@@ -169,8 +174,10 @@ impl Injector<'_, '_> {
         let up = self.cluster.ids(SimNode::is_up);
         let leader = self.cluster.leader();
         let exists = |id: &NodeId| (1..=self.cluster.len()).contains(id);
+
         let subject = event.and_then(|event| event.subject).filter(exists);
         let subject = subject.or_else(|| pick_one(up, stream));
+
         let named = [event.and_then(|event| event.peer), leader];
         let peer = named.into_iter().flatten().filter(exists).find(|id| Some(*id) != subject);
         (subject, peer.or_else(|| pick_one(up.difference(subject.into_iter().collect()), stream)))
@@ -195,12 +202,14 @@ impl Injector<'_, '_> {
                 || node.is_stopping()
                 || node.crashes.armed().is_some_and(|armed| armed.fault == number)
         });
+
         let mut faults = self.world.active_faults.iter_mut();
         if let Some(fault) =
             faults.find(|fault| fault.id == number && fault.kind != FaultKind::Admin)
         {
             fault.awaited = fault.nodes.intersection(going_down);
-            if let Some(start) = fault.awaited.is_empty().then_some(fault.start) {
+            if fault.awaited.is_empty() {
+                let start = fault.start;
                 self.world.record_fault_end(start, number);
             }
         }
@@ -213,6 +222,7 @@ impl Injector<'_, '_> {
         let down = self.cluster.ids(|node| node.lifecycle == NodeLifecycle::Down);
         let is_partial =
             self.world.phases.phase() == Phase::Probe && healed.len() < self.cluster.iter().len();
+
         for active in self.world.active_faults.clone().into_iter().filter(|active| active.id > 0) {
             let is_over = match &plan::fault(self.world.plan, active.id).fault {
                 _ if active.kind == FaultKind::Admin
@@ -238,6 +248,7 @@ impl Injector<'_, '_> {
         if !self.world.phases.is_fault_phase() {
             return;
         }
+
         let planned = plan::fault(self.world.plan, number);
         if planned.until.is_some() {
             // Both the condition and the time limit schedule the end. The earlier one applies.
@@ -246,10 +257,12 @@ impl Injector<'_, '_> {
             }
             self.nemesis.open_ended.retain(|other| *other != number);
         }
+
         self.nemesis.cuts.end(number);
         let fault = &planned.fault;
         for_fault!(fault, one => one.end(self, number));
         let cause = self.world.expire_fault(number);
+
         // Resume only now, so that the nodes' events follow the end of the fault in the trace.
         match fault {
             Fault::Pause(pause) => {
@@ -269,6 +282,7 @@ impl Injector<'_, '_> {
         self.world.transport.holds.clear();
         self.clients.iter_mut().for_each(|client| client.clear_override());
         self.cluster.iter_mut().for_each(|node| node.freeze_faults(now));
+
         // A node whose armed crash was just cancelled will not restart, so no fault may wait for it.
         let going_down =
             self.cluster.ids(|node| node.lifecycle == NodeLifecycle::Down || node.is_stopping());
@@ -311,6 +325,7 @@ impl Injector<'_, '_> {
     /// `budget.unavailable`. If not all of them fit, a random subset is chosen.
     fn within_budget(&self, victims: NodeSet, stream: &mut RngStream) -> NodeSet {
         let Some(budget) = self.world.scenario().budget.unavailable else { return victims };
+
         let unavailable_now = self.unavailable(&[]);
         let room = budget.saturating_sub(unavailable_now.len() as u64);
         let taken = victims.intersection(unavailable_now).union(pick_many(
@@ -318,6 +333,7 @@ impl Injector<'_, '_> {
             room,
             stream,
         ));
+
         // Taking a node down can also cut others off from a majority.
         if self.unavailable_without(taken, &[]).len() as u64
             > budget.max(unavailable_now.len() as u64)
@@ -351,6 +367,7 @@ impl Injector<'_, '_> {
         let now = self.world.now();
         let works = |id: NodeId| self.cluster[id].is_available(now);
         let up: NodeSet = members.iter().filter(|&id| works(id) && !taken.contains(id)).collect();
+
         unavailable_nodes(members, up, |pair| {
             cut.contains(&pair) || self.nemesis.cuts.contains(pair)
         })

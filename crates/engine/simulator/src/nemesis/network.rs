@@ -66,13 +66,15 @@ impl Inject for Links {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let (links, mut detail) = match &self.shape {
             Some(shape) => {
-                injector.links_of(shape, &mut injection.stream).map(|(l, d)| (Some(l), d))?
+                let (links, detail) = injector.links_of(shape, &mut injection.stream)?;
+                (Some(links), detail)
             }
             None => (None, FaultDetail::new("on all links")),
         };
         for (key, value) in self.kinds.iter().map(MessageSelector::key_and_value) {
             detail = detail.with_text(key, value.to_owned());
         }
+
         let scope = injector.world.transport.scope(links, &self.kinds);
         injector.world.network_mut().set_conditions(injection.number, &scope, self.quality);
         injector.fault_started(injection.number, with_conditions(detail, self.quality));
@@ -100,6 +102,7 @@ fn with_conditions(mut detail: FaultDetail, conditions: LinkConditions) -> Fault
         ("corrupt_ppm", corrupt.map(u64::from)),
         ("bytes-per-second", bandwidth),
     ];
+
     for (name, value) in numbers.into_iter().filter_map(|(name, value)| Some((name, value?))) {
         detail = detail.with_number(name, value);
     }
@@ -110,6 +113,7 @@ fn with_conditions(mut detail: FaultDetail, conditions: LinkConditions) -> Fault
 impl Inject for Clog {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let pairs = injector.start_link_fault(injection, &self.shape, None)?;
+
         let until = injector.world.now() + injection.duration;
         let network = injector.world.network_mut();
         if self.in_flight {
@@ -136,6 +140,7 @@ impl Inject for Hold {
         let trigger = injector.world.triggering_event(Action::StartFault(fault));
         let message = trigger.and_then(|event| event.sent).ok_or(MissReason::NoMessage)?;
         injector.world.transport.holds.push(MessageHold { fault, message, needs_copy: self.copy });
+
         let detail = FaultDetail::new(if self.copy { "duplicate" } else { "original" });
         injector.fault_started(fault, detail.with_text("message", message.to_string()));
         Ok(())
@@ -175,12 +180,14 @@ impl Injector<'_, '_> {
         let now = self.world.now();
         let mut flapping = self.nemesis.cuts.flapping.iter_mut();
         let Some(flapping) = flapping.find(|flapping| flapping.fault == fault) else { return };
+
         flapping.on = !flapping.on;
         if flapping.on {
             self.world.network_mut().partition(fault, flapping.pairs.iter().copied());
         } else {
             self.world.network_mut().heal_partition(fault);
         }
+
         self.world.schedule(now + flapping.period, ScheduledEvent::Flap { fault });
     }
 
@@ -194,13 +201,15 @@ impl Injector<'_, '_> {
         shape: &LinkSelector,
         every: Option<Nanos>,
     ) -> Result<Vec<DirectedLink>, MissReason> {
-        let (pairs, detail) = self.links_of(shape, &mut injection.stream)?;
+        let (pairs, mut detail) = self.links_of(shape, &mut injection.stream)?;
         if !self.budget_allows_cut(&pairs) {
             return Err(MissReason::Budget);
         }
         self.nemesis.cuts.blocked.push((injection.number, pairs.clone()));
-        let detail =
-            every.into_iter().fold(detail, |detail, every| detail.with_number("every_ns", every));
+
+        if let Some(every) = every {
+            detail = detail.with_number("every_ns", every);
+        }
         self.fault_started(injection.number, detail);
         Ok(pairs)
     }
@@ -216,6 +225,7 @@ impl Injector<'_, '_> {
         if all.len() < 2 && shape.clients().is_empty() {
             return Err(MissReason::NoLink);
         }
+
         // An explicitly named node can be partitioned even while it is down.
         let victim = |target, stream: &mut RngStream| match target {
             FaultTarget::Node(named) => Some(named),

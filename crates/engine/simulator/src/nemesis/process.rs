@@ -29,16 +29,17 @@ impl Inject for Crash {
         let fault = injection.number;
         let downtime = injection.duration;
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
-        let detail = FaultDetail::for_nodes(crash_label(how), victims);
-        let detail = match self.point {
-            CrashPoint::Now => detail,
-            CrashPoint::Effect { n, class, stage, outcome } => {
-                let effect = if class == EffectClass::Any { "effect" } else { class.name() };
-                let detail = detail.with_number(effect, n).with_text("crash", stage.name());
-                outcome.map_or(detail.clone(), |outcome| detail.with_number("outcome", outcome))
+
+        let mut detail = FaultDetail::for_nodes(crash_label(how), victims);
+        if let CrashPoint::Effect { n, class, stage, outcome } = self.point {
+            let effect = if class == EffectClass::Any { "effect" } else { class.name() };
+            detail = detail.with_number(effect, n).with_text("crash", stage.name());
+            if let Some(outcome) = outcome {
+                detail = detail.with_number("outcome", outcome);
             }
-        };
+        }
         let cause = injector.fault_started(fault, detail);
+
         injector.track_downtime(injection, victims);
         for id in victims.iter() {
             match self.point {
@@ -70,6 +71,7 @@ impl Inject for Destroy {
             FaultTarget::Node(id) if stopped.contains(id) => [id].into_iter().collect(),
             target => injector.victims(target, None, &mut injection.stream)?,
         };
+
         injector.fault_started(injection.number, FaultDetail::for_nodes("", victims));
         for id in victims.iter() {
             injector.cluster[id].destroy(injector.world, injection.number);
@@ -94,11 +96,13 @@ impl Inject for Restart {
             }
             target => injector.victims(target, Some(self.how), &mut injection.stream)?,
         };
+
         let detail =
             FaultDetail::for_nodes(crash_label(self.how), victims).with_overrides(&self.setup);
         let fault = injection.number;
         let downtime = injection.duration;
         let cause = injector.fault_started(fault, detail);
+
         injector.track_downtime(injection, victims);
         for id in victims.iter() {
             let node = &mut injector.cluster[id];
@@ -142,6 +146,7 @@ impl Inject for CrashLoop {
         let up = self.up;
         let victims = injector.victims(self.target, Some(how), &mut injection.stream)?;
         injector.fault_started(fault, FaultDetail::for_nodes("", victims));
+
         let until = injector.world.now() + injection.duration;
         for id in victims.iter() {
             injector.cluster[id].crashes.begin_loop(CrashLoopState {
@@ -170,10 +175,13 @@ impl Injector<'_, '_> {
     /// If a crash or restart fault has an `until` condition, records the nodes that it took down so
     /// that they can be restarted when the condition is met.
     fn track_downtime(&mut self, injection: &Injection, victims: NodeSet) {
-        for node in victims.iter().filter(|_| injection.may_end_early) {
-            let fault = injection.number;
+        if !injection.may_end_early {
+            return;
+        }
+
+        for node in victims.iter() {
             let incarnation = self.cluster[node].incarnation;
-            self.nemesis.downtimes.push(Downtime { fault, node, incarnation });
+            self.nemesis.downtimes.push(Downtime { fault: injection.number, node, incarnation });
         }
     }
 
@@ -203,6 +211,7 @@ impl Injector<'_, '_> {
                 return Err(MissReason::Stopping);
             }
         }
+
         let allowed = self.within_budget(targets, stream);
         if allowed.is_empty() { Err(MissReason::Budget) } else { Ok(allowed) }
     }
@@ -229,6 +238,7 @@ impl Inject for Load {
                 client.apply_override(injector.world, load);
             }
         }
+
         let how = match orders.pace {
             PacingOverride::Unchanged => "",
             PacingOverride::Paused => "paused",
@@ -243,6 +253,7 @@ impl Inject for Load {
             let names: Vec<String> = orders.clients.iter().map(|id| format!("c{id}")).collect();
             detail = detail.with_text("clients", names.join(" "));
         }
+
         injector.fault_started(injection.number, detail);
         Ok(())
     }

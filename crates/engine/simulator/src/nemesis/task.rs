@@ -11,12 +11,14 @@ impl Inject for Task {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let targets = injector.require_targets(self.target, &mut injection.stream)?;
         let node = pick_one(targets, &mut injection.stream).ok_or(MissReason::NoRunningTarget)?;
+
         let Some(operator) = &mut injector.cluster.operator else {
             return Err(MissReason::Unsupported("only a server binary has tasks"));
         };
         if !operator.assign(Job::Task { name: self.name.clone(), node }) {
             return Err(MissReason::TaskRunning);
         }
+
         let detail = FaultDetail::for_nodes(self.name.clone(), [node].into_iter().collect());
         injector.fault_started(injection.number, detail);
         Ok(())

@@ -23,11 +23,13 @@ pub(super) fn fewer_clients(search: &mut Search<'_>) {
     if search.best.candidate.scenario.workload.script.is_empty() {
         return;
     }
+
     search.attempt_change(|scenario| {
         let script = &mut scenario.workload.script;
         let mut clients: Vec<u64> = script.iter().map(|op| op.client).collect();
         clients.sort_unstable();
         clients.dedup();
+
         for op in script {
             op.client = clients.partition_point(|client| *client < op.client) as u64 + 1;
         }
@@ -52,20 +54,18 @@ pub(super) fn without_node(best: &ShrinkCandidate, gone: u64) -> Option<ShrinkCa
     } else {
         smaller.cluster.spares -= 1;
     }
+
     let mut document = smaller.to_json_document();
-    for list in ["fault", "op"] {
-        let entries = document[list].as_array_mut()?;
-        entries.retain_mut(|entry| {
-            if list == "fault" {
-                return rename(entry, gone);
-            }
-            // Renumber only `to`, because keys and values may happen to look like node names.
-            if entry.get_mut("to").is_some_and(|to| !rename(to, gone)) {
-                entry.as_object_mut().map(|entry| entry.remove("to"));
-            }
-            true
-        });
+    document["fault"].as_array_mut()?.retain_mut(|fault| rename(fault, gone));
+    for op in document["op"].as_array_mut()? {
+        // Renumber only `to`, because keys and values may happen to look like node names.
+        if op.get_mut("to").is_some_and(|to| !rename(to, gone))
+            && let Some(fields) = op.as_object_mut()
+        {
+            fields.remove("to");
+        }
     }
+
     let scenario = parse_scenario(&smaller.name, &document.to_string(), &[]).ok()?;
     Some(ShrinkCandidate { scenario, seed: best.seed })
 }

@@ -39,8 +39,10 @@ impl ShrinkConstraints {
         };
         let kind = [AssertionFailure::TooMany, AssertionFailure::TooFew].into_iter().find(failed);
         let assertion = kind.map(|kind| (ShrinkCandidate::from_plan(plan), kind));
+
         let scripted = Scenario { swarm: Vec::new(), draws: Vec::new(), ..plan.scenario.clone() };
         let scripted_faults = crate::build_plan(&scripted, plan.seed).faults;
+
         ShrinkConstraints { assertion, scripted_faults, signature: signature.to_owned() }
     }
 
@@ -66,6 +68,7 @@ impl ShrinkConstraints {
         if clients.any(|client| client > new.cluster.clients) {
             return false;
         }
+
         let Some((original, kind)) = &self.assertion else { return true };
         let old = &original.scenario;
         let has_same_environment = (new.node, new.net, new.disk, new.budget)
@@ -73,6 +76,7 @@ impl ShrinkConstraints {
             && (&new.system_options, &new.links) == (&old.system_options, &old.links)
             && (&new.cluster, &new.workload) == (&old.cluster, &old.workload)
             && new.limits.duration == old.limits.duration;
+
         has_same_environment
             && match kind {
                 AssertionFailure::TooMany => {
@@ -111,27 +115,38 @@ pub(super) fn could_stall_correct_system(
     original: &Scenario,
     signature: &str,
 ) -> bool {
+    let damage = scenario.net.loss + scenario.net.corrupt;
+    if damage >= UNUSABLE_LOSS && damage > original.net.loss + original.net.corrupt {
+        return true;
+    }
+
+    signature == RecoveryBounds::FAILURE_SIGNATURE && is_harsher(scenario, original)
+}
+
+/// Returns `true` if the network, disks or timers of `scenario` are worse than those of `original`.
+/// The default latencies and election timeout never count as worse.
+fn is_harsher(scenario: &Scenario, original: &Scenario) -> bool {
+    let Scenario { net, node, .. } = scenario;
     let defaults = Scenario::default();
+
+    let is_lossier = net.loss > original.net.loss
+        || net.corrupt > original.net.corrupt
+        || net.reorder > original.net.reorder;
+
     let is_slower = |delay: fn(&Scenario) -> Delay| {
         let tolerated = delay(original).longest().max(delay(&defaults).longest());
         delay(scenario).longest() > tolerated
     };
-    let Scenario { net, node, .. } = scenario;
+
     let shortest_timeout = original.node.election_timeout().min(defaults.node.election_timeout());
-    let has_slower_timers = node.tick > original.node.tick
+    let has_worse_timers = node.election_timeout() < shortest_timeout
+        || node.tick > original.node.tick
         || node.heartbeat_interval() > original.node.heartbeat_interval();
-    let damage = net.loss + net.corrupt;
-    if damage >= UNUSABLE_LOSS && damage > original.net.loss + original.net.corrupt {
-        return true;
-    }
-    signature == RecoveryBounds::FAILURE_SIGNATURE
-        && (net.loss > original.net.loss
-            || net.corrupt > original.net.corrupt
-            || net.reorder > original.net.reorder
-            || node.election_timeout() < shortest_timeout
-            || is_slower(|scenario| scenario.net.delay)
-            || is_slower(|scenario| scenario.disk.sync)
-            || has_slower_timers)
+
+    is_lossier
+        || is_slower(|scenario| scenario.net.delay)
+        || is_slower(|scenario| scenario.disk.sync)
+        || has_worse_timers
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use super::{Search, ShrinkCandidate};
 pub(super) fn faults(search: &mut Search<'_>) {
     search.pass = "faults";
     reduce(search, |scenario| &mut scenario.faults);
+
     // A fault's id keys its random stream, so renumbering has to be tested like any other change.
     search.attempt_change(|scenario| {
         scenario.faults.sort_by_key(|fault| fault.at);
@@ -23,6 +24,7 @@ pub(super) fn operations(search: &mut Search<'_>) {
     if search.best.candidate.scenario.workload.script.is_empty() {
         return;
     }
+
     // To remove all operations, remove the clients too. An empty script would enable the random
     // workload.
     search.attempt_change(|scenario| {
@@ -41,6 +43,7 @@ fn reduce<T>(search: &mut Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) {
     let mut chunk = length(search, list);
     while chunk > 0 {
         let before = length(search, list);
+
         // Work backward. Late entries are the least likely to matter, and removing them doesn't
         // affect earlier events.
         let mut end = before;
@@ -48,6 +51,7 @@ fn reduce<T>(search: &mut Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) {
             let start = end.saturating_sub(chunk);
             let mut candidate = search.best.candidate.clone();
             list(&mut candidate.scenario).drain(start..end);
+
             // Don't empty the script, which would enable the random workload.
             let is_drawn = |candidate: &ShrinkCandidate| {
                 let Scenario { workload, cluster, .. } = &candidate.scenario;
@@ -58,6 +62,7 @@ fn reduce<T>(search: &mut Search<'_>, list: fn(&mut Scenario) -> &mut Vec<T>) {
             }
             end = start;
         }
+
         let is_shorter = length(search, list) < before;
         chunk = if chunk == 1 && is_shorter { 1 } else { chunk / 2 };
     }

@@ -15,6 +15,7 @@ pub(super) fn shorten(search: &mut Search<'_>) {
     if !search.best.signature.starts_with("liveness/") {
         return;
     }
+
     search.pass = "deadlines";
     let shortest = search.original.node.election_timeout().saturating_mul(SUSPICIOUS_TIMEOUTS);
     let mut candidate = search.best.candidate.clone();

@@ -9,6 +9,7 @@
 //! slower, which [`super::constraints::could_stall_correct_system`] accounts for.
 
 use squall_environment::RngStream;
+use squall_environment::rng::MILLION;
 use squall_scenario::{
     Clog, Crash, CrashLoop, CrashPoint, Disk, Fault, FaultTarget, Flap, LinkSelector, OperationMix,
     Pacing, Partition, Pause, Restart, Scenario, TickStall,
@@ -51,12 +52,14 @@ pub(super) fn variant(
     if rng.uniform_below(2) == 0 {
         reseed(&mut child, rng);
     }
+
     let mut changes = 1 + rng.uniform_below(3);
     if rng.uniform_below(8) == 0 {
         let node = 1 + rng.uniform_below(child.scenario.cluster.total_nodes());
         child = without_node(&child, node).unwrap_or(child);
         changes -= 1;
     }
+
     while changes > 0 {
         let before = child.scenario.clone();
         rng.choose(MUTATIONS)(&mut child.scenario, rng);
@@ -76,18 +79,20 @@ pub(super) fn excerpt(
 ) -> ShrinkCandidate {
     let mut child = trimmed(parent, end);
     reseed(&mut child, rng);
+
     let scenario = &mut child.scenario;
     let timeout = scenario.node.election_timeout().saturating_mul(stretch);
     select_faults(scenario, timeout, rng);
     close_gaps(scenario, timeout, rng);
     if is_stall {
         // A probe finds a stall sooner than an outage does.
-        scenario.limits.probe = 1_000_000;
+        scenario.limits.probe = MILLION;
     }
+
     let Scenario { workload, cluster, .. } = scenario;
     // A short run has few chances to hit a fault point, so it needs all of them enabled.
     if cluster.buggify > 0 && rng.uniform_below(2) == 0 {
-        cluster.buggify = 1_000_000;
+        cluster.buggify = MILLION;
     }
     if workload.script.is_empty() {
         cluster.clients = cluster.clients.min(*rng.choose(&[0, 1, 1, 1, 2, 2, 3, 5]));
@@ -95,12 +100,14 @@ pub(super) fn excerpt(
         workload.keys = 1;
         workload.pace = Pacing::Closed { think: log_uniform(1, 128, rng) * stretch * MILLISECOND };
     }
+
     snapshot_sooner(scenario, rng);
     for mutation in [retarget_fault, tick_less_often, vary_fault_rate, widen_races, widen_races] {
         if rng.uniform_below(3) == 0 {
             mutation(scenario, rng);
         }
     }
+
     with_small_cluster(child, rng)
 }
 
@@ -108,10 +115,12 @@ pub(super) fn excerpt(
 fn with_small_cluster(mut child: ShrinkCandidate, rng: &mut RngStream) -> ShrinkCandidate {
     let voters: u64 = *rng.choose(&[1, 2, 3, 3, 3, 3, 4, 5, 5]);
     let cluster = &mut child.scenario.cluster;
+
     // Starting with more voters replaces the membership changes that added them.
     let added = voters.saturating_sub(cluster.nodes).min(cluster.spares) * rng.uniform_below(2);
     cluster.nodes += added;
     cluster.spares -= added;
+
     let others = rng.uniform_between(0, cluster.learners + cluster.spares);
     for node in (1..=cluster.total_nodes()).rev() {
         let Scenario { cluster, faults, .. } = &child.scenario;
@@ -119,8 +128,12 @@ fn with_small_cluster(mut child: ShrinkCandidate, rng: &mut RngStream) -> Shrink
             true => cluster.nodes > voters,
             false => cluster.learners + cluster.spares > others,
         };
-        let smaller = is_surplus.then(|| without_node(&child, node)).flatten();
-        child = smaller.filter(|new| new.scenario.faults.len() == faults.len()).unwrap_or(child);
+        if is_surplus
+            && let Some(smaller) = without_node(&child, node)
+            && smaller.scenario.faults.len() == faults.len()
+        {
+            child = smaller;
+        }
     }
     child
 }
@@ -131,10 +144,13 @@ fn trimmed(parent: &ShrinkCandidate, end: Nanos) -> ShrinkCandidate {
     let Scenario { faults, workload, limits, node, .. } = &mut child.scenario;
     let latest = end.saturating_add(node.election_timeout()).next_multiple_of(MILLISECOND);
     limits.duration = limits.duration.min(latest);
+
     faults.retain(|fault| fault.at <= end.min(limits.duration));
     for fault in faults {
         fault.duration = fault.duration.min((limits.duration - fault.at).max(MILLISECOND));
     }
+
+    // An empty script would enable the random workload.
     if workload.script.iter().any(|op| op.at <= end) {
         workload.script.retain(|op| op.at <= end);
     }
@@ -166,6 +182,7 @@ fn select_faults(scenario: &mut Scenario, timeout: Nanos, rng: &mut RngStream) {
         faults.retain(|fault| fault.at + fault.duration >= start && rng.uniform_below(5) > 0);
         return;
     }
+
     let count = *rng.choose(&[0, 1, 1, 2, 2, 2, 3, 3, 4]);
     while faults.len() > count {
         // Early faults are less likely to matter.
@@ -194,6 +211,7 @@ fn resize_interval(scenario: &mut Scenario, from: Nanos, to: Nanos, length: Nano
         };
         (from + offset).next_multiple_of(MILLISECOND)
     };
+
     for fault in &mut scenario.faults {
         let end = map(fault.at + fault.duration);
         fault.at = map(fault.at);
@@ -222,6 +240,7 @@ fn close_gaps(scenario: &mut Scenario, timeout: Nanos, rng: &mut RngStream) {
 fn resize_gap(scenario: &mut Scenario, rng: &mut RngStream) {
     let mut times = fault_boundaries(scenario);
     times.extend(scenario.workload.script.iter().map(|op| op.at));
+
     // Picking a point in time, instead of a gap, favors the long gaps.
     let point = rng.uniform_below(scenario.limits.duration);
     let from = times.iter().filter(|time| **time <= point).max();
@@ -258,6 +277,7 @@ fn move_fault(scenario: &mut Scenario, rng: &mut RngStream) {
     } else {
         fault.duration = shifted(fault.duration, rng).max(MILLISECOND);
     }
+
     if let Fault::Crash(Crash { point: CrashPoint::Effect { n, .. }, .. }) = &mut fault.fault {
         *n = 1 + rng.uniform_below(u64::from(*n)) as u32;
     }
@@ -318,6 +338,7 @@ fn vary_workload(scenario: &mut Scenario, rng: &mut RngStream) {
         }
         return;
     }
+
     let mix = workload.mix;
     match rng.uniform_below(3) {
         0 => workload.keys = 1,
@@ -346,6 +367,7 @@ fn tick_less_often(scenario: &mut Scenario, rng: &mut RngStream) {
         let Fault::Restart(Restart { setup, .. }) = fault else { return false };
         setup.get("election-ticks").or(setup.get("heartbeat-ticks")).is_some()
     };
+
     if !scenario.faults.iter().any(|fault| counts_ticks(&fault.fault)) {
         let node = &mut scenario.node;
         node.tick = node.election_timeout().div_ceil(3).next_multiple_of(MILLISECOND);
@@ -366,6 +388,7 @@ fn vary_fault_rate(scenario: &mut Scenario, rng: &mut RngStream) {
         &mut cluster.buggify,
     ];
     let mut rates: Vec<_> = rates.into_iter().filter(|rate| **rate > 0).collect();
+
     if let Some(rate) = pick_mut(&mut rates, rng) {
         **rate = *rng.choose(&[0, 100_000, 200_000, 500_000, 1_000_000]);
     }

@@ -54,6 +54,7 @@ pub(crate) fn fault_phase_operations(run: impl FnOnce(&mut dyn FnMut(&Event))) -
         }
         _ => {}
     });
+
     let with_node = |(id, op): (OpId, ScriptedOp)| ScriptedOp { to: asked.get(&id).copied(), ..op };
     script.into_iter().map(with_node).collect()
 }
@@ -69,6 +70,7 @@ fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
             of.len() - 1
         })
     };
+
     let renamed = script.iter().map(|scripted| {
         let key = crate::key_name(index(&mut keys, scripted.op.key()) as u64, 0);
         let mut value = |old: &Bytes| Bytes::from((index(&mut values, old) + 1).to_string());
@@ -78,6 +80,7 @@ fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
             Op::Call { call, .. } => call.clone(),
             _ => new.unwrap_or_default(),
         };
+
         let op = scripted.op.kind().to_op(key, expect, new);
         ScriptedOp { op, ..scripted.clone() }
     });

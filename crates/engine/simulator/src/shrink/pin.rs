@@ -46,12 +46,14 @@ pub(super) fn pin(search: &mut Search<'_>) {
             injected.get(&number).map_or(vec![fault.clone()], |s| pins(fault, s))
         })
         .collect();
+
     if search.attempt_change(|scenario| {
         scenario.faults = pinned.concat();
         assign_unique_ids(&mut scenario.faults);
     }) {
         return;
     }
+
     for (fault, pins) in faults.iter().zip(&pinned) {
         search.attempt_change(|scenario| {
             let index = scenario.faults.iter().position(|known| known == fault);
@@ -77,6 +79,7 @@ pub(super) fn portable_faults(search: &mut Search<'_>) -> Vec<ScriptedFault> {
         }
         faults.extend(pinned);
     }
+
     assign_unique_ids(&mut faults);
     faults
 }
@@ -123,55 +126,88 @@ fn observed(search: &mut Search<'_>) -> BTreeMap<FaultId, ObservedFault> {
 
 /// Returns explicit faults that reproduce the observed behavior of `fault`.
 fn pins(fault: &ScriptedFault, injected: &ObservedFault) -> Vec<ScriptedFault> {
-    let at = if fault.when.is_some() { injected.at } else { fault.at };
-    let trigger = fault.when.clone().map(|when| (fault.at, when));
-    let ended_at = injected.ended_at.filter(|_| fault.until.is_some());
-    let duration = ended_at.map_or(fault.duration, |end| (end - injected.at).max(1));
-    let fault = &ScriptedFault { at, when: None, duration, until: None, ..fault.clone() };
-    let with = |at, what| ScriptedFault { at, fault: what, ..fault.clone() };
-    if let (Fault::Membership(_), false) = (&fault.fault, injected.changes.is_empty()) {
-        let change = |(at, admin): &(u64, AdminRequest)| match admin {
-            AdminRequest::Reconfigure { changes, transition } => {
-                let changes = changes.clone();
-                let transition = *transition;
-                with(*at, Fault::Reconfigure(Reconfigure { changes, transition }))
-            }
-            AdminRequest::Transfer { to } => with(*at, Fault::Transfer(Transfer { to: *to })),
-        };
-        return injected.changes.iter().map(change).collect();
-    }
-    if let (Fault::Hold(_), Some((at, when))) = (&fault.fault, trigger) {
+    let timed = with_observed_times(fault, injected);
+
+    match &fault.fault {
+        Fault::Membership(_) if !injected.changes.is_empty() => {
+            let request = |(at, admin): &(u64, AdminRequest)| ScriptedFault {
+                at: *at,
+                fault: request_fault(admin),
+                ..timed.clone()
+            };
+            injected.changes.iter().map(request).collect()
+        }
         // The trigger selects the message.
-        return vec![ScriptedFault { at, when: Some(when), ..fault.clone() }];
-    }
-    let mut what = fault.fault.clone();
-    if let (true, Some(&(from, to))) = (what.needs_trigger(), injected.links.first()) {
-        let (from, to) = [from, to].map(|id| Endpoint::Nodes(FaultTarget::Node(id))).into();
-        match what.link_selector_mut() {
-            Some(LinkSelector::Pairs(pairs)) => *pairs = vec![(from, to)],
-            Some(LinkSelector::FromTo(senders, receivers)) => {
-                *senders = vec![from];
-                *receivers = vec![to];
-            }
-            _ => {}
+        Fault::Hold(_) if fault.when.is_some() => {
+            vec![ScriptedFault { at: fault.at, when: fault.when.clone(), ..timed }]
         }
-        if !what.needs_trigger() {
-            return vec![with(at, what)];
-        }
+        what => match with_observed_link(what, injected) {
+            Some(pinned) => vec![ScriptedFault { fault: pinned, ..timed }],
+            None => one_per_node(timed, injected.nodes),
+        },
     }
+}
+
+/// Replaces a fault's `when` and `until` conditions with the times at which they took effect.
+fn with_observed_times(fault: &ScriptedFault, injected: &ObservedFault) -> ScriptedFault {
+    let at = if fault.when.is_some() { injected.at } else { fault.at };
+    let duration = match injected.ended_at {
+        Some(end) if fault.until.is_some() => (end - injected.at).max(1),
+        _ => fault.duration,
+    };
+    ScriptedFault { at, when: None, duration, until: None, ..fault.clone() }
+}
+
+/// Returns the fault that sends exactly this request.
+fn request_fault(admin: &AdminRequest) -> Fault {
+    match admin {
+        AdminRequest::Reconfigure { changes, transition } => {
+            Fault::Reconfigure(Reconfigure { changes: changes.clone(), transition: *transition })
+        }
+        AdminRequest::Transfer { to } => Fault::Transfer(Transfer { to: *to }),
+    }
+}
+
+/// Replaces a link that depends on the fault's trigger with the one that it resolved to. Returns
+/// `None` if the fault needs no trigger, or would still need one.
+fn with_observed_link(fault: &Fault, injected: &ObservedFault) -> Option<Fault> {
+    if !fault.needs_trigger() {
+        return None;
+    }
+
+    let &(from, to) = injected.links.first()?;
+    let [from, to] = [from, to].map(|id| Endpoint::Nodes(FaultTarget::Node(id)));
+
+    let mut pinned = fault.clone();
+    match pinned.link_selector_mut() {
+        Some(LinkSelector::Pairs(pairs)) => *pairs = vec![(from, to)],
+        Some(LinkSelector::FromTo(senders, receivers)) => {
+            *senders = vec![from];
+            *receivers = vec![to];
+        }
+        _ => {}
+    }
+
+    if pinned.needs_trigger() { None } else { Some(pinned) }
+}
+
+/// Returns a copy of `fault` for each of `nodes` that targets that node. Returns only `fault` if
+/// there are no nodes, or if pinning its target changes nothing.
+fn one_per_node(fault: ScriptedFault, nodes: NodeSet) -> Vec<ScriptedFault> {
     let mut aimed: Vec<ScriptedFault> = Vec::new();
-    for node in injected.nodes.iter() {
-        let mut what = fault.fault.clone();
-        what.pin_target(node);
-        if what == fault.fault {
-            return vec![fault.clone()];
+    for node in nodes.iter() {
+        let mut pinned = fault.clone();
+        pinned.fault.pin_target(node);
+        if pinned.fault == fault.fault {
+            return vec![fault];
         }
+
         // Fault ids must be unique.
-        let id = match aimed.is_empty() {
-            true => fault.id.clone(),
-            false => format!("{}-n{node}", fault.id),
-        };
-        aimed.push(ScriptedFault { id, ..with(fault.at, what) });
+        if !aimed.is_empty() {
+            pinned.id = format!("{}-n{node}", fault.id);
+        }
+        aimed.push(pinned);
     }
-    if aimed.is_empty() { vec![fault.clone()] } else { aimed }
+
+    if aimed.is_empty() { vec![fault] } else { aimed }
 }

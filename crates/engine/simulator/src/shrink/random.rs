@@ -54,8 +54,10 @@ impl RandomSearch {
         let start = search.events;
         self.excerpt_events = 0;
         self.variant_events = 0;
+
         let mut portable = search.best.clone();
         portable.candidate.scenario.faults = pin::portable_faults(search);
+
         while !search.is_stopped
             && search.events - search.progress_at.max(start)
                 < ROUND_EVENTS.min(search.patience() / 4)
@@ -69,11 +71,13 @@ impl RandomSearch {
         let weight = search.best.size.weight();
         let weight_max = weight + weight / 3;
         self.pool.retain(|run| run.size.weight() <= weight_max);
+
         // A long run has the most to gain from a leap, and a short one from small steps.
         let is_excerpt = match search.best.size.events > LONG_RUN_EVENTS {
             true => self.excerpt_events <= 3 * self.variant_events,
             false => 3 * self.excerpt_events <= self.variant_events,
         };
+
         let parent = match self.rng.uniform_below(6) {
             0 if is_excerpt => &self.original,
             1 | 2 if is_excerpt => portable,
@@ -97,11 +101,13 @@ impl RandomSearch {
         let events_max =
             if is_excerpt { (EXCERPT_EVENTS * stretch.min(&4)) << doublings } else { u64::MAX };
         let weight_max = if has_new_seed { weight_max } else { weight - 1 };
+
         let before = search.events;
         let failure = search.evaluate_within(child, weight_max, events_max);
         let spent = if is_excerpt { &mut self.excerpt_events } else { &mut self.variant_events };
         *spent += search.events - before;
-        if let Some(failure) = failure.as_ref().filter(|_| has_new_seed) {
+
+        if has_new_seed && let Some(failure) = &failure {
             self.pool.truncate(POOL_SIZE - 1);
             self.pool.push_front(failure.clone());
         }

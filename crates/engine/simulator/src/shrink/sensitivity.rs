@@ -22,28 +22,37 @@ const MAX_FACTOR: Nanos = 8;
 pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
     search.pass = "timing ranges";
     let best = search.best.candidate.clone();
+
     let mut sentences = Vec::new();
     for (index, fault) in best.scenario.faults.iter().enumerate() {
-        let name = format!("f{} {}", index + 1, fault.fault.kind());
-        let begins = |scenario: &mut Scenario, at| scenario.faults[index].at = at;
-        let begins = sentence(&name, "start at", range(search, fault.at, begins));
-        let duration =
-            |scenario: &mut Scenario, duration| scenario.faults[index].duration = duration;
-        let duration = (fault.duration > 0)
-            .then(|| sentence(&name, "last", range(search, fault.duration, duration)));
+        let starts = range(search, fault.at, |scenario, at| scenario.faults[index].at = at);
+        let mut durations = None;
+        if fault.duration > 0 {
+            let set = |scenario: &mut Scenario, time| scenario.faults[index].duration = time;
+            durations = Some(range(search, fault.duration, set));
+        }
+
+        // A stopped search reproduces nothing, which would make the ranges look too narrow.
         if search.is_stopped {
             return sentences;
         }
-        sentences.extend([begins].into_iter().chain(duration));
+
+        let name = format!("f{} {}", index + 1, fault.fault.kind());
+        sentences.push(sentence(&name, "start at", starts));
+        if let Some(durations) = durations {
+            sentences.push(sentence(&name, "last", durations));
+        }
     }
-    let seeds = (1..=SEEDS).filter(|&other| {
-        let seed = best.seed.wrapping_add(other);
-        search.reproduces(ShrinkCandidate { seed, ..best.clone() })
-    });
-    let seeds = seeds.count();
+
+    let mut seeds = 0;
+    for offset in 1..=SEEDS {
+        let seed = best.seed.wrapping_add(offset);
+        seeds += u64::from(search.reproduces(ShrinkCandidate { seed, ..best.clone() }));
+    }
     if !search.is_stopped {
         sentences.push(format!("{seeds} of {SEEDS} other seeds fail with the same signature"));
     }
+
     sentences
 }
 
@@ -69,7 +78,9 @@ fn range(
         set(&mut candidate.scenario, time);
         search.reproduces(candidate)
     };
-    let (mut min, mut max) = (known, known);
+
+    let mut min = known;
+    let mut max = known;
     let mut step = known.div_ceil(MILLISECOND).next_power_of_two() * MILLISECOND;
     while step >= MILLISECOND {
         if min >= step && fails(min - step) {

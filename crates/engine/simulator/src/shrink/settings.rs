@@ -13,6 +13,7 @@ const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "budget"];
 /// time. Afterward, tries fixed latencies.
 pub(super) fn simplify(search: &mut Search<'_>) {
     search.pass = "options";
+
     let defaults = Scenario::default().to_json_document();
     for section in SECTIONS {
         let whole = |document: &mut Value| document[section] = defaults[section].clone();
@@ -23,14 +24,17 @@ pub(super) fn simplify(search: &mut Search<'_>) {
             attempt(search, |document| document[section][key] = value.clone());
         }
     }
+
     // A system-specific option has its default when it is absent.
     for (key, _) in search.best.candidate.scenario.system_options.clone().iter() {
         attempt(search, |document| {
             document["node"].as_object_mut().expect("[node] is a table").remove(key);
         });
     }
+
     let buggify = Scenario::default().cluster.buggify;
     search.attempt_change(|scenario| scenario.cluster.buggify = buggify);
+
     let steady = |scenario: &mut Scenario| {
         scenario.net.delay = Delay::Fixed(5 * MILLISECOND);
         scenario.disk.sync = Delay::Fixed(MILLISECOND);
@@ -49,6 +53,7 @@ fn attempt(search: &mut Search<'_>, change: impl FnOnce(&mut Value)) -> bool {
     if document == before {
         return false;
     }
+
     let name = &best.scenario.name;
     match parse_scenario(name, &document.to_string(), &[]) {
         Ok(scenario) => {

@@ -27,12 +27,14 @@ pub(super) fn truncate(search: &mut Search<'_>) {
         if end >= fails {
             return;
         }
+
         search.keeps_history = true;
         let is_shorter = search.attempt_change(|scenario| {
             scenario.limits.duration = end;
             scenario.faults.retain(|fault| fault.at < end);
         });
         search.keeps_history = false;
+
         if !is_shorter {
             passes = end;
         }
@@ -43,10 +45,12 @@ pub(super) fn truncate(search: &mut Search<'_>) {
 pub(super) fn shorten(search: &mut Search<'_>) {
     search.pass = "times";
     round(search);
+
     for fault in 0..search.best.candidate.scenario.faults.len() {
         let duration = search.best.candidate.scenario.faults[fault].duration;
         minimize(search, duration, |scenario, duration| scenario.faults[fault].duration = duration);
     }
+
     let mut starts = start_times(&search.best.candidate.scenario);
     if starts.len() > MAX_START_TIMES {
         starts.clear();
@@ -59,6 +63,7 @@ pub(super) fn shorten(search: &mut Search<'_>) {
             by /= 2;
         }
     }
+
     let fault_phase = search.best.candidate.scenario.limits.duration;
     let busy = start_times(&search.best.candidate.scenario).last().copied().unwrap_or(0);
     let idle = fault_phase.saturating_sub(busy);

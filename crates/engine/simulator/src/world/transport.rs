@@ -1,13 +1,13 @@
 //! The transport layer: the simulated network plus the connection state of each link.
 
 use squall_environment::network::{MessageInfo, MessageScope};
-use squall_environment::{KeyedRng, Network, RngStream, StreamKey};
-use squall_scenario::{FaultTarget, LinkOptions, MessageSelector, Scenario};
+use squall_environment::{KeyedRng, Network};
+use squall_scenario::{LinkOptions, MessageSelector, Scenario};
 use squall_system::{LinkContract, MessageKind, MessageName, MessageSummary, NodeId, NodeSet};
 use squall_trace::{FaultId, MessageId};
 
 use crate::erased::Message;
-use crate::links::resolve_links;
+use crate::links::resolve_named_links;
 
 /// A peer message in flight.
 pub(crate) struct Arrival {
@@ -184,14 +184,8 @@ fn network(
 ) -> Network {
     let mut network = Network::new(scenario.net, rng);
 
-    // `[[net.link]]` entries name their nodes, so the random stream doesn't affect the result.
-    let mut unused = rng.stream(StreamKey::Target(0));
     for LinkOptions { shape, kinds, quality: conditions, .. } in &scenario.links {
-        let named = |target, _: &mut RngStream| match target {
-            FaultTarget::Node(id) => Some(id),
-            _ => None,
-        };
-        let (links, _) = resolve_links(shape, all, named, &mut unused);
+        let (links, _) = resolve_named_links(shape, all, rng);
         network.set_permanent_conditions(&scope(Some(links), kinds, names), *conditions);
     }
     network
