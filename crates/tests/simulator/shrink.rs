@@ -133,7 +133,7 @@ fn wrong_signature_is_rejected() {
     let refused =
         shrink(&plan, "liveness/no-leader", u64::MAX, &mut squall_bugs::run, &mut |_| true);
     assert!(
-        refused.is_err_and(|now| now.contains('/')),
+        refused.is_err_and(|now| now.to_string().contains('/')),
         "the error should be the actual signature"
     );
 }

@@ -119,6 +119,18 @@ pub struct ShrinkResult {
     pub is_minimal: bool,
 }
 
+/// The error for a plan that doesn't fail in the way that [`shrink`] was told to preserve. It is
+/// displayed as the actual signature, or as the name of the verdict.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotReproduced {
+    /// The run fails with this other signature.
+    #[error("{0}")]
+    OtherFailure(String),
+    /// The run doesn't fail. Holds the name of its verdict.
+    #[error("{0}")]
+    NoFailure(&'static str),
+}
+
 /// Minimizes a plan that fails with `signature`.
 ///
 /// The search stops early once it has simulated `budget` events (see [`DEFAULT_BUDGET`]). The
@@ -127,15 +139,14 @@ pub struct ShrinkResult {
 ///
 /// # Errors
 ///
-/// If the plan doesn't fail with `signature`, returns its actual signature or the name of its
-/// verdict.
+/// Returns an error with the actual result if the plan doesn't fail with `signature`.
 pub fn shrink(
     plan: &Plan,
     signature: &str,
     budget: u64,
     run: &mut RunFn<'_>,
     on_progress: &mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
-) -> Result<ShrinkResult, String> {
+) -> Result<ShrinkResult, NotReproduced> {
     let plan = relaxed(plan, signature);
     let mut search = Search::new(&plan, signature, budget, run, on_progress)?;
     let before = search.best.size;
@@ -406,7 +417,7 @@ impl<'a> Search<'a> {
         budget: u64,
         run: &'a mut RunFn<'_>,
         on_progress: &'a mut dyn FnMut(&ShrinkProgress<'_>) -> bool,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, NotReproduced> {
         let mut whole = ShrinkCandidate::from_plan(plan);
         let constraints = ShrinkConstraints::new(plan, signature);
         constraints.remove_unrelated_assertions(&mut whole.scenario);
@@ -425,7 +436,8 @@ impl<'a> Search<'a> {
                 Some(found) if is_same_failure(signature, &found) => {
                     Ok(Reproduction::new(candidate, found, &plan, &report))
                 }
-                other => Err(other.unwrap_or_else(|| report.verdict.name().to_owned())),
+                Some(other) => Err(NotReproduced::OtherFailure(other)),
+                None => Err(NotReproduced::NoFailure(report.verdict.name())),
             }
         };
         let best = reproduce(short).or_else(|_| reproduce(whole))?;

@@ -160,7 +160,8 @@ pub(crate) fn shrink_and_save(
     if let Some(stop) = write_error {
         return Err(stop);
     }
-    let mut shrunk = shrunk.map_err(|now| not_reproduced_error(&failure.signature, &now))?;
+    let mut shrunk =
+        shrunk.map_err(|now| not_reproduced_error(&failure.signature, &now.to_string()))?;
     let is_subprocess =
         failure.plan.scenario.sut.as_ref().is_some_and(|name| name.starts_with(subprocess::PREFIX));
     if is_subprocess && signals.received() {
