@@ -739,7 +739,7 @@ impl Client {
         if self.is_idle() {
             self.schedule_next_op(world);
         } else {
-            // The operation in flight started earlier, so it doesn't count toward the new requirements.
+            // The operation in flight started earlier, so it meets no new requirement.
             self.operation().is_required = false;
         }
     }

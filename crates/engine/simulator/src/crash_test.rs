@@ -13,8 +13,8 @@
 //! | Effect | Crash points |
 //! |---|---|
 //! | disk operation | a power failure before, during and after it, with each outcome; a kill during it |
-//! | message | a power failure before and after it |
-//! | reply or timer | a power failure before it |
+//! | message or reply | a power failure before and after it |
+//! | timer | a power failure before it |
 //!
 //! # Equivalent crash points
 //!

@@ -218,7 +218,7 @@ impl Bounds {
         self.node_or_none(place, peer)
     }
 
-    /// Checks that the node IDs, log indexes and terms in a node's status are in range.
+    /// Checks that the node IDs and log indexes in a node's status are in range.
     #[inline]
     pub(crate) fn status(self, status: &NodeStatus) -> Checked {
         let place = "its status";

@@ -359,7 +359,7 @@ pub(in crate::cluster) fn disk_error_panic(Panic { place, message, .. }: Panic) 
     Halt { reason: HaltReason::DiskFailed, detail }
 }
 
-/// Returns `true` if an exit for this reason ends the run, because the node can't be simulated.
+/// Returns `true` if an exit for this reason ends the whole run.
 pub(in crate::cluster) fn ends_run(reason: HaltReason) -> bool {
     reason.is_loss_of_control() || reason == HaltReason::Unsupported
 }
