@@ -30,6 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let storage = MemStorage::new_with_conf_state(ConfState::from((1..=nodes, [])));
         cluster.push(RawNode::new(&Config::new(id), storage, &logger)?);
     }
+
     let mut messages = Vec::new();
     cluster[0].campaign()?;
     run_until_idle(&mut cluster, &mut messages)?;
@@ -37,6 +38,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         cluster[0].propose(Vec::new(), vec![7; 32])?;
         run_until_idle(&mut cluster, &mut messages)?;
     }
+
     // The leader also appends an empty entry when it is elected.
     assert!(cluster.iter().all(|node| node.raft.raft_log.applied == puts + 1));
     Ok(())
@@ -50,6 +52,7 @@ fn run_until_idle(cluster: &mut [Node], messages: &mut Vec<Message>) -> raft::Re
         if messages.is_empty() {
             return Ok(());
         }
+
         for message in messages.drain(..) {
             cluster[message.to as usize - 1].step(message)?;
         }
@@ -60,10 +63,12 @@ fn process_ready(node: &mut Node, messages: &mut Vec<Message>) -> raft::Result<(
     while node.has_ready() {
         let mut ready = node.ready();
         messages.extend(ready.take_messages());
+
         node.store().wl().append(ready.entries())?;
         if let Some(hard_state) = ready.hs() {
             node.store().wl().set_hardstate(hard_state.clone());
         }
+
         messages.extend(ready.take_persisted_messages());
         messages.extend(node.advance(ready).take_messages());
         node.advance_apply();

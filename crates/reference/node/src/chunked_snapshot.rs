@@ -102,6 +102,7 @@ impl ChunkAck {
         };
         let mut context = vec![kind];
         put_varint(&mut context, offset);
+
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgSnapStatus);
         message.index = position.index;
@@ -174,6 +175,7 @@ impl SnapshotSender {
             "acknowledged offset went from {} to {durable}",
             self.durable
         );
+
         while self.durable < durable {
             if self.window.is_empty() && !self.push_chunk(chunk_bytes) {
                 return;
@@ -183,13 +185,15 @@ impl SnapshotSender {
         }
     }
 
+    /// Serializes the next chunk into the window. Returns false if there is none left.
     fn push_chunk(&mut self, chunk_bytes: usize) -> bool {
         assert!(self.window.len() < WINDOW_CHUNKS, "the window is already full");
-        let is_written = !self.writer.is_finished();
-        if is_written {
-            self.window.push_back(self.writer.next_chunk(chunk_bytes).into());
+        if self.writer.is_finished() {
+            return false;
         }
-        is_written
+
+        self.window.push_back(self.writer.next_chunk(chunk_bytes).into());
+        true
     }
 
     /// Serializes new chunks until the limit on unacknowledged chunks is reached, and returns their
@@ -282,13 +286,16 @@ impl SnapshotReceiver {
         if header.offset < self.received || self.has_last_chunk {
             return Err(ChunkAck::Durable(self.durable));
         }
+
         self.received += data.len() as u64;
         self.has_last_chunk = header.is_last;
         self.state.push(&data);
+
         let mut files = self.file.append(data);
         if header.is_last {
             files.extend(self.file.seal());
         }
+
         let last = self.pending_writes.back().map(|(last, _)| *last);
         assert!(last < Some(token), "submission token {token} is not greater than {last:?}");
         self.pending_writes.push_back((token, self.received));
@@ -304,6 +311,7 @@ impl SnapshotReceiver {
         if first != token {
             return None;
         }
+
         self.pending_writes.pop_front();
         let expected = self.durable..=self.received;
         assert!(expected.contains(&durable), "durable offset {durable} is outside {expected:?}");
@@ -322,6 +330,7 @@ impl SnapshotReceiver {
         assert!(self.has_last_chunk, "installing a snapshot before its last chunk arrived");
         assert_eq!(self.durable, self.received, "installing a snapshot before it is durable");
         let SnapshotReceiver { snapshot, file, state, .. } = self;
+
         let received = ReplicatedState::from_reader(state);
         let received =
             received.map(|(conf_index, machine)| ReceivedSnapshot { file, conf_index, machine });

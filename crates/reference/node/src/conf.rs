@@ -29,14 +29,17 @@ impl MemberConfiguration {
     pub(crate) fn new(index: u64, state: ConfState) -> Self {
         let state = sort_members(state);
         let set = |ids: &[u64]| ids.iter().copied().collect::<NodeSet>();
-        let [voters, outgoing] = [set(&state.voters), set(&state.voters_outgoing)];
+        let voters = set(&state.voters);
+        let outgoing = set(&state.voters_outgoing);
         let learners = set(&state.learners);
+
         let named = state.voters.len();
         let found = voters.len();
         assert!(
             named == found,
             "entry {index} lists {named} voters, but only {found} are distinct"
         );
+
         MemberConfiguration { index, state, voters, outgoing, learners }
     }
 
@@ -45,6 +48,7 @@ impl MemberConfiguration {
         assert!(!voters.is_empty(), "the initial configuration has no voters");
         let both = voters.intersection(learners);
         assert!(both.is_empty(), "{both} are both initial voters and initial learners");
+
         let voters = voters.iter().collect();
         let learners = learners.iter().collect();
         MemberConfiguration::new(0, ConfState { voters, learners, ..ConfState::default() })
@@ -56,11 +60,13 @@ impl MemberConfiguration {
         assert!(!voters.is_empty(), "entry {index} removes every voter");
         let both = voters.union(outgoing).intersection(learners);
         assert!(both.is_empty(), "entry {index} makes {both} both voters and learners");
+
         // A joining node that replays the log from the start may not know the previous
         // configuration.
         if old.is_empty() {
             return;
         }
+
         let was = old.voters;
         let joint = self.is_joint();
         assert!(
@@ -71,6 +77,7 @@ impl MemberConfiguration {
             !joint || !old.is_joint(),
             "entry {index} enters a joint configuration from another one"
         );
+
         let is_kept = !old.is_joint() || voters == was;
         assert!(
             is_kept,
@@ -112,9 +119,11 @@ impl MemberConfiguration {
             }
             named.insert(id);
         }
+
         if changes.is_empty() {
             return Err(Refusal::InvalidChange);
         }
+
         let MemberConfiguration { voters, outgoing, learners, .. } = *self;
         ClusterConfig { voters, outgoing, learners }.with_changes(changes).map(drop)
     }
@@ -133,6 +142,7 @@ pub(crate) fn conf_change(changes: &[ConfChange], transition: ConfTransition) ->
         ConfTransition::Auto => ConfChangeTransition::Auto,
         ConfTransition::Joint => ConfChangeTransition::Implicit,
     });
+
     for change in changes {
         result.changes.push(match *change {
             ConfChange::AddVoter(id) => single(ConfChangeType::AddNode, id),

@@ -14,6 +14,9 @@ const RAFTEXAMPLE: &str = "raftexample";
 /// A low estimate of the size of an entry in the write-ahead log.
 const MIN_ENTRY_BYTES: u64 = 32;
 
+/// The lower limit of `inflight-appends-max` when `ready-on-tick` is set.
+const MIN_INFLIGHT_ON_TICK: u32 = 8;
+
 /// Byte limits at or above this value are treated as unlimited.
 pub(crate) const UNLIMITED: u64 = MAX_INT_OPTION;
 
@@ -141,6 +144,7 @@ impl Config {
         let mut config = settings.options::<Config>().with_portable(settings.portable);
         config.read_retry_ticks = config.heartbeat_ticks.max(2);
         config.leases = settings.read_mode == ReadMode::Lease;
+
         if settings.profile.as_deref() == Some(RAFTEXAMPLE) {
             config.forward = true;
             config.semantics = Config::raftexample().semantics;
@@ -205,6 +209,7 @@ impl Config {
         let mut portable = self.portable();
         overrides.apply(&mut portable);
         let mut config = self.with_portable(portable);
+
         overrides.apply(&mut config);
         if let Some(OptionValue::Int(bits)) = overrides.get(ConfigOverrides::MEMBERS_KEY) {
             config.forced_members = NodeSet::from_bits(bits);
@@ -216,7 +221,8 @@ impl Config {
     pub(crate) fn raft_config(&self, id: u64, applied: u64) -> raft::Config {
         assert!(self.tick > 0, "`tick` must be positive");
         assert!(self.read_retry_ticks > 0, "`read_retry_ticks` must be positive");
-        let inflight_min = if self.ready_on_tick { 8 } else { 1 };
+
+        let inflight_min = if self.ready_on_tick { MIN_INFLIGHT_ON_TICK } else { 1 };
         raft::Config {
             id,
             election_tick: self.election_ticks as usize,

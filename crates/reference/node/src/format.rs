@@ -31,8 +31,12 @@ pub(crate) fn detect_format(data: &[u8]) -> u64 {
 /// Converts `data` from either format to format 2. Returns `None` if the checksum is wrong.
 pub(crate) fn convert_to_current(data: &Bytes) -> Option<Bytes> {
     let Some(rest) = data.strip_prefix(&FORMAT_1_PREFIX) else { return Some(data.clone()) };
+
     let (sum, rest) = rest.split_first_chunk()?;
-    (crc32fast::hash(rest) == u32::from_le_bytes(*sum)).then(|| data.slice_ref(rest))
+    if crc32fast::hash(rest) != u32::from_le_bytes(*sum) {
+        return None;
+    }
+    Some(data.slice_ref(rest))
 }
 
 /// Decodes an entry's payload in either format.

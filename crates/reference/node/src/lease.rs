@@ -60,6 +60,7 @@ impl Lease {
         if !attempt.as_leader || attempt.number <= self.revoked_through {
             return;
         }
+
         if !self.is_held || attempt.term > self.term {
             self.is_held = true;
             self.term = attempt.term;

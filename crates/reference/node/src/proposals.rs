@@ -68,6 +68,7 @@ impl PendingProposals {
             (id.origin, id.nonce) == own,
             "{id:?} does not belong to this incarnation, {own:?}"
         );
+
         // Deadlines must be in order, because `take_expired` only checks the first.
         if let Some((&last, waiting)) = self.waiting.last_key_value() {
             let counter = id.counter;
@@ -78,6 +79,7 @@ impl PendingProposals {
                 "deadline {deadline} is earlier than the previous deadline {until}"
             );
         }
+
         self.waiting.insert(id.counter, Waiting { request, deadline });
         if index > 0 {
             self.appended.insert((index, id.counter));

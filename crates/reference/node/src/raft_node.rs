@@ -44,6 +44,18 @@ const UNCOMMITTED_BYTES: &str = "bytes of uncommitted proposals";
 /// The node's only timer.
 const TICK: Timer = Timer("tick");
 
+/// The number of election timeouts after which a read fails.
+const READ_TIMEOUTS: u64 = 4;
+
+/// The number of election timeouts after which the outcome of a proposal is reported as unknown.
+const PROPOSAL_TIMEOUTS: u64 = 20;
+
+/// The number of election timeouts after which a leadership transfer fails.
+const TRANSFER_TIMEOUTS: u64 = 2;
+
+/// The number of election timeouts for which a node stays in [`Lifecycle::Leaving`].
+const LEAVING_TIMEOUTS: u64 = 20;
+
 /// Whether a node is running normally, leaving the cluster, or halted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lifecycle {
@@ -212,6 +224,7 @@ impl System for RaftNode {
         if self.config.ready_on_tick && self.flushed_at == self.ticks {
             return;
         }
+
         self.flushed_at = self.ticks;
         if self.lifecycle != Lifecycle::Halted {
             self.process_ready(now, effects);
@@ -289,11 +302,13 @@ impl RaftNode {
         if !self.is_leader() {
             return 0;
         }
+
         let log = &self.raw.raft.raft_log;
         let term = self.raw.raft.term;
         let open = (log.committed + 1..=log.last_index()).rev();
         let entries = open.map_while(|index| self.raw.store().entry_at(index));
         let own = entries.take_while(|entry| entry.term == term);
+
         // Empty entries, such as a new leader's no-op, are exempt from the limit.
         let sizes = own.map(|entry| entry.data.len() as u64).filter(|&bytes| bytes > 0);
         let (all, oldest) = sizes.fold((0, 0), |(sum, _), bytes| (sum + bytes, bytes));
@@ -334,6 +349,7 @@ impl RaftNode {
         if self.halt_if_entries_lost(&message, effects) {
             return;
         }
+
         let leader_heard = self.leader_heard;
         let now = self.ticks;
         assert!(
@@ -352,6 +368,7 @@ impl RaftNode {
             // check, but it forgets the leader on restart and when it sees a higher term.
             return;
         }
+
         self.report_later_term(&message);
         // The library only rejects messages meant for another configuration.
         let _ = self.raw.step(*message);
@@ -374,6 +391,7 @@ impl RaftNode {
         if message.term >= raft.term || self.config.semantics.unguarded_terms {
             return;
         }
+
         let is_stuck = if message.get_msg_type() == MessageType::MsgRequestVote {
             raft.raft_log.is_up_to_date(message.index, message.log_term)
                 && !(raft.promotable() && self.conf.is_voter(message.from))
@@ -385,6 +403,7 @@ impl RaftNode {
         } else {
             message::is_from_leader(message) && !raft.pre_vote && !raft.check_quorum
         };
+
         if is_stuck {
             // Send an empty append response, as the library does when it reports a later term.
             let from = self.id;
@@ -408,16 +427,20 @@ impl RaftNode {
     /// Advances the Raft clock by one tick and handles timeouts and retries.
     fn tick(&mut self, now: Nanos, effects: &Effects) {
         assert!(self.lifecycle != Lifecycle::Halted, "ticking a halted node");
+
         self.ticks += 1;
         self.election_timeout.before_tick(&mut self.raw.raft);
         self.raw.tick();
         self.observe(effects);
+
+        // Applying a deferred membership change can remove this node, which may halt it.
         if self.ticks.is_multiple_of(self.config.apply_every_ticks.max(1)) {
             self.apply_deferred(now, effects);
         }
         if self.lifecycle == Lifecycle::Halted {
             return;
         }
+
         if let Lifecycle::Leaving { step_down_at, halt_at } = self.lifecycle {
             self.leave(step_down_at, halt_at, effects);
             // A snapshot that arrived before the leader was known may add this node back.
@@ -426,6 +449,7 @@ impl RaftNode {
             }
             return;
         }
+
         self.log_forced_members();
         self.retry_reads(now);
         self.expire_requests(effects);
@@ -440,12 +464,16 @@ impl RaftNode {
         self.reads.take_expired(self.ticks, |request| {
             effects.reply(request, Reply::Failed(Refusal::ReadTimeout));
         });
+
         let late = |request| {
             effects.reply(request, Reply::Unknown("timed out waiting for the entry to be applied"))
         };
         self.proposals.take_expired(self.ticks, late);
-        if self.ticks >= self.joint_deadline {
-            self.joint_request.take().into_iter().for_each(late);
+
+        if self.ticks >= self.joint_deadline
+            && let Some(request) = self.joint_request.take()
+        {
+            late(request);
         }
     }
 
@@ -456,7 +484,7 @@ impl RaftNode {
                 let pending = PendingRead {
                     request: id,
                     key,
-                    deadline: self.tick_after_election_timeouts(4),
+                    deadline: self.tick_after_election_timeouts(READ_TIMEOUTS),
                 };
                 self.read(now, pending, read, effects);
                 Ok(())
@@ -479,6 +507,7 @@ impl RaftNode {
         if let Err(refusal) = result {
             effects.reply(id, Reply::Failed(refusal));
         }
+
         self.observe(effects);
         self.serve_reads(effects);
     }
@@ -497,6 +526,7 @@ impl RaftNode {
         if self.proposals.is_full() {
             return Err(Refusal::Overloaded);
         }
+
         let data = format::convert_to_format(self.config.format, command.encode());
         let len = data.len() as u64;
         debug_assert!(
@@ -508,6 +538,7 @@ impl RaftNode {
             Err(Error::ProposalDropped) => return Err(self.drop_reason(len)),
             Err(_) => return Err(Refusal::Dropped),
         }
+
         effects.emit(RaftEvent::Proposed { request, forwarded: !is_leader });
         if self.acks_on_propose(&command.action) {
             effects.reply(request, ok(Response::Output(Output::Done), 0));
@@ -554,7 +585,7 @@ impl RaftNode {
     }
 
     fn proposal_deadline(&self) -> u64 {
-        self.tick_after_election_timeouts(20)
+        self.tick_after_election_timeouts(PROPOSAL_TIMEOUTS)
     }
 
     fn read(&mut self, now: Nanos, read: PendingRead, mode: ReadMode, effects: &Effects) {
@@ -563,6 +594,7 @@ impl RaftNode {
             && raft.state == StateRole::Leader
             && raft.commit_to_current_term()
             && self.lease.is_valid(now, raft.term);
+
         if mode == ReadMode::Local {
             self.reads.confirm_immediately(read, 0, ReadPath::Local);
         } else if by_lease {
@@ -619,6 +651,7 @@ impl RaftNode {
         if !self.can_confirm_reads() {
             return;
         }
+
         let next = self.ticks + u64::from(self.config.read_retry_ticks);
         let attempt_info = (now, self.raw.raft.term, self.is_leader());
         while let Some(context) = self.reads.retry(self.ticks, next, attempt_info) {
@@ -640,6 +673,7 @@ impl RaftNode {
             return Err(Refusal::ChangePending);
         }
         self.conf.validate_changes(changes)?;
+
         let id = self.proposals.next_id();
         let context = self.change_context(id);
         debug_assert!(
@@ -650,6 +684,7 @@ impl RaftNode {
         if self.raw.propose_conf_change(context.encode(), change).is_err() {
             return Err(Refusal::Dropped);
         }
+
         effects.emit(RaftEvent::Proposed { request, forwarded: false });
         let index = self.raw.raft.raft_log.last_index();
         let pending = self.raw.raft.pending_conf_index;
@@ -700,8 +735,9 @@ impl RaftNode {
             effects.reply(request, ok(Response::Changed, 0));
             return Ok(());
         }
+
         let term = self.raw.raft.term;
-        let deadline = self.tick_after_election_timeouts(2);
+        let deadline = self.tick_after_election_timeouts(TRANSFER_TIMEOUTS);
         self.transfer = Some(Transfer { request, to, term, deadline });
         self.lease.disable_for_term(term);
         effects.emit(RaftEvent::Transfer { to });
@@ -713,9 +749,13 @@ impl RaftNode {
     /// most up to date. Returns `None` if there is none or if this node is not the leader.
     #[must_use]
     pub fn best_transfer_target(&self, candidates: NodeSet) -> Option<NodeId> {
+        if !self.is_leader() {
+            return None;
+        }
+
         let others = self.conf.voters.intersection(candidates).iter().filter(|&id| id != self.id);
         let matched = |id: &NodeId| self.raw.raft.prs().get(*id).map(|progress| progress.matched);
-        others.max_by_key(matched).filter(|_| self.is_leader())
+        others.max_by_key(matched)
     }
 
     /// Replies to the pending leadership transfer if it has succeeded, failed or timed out.
@@ -724,12 +764,14 @@ impl RaftNode {
         let raft = &self.raw.raft;
         let Some(moved) = transfer.outcome(raft.term, raft.leader_id, self.ticks) else { return };
         self.transfer = None;
+
         let id = self.id;
         let to = transfer.to;
         assert!(
             !moved || !self.is_leader(),
             "n{id} is still the leader after transferring leadership to n{to}"
         );
+
         effects.emit(RaftEvent::TransferEnded { to: transfer.to, moved });
         let failed = Reply::Failed(Refusal::TransferFailed);
         effects.reply(transfer.request, if moved { ok(Response::Changed, 0) } else { failed });
@@ -748,10 +790,11 @@ impl RaftNode {
         {
             return;
         }
+
         self.abort_pending_requests(effects);
         if self.is_leader() || self.ticks == 0 {
             let step_down_at = self.tick_after_election_timeouts(1);
-            let halt_at = self.tick_after_election_timeouts(20);
+            let halt_at = self.tick_after_election_timeouts(LEAVING_TIMEOUTS);
             self.lifecycle = Lifecycle::Leaving { step_down_at, halt_at };
         } else {
             let detail = format!("removed by entry {}", self.conf.index);
@@ -766,6 +809,7 @@ impl RaftNode {
             "still running at tick {}, but should have halted at {halt_at}",
             self.ticks
         );
+
         if self.ticks >= halt_at {
             let detail = format!("removed by entry {}", self.conf.index);
             self.halt(HaltReason::Removed, detail, effects);
@@ -786,17 +830,19 @@ impl RaftNode {
         let is_lost = message.get_msg_type() == MessageType::MsgHeartbeat
             && message.term >= self.raw.raft.term
             && message.commit > last;
-        if is_lost {
-            let leader = message.from;
-            let commit = message.commit;
-            let detail = format!(
-                "the log ends at index {last}, but this node acknowledged index {commit} to \
-                     n{leader}: {ENTRIES_LOST}"
-            );
-            self.abort_pending_requests(effects);
-            self.halt(HaltReason::Inconsistent, detail, effects);
+        if !is_lost {
+            return false;
         }
-        is_lost
+
+        let leader = message.from;
+        let commit = message.commit;
+        let detail = format!(
+            "the log ends at index {last}, but this node acknowledged index {commit} to \
+             n{leader}: {ENTRIES_LOST}"
+        );
+        self.abort_pending_requests(effects);
+        self.halt(HaltReason::Inconsistent, detail, effects);
+        true
     }
 
     fn halt(&mut self, reason: HaltReason, detail: String, effects: &Effects) {
@@ -809,13 +855,18 @@ impl RaftNode {
     fn abort_pending_requests(&mut self, effects: &Effects) {
         let unknown = |request| effects.reply(request, Reply::Unknown("the node is shutting down"));
         self.proposals.take_all(unknown);
-        self.joint_request.take().into_iter().for_each(unknown);
+        if let Some(request) = self.joint_request.take() {
+            unknown(request);
+        }
+
         let refused = |request| effects.reply(request, Reply::Failed(Refusal::Stopping));
         self.reads.take_expired(u64::MAX, refused);
+
         if let Some(transfer) = self.transfer.take() {
             effects.emit(RaftEvent::TransferEnded { to: transfer.to, moved: false });
             effects.reply(transfer.request, Reply::Failed(Refusal::TransferFailed));
         }
+
         assert!(!self.reads.has_unbatched_reads(), "a read is still pending after shutdown");
     }
 }
@@ -838,7 +889,9 @@ pub(crate) fn boot(
     }
     assert!((1..=NodeSet::MAX).contains(&boot.id), "node ID {} is out of range", boot.id);
     assert!(recovered.has_no_state || !recovered.is_blank, "recovered state without a WAL");
-    if let (true, StartMode::Bootstrap { voters, learners }) = (recovered.has_no_state, boot.start)
+
+    if recovered.has_no_state
+        && let StartMode::Bootstrap { voters, learners } = boot.start
     {
         let members = voters.union(learners);
         assert!(
@@ -848,6 +901,7 @@ pub(crate) fn boot(
         );
         store.bootstrap(MemberConfiguration::initial(voters, learners).state);
     }
+
     let mut machine = ReplicatedState::with_state_machine(custom, config.sessions_max);
     let late_snapshot = config.semantics.restore_last.then(|| recovered.snapshot.clone());
     let (conf_index, applied) = restore(&mut machine, &mut recovered.snapshot)?;
@@ -855,20 +909,26 @@ pub(crate) fn boot(
     report_recovered(&store, &recovered, &machine, applied, effects)?;
 
     let reported = ReportedState {
+        // No term is `u64::MAX`, so the first role is always reported.
         role: (Role::Follower, u64::MAX, 0),
         vote: (store.hard_state().term, store.hard_state().vote),
         commit: store.hard_state().commit,
         last_index: store.last_index(),
     };
+
     let logger = squall_kit::logger();
     let raw = RawNode::new(&config.raft_config(boot.id, applied), store, &logger)
         .map_err(|error| Halt::library_error(&error))?;
+
+    // The nonce tells this incarnation's proposals and read index requests from those of earlier
+    // ones, whose counters started at the same values.
     let mut random = boot.random;
     let nonce = random.next_u64();
     let election_timeout = ElectionTimeout::new(random, config.election_ticks);
     if !conf.is_empty() {
         effects.emit(conf.to_event());
     }
+
     let mut node = RaftNode {
         id: boot.id,
         config: *config,
@@ -899,6 +959,7 @@ pub(crate) fn boot(
         chunked: ChunkedSnapshots::default(),
         unreachable: NodeSet::EMPTY,
     };
+
     effects.set_timer(TICK, config.tick, true);
     node.process_ready(boot.now, effects);
     node.force_members();
@@ -919,6 +980,7 @@ fn restore(
     let Some(snapshot) = snapshot else {
         return Ok((0, 0));
     };
+
     let state = format::convert_to_current(&std::mem::take(&mut snapshot.data));
     match state.and_then(|state| machine.restore_owned(state.into())) {
         Some(conf_index) => Ok((conf_index, snapshot.index)),
@@ -941,7 +1003,9 @@ fn report_recovered(
     if recovered.truncated_bytes > 0 {
         effects.emit(RaftEvent::TornTail { bytes: recovered.truncated_bytes });
     }
-    let [first_index, last_index] = [store.first_index(), store.last_index()];
+
+    let first_index = store.first_index();
+    let last_index = store.last_index();
     let hard_state = store.hard_state();
     if hard_state.commit < applied || hard_state.commit > last_index {
         let detail = format!(
@@ -950,6 +1014,7 @@ fn report_recovered(
         );
         return Err(Halt { reason: HaltReason::Inconsistent, detail });
     }
+
     effects.emit(RaftEvent::Recovered {
         term: Some(hard_state.term),
         vote: hard_state.vote,
@@ -991,6 +1056,7 @@ impl Transfer {
             "the transfer started in term {}, but the current term is {term}",
             self.term
         );
+
         if term > self.term && leader != 0 {
             Some(leader == self.to)
         } else {
@@ -1023,6 +1089,7 @@ impl ElectionTimeout {
         if raft.randomized_election_timeout() == self.timeout {
             return;
         }
+
         let ticks = self.election_ticks + self.random.below(self.election_ticks);
         let shortest = self.election_ticks;
         assert!(
@@ -1030,6 +1097,7 @@ impl ElectionTimeout {
             "timeout of {ticks} ticks is outside {shortest}..{}",
             2 * shortest
         );
+
         self.timeout = usize::try_from(ticks).expect("timeout fits in usize");
         raft.set_randomized_election_timeout(self.timeout);
     }

@@ -118,6 +118,7 @@ impl PendingReads {
     ) -> Vec<u8> {
         let reads = std::mem::take(&mut self.fresh);
         assert!(!reads.is_empty(), "starting a round with no reads");
+
         let attempt = self.attempt(at, term, is_leader);
         self.rounds.push_back(Round { reads, attempts: vec![attempt], retry });
         self.assert_rounds();
@@ -134,6 +135,7 @@ impl PendingReads {
     ) -> Option<Vec<u8>> {
         assert!(next > tick, "the next retry at tick {next} is not in the future");
         let position = self.rounds.iter().position(|round| round.retry <= tick)?;
+
         let attempt = self.attempt(at, term, is_leader);
         let round = &mut self.rounds[position];
         round.retry = next;
@@ -144,11 +146,16 @@ impl PendingReads {
     /// Records the read index that the Raft library returned for the request identified by
     /// `context`. Returns that request, or `None` if the context is unknown.
     pub(crate) fn confirm(&mut self, context: &[u8], index: u64) -> Option<ReadAttempt> {
-        let (_, number) = parse_context(context).filter(|(start, _)| *start == self.prefix)?;
+        let (prefix, number) = parse_context(context)?;
+        if prefix != self.prefix {
+            return None;
+        }
+
         let is_match = |attempt: &ReadAttempt| attempt.number == number;
         let position = self.rounds.iter().position(|round| round.attempts.iter().any(is_match))?;
         let round = self.rounds.remove(position)?;
         let attempt = round.attempts.into_iter().find(is_match)?;
+
         let path =
             if attempt.as_leader { ReadPath::ReadIndex } else { ReadPath::FollowerReadIndex };
         self.confirmed.push_back(ConfirmedReads { index, path, reads: round.reads });
@@ -166,6 +173,7 @@ impl PendingReads {
         if self.confirmed.front()?.index > applied {
             return None;
         }
+
         let ConfirmedReads { index, path, reads } = self.confirmed.pop_front()?;
         assert!(!reads.is_empty(), "confirmed batch at index {index} has no reads");
         Some((path, reads))
@@ -181,9 +189,11 @@ impl PendingReads {
             }
             waits
         };
+
         self.confirmed.iter_mut().for_each(|confirmed| confirmed.reads.retain(&mut keep));
         self.rounds.iter_mut().for_each(|round| round.reads.retain(&mut keep));
         self.fresh.retain(&mut keep);
+
         self.confirmed.retain(|confirmed| !confirmed.reads.is_empty());
         self.rounds.retain(|round| !round.reads.is_empty());
     }
@@ -234,6 +244,7 @@ impl ReadIndexFilter {
         if term != self.term {
             *self = ReadIndexFilter { term, newest: BTreeMap::new() };
         }
+
         // Other implementations may use a different context format.
         let Some((start, number)) = parse_context(context) else { return true };
         let newest = self.newest.entry(start.to_vec()).or_default();

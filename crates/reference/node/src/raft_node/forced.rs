@@ -34,6 +34,7 @@ impl RaftNode {
             return;
         }
         self.override_quorum(self.config.forced_members);
+
         let last_index = self.raw.raft.raft_log.last_index();
         let mut unapplied =
             (self.applied + 1..=last_index).map(|index| self.raw.store().entry_at(index));
@@ -60,10 +61,15 @@ impl RaftNode {
         let logger = squall_kit::logger();
         let mut scratch = raft::Raft::new(&raft::Config::new(self.id), storage, &logger)
             .expect("the applied configuration is valid");
-        for step in context.iter().filter(|_| self.conf.is_empty()).flat_map(ChangeContext::steps) {
-            scratch
-                .apply_conf_change(&step)
-                .expect("adding members to an empty configuration is valid");
+
+        if self.conf.is_empty()
+            && let Some(context) = context
+        {
+            for step in context.steps() {
+                scratch
+                    .apply_conf_change(&step)
+                    .expect("adding members to an empty configuration is valid");
+            }
         }
         scratch.apply_conf_change(change).ok()
     }
@@ -76,6 +82,7 @@ impl RaftNode {
             return;
         }
         let Some(change) = self.next_forced_change() else { return };
+
         let voters = self.conf.voters;
         let learners = self.conf.learners;
         let context = ChangeContext { id: self.proposals.next_id(), voters, learners };
@@ -85,6 +92,7 @@ impl RaftNode {
         entry.set_entry_type(EntryType::EntryConfChangeV2);
         entry.data = change.write_to_bytes().expect("a change can be encoded").into();
         entry.context = context.encode().into();
+
         let raft = &mut self.raw.raft;
         // If the leader has too many uncommitted bytes, the next tick tries again.
         if raft.append_entry(&mut [entry]) {
@@ -100,6 +108,7 @@ impl RaftNode {
             // An empty change leaves the joint configuration.
             return Some(ConfChangeV2::default());
         }
+
         let step =
             steps_to(self.config.forced_members, self.conf.voters, self.conf.learners).next()?;
         Some(conf_change(&[step], ConfTransition::Auto))
@@ -112,6 +121,7 @@ impl RaftNode {
             let left = self.raw.apply_conf_change(&ConfChangeV2::default());
             state = left.expect("a joint configuration can be left");
         }
+
         let set = |ids: &[NodeId]| ids.iter().copied().collect::<NodeSet>();
         for step in steps_to(forced, set(&state.voters), set(&state.learners)) {
             let change = conf_change(&[step], ConfTransition::Auto);

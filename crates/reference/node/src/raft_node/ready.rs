@@ -57,10 +57,13 @@ impl RaftNode {
             }
             self.serve_reads(effects);
         }
+
+        // The copy was only for the snapshots that the library sent in this flush.
         self.chunked.offered = None;
         if self.lifecycle == Lifecycle::Halted {
             return;
         }
+
         if !effects.is_empty() {
             self.assert_consistent();
         }
@@ -85,6 +88,7 @@ impl RaftNode {
         let messages = std::mem::take(&mut self.raw.raft.msgs);
         self.send(messages, effects);
         assert!(self.raw.raft.msgs.is_empty(), "sending messages produced more messages");
+
         // This call is also where a new leader automatically leaves a joint configuration.
         self.raw.advance_apply_to(self.applied);
     }
@@ -106,6 +110,7 @@ impl RaftNode {
             self.report_entries(ready.entries(), effects);
             self.report_commit(effects);
         }
+
         let until = |index| self.config.semantics.read.required_applied_index(index);
         for read in ready.take_read_states() {
             if let Some(attempt) = self.reads.confirm(&read.request_ctx, until(read.index)) {
@@ -119,6 +124,7 @@ impl RaftNode {
     fn save_and_send(&mut self, mut ready: Ready, effects: &Effects) {
         self.begin_ready(&mut ready, effects);
         self.save_commit_of_change(ready.committed_entries());
+
         let mut messages = ready.take_messages();
         let early = messages.len();
         assert!(
@@ -129,6 +135,7 @@ impl RaftNode {
         if self.raw.store().hard_state().term == self.raw.raft.term {
             self.send(std::mem::take(&mut messages), effects);
         }
+
         let mut committed = ready.take_committed_entries();
         let is_exclusive = committed.is_empty() || ready.snapshot().is_empty();
         assert!(
@@ -142,20 +149,24 @@ impl RaftNode {
         if !has_conf_change(&committed) {
             self.deliver(std::mem::take(&mut committed), effects);
         }
+
         self.save(&mut ready, effects);
         if self.lifecycle == Lifecycle::Halted {
             return;
         }
         self.assert_saved();
+
         self.release_held(!ready.snapshot().is_empty() || ready.must_sync(), effects);
         self.send(messages, effects);
         self.send(ready.take_persisted_messages(), effects);
+
         let mut light = self.raw.advance_append(ready);
         if light.commit_index().is_some() {
             let hard_state = self.raw.raft.hard_state();
             self.raw.mut_store().save(Vec::new(), Some(&hard_state), false);
             self.save_commit_of_change(light.committed_entries());
         }
+
         self.observe(effects);
         self.report_commit(effects);
         self.send(light.take_messages(), effects);
@@ -176,7 +187,9 @@ impl RaftNode {
             is_saved,
             "about to acknowledge term and vote {now:?}, but the store has {saved:?}"
         );
-        let [last, end] = [raft.raft_log.last_index(), store.last_index()];
+
+        let last = raft.raft_log.last_index();
+        let end = store.last_index();
         assert!(last == end, "about to acknowledge entry {last}, but the saved log ends at {end}");
     }
 
@@ -186,13 +199,18 @@ impl RaftNode {
     /// A removed member halts as soon as it learns of the commit. If this node then crashed and
     /// forgot the commit, it would wait forever for that member's vote.
     fn save_commit_of_change(&mut self, committed: &[Entry]) {
-        let Some(last) = committed.last().filter(|_| has_conf_change(committed)) else { return };
+        if !has_conf_change(committed) {
+            return;
+        }
+        let Some(last) = committed.last() else { return };
+
         let commit = self.raw.raft.raft_log.committed;
         assert!(
             last.index <= commit,
             "about to apply entry {}, but the commit index is {commit}",
             last.index
         );
+
         let mut hard_state = self.raw.raft.hard_state();
         // The library's commit index may cover entries that are not saved yet.
         hard_state.commit = last.index.max(self.raw.store().hard_state().commit);
@@ -218,6 +236,7 @@ impl RaftNode {
                  sync"
             );
         }
+
         if ready.snapshot().is_empty() {
             if !entries.is_empty() || hard_state.is_some() {
                 self.raw.mut_store().save(entries, hard_state.as_ref(), must_sync);
@@ -229,6 +248,7 @@ impl RaftNode {
             };
             self.report_entries(&entries, effects);
             self.report_commit(effects);
+
             let store = self.raw.mut_store();
             let is_large = temp_file.is_some();
             let cleanup_from =
@@ -237,6 +257,7 @@ impl RaftNode {
                 effects.submit_effects_since(cleanup_from, self.next_background_token());
             }
         }
+
         if must_sync {
             effects.emit(self.persisted_event());
         }
@@ -268,10 +289,11 @@ impl RaftNode {
             // When batching, the library can add entries to an empty append whose previous index
             // doesn't match them. Drop such messages; to Raft, that is ordinary message loss.
             messages.retain(|message| {
-                let first = message.entries.first().filter(|_| message::is_from_leader(message));
-                first.is_none_or(|entry| entry.index == message.index + 1)
+                let Some(first) = message.entries.first() else { return true };
+                !message::is_from_leader(message) || first.index == message.index + 1
             });
         }
+
         messages.sort_by_key(|message| message.to);
         for message in messages.drain(..).map(Box::new) {
             let to = message.to;
@@ -280,6 +302,7 @@ impl RaftNode {
                 "n{} is sending a message to the invalid recipient n{to}",
                 self.id
             );
+
             if message.get_msg_type() == MessageType::MsgSnapshot
                 && let Some(state) = self.chunked.offered.clone()
             {
@@ -331,6 +354,7 @@ impl RaftNode {
         assert!(ready.snapshot().is_empty(), "snapshots must be saved synchronously");
         let number = ready.number();
         self.begin_ready(&mut ready, effects);
+
         // A leader's messages only depend on its vote, which was durable before it was elected.
         let messages = ready.take_messages();
         assert!(
@@ -340,6 +364,7 @@ impl RaftNode {
         self.send(messages, effects);
         let committed = ready.take_committed_entries();
         self.deliver(committed, effects);
+
         let entries = ready.take_entries();
         let hard_state = ready.hs().cloned();
         let from = effects.len();
@@ -349,14 +374,19 @@ impl RaftNode {
         }
         let is_submitted = effects.submit_effects_since(from, number);
         self.assert_saved();
+
         let pending = PendingReady {
             number,
             is_submitted,
             messages: ready.take_persisted_messages(),
             event: ready.must_sync().then(|| self.persisted_event()),
         };
+
         self.raw.advance_append_async(ready);
         self.raw.advance_apply_to(self.applied);
+
+        // A `Ready` without writes gets no completion from the host. If no earlier write is in
+        // flight either, nothing else would release its messages.
         let is_durable = !is_submitted && self.pending_readies.is_empty();
         self.pending_readies.push(pending);
         if is_durable {
@@ -370,9 +400,12 @@ impl RaftNode {
         let mut last = None;
         while let Some(pending) = self.pending_readies.pop_completed(number) {
             last = Some(pending.number);
-            pending.event.into_iter().for_each(|event| effects.emit(event));
+            if let Some(event) = pending.event {
+                effects.emit(event);
+            }
             self.send(pending.messages, effects);
         }
+
         if let Some(last) = last {
             self.raw.on_persist_ready(last);
             self.observe(effects);
@@ -388,8 +421,9 @@ impl RaftNode {
     /// `Persisted` events are then dropped.
     fn release_held(&mut self, is_reported: bool, effects: &Effects) {
         while let Some(pending) = self.pending_readies.pop_completed(u64::MAX) {
-            let event = pending.event.filter(|_| !is_reported);
-            event.into_iter().for_each(|event| effects.emit(event));
+            if !is_reported && let Some(event) = pending.event {
+                effects.emit(event);
+            }
             self.send(pending.messages, effects);
         }
     }
@@ -412,6 +446,7 @@ impl RaftNode {
             "got entry {} to apply, but the saved log ends at {saved}",
             last.index
         );
+
         if self.config.semantics.acknowledge == AckMode::Committed {
             self.acknowledge(&entries, effects);
         }
@@ -433,12 +468,14 @@ impl RaftNode {
         if changes_members {
             self.process_ready(now, effects);
         }
+
         if !self.deferred_entries.is_empty() && self.lifecycle != Lifecycle::Halted {
             let entries = std::mem::take(&mut self.deferred_entries);
             self.apply(entries, effects);
             self.raw.advance_apply_to(self.applied);
             self.serve_reads(effects);
         }
+
         if changes_members {
             self.process_ready(now, effects);
         }
@@ -468,20 +505,27 @@ impl RaftNode {
             );
             self.applied = index;
             self.applied_bytes += entry_bytes(&entry);
+
             let now = self.raw.raft.term;
             let term = entry.term;
             assert!(term <= now, "applying entry {index} of term {term} in the earlier term {now}");
+
             let skip = self.config.semantics.skip_empty && entry.data.is_empty();
             let is_command = skip || entry.get_entry_type() == EntryType::EntryNormal;
             let command = if is_command { self.command(&entry) } else { None };
             let reply = command.as_ref().map(|command| self.machine.apply(index, command));
             let digest = self.machine.digest();
             effects.emit(RaftEvent::Apply { index, term: Some(entry.term), digest: Some(digest) });
+
             let context = if is_command { None } else { ChangeContext::decode(&entry.context) };
-            let id = command.as_ref().map(|command| command.id).or(context.map(|c| c.id));
+            let id = match &command {
+                Some(command) => Some(command.id),
+                None => context.map(|context| context.id),
+            };
             let request = id.and_then(|id| self.proposals.take(id));
             // Any other proposal that this node appended at this index can no longer commit.
             self.proposals.take_overwritten(index, |request| effects.reply(request, OVERWRITTEN));
+
             if !is_command {
                 self.apply_change(&entry, context, request, effects);
             } else if let (Some(request), Some(command), Some(reply)) = (request, &command, reply) {
@@ -507,18 +551,23 @@ impl RaftNode {
         request: Option<RequestId>,
         effects: &Effects,
     ) {
-        if let Some(context) = context.filter(|_| self.conf.is_empty()) {
+        // The initial configuration is in no entry, so a joining node learns it from the context.
+        if self.conf.is_empty()
+            && let Some(context) = context
+        {
             for step in context.steps() {
                 self.raw
                     .apply_conf_change(&step)
                     .expect("adding members to an empty configuration is valid");
             }
         }
+
         let change = decode_change(entry);
         let state = change.and_then(|change| match self.is_membership_forced() {
             true => self.logged_members_after(context, &change),
             false => self.raw.apply_conf_change(&change).ok(),
         });
+
         let old = self.conf.clone();
         let Some(state) = state else {
             self.force_members();
@@ -527,10 +576,12 @@ impl RaftNode {
             }
             return;
         };
+
         self.enter_conf(MemberConfiguration::new(entry.index, state), effects);
         self.conf.assert_follows(&old);
         self.raw.mut_store().set_applied_conf_state(self.conf.state.clone());
         self.force_members();
+
         if self.conf.is_joint() {
             self.joint_deadline = self.proposal_deadline();
             self.joint_request = request;
@@ -558,9 +609,12 @@ impl RaftNode {
         };
         let applied = self.applied;
         assert!(index == applied, "installed snapshot {index}, but the applied index is {applied}");
+
         self.proposals.take_overwritten(index, unknown);
-        if !self.conf.is_joint() {
-            self.joint_request.take().into_iter().for_each(unknown);
+        if !self.conf.is_joint()
+            && let Some(request) = self.joint_request.take()
+        {
+            unknown(request);
         }
     }
 
@@ -595,6 +649,7 @@ impl RaftNode {
                 effects.emit(RaftEvent::Vote { term: raft.term, candidate: raft.vote });
             }
         }
+
         if role != self.reported.role {
             self.reported.role = role;
             let (role, term, leader) = role;
@@ -618,6 +673,7 @@ impl RaftNode {
         let committed = self.raw.raft.raft_log.committed;
         let before = self.reported.commit;
         assert!(committed >= before, "the commit index decreased from {before} to {committed}");
+
         if committed > self.reported.commit {
             self.reported.commit = committed;
             effects.emit(RaftEvent::Commit { index: committed });
@@ -634,11 +690,14 @@ impl RaftNode {
             first.index
         );
         assert!(first.index <= end + 1, "entry {} leaves a gap after index {end}", first.index);
+
         if first.index <= self.reported.last_index {
             self.pending_readies.truncate(first.index);
             effects.emit(RaftEvent::Truncate { from: first.index });
         }
-        entries.iter().for_each(|entry| effects.emit(message::append_event(entry)));
+        for entry in entries {
+            effects.emit(message::append_event(entry));
+        }
         self.reported.last_index = last.index;
     }
 
@@ -652,6 +711,7 @@ impl RaftNode {
         let last = store.last_index();
         assert!(applied <= committed, "applied index {applied} is past commit index {committed}");
         assert!(committed <= last, "commit index {committed} is past the last index {last}");
+
         let taken = log.applied;
         let durable = log.persisted;
         assert!(taken == applied, "applied index is {applied}, but the library has {taken}");
@@ -660,6 +720,7 @@ impl RaftNode {
             is_saved,
             "the log is saved up to {last}, but the library's persisted index is {durable}"
         );
+
         let ReportedState { commit, last_index, .. } = self.reported;
         assert!(commit == committed, "commit index is {committed}, but {commit} was reported");
         assert!(last_index == last, "last index is {last}, but {last_index} was reported");
@@ -668,17 +729,20 @@ impl RaftNode {
             applied + waiting <= committed,
             "{waiting} deferred entries after index {applied} extend past the commit index"
         );
+
         let recorded = (self.reported.role.0, self.reported.vote);
         let now = (self.role(), self.raw.raft.vote);
         assert!(
             (recorded.0, recorded.1.1) == now,
             "role and vote are {now:?}, but {recorded:?} was reported"
         );
+
         let is_leaving = matches!(self.lifecycle, Lifecycle::Leaving { .. });
         assert!(
             !is_leaving || !self.conf.contains(self.id),
             "the node is leaving but is still a member"
         );
+
         let next = self.proposals.first_appended();
         let is_answered = next.is_none_or(|index| index > applied);
         assert!(
@@ -769,7 +833,10 @@ impl PendingReadies {
     /// Removes and returns the oldest pending `Ready` if it is complete. `number` is the newest
     /// `Ready` known to be durable.
     fn pop_completed(&mut self, number: u64) -> Option<PendingReady> {
-        let is_saved = |first: &PendingReady| first.number <= number || !first.is_submitted;
-        self.0.front().is_some_and(is_saved).then(|| self.0.pop_front()).flatten()
+        let first = self.0.front()?;
+        if first.is_submitted && first.number > number {
+            return None;
+        }
+        self.0.pop_front()
     }
 }

@@ -19,7 +19,7 @@ use raft::{ProgressState, SnapshotStatus};
 use squall_kit::snapshot_stream::StateWriter;
 use squall_system::{HaltReason, NodeId, NodeSet, RaftEvent};
 
-use super::{Lifecycle, RaftNode};
+use super::{LEAVING_TIMEOUTS, Lifecycle, RaftNode};
 use crate::chunked_snapshot::{
     BACKGROUND_TOKEN_BIT, ChunkAck, ChunkHeader, ReceivedSnapshot, SnapshotReceiver,
     SnapshotSender, SnapshotWriter,
@@ -56,6 +56,7 @@ impl RaftNode {
             "installing snapshot {index}, but the applied index is already {}",
             self.applied
         );
+
         let (conf_index, temp_file) = match self.chunked.received.take() {
             Some(ReceivedSnapshot { file: temp_file, conf_index, machine }) => {
                 let position = temp_file.position();
@@ -76,6 +77,7 @@ impl RaftNode {
             self.halt(HaltReason::Inconsistent, detail, effects);
             return Err(Halted);
         };
+
         let commit = self.raw.raft.raft_log.committed;
         assert!(index <= commit, "installing snapshot {index}, but the commit index is {commit}");
         self.applied = index;
@@ -87,6 +89,7 @@ impl RaftNode {
             term: Some(term),
             digest: Some(self.machine.digest()),
         });
+
         let conf = MemberConfiguration::new(conf_index, metadata.get_conf_state().clone());
         self.enter_conf(conf, effects);
         self.abandon_covered_proposals(index, effects);
@@ -101,6 +104,7 @@ impl RaftNode {
             return;
         }
         assert!(!self.conf.is_empty(), "n{} is the leader but has an empty configuration", self.id);
+
         let mut snapshot = Snapshot::default();
         if self.uses_chunked_snapshots() {
             self.chunked.offered = Some(self.machine.snapshot_writer(self.conf.index));
@@ -114,15 +118,18 @@ impl RaftNode {
         metadata.term = term;
         metadata.set_conf_state(self.conf.state.clone());
         self.raw.mut_store().set_outgoing_snapshot(Some(snapshot));
+
         let first_index = self.raw.raft.raft_log.first_index();
         let lagging = self.raw.raft.prs().iter().filter(|(id, progress)| {
             **id != self.id && progress.next_idx < first_index && !progress.is_paused()
         });
+        // The library keeps its followers in a hash map, whose order is not deterministic.
         let mut lagging: Vec<u64> = lagging.map(|(id, _)| *id).collect();
         lagging.sort_unstable();
         for id in lagging {
             self.raw.raft.send_append(id);
         }
+
         self.raw.mut_store().set_outgoing_snapshot(None);
         let _ = self.raw.mut_store().take_snapshot_request();
     }
@@ -133,15 +140,18 @@ impl RaftNode {
         if !self.is_snapshot_due() {
             return;
         }
+
         self.applied_bytes = 0;
         let mode = self.config.semantics.snapshot_index;
         let index = mode.select(self.applied, self.raw.raft.raft_log.committed);
         let term = self.raw.raft.raft_log.term(index).expect("the applied entry is in the log");
         let conf_state = self.conf.state.clone();
+
         if self.uses_chunked_snapshots() {
             let temp_file = TempSnapshot::new(LogPosition { index, term }, &conf_state, "tmp");
             return self.start_snapshot_write(temp_file, effects);
         }
+
         let data = self.state();
         self.raw.mut_store().save_snapshot(&SnapshotFile { index, term, conf_state, data });
         effects.emit(RaftEvent::SnapshotTaken {
@@ -168,14 +178,18 @@ impl RaftNode {
         let by_entries = index.saturating_sub(catch_up_entries.max(1)) + 1;
         let by_bytes = self.raw.store().suffix_start(index, catch_up_bytes).min(index);
         let first_index = self.first_index_to_retain(by_entries.max(by_bytes));
+
+        // After a large snapshot, `compact_step` drops the entries a few at a time.
         if self.uses_chunked_snapshots() {
             self.chunked.compact_to = first_index;
             return;
         }
+
         let store = self.raw.mut_store();
         if first_index > store.first_index() {
             store.compact(first_index);
-            let (first, last) = (store.first_index(), store.last_index());
+            let first = store.first_index();
+            let last = store.last_index();
             assert!(
                 first <= index && index <= last,
                 "the log {first}..={last} does not contain snapshot index {index}"
@@ -191,6 +205,7 @@ impl RaftNode {
         if self.chunked.compact_to <= store.first_index() {
             return;
         }
+
         let first_index =
             store.index_after_prefix(COMPACTION_STEP_BYTES).min(self.chunked.compact_to);
         let from = effects.len();
@@ -210,11 +225,13 @@ impl RaftNode {
         if bytes >= UNLIMITED || !self.is_leader() {
             return first_index;
         }
+
         let followers = self.raw.raft.prs().iter();
         let connected =
             followers.filter(|(id, _)| **id != self.id && !self.unreachable.contains(**id));
         let acked = connected.map(|(_, progress)| progress.matched.max(progress.pending_snapshot));
         let needed = acked.min().map_or(first_index, |acked| acked + 1).min(first_index);
+
         let store = self.raw.store();
         let affordable =
             store.suffix_start(store.last_index(), bytes.max(self.machine.size_bytes()));
@@ -229,6 +246,7 @@ impl RaftNode {
         if self.chunked.writer.is_some() {
             return false;
         }
+
         if snapshot_every == 0 || snapshot_bytes >= UNLIMITED {
             return snapshot_every > 0 && is_long;
         }
@@ -263,6 +281,7 @@ impl RaftNode {
 
     fn write_next_chunk(&mut self, mut writer: SnapshotWriter, effects: &Effects) {
         assert!(!writer.is_sealed, "writing to a snapshot that is already sealed");
+
         writer.token = self.next_background_token();
         writer.is_sealed = writer.state.is_finished();
         let files = if writer.is_sealed {
@@ -281,19 +300,21 @@ impl RaftNode {
             token & !BACKGROUND_TOKEN_BIT <= self.chunked.last_submission,
             "token {token:x} was never submitted"
         );
+
         let Some(writer) = self.chunked.writer.take_if(|writer| writer.token == token) else {
             return self.on_chunk_saved(token, effects);
         };
         if !writer.is_sealed {
             return self.write_next_chunk(writer, effects);
         }
+
         let SnapshotWriter { file: temp_file, digest, .. } = writer;
-        let index = temp_file.position().index;
-        let term = temp_file.position().term;
+        let LogPosition { index, term } = temp_file.position();
         if index <= self.raw.store().snapshot_index() {
             // A newer snapshot from the leader was installed in the meantime.
             return effects.submit(self.next_background_token(), temp_file.discard());
         }
+
         assert!(
             index <= self.raw.raft.raft_log.committed,
             "snapshot index {index} is not committed"
@@ -318,6 +339,7 @@ impl RaftNode {
             "sending snapshot {index}, but the applied index is {}",
             self.applied
         );
+
         effects.emit(RaftEvent::SnapshotSent { to, index });
         let sender = SnapshotSender::new(message, writer, self.ticks);
         self.chunked.senders.insert(to, sender);
@@ -335,10 +357,11 @@ impl RaftNode {
     ) {
         let now = self.ticks;
         let chunk_bytes = self.chunk_bytes();
-        let Some(sender) = self.chunked.senders.get_mut(&from).filter(|s| s.position() == position)
-        else {
+        let Some(sender) = self.chunked.senders.get_mut(&from) else { return };
+        if sender.position() != position {
             return;
-        };
+        }
+
         match progress {
             ChunkAck::Durable(durable) if durable > sender.durable => {
                 sender.advance(durable, chunk_bytes);
@@ -350,6 +373,8 @@ impl RaftNode {
                 let messages = sender.messages(0);
                 return self.send_chunks(messages, effects);
             }
+            // The follower has lost the chunks that it acknowledged, and the sender no longer has
+            // them either.
             ChunkAck::Missing(0) if sender.durable > 0 => return self.fail_sending(from),
             _ => return,
         }
@@ -377,6 +402,7 @@ impl RaftNode {
         if self.chunked.senders.is_empty() {
             return;
         }
+
         let now = self.ticks;
         let timeout = u64::from(self.config.election_ticks);
         let stall_ticks = timeout * u64::from(self.config.snapshot_patience.max(1));
@@ -388,6 +414,7 @@ impl RaftNode {
                 && progress == Some(ProgressState::Snapshot)
                 && sender.message.term == raft.term
         });
+
         let mut stalled = Vec::new();
         let mut resend = Vec::new();
         for (to, sender) in &mut self.chunked.senders {
@@ -398,8 +425,11 @@ impl RaftNode {
                 resend.extend(sender.messages(0).into_iter().next());
             }
         }
+
         self.send_chunks(resend, effects);
-        stalled.into_iter().for_each(|to| self.fail_sending(to));
+        for to in stalled {
+            self.fail_sending(to);
+        }
     }
 
     fn fail_sending(&mut self, to: NodeId) {
@@ -424,11 +454,13 @@ impl RaftNode {
         if !is_chunk && kind != MessageType::MsgSnapStatus {
             return Some(message);
         }
+
         let is_known = message.to == self.id && (1..=NodeSet::MAX).contains(&message.from);
         // Drop messages from other terms; the leader will resend.
         if !is_known || message.from == self.id || message.term != self.raw.raft.term {
             return None;
         }
+
         if is_chunk {
             let header = ChunkHeader::decode(&message.context)?;
             return self.on_chunk(*message, header, effects).map(Box::new);
@@ -450,12 +482,14 @@ impl RaftNode {
     ) -> Option<Message> {
         assert_eq!(message.term, self.raw.raft.term, "handling a snapshot chunk from another term");
         self.leader_heard = self.ticks;
+
         // A removed node may have been added back, which it learns only from the complete snapshot.
         // Postpone its shutdown while chunks keep arriving.
-        let later = self.tick_after_election_timeouts(20);
+        let later = self.tick_after_election_timeouts(LEAVING_TIMEOUTS);
         if let Lifecycle::Leaving { halt_at, .. } = &mut self.lifecycle {
             *halt_at = later;
         }
+
         let from = message.from;
         let data = std::mem::take(&mut message.mut_snapshot().data);
         let metadata = message.get_snapshot().get_metadata();
@@ -466,6 +500,8 @@ impl RaftNode {
             message.context.clear();
             return Some(message);
         }
+
+        // Only its first chunk can start another snapshot, which replaces any partial one.
         let is_known =
             self.chunked.receiver.as_ref().is_some_and(|known| known.position() == position);
         if !is_known && header.offset > 0 {
@@ -478,6 +514,7 @@ impl RaftNode {
                 SnapshotReceiver::new(message.take_snapshot(), self.machine.snapshot_reader());
             self.chunked.receiver = Some(new);
         }
+
         let token = self.next_background_token();
         let receiver =
             self.chunked.receiver.as_mut().expect("the receiver exists or was just created");
@@ -493,6 +530,7 @@ impl RaftNode {
     fn on_chunk_saved(&mut self, token: u64, effects: &Effects) {
         let Some(receiver) = &mut self.chunked.receiver else { return };
         let Some(durable) = receiver.on_write_completed(token) else { return };
+
         let position = receiver.position();
         let leader = self.raw.raft.leader_id;
         if leader != 0 {
@@ -510,11 +548,13 @@ impl RaftNode {
         let leader = self.raw.raft.leader_id;
         let is_due = |receiver: &mut SnapshotReceiver| receiver.is_complete() && leader != 0;
         let Some(receiver) = self.chunked.receiver.take_if(is_due) else { return };
+
         let index = receiver.position().index;
         let (snapshot, Some(received)) = receiver.finish() else {
             let detail = format!("cannot decode the leader's snapshot at index {index}");
             return self.halt(HaltReason::Inconsistent, detail, effects);
         };
+
         self.chunked.received = Some(received);
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgSnapshot);
@@ -522,10 +562,13 @@ impl RaftNode {
         message.to = self.id;
         message.term = self.raw.raft.term;
         message.set_snapshot(snapshot);
+
         // The library ignores the snapshot if this node is the leader or is not in its
         // configuration.
         let _ = self.raw.step(message);
         self.observe(effects);
+
+        // If the library didn't take the snapshot, no `Ready` will install it, so remove its file.
         if self.raw.raft.raft_log.unstable_snapshot().is_none() {
             let received = self.chunked.received.take().expect("it was stored above");
             effects.submit(self.next_background_token(), received.file.discard());
@@ -588,9 +631,7 @@ impl SnapshotDeliveries {
 
     /// Removes a snapshot whose deadline has passed, and returns its recipient.
     pub(super) fn take_expired(&mut self, tick: u64) -> Option<NodeId> {
-        let expired =
-            |(to, delivery): (&NodeId, &Delivery)| (delivery.deadline <= tick).then_some(*to);
-        let to = self.in_flight.iter().find_map(expired)?;
+        let (&to, _) = self.in_flight.iter().find(|(_, delivery)| delivery.deadline <= tick)?;
         self.in_flight.remove(&to);
         Some(to)
     }

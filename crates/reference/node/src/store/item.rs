@@ -21,6 +21,12 @@ const INSTALL: u8 = 5;
 const BOOTSTRAP: u8 = 6;
 const NEXT: u8 = 7;
 
+/// The bit of an entry's type byte that holds its `sync_log` flag.
+const SYNC_LOG_BIT: u8 = 0x80;
+
+/// The maximum size of an encoded `u64`.
+const VARINT_BYTES_MAX: usize = 10;
+
 /// One item in a WAL record.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum WalItem {
@@ -86,17 +92,19 @@ pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
     let last = first.index + entries.len() as u64 - 1;
     let is_contiguous = entries.last().is_some_and(|entry| entry.index == last);
     assert!(is_contiguous, "entries are not contiguous from {} to {last}", first.index);
+
     let start = out.len();
     out.push(ENTRIES);
     put_varint(out, entries.len() as u64);
     put_varint(out, first.index);
     for entry in entries {
-        let sync_log = if entry.sync_log { 0x80 } else { 0 };
+        let sync_log = if entry.sync_log { SYNC_LOG_BIT } else { 0 };
         out.push(entry.entry_type as u8 | sync_log);
         put_varint(out, entry.term);
         put_bytes(out, &entry.data);
         put_bytes(out, &entry.context);
     }
+
     let bytes = out.len() - start;
     let bound = entries_bytes_max(entries);
     debug_assert!(bytes <= bound, "encoded entries take {bytes} bytes, above the bound of {bound}");
@@ -104,8 +112,12 @@ pub(super) fn put_entries(out: &mut Vec<u8>, entries: &[Entry]) {
 
 /// Returns an upper bound on the number of bytes that [`put_entries`] writes.
 pub(super) fn entries_bytes_max(entries: &[Entry]) -> usize {
-    let content: usize = entries.iter().map(|e| 31 + e.data.len() + e.context.len()).sum();
-    21 + content
+    // The item has a tag, a count and a first index. Each entry has a type, a term and two lengths.
+    const ITEM_BYTES: usize = 1 + 2 * VARINT_BYTES_MAX;
+    const ENTRY_BYTES: usize = 1 + 3 * VARINT_BYTES_MAX;
+
+    let content: usize = entries.iter().map(|e| ENTRY_BYTES + e.data.len() + e.context.len()).sum();
+    ITEM_BYTES + content
 }
 
 pub(super) fn put_conf_state(out: &mut Vec<u8>, conf_state: &ConfState) {
@@ -153,6 +165,7 @@ fn item(reader: &mut Reader) -> Result<WalItem, &'static str> {
     if tag == Some(HEADER) && reader.read_u64() != Some(VERSION) {
         return Err("unknown format version");
     }
+
     let item = match tag {
         Some(HEADER) => header(reader),
         Some(HARD_STATE) => hard_state(reader).map(WalItem::HardState),
@@ -171,25 +184,28 @@ fn header(reader: &mut Reader) -> Option<WalItem> {
 }
 
 fn hard_state(reader: &mut Reader) -> Option<HardState> {
-    let [term, vote, commit] = [reader.read_u64()?, reader.read_u64()?, reader.read_u64()?];
+    let term = reader.read_u64()?;
+    let vote = reader.read_u64()?;
+    let commit = reader.read_u64()?;
     Some(HardState { term, vote, commit, ..HardState::default() })
 }
 
 fn entries(reader: &mut Reader) -> Option<Vec<Entry>> {
     let count = reader.read_u64()?;
     let first = reader.read_u64()?;
+
     let mut entries = Vec::new();
     for offset in 0..count {
         let code = reader.read_u8()?;
         let kinds =
             [EntryType::EntryNormal, EntryType::EntryConfChange, EntryType::EntryConfChangeV2];
         entries.push(Entry {
-            entry_type: *kinds.get(usize::from(code & 0x7f))?,
+            entry_type: *kinds.get(usize::from(code & !SYNC_LOG_BIT))?,
             term: reader.read_u64()?,
             index: first.checked_add(offset)?,
             data: reader.read_bytes()?,
             context: reader.read_bytes()?,
-            sync_log: code & 0x80 != 0,
+            sync_log: code & SYNC_LOG_BIT != 0,
             ..Entry::default()
         });
     }

@@ -56,24 +56,28 @@ impl MemLog {
     /// the whole log is smaller than that, returns the last index plus one.
     pub(super) fn index_after_prefix(&self, bytes: u64) -> u64 {
         let mut sum = 0;
-        let mut is_within = |entry: &&Entry| {
-            let is_within = sum < bytes;
+        let mut index = self.first_index();
+        for entry in &self.entries {
+            if sum >= bytes {
+                break;
+            }
             sum += entry_bytes(entry);
-            is_within
-        };
-        let count = self.entries.iter().take_while(|entry| is_within(entry)).count();
-        self.first_index() + count as u64
+            index += 1;
+        }
+        index
     }
 
     /// Returns the first index of the longest run of entries that ends at `end` and occupies at
     /// most `bytes` bytes.
     pub(super) fn suffix_start(&self, end: u64, bytes: u64) -> u64 {
         let mut sum = 0;
-        let mut fits = |index: &u64| {
-            sum += self.get(*index).map_or(0, entry_bytes);
-            sum <= bytes
-        };
-        (self.first_index()..=end).rev().take_while(|index| fits(index)).last().unwrap_or(end + 1)
+        for index in (self.first_index()..=end).rev() {
+            sum += self.get(index).map_or(0, entry_bytes);
+            if sum > bytes {
+                return index + 1;
+            }
+        }
+        self.first_index().min(end + 1)
     }
 
     pub(super) fn last(&self) -> LogPosition {
@@ -109,6 +113,7 @@ impl MemLog {
             first <= low && low <= high && high <= end,
             "range {low}..{high} is outside the log {first}..{end}"
         );
+
         let position = |index: u64| usize::try_from(index - first).expect("position fits in usize");
         self.entries.range(position(low)..position(high))
     }
@@ -123,13 +128,16 @@ impl MemLog {
             "entry {first} leaves a gap after {}",
             self.last_index()
         );
+
         let keep = usize::try_from(first - self.first_index()).expect("position fits in usize");
         self.size_bytes -= self.entries.drain(keep..).map(|entry| entry_bytes(&entry)).sum::<u64>();
+
         self.size_bytes += entries.iter().map(entry_bytes).sum::<u64>();
         for (offset, entry) in (0u64..).zip(&entries) {
             assert!(entry.index == first + offset, "entry {} is out of order", entry.index);
         }
         self.entries.extend(entries);
+
         let last = self.last().index;
         let end = self.last_index();
         assert!(last == end, "the last entry has index {last}, expected {end}");
@@ -140,16 +148,18 @@ impl MemLog {
         if first_index <= self.first_index() {
             return;
         }
+
         let index = first_index - 1;
         let last = self.last_index();
-        let term = self.term(index);
-        let term = term.unwrap_or_else(|| {
+        let Some(term) = self.term(index) else {
             panic!("cannot compact through index {index}, which is past the end of the log")
-        });
+        };
+
         let count = usize::try_from(index - self.base.index).expect("count fits in usize");
         self.size_bytes -=
             self.entries.drain(..count).map(|entry| entry_bytes(&entry)).sum::<u64>();
         self.base = LogPosition { index, term };
+
         let end = self.last_index();
         assert!(end == last, "compaction moved the end of the log from {last} to {end}");
     }

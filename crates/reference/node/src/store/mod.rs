@@ -209,10 +209,12 @@ impl Store {
             "cannot bootstrap a store that has entries"
         );
         assert!(!conf_state.voters.is_empty(), "the initial configuration has no voters");
+
         let conf_state = sort_members(conf_state);
         let mut record = frame::begin_frame(64);
         item::put_bootstrap(&mut record, &conf_state);
         self.append(record, true);
+
         self.initial_conf = Some(conf_state.clone());
         self.conf_state = conf_state;
     }
@@ -229,6 +231,7 @@ impl Store {
             self.config.semantics.commit.should_save(&self.hard_state, state, !entries.is_empty())
         };
         let hard_state = hard_state.filter(is_kept);
+
         if !entries.is_empty() || hard_state.is_some() {
             let mut record = frame::begin_frame(item::entries_bytes_max(&entries) + 32);
             if let Some(first) = entries.first() {
@@ -243,16 +246,19 @@ impl Store {
                 item::put_hard_state(&mut record, state);
             }
             self.append(record, false);
+
             self.log.append(entries);
             if let Some(state) = hard_state {
                 self.assert_follows(state);
                 self.hard_state = state.clone();
             }
+
             let commit = self.hard_state.commit;
             let last = self.log.last_index();
             let is_refused = commit > last && !self.config.semantics.hard_state_first;
             assert!(!is_refused, "saved commit index {commit} is past the last index {last}");
         }
+
         if sync {
             self.wal.sync(&self.effects);
         }
@@ -280,8 +286,10 @@ impl Store {
     /// Asserts that `snapshot index <= commit index <= last index`, that the log connects to the
     /// snapshot, and that the list of snapshot files is consistent.
     fn assert_invariants(&self) {
-        let [snapshot, commit] = [self.snapshot_index(), self.hard_state.commit];
-        let [base, last] = [self.log.base().index, self.log.last_index()];
+        let snapshot = self.snapshot_index();
+        let commit = self.hard_state.commit;
+        let base = self.log.base().index;
+        let last = self.log.last_index();
         assert!(
             base <= snapshot,
             "the log starts after index {base}, but the snapshot ends at {snapshot}"
@@ -292,6 +300,7 @@ impl Store {
             may_lag || snapshot <= commit,
             "snapshot index {snapshot} is past commit index {commit}"
         );
+
         let is_sorted = self.files.is_sorted_by(|a, b| a.index <= b.index);
         assert!(is_sorted, "snapshot files are out of order: {:?}", self.files);
         let count = self.files.len();
@@ -305,6 +314,7 @@ impl Store {
             "the newest snapshot file is {newest:?}, but the WAL records {:?}",
             self.mark
         );
+
         let terms = self.mark.map(|mark| (mark.term, self.log.term(mark.index)));
         let terms_match = terms.is_none_or(|(term, own)| own == Some(term));
         assert!(
@@ -349,9 +359,11 @@ impl Store {
             position.index
         );
         let conf_state = sort_members(metadata.get_conf_state().clone());
+
         if self.config.semantics.hard_state_first && hard_state.is_some() {
             self.save(Vec::new(), hard_state, true);
         }
+
         let mut record = frame::begin_frame(item::entries_bytes_max(&entries) + 64);
         item::put_install(&mut record, position);
         item::put_entries(&mut record, &entries);
@@ -367,6 +379,7 @@ impl Store {
                 snapshot::write(effects, &SnapshotFile { index, term, conf_state, data });
             }
         });
+
         self.log = MemLog::new(position);
         self.log.append(entries);
         if let Some(state) = hard_state {
@@ -375,6 +388,7 @@ impl Store {
         }
         self.hard_state.commit = self.hard_state.commit.max(position.index);
         self.conf_state = conf_state;
+
         let cleanup_from = self.effects.len();
         self.set_current_snapshot(position);
         cleanup_from
@@ -411,9 +425,11 @@ impl Store {
             position.index,
             position.term
         );
+
         let mut record = frame::begin_frame(32);
         item::put_mark(&mut record, position);
         self.append_mark(record, write);
+
         let cleanup_from = self.effects.len();
         self.set_current_snapshot(position);
         cleanup_from
@@ -443,6 +459,7 @@ impl Store {
             "cannot compact up to index {first_index}: the snapshot ends at {}",
             self.snapshot_index()
         );
+
         self.log.compact(first_index);
         if let Some(mark) = self.mark {
             self.wal.release_segments(&self.effects, mark, self.log.first_index());
@@ -475,9 +492,11 @@ impl Store {
     fn set_current_snapshot(&mut self, position: LogPosition) {
         let old = self.snapshot_index();
         assert!(position.index > old, "recording snapshot {} after snapshot {old}", position.index);
+
         self.mark = Some(position);
         self.files.retain(|&file| file != position);
         self.files.push(position);
+
         let surplus = self.files.len().saturating_sub(SNAPSHOTS_KEPT);
         for file in self.files.drain(..surplus) {
             self.effects.push(squall_system::Effect::Remove { path: snapshot::path(file) });
@@ -505,6 +524,7 @@ impl Storage for Store {
         if high > self.last_index() + 1 {
             return Err(StorageError::Unavailable.into());
         }
+
         let max_size = max_size.into().unwrap_or(u64::MAX);
         if low >= high {
             return Ok(Vec::new());
@@ -512,6 +532,7 @@ impl Storage for Store {
         if max_size == u64::MAX {
             return Ok(self.log.range(low, high).cloned().collect());
         }
+
         let mut size = 0u64;
         let fits = |entry: &&Entry| {
             let first = size == 0;
@@ -519,6 +540,7 @@ impl Storage for Store {
             first || size <= max_size
         };
         let entries: Vec<Entry> = self.log.range(low, high).take_while(fits).cloned().collect();
+
         let first = entries.first().map(|entry| entry.index);
         assert!(
             first == Some(low),
@@ -553,6 +575,7 @@ impl Storage for Store {
                 return Ok(snapshot.clone());
             }
         }
+
         self.snapshot_requested.set(true);
         Err(StorageError::SnapshotTemporarilyUnavailable.into())
     }
@@ -564,6 +587,7 @@ impl Storage for Store {
 /// This avoids `format!`, whose padding takes 3% of the run time when segments are small.
 fn numbered_path(directory: &str, numbers: &[u64], ending: &str) -> FilePath {
     assert!(!numbers.is_empty(), "a file name in {directory} needs at least one number");
+
     let mut name = String::with_capacity(directory.len() + 17 * numbers.len() + ending.len());
     name.push_str(directory);
     for (position, number) in numbers.iter().enumerate() {

@@ -80,11 +80,13 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
         let end = location(sequence, replay.position as usize);
         return Err(corrupt(&end, format!("commit {commit} is past the last index {last}")));
     }
+
     // This is the last step that can fail, and it pushes no effects if it does.
     let (chosen, files) = choose_snapshot(effects, &replay)?;
     let WalReplay { log, mut hard_state, initial_conf, mark, segments, chain, position, .. } =
         replay;
     hard_state.commit = commit;
+
     if let Some(unfinished) = replay.unfinished {
         effects.push(Effect::Remove { path: wal::path(unfinished) });
     }
@@ -93,6 +95,9 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
         if replay.truncated_bytes > 0 {
             effects.push(Effect::Truncate { path: path.clone(), len: position });
         }
+
+        // After a failed fsync, these bytes can be readable although no later fsync would write
+        // them. Writing them again makes them durable.
         let data = replay.unsynced;
         let unsynced = data.len() as u64;
         assert!(unsynced <= position, "cannot rewrite {unsynced} bytes before offset {position}");
@@ -118,6 +123,7 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
         Some(snapshot) => snapshot.conf_state.clone(),
         None => initial_conf.clone().unwrap_or_default(),
     };
+
     let mut store = Store {
         config: *config,
         effects: effects.clone(),
@@ -131,6 +137,7 @@ pub(super) fn open(config: &Config, effects: &Effects) -> Result<(Store, Recover
         outgoing: None,
         snapshot_requested: Cell::new(false),
     };
+
     if store.wal.segments.is_empty() {
         store.start_segment();
     }
@@ -157,6 +164,7 @@ fn choose_snapshot(
     if replay.segments.is_empty() && names.iter().any(|name| snapshot::parse_path(name).is_some()) {
         return Err(corrupt(&location(1, 0), "found snapshots but no write-ahead log"));
     }
+
     let recorded = replay.mark.unwrap_or_default();
     let mut positions: Vec<LogPosition> =
         names.iter().filter_map(|name| snapshot::parse_path(name)).collect();
@@ -174,6 +182,7 @@ fn choose_snapshot(
         }
         positions.pop();
     }
+
     let base = replay.log.base().index;
     if chosen.is_none() && base > 0 {
         let position = snapshot::path(recorded);
@@ -182,9 +191,11 @@ fn choose_snapshot(
             format!("the log begins after index {base}, but no snapshot covers that index"),
         ));
     }
+
     let newest = positions.last().copied();
     let used = chosen.as_ref().map(SnapshotFile::position);
     assert!(newest == used, "the newest retained snapshot is {newest:?}, but {used:?} was chosen");
+
     positions.drain(..positions.len().saturating_sub(SNAPSHOTS_KEPT));
     let kept: Vec<_> = positions.iter().map(|&position| snapshot::path(position)).collect();
     for path in names.iter().filter(|name| !kept.contains(name)) {
@@ -231,6 +242,7 @@ impl WalReplay {
         let Some((&newest, older)) = sequences.split_last() else { return Ok(replay) };
         let newest_bytes = read_file(effects, &wal::path(newest))?.unwrap_or_default();
         let header = frame::read_frame(&newest_bytes, newest, 0);
+
         // Records are only written to a segment once the link to it is durable, so the link to a
         // segment without records may be missing.
         let is_bare = header.as_ref().is_none_or(|header| header.end == newest_bytes.len());
@@ -243,6 +255,7 @@ impl WalReplay {
                 return Err(corrupt(&location(sequence, bytes.len()), reason));
             }
         }
+
         if header.is_none() {
             ensure_torn(&newest_bytes, newest, 0)?;
             if older.is_empty() && newest != 1 {
@@ -256,7 +269,8 @@ impl WalReplay {
             replay.unfinished = Some(newest);
             return Ok(replay);
         }
-        if let (true, Some(&sequence)) = (is_bare, older.last()) {
+
+        if is_bare && let Some(&sequence) = older.last() {
             let WalReplay { position, chain, .. } = replay;
             replay.closed = Some(ClosedSegment { sequence, position, chain });
         }
@@ -273,6 +287,8 @@ impl WalReplay {
         let mut watermark = 0;
         self.has_next = false;
         self.truncated_bytes = 0;
+
+        // An empty segment also enters the loop, where its header is found to be missing.
         while offset < bytes.len() || offset == 0 {
             if self.has_next {
                 return Err(corrupt(
@@ -289,16 +305,19 @@ impl WalReplay {
                 self.truncated_bytes = (bytes.len() - offset) as u64;
                 break;
             };
+
             if frame.payload.len() as u64 > self.record_bytes_max {
                 let reason =
                     format!("a record of {} bytes exceeds the size limit", frame.payload.len());
                 return Err(corrupt(&location(sequence, offset), reason));
             }
+            // The predecessor of the oldest segment's first record may have been deleted.
             let is_first = self.segments.is_empty();
             if !is_first && frame.chain != self.chain {
                 let reason = "the record's chain checksum does not match the previous record";
                 return Err(corrupt(&location(sequence, offset), reason));
             }
+
             let items = item::read_items(&bytes[frame.payload]);
             let applied = items.and_then(|items| self.record(sequence, offset, items));
             applied.map_err(|reason| corrupt(&location(sequence, offset), reason))?;
@@ -309,6 +328,7 @@ impl WalReplay {
                 self.position = offset as u64;
             }
         }
+
         let durable = usize::try_from(watermark).unwrap_or(usize::MAX);
         self.unsynced = bytes.get(durable..self.position as usize).unwrap_or_default().to_vec();
         Ok(())
@@ -324,6 +344,7 @@ impl WalReplay {
         if offset == 0 {
             self.header(sequence, &items)?;
         }
+
         if let [WalItem::Next(next)] = items[..] {
             self.has_next = true;
             return if next == sequence + 1 {
@@ -343,11 +364,13 @@ impl WalReplay {
         if written != sequence {
             return Err("the header belongs to another segment");
         }
+
         if self.segments.is_empty() {
             self.log = MemLog::new(last);
         } else if self.log.last() != last {
             return Err("the header does not match the end of the previous segment's log");
         }
+
         let last_read = self.segments.back().map(|segment| segment.sequence);
         let is_next = last_read.is_none_or(|last| last + 1 == sequence);
         assert!(is_next, "replaying segment {sequence} after segment {last_read:?}");
@@ -387,6 +410,7 @@ impl WalReplay {
         if first.index == 0 {
             return Err("an entry has index 0");
         }
+
         if first.index <= self.log.base().index {
             self.log = MemLog::new(LogPosition { index: first.index, term: first.term });
             entries.remove(0);

@@ -37,6 +37,11 @@ const HEADER_BYTES: usize = 28;
 /// The location of the checksum, which covers everything after it.
 const CRC_RANGE: Range<usize> = 4..8;
 
+/// The offsets of the header's other fields.
+const INDEX_OFFSET: usize = 8;
+const TERM_OFFSET: usize = 16;
+const CONF_LENGTH_OFFSET: usize = 24;
+
 /// The decoded contents of a snapshot file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SnapshotFile {
@@ -68,7 +73,12 @@ pub(super) fn parse_path(path: &str) -> Option<LogPosition> {
     let (term, index) = name.split_once('-')?;
     let number = |text: &str| u64::from_str_radix(text, 16).ok();
     let position = LogPosition { index: number(index)?, term: number(term)? };
-    (*self::path(position) == *path).then_some(position)
+
+    // The parser also accepts other spellings of the numbers, such as without leading zeros.
+    if *self::path(position) != *path {
+        return None;
+    }
+    Some(position)
 }
 
 /// Writes a snapshot file atomically and durably.
@@ -84,6 +94,7 @@ pub(super) fn write(effects: &Effects, snapshot: &SnapshotFile) {
         decode(encode(snapshot), position).is_some(),
         "{name} cannot be decoded after encoding"
     );
+
     let temporary: FilePath = numbered_path(DIRECTORY, &[snapshot.term, snapshot.index], ".tmp");
     effects.push(Effect::Append { path: temporary.clone(), data: encode(snapshot) });
     effects.push(Effect::Sync { path: temporary.clone() });
@@ -108,9 +119,10 @@ fn header(position: LogPosition, conf_state: &ConfState) -> Vec<u8> {
     out.extend_from_slice(&position.term.to_le_bytes());
     out.extend_from_slice(&[0; 4]);
     put_conf_state(&mut out, &sort_members(conf_state.clone()));
+
     let conf_bytes =
         u32::try_from(out.len() - HEADER_BYTES).expect("the configuration is smaller than 4 GiB");
-    out[24..28].copy_from_slice(&conf_bytes.to_le_bytes());
+    out[CONF_LENGTH_OFFSET..HEADER_BYTES].copy_from_slice(&conf_bytes.to_le_bytes());
     out
 }
 
@@ -122,16 +134,20 @@ pub(super) fn decode(bytes: Vec<u8>, position: LogPosition) -> Option<SnapshotFi
         |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("slice is 8 bytes long"));
     let word =
         |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("slice is 4 bytes long"));
+
     if head[..4] != MAGIC || word(4) != crc32fast::hash(&bytes[8..]) {
         return None;
     }
-    if (LogPosition { index: number(8), term: number(16) }) != position {
+    if (LogPosition { index: number(INDEX_OFFSET), term: number(TERM_OFFSET) }) != position {
         return None;
     }
-    let data_start = HEADER_BYTES.checked_add(word(24) as usize)?;
+
+    let data_start = HEADER_BYTES.checked_add(word(CONF_LENGTH_OFFSET) as usize)?;
+    if bytes.len() < data_start {
+        return None;
+    }
     let mut data = Bytes::from(bytes);
-    let conf =
-        (data.len() >= data_start).then(|| data.split_to(data_start).slice(HEADER_BYTES..))?;
+    let conf = data.split_to(data_start).slice(HEADER_BYTES..);
     let conf_state = item::conf_state(&mut Reader::new(conf))?;
     Some(SnapshotFile { index: position.index, term: position.term, conf_state, data })
 }
@@ -173,6 +189,7 @@ impl TempSnapshot {
         if self.header.is_empty() {
             return vec![Effect::Append { path, data }, sync];
         }
+
         let mut first = std::mem::take(&mut self.header);
         first.extend(data);
         // An abandoned earlier attempt may have left a file with this name.
@@ -196,7 +213,8 @@ impl TempSnapshot {
     /// Renames the sealed file to its final name and syncs the directory.
     pub(super) fn publish(&self, effects: &Effects) {
         assert!(self.header.is_empty(), "publishing a snapshot before its first chunk");
-        let (from, to) = (self.path.clone(), path(self.position));
+        let from = self.path.clone();
+        let to = path(self.position);
         effects.push(Effect::Rename { from, to });
         effects.push(Effect::SyncDir { dir: DIRECTORY.into() });
     }

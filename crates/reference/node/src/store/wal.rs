@@ -56,6 +56,7 @@ impl ClosedSegment {
             &mut data,
             FramePosition { sequence, offset, watermark: offset, chain },
         );
+
         effects.push(Effect::Append { path: path(sequence), data });
         effects.push(Effect::Sync { path: path(sequence) });
     }
@@ -92,7 +93,12 @@ pub(super) fn path(sequence: u64) -> FilePath {
 pub(super) fn sequence_of(path: &str) -> Option<u64> {
     let name = path.strip_prefix(DIRECTORY)?.strip_prefix('/')?.strip_suffix(".wal")?;
     let sequence = u64::from_str_radix(name, 16).ok()?;
-    (*self::path(sequence) == *path).then_some(sequence)
+
+    // The parser also accepts other spellings of the number, such as without leading zeros.
+    if *self::path(sequence) != *path {
+        return None;
+    }
+    Some(sequence)
 }
 
 impl SegmentedWal {
@@ -122,6 +128,7 @@ impl SegmentedWal {
         let watermark = self.synced;
         let at = FramePosition { sequence, offset, watermark, chain: self.chain };
         self.chain = frame::finish_frame(&mut data, at);
+
         self.position += data.len() as u64;
         effects.push(Effect::Append { path: self.path.clone(), data });
     }
@@ -142,12 +149,14 @@ impl SegmentedWal {
             position: self.position,
             chain: self.chain,
         });
+
         let synced = self.synced;
         let end = self.position;
         assert!(synced == end, "closing a segment of {end} bytes with only {synced} synced");
         let mark = content.mark.unwrap_or_default().index;
         let last = content.last.index;
         assert!(mark <= last, "snapshot index {mark} is past the last index {last}");
+
         let sequence = self.segments.back().map_or(1, |segment| segment.sequence + 1);
         self.segments.push_back(WalSegment { sequence, last: content.last });
         self.path = path(sequence);
@@ -163,12 +172,16 @@ impl SegmentedWal {
         if let Some(initial_conf) = content.initial_conf {
             item::put_bootstrap(&mut header, initial_conf);
         }
+
+        // The link tells recovery that the new segment's header and name are durable, so it comes
+        // last.
         self.append(effects, header);
         self.sync(effects);
         effects.push(Effect::SyncDir { dir: DIRECTORY.into() });
         if let Some(closed) = closed {
             closed.write_next(effects);
         }
+
         let synced = self.synced;
         let end = self.position;
         assert!(synced == end, "only {synced} of the new segment's {end} bytes are synced");
@@ -178,7 +191,8 @@ impl SegmentedWal {
     /// Asserts that the segment numbers are consecutive and that the last one is active.
     fn assert_chained(&self) {
         let sequences = || self.segments.iter().map(|segment| segment.sequence);
-        let (first, last) = (sequences().next(), sequences().next_back());
+        let first = sequences().next();
+        let last = sequences().next_back();
         let is_contiguous =
             sequences().zip(first.unwrap_or(0)..).all(|(found, next)| found == next);
         assert!(is_contiguous, "a segment is missing between {first:?} and {last:?}");
@@ -202,6 +216,7 @@ impl SegmentedWal {
             first_index <= index + 1,
             "cannot delete entries up to {first_index}: the snapshot ends at {index}"
         );
+
         while let Some(next) = self.segments.get(1) {
             if next.last.index > mark.index || next.last.index >= first_index {
                 break;
