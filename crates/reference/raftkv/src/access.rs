@@ -54,11 +54,13 @@ impl Credentials {
             let token = credentials::bearer_token("--client-token-file", path)?;
             access.token = Some(digest(&SHA256, token.as_bytes()));
         }
+
         let authority = args.client_tls_ca.as_deref();
         if let (Some(certificate), Some(key)) = (&args.client_tls_cert, &args.client_tls_key) {
             credentials::check_private("--client-tls-key", key)?;
             access.tls = Some(credentials::tls_server_config((certificate, key), authority)?);
         }
+
         let is_guarded = access.tls.is_some() && (access.token.is_some() || authority.is_some());
         if host.is_loopback() || is_guarded || args.insecure_clients {
             return Ok(access);
@@ -77,11 +79,12 @@ impl Credentials {
     /// Returns whether the request carries the token, or no token is required (*RFC 6750 §2.1*).
     pub(crate) fn is_authorized(&self, headers: &HeaderMap) -> bool {
         let Some(expected) = &self.token else { return true };
-        let shown =
-            headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
-        shown.is_some_and(|(scheme, token)| {
-            scheme.eq_ignore_ascii_case("bearer")
-                && digest(&SHA256, token.trim().as_bytes()).as_ref() == expected.as_ref()
-        })
+        let Some(Ok(header)) = headers.get(AUTHORIZATION).map(|value| value.to_str()) else {
+            return false;
+        };
+        let Some((scheme, token)) = header.split_once(' ') else { return false };
+
+        scheme.eq_ignore_ascii_case("bearer")
+            && digest(&SHA256, token.trim().as_bytes()).as_ref() == expected.as_ref()
     }
 }

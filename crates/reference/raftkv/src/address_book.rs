@@ -106,6 +106,7 @@ impl AddressBook {
     ) -> bool {
         let removed = record.leaving && !is_member;
         let changed = self.removed.contains(id) != removed;
+
         if removed {
             self.removed.insert(id);
         } else {
@@ -149,6 +150,7 @@ impl AddressBook {
             source > known.source || source == known.source && known.url != *url
         });
         let moved = self.url(id) != Some(url);
+
         if better {
             self.known.insert(id, KnownAddress { source, url: url.clone() });
         }

@@ -27,6 +27,7 @@ pub(crate) fn tls_server_config(
             .map_err(|error| format!("{}: {error}", path.display()))?,
         None => WebPkiClientVerifier::no_client_auth(),
     };
+
     let config = ServerConfig::builder().with_client_cert_verifier(verifier);
     let config = config.with_single_cert(certificates(identity.0)?, key(identity.1)?);
     config.map(Arc::new).map_err(|error| format!("{}: {error}", identity.0.display()))
@@ -71,6 +72,7 @@ pub(crate) fn read_token(option: &str, path: &Path) -> Result<Vec<u8>, String> {
     check_private(option, path)?;
     let wrong = |reason: String| format!("{option} {}: {reason}", path.display());
     let token = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
+
     match token.trim_ascii() {
         short if short.len() < 16 => {
             Err(wrong(format!("the token has {} bytes, but at least 16 are required", short.len())))
@@ -81,13 +83,13 @@ pub(crate) fn read_token(option: &str, path: &Path) -> Result<Vec<u8>, String> {
 
 /// Reads a token like [`read_token`], and checks that it can be sent in an HTTP header.
 pub(crate) fn bearer_token(option: &str, path: &Path) -> Result<String, String> {
-    let text = String::from_utf8(read_token(option, path)?).ok();
-    text.filter(|text| text.chars().all(|c| c.is_ascii_graphic())).ok_or_else(|| {
-        format!(
+    match String::from_utf8(read_token(option, path)?) {
+        Ok(text) if text.chars().all(|c| c.is_ascii_graphic()) => Ok(text),
+        _ => Err(format!(
             "{option} {}: the token must consist of printable ASCII characters without spaces",
             path.display()
-        )
-    })
+        )),
+    }
 }
 
 /// Rejects a secret file that all users of the machine can access.

@@ -52,6 +52,7 @@ fn wait(nodes: Vec<Child>) -> bool {
 fn start(args: &DemoArgs) -> Result<Vec<Child>, String> {
     let program = std::env::current_exe()
         .map_err(|error| format!("failed to locate the raftkv executable: {error}"))?;
+
     let parent = args.data_dir.clone().unwrap_or_else(|| PathBuf::from("."));
     (1..=3)
         .map(|id: u64| {

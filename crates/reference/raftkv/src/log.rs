@@ -16,6 +16,7 @@ pub(crate) fn logger(id: NodeId, quiet: bool, format: LogFormat) -> Logger {
             Mutex::new(slog_json::Json::default(std::io::LineWriter::new(std::io::stderr())));
         return Logger::root(drain.filter_level(least).ignore_res(), o!("node" => id));
     }
+
     let decorator = slog_term::PlainSyncDecorator::new(std::io::stderr());
     let drain = slog_term::FullFormat::new(decorator).use_utc_timestamp().build();
     // A log on a full disk must not crash the node.
@@ -45,8 +46,9 @@ impl LogRateLimiter {
             suppressed = window.lines.saturating_sub(MAX_LINES);
             *window = Window { start: Some(now), lines: 0 };
         }
+
         window.lines += 1;
-        (window.lines <= MAX_LINES).then_some(suppressed)
+        if window.lines <= MAX_LINES { Some(suppressed) } else { None }
     }
 }
 

@@ -51,19 +51,23 @@ pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
 fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let mut settings = ServerSettings::new(args, service)?;
     let log = crate::log::logger(settings.id, args.quiet, args.log_format);
+
     let allowed = reserve_descriptors(settings.connections_max)?;
     if allowed < settings.connections_max {
         slog::warn!(log, "the limit on open files allows only {allowed} client connections");
         settings.connections_max = allowed;
     }
+
     let tls = PeerTls::read(args)?;
     let mut directory = DataDir::open(&settings.data_dir, settings.id, &settings.cluster_name)?;
+
     // A wiped majority may have accepted writes before it was detected. Forcing salvages them.
     if !(args.force_new_cluster && directory.meta().state == DirState::Wiped) {
         directory.check_usable()?;
     }
     check_bootstrap_flags(args, directory.meta().starts == 0)
         .map_err(|reason| format!("{}: {reason}", settings.data_dir.display()))?;
+
     directory.propose_cluster_id((!args.join).then(|| settings.bootstrap_id()));
     if args.bootstrap {
         directory.increment_start_count()?;
@@ -82,6 +86,7 @@ fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
         let shared = Arc::new(SharedState::new(settings, directory.meta(), log, sender));
         run(shared, tls, directory, mailbox, (peers, clients), args.stop_with_stdin).await
     });
+
     // Don't wait for the remaining tasks.
     runtime.shutdown_background();
     result
@@ -93,6 +98,7 @@ fn reserve_descriptors(wanted: usize) -> Result<usize, String> {
     let failed = |error| format!("cannot adjust the limit on open files: {error}");
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).map_err(failed)?;
     let needed = (wanted as rlim_t).saturating_add(RESERVED_DESCRIPTORS).min(hard);
+
     let is_raised = soft < needed && setrlimit(Resource::RLIMIT_NOFILE, needed, hard).is_ok();
     let limit = if is_raised { needed } else { soft };
     match limit.saturating_sub(RESERVED_DESCRIPTORS).min(wanted as rlim_t) {
@@ -146,9 +152,12 @@ async fn run(
     stop_with_stdin: bool,
 ) -> Result<ExitCode, String> {
     let mut ended = start_node(&shared, directory, mailbox)?;
+
+    // A node that is forcing a new cluster must not hear from the former members.
     if shared.settings.config.forced_members.is_empty() {
         tokio::spawn(start_peers(Arc::clone(&shared), tls, peers));
     }
+
     let (stop, stopped) = watch::channel(false);
     let serving = tokio::spawn(http::serve(Arc::clone(&shared), clients, stopped));
     let settings = &shared.settings;
@@ -177,6 +186,7 @@ async fn run(
             }
         }
     };
+
     let _ = stop.send(true);
     let _ = serving.await;
     code
@@ -203,6 +213,7 @@ async fn stop_requested(stop_with_stdin: bool) -> &'static str {
     let listen = |kind| signal(kind).expect("signal handlers can be installed");
     let mut terminate = listen(SignalKind::terminate());
     let mut interrupt = listen(SignalKind::interrupt());
+
     let input_end = Arc::new(Notify::new());
     if stop_with_stdin {
         let input_end = Arc::clone(&input_end);
@@ -212,6 +223,7 @@ async fn stop_requested(stop_with_stdin: bool) -> &'static str {
             input_end.notify_one();
         });
     }
+
     tokio::select! {
         _ = terminate.recv() => "SIGTERM",
         _ = interrupt.recv() => "SIGINT",

@@ -50,6 +50,7 @@ impl Service {
         if squall_system::model::ModelCall::parse(call).is_some_and(|call| call.model == model) {
             return Ok(());
         }
+
         let calls = model.calls().iter().map(|call| format!("{name}.{}", call.name));
         Err(format!(
             "unknown operation; expected {} or {name}.read",

@@ -60,20 +60,19 @@ impl ServerSettings {
     pub(crate) fn new(args: &ServeArgs, service: Service) -> Result<ServerSettings, String> {
         let cluster = args.cluster.clone();
         check_cluster(&cluster)?;
-        let own = match usize::try_from(args.id).ok().and_then(|id| cluster.get(id.checked_sub(1)?))
-        {
-            Some(url) => url.clone(),
-            None => {
-                let count = cluster.len();
-                return Err(format!(
-                    "--id {} is out of range: --cluster lists nodes 1 to {count}",
-                    args.id
-                ));
-            }
+        let position = usize::try_from(args.id).ok().and_then(|id| id.checked_sub(1));
+        let Some(own) = position.and_then(|position| cluster.get(position)) else {
+            let count = cluster.len();
+            return Err(format!(
+                "--id {} is out of range: --cluster lists nodes 1 to {count}",
+                args.id
+            ));
         };
+
         let access = Credentials::read(&args.access, args.host)?;
         let token =
             args.token_file.as_ref().map(|path| credentials::read_token("--token-file", path));
+
         let client_address = SocketAddr::new(args.host, args.port);
         let client_url = match &args.client_url {
             Some(url) => url.to_string(),
@@ -81,16 +80,19 @@ impl ServerSettings {
         };
         let named = args.client_url.iter().map(|url| url.host.clone());
         let client_names = args.allow_host.iter().cloned().chain(named).collect();
+
         let listen_peers = match args.listen_peers {
             Some(address) => (address.ip().to_string(), address.port()),
             None => (own.host.clone(), own.port),
         };
+
         let voters = NodeSet::first_n(cluster.len() as u64);
         let start = if args.join {
             StartMode::Join
         } else {
             StartMode::Bootstrap { voters, learners: NodeSet::EMPTY }
         };
+
         let name = args.cluster_name.as_deref().or(service.custom).unwrap_or("raftkv");
         let data_dir = args.data_dir.clone();
         let settings = ServerSettings {
@@ -115,8 +117,11 @@ impl ServerSettings {
             connections_max: args.connections_max.max(1),
             cluster,
         };
+
         settings.check_addresses()?;
-        args.tls_key.iter().try_for_each(|path| credentials::check_private("--tls-key", path))?;
+        if let Some(path) = &args.tls_key {
+            credentials::check_private("--tls-key", path)?;
+        }
         Ok(settings)
     }
 
@@ -143,6 +148,7 @@ impl ServerSettings {
         if !url.tls && self.has_tls {
             return Err(format!("{url}: peer URLs must use https:// when --tls-cert is given"));
         }
+
         if url.is_loopback() || self.peers_authenticate() || self.insecure_peers {
             return Ok(());
         }
@@ -160,6 +166,7 @@ impl ServerSettings {
         for url in &self.cluster {
             self.check_dialable(url).map_err(|reason| format!("--cluster {reason}"))?;
         }
+
         let (host, port) = &self.listen_peers;
         let listen = Url { tls: self.has_tls, host: host.clone(), port: *port };
         self.check_dialable(&listen).map_err(|reason| format!("--listen-peers {reason}"))?;
@@ -175,6 +182,7 @@ fn check_cluster(urls: &[Url]) -> Result<(), String> {
             NodeSet::MAX
         ));
     }
+
     for (index, url) in urls.iter().enumerate() {
         if urls[..index].contains(url) {
             return Err(format!("--cluster lists {url} twice"));
@@ -188,6 +196,7 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
         Some(CompatMode::Raftexample) => Config::raftexample(),
         None => Config::default(),
     };
+
     let tick_millis = args.heartbeat_millis / HEARTBEAT_TICKS;
     let election_ticks = args.election_millis / tick_millis;
     if !(2 * HEARTBEAT_TICKS..=100_000).contains(&election_ticks) {
@@ -198,6 +207,9 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
                  intervals ({minimum} ms)"
         ));
     }
+
+    let forced_members =
+        if args.force_new_cluster { NodeSet::from_iter([args.id]) } else { NodeSet::EMPTY };
     Ok(Config {
         tick: tick_millis * 1_000_000,
         heartbeat_ticks: HEARTBEAT_TICKS as u32,
@@ -213,7 +225,7 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
         // The driver runs every submitted file effect on its background thread, where a WAL append
         // would race with appends on the main thread.
         async_persist: false,
-        forced_members: args.force_new_cluster.then_some(args.id).into_iter().collect(),
+        forced_members,
         ..base
     })
 }

@@ -202,8 +202,13 @@ impl SharedState {
     pub(crate) fn expulsion(&self, id: NodeId, disk: u64) -> Option<ExpulsionReason> {
         self.address_book(|book| {
             // A lost disk takes precedence, because the node acts on a single report of it.
-            let lost_disk = book.has_lost_disk(id, disk).then_some(ExpulsionReason::LostDisk);
-            lost_disk.or_else(|| book.is_removed(id).then_some(ExpulsionReason::Removed))
+            if book.has_lost_disk(id, disk) {
+                Some(ExpulsionReason::LostDisk)
+            } else if book.is_removed(id) {
+                Some(ExpulsionReason::Removed)
+            } else {
+                None
+            }
         })
     }
 
@@ -225,10 +230,11 @@ impl SharedState {
     /// Queues a frame for a peer. Returns false if the frame was dropped.
     pub(crate) fn send(&self, to: NodeId, frame: PeerFrame) -> bool {
         let outboxes = self.outboxes();
-        let Some(outbox) = outboxes.get(&to).filter(|outbox| outbox.up.load(Ordering::Relaxed))
-        else {
+        let Some(outbox) = outboxes.get(&to) else { return false };
+        if !outbox.up.load(Ordering::Relaxed) {
             return false;
-        };
+        }
+
         let capacity = match &frame {
             PeerFrame::Message { message, .. } => reserve_capacity(&outbox.capacity, message),
             _ => Arc::clone(&outbox.capacity).try_acquire_many_owned(0).ok(),

@@ -30,6 +30,7 @@ impl Url {
         let port = uri.port_u16().unwrap_or(0);
         let host = host.trim_matches(['[', ']']).to_owned();
         let url = Url { tls: uri.scheme_str() == Some("https"), host, port };
+
         // If the URL doesn't round-trip, it has an unsupported scheme or extra parts, such as a
         // user or path.
         let is_whole = url.to_string() == text.strip_suffix('/').unwrap_or(text);

@@ -87,6 +87,7 @@ pub(crate) fn run(command: &ClientCommand) -> ExitCode {
         ClientCommand::Status(args) => status(args),
     };
     let Err(Failure { code, reason }) = result else { return ExitCode::SUCCESS };
+
     if !reason.is_empty() {
         let _ = writeln!(io::stderr(), "error: {reason}");
     }
@@ -161,10 +162,12 @@ fn write(
         .http_method()
         .and_then(|name| name.parse().ok())
         .expect("every write operation has an HTTP method");
+
     let body = text.map(read_value).transpose();
     let body = body.map_err(|error| {
         Failure::new(BAD_ARGUMENT, format!("failed to read standard input: {error}"))
     })?;
+
     let mut client = HttpClient::new(servers)?;
     let session = match open_session(&mut client) {
         Ok(session) => session,
@@ -175,6 +178,7 @@ fn write(
         Err(outcome) => return Err(outcome.into()),
     };
     let body = body.unwrap_or_default();
+
     let session = Some((session, 1));
     match client.call(&ClientRequest { method, target, body, session }) {
         RequestOutcome::Answered { status: 200..=299, .. } => Ok(()),
@@ -264,6 +268,7 @@ fn change_membership(
 ) -> Result<(), Failure> {
     let mut client = HttpClient::new(servers)?;
     let outcome = client.call(&ClientRequest { method, target, body: body.into(), session: None });
+
     if matches!(outcome, RequestOutcome::Refused { maybe_applied: true, .. }) {
         let mut lists = client.servers().iter().map(|s| client.get_json(s, "/v1/members"));
         if lists.any(|list| list.is_ok_and(|list| expected.holds(&list))) {
@@ -285,6 +290,7 @@ fn list_members(servers: &ServerArgs) -> Result<(), Failure> {
             Err(reason) => error = reason,
         }
     }
+
     let number = |status: &Json, name: &str| status[name].as_u64().unwrap_or(0);
     let best = found.iter().max_by_key(|status| {
         (status["role"] == "leader", number(status, "term"), number(status, "applied"))
@@ -323,16 +329,20 @@ fn status(args: &StatusArgs) -> Result<(), Failure> {
     let client = HttpClient::new(&args.servers)?;
     let mut rows: Vec<(String, Result<Json, String>)> = Vec::new();
     let mut open = client.servers().to_vec();
-    while let Some(server) = (!open.is_empty()).then(|| open.remove(0)) {
+
+    while !open.is_empty() {
+        let server = open.remove(0);
         if rows.iter().any(|(known, _)| *known == server) {
             continue;
         }
+
         let found = client.get_json(&server, "/v1/status");
         if let Ok(status) = &found {
             open.extend(client_urls(status));
         }
         rows.push((server, found));
     }
+
     let answered = rows.iter().any(|(_, found)| found.is_ok());
     let text = if args.json { status_json_lines(&rows) } else { status_table(&rows) };
     print(text.as_bytes());

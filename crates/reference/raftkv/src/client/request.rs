@@ -24,6 +24,9 @@ use crate::url::Url;
 /// Timeout for one attempt. This is longer than the server's default request timeout.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
 
+/// Timeout for fetching a node's status or member list.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// How long to wait before retrying after every server has been tried once.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -91,6 +94,7 @@ impl HttpClient {
         };
         let servers = args.servers.iter().map(parse).collect::<Result<Vec<_>, _>>();
         let servers = servers.map_err(|error| Failure::new(BAD_ARGUMENT, error))?;
+
         let within = Duration::from_millis(args.within_millis);
         let agent = agent(args).map_err(|error| Failure::new(BAD_ARGUMENT, error))?;
         Ok(HttpClient { agent, servers, at: 0, until: Instant::now() + within })
@@ -110,10 +114,12 @@ impl HttpClient {
                 let request = self.agent.configure_request(request);
                 let request = request.timeout_connect(Some(ATTEMPT_TIMEOUT));
                 let request = request.timeout_recv_response(Some(ATTEMPT_TIMEOUT)).build();
+
                 last = match self.agent.run(request) {
                     Ok(response) if response.status().is_success() => {
                         return Ok(response.into_body().into_reader());
                     }
+                    // Waiting cannot fix missing credentials or an unsupported operation.
                     Ok(response) if matches!(response.status().as_u16(), 401 | 403 | 501) => {
                         return Err(format!("{server}: HTTP {}", response.status()));
                     }
@@ -144,6 +150,7 @@ impl HttpClient {
                     None => RequestOutcome::Unreachable(last),
                 };
             }
+
             let server = self.servers[self.at].clone();
             match self.attempt(&server, call, left.min(ATTEMPT_TIMEOUT)) {
                 Attempt::Final(RequestOutcome::Refused { status, reason, .. }) => {
@@ -162,6 +169,7 @@ impl HttpClient {
                 }
                 Attempt::Unknown(reason) => unknown = Some(format!("{server}: {reason}")),
             }
+
             self.at = (self.at + 1) % self.servers.len();
             asked += 1;
             if asked % self.servers.len() == 0 {
@@ -181,12 +189,14 @@ impl HttpClient {
         let left = self.until.saturating_duration_since(Instant::now());
         let call = ClientRequest { target: path.to_owned(), ..ClientRequest::default() };
         let mut response = self
-            .send(server, &call, left.min(Duration::from_secs(2)))
+            .send(server, &call, left.min(QUERY_TIMEOUT))
             .map_err(|error| describe_error(&error))?;
+
         let status = response.status();
         if !status.is_success() {
             return Err(format!("HTTP {status}"));
         }
+
         let text = response.body_mut().read_to_string().map_err(|error| describe_error(&error))?;
         serde_json::from_str(&text).map_err(|_| "the response is not valid JSON".to_owned())
     }
@@ -198,6 +208,7 @@ impl HttpClient {
         if leader == from {
             return false;
         }
+
         self.at = match self.servers.iter().position(|server| *server == leader) {
             Some(index) => index,
             None => {
@@ -216,6 +227,7 @@ impl HttpClient {
             }
             Err(error) => return Attempt::Unknown(describe_error(&error)),
         };
+
         let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
         let outcome = header("Raftkv-Outcome");
         let leader = header("Raftkv-Leader");
@@ -224,6 +236,7 @@ impl HttpClient {
             Ok(body) => body,
             Err(error) => return Attempt::Unknown(describe_error(&error)),
         };
+
         let reason = || String::from_utf8_lossy(&body).trim().to_owned();
         match outcome.as_deref() {
             None if status.is_server_error() => Attempt::Unknown(format!("HTTP {status}")),
@@ -252,6 +265,7 @@ impl HttpClient {
             request = request.header("Raftkv-Session", session);
             request = request.header("Raftkv-Sequence", sequence);
         }
+
         if matches!(call.method, Method::PUT | Method::POST) {
             let request = request.body(call.body.clone())?;
             let configured = self.agent.configure_request(request).timeout_global(Some(within));
@@ -301,9 +315,13 @@ pub(super) fn agent(args: &ServerArgs) -> Result<Agent, String> {
             next.handle(request)
         });
     }
+
     let Some(authority) = &args.tls_ca else { return Ok(config.build().new_agent()) };
-    args.tls_key.iter().try_for_each(|path| credentials::check_private("--tls-key", path))?;
+    if let Some(path) = &args.tls_key {
+        credentials::check_private("--tls-key", path)?;
+    }
     let own = args.tls_cert.as_deref().zip(args.tls_key.as_deref());
+
     // ureq panics if the key doesn't match the certificate, so let rustls validate the files first.
     let provider = Arc::clone(credentials::tls_client_config(authority, own)?.crypto_provider());
     let tls = TlsConfig::builder()

@@ -90,9 +90,11 @@ impl DataDir {
             // and the mode is left alone.
             let _ = fs::set_permissions(path, Permissions::from_mode(0o700));
         }
+
         let lock = lock(path)?;
         // An interrupted metadata update may have left this behind.
         let _ = fs::remove_file(path.join(TEMPORARY_FILE));
+
         let meta = match DirMetadata::read(path)? {
             Some(meta) => meta,
             None if fs::read_dir(path.join("wal")).is_ok_and(|mut log| log.next().is_some()) => {
@@ -110,6 +112,7 @@ impl DataDir {
                 DirMetadata { format: FORMAT, id, cluster, disk, ..DirMetadata::default() }
             }
         };
+
         if meta.id != id {
             let theirs = meta.id;
             return Err(format!(
@@ -240,6 +243,7 @@ impl DirMetadata {
     fn parse(text: &str) -> Result<DirMetadata, String> {
         let invalid = |error| format!("invalid metadata: {error}");
         let document: serde_json::Value = serde_json::from_str(text).map_err(invalid)?;
+
         if document["format"] != FORMAT {
             return Err(format!(
                 "unsupported format version {}; this build supports version {FORMAT}",

@@ -65,6 +65,7 @@ impl RealDisk {
             Effect::Resolved(called) => return unreported_error(called),
             _ => unreachable!("{} is not a file effect", effect.name()),
         };
+
         result.map_err(|error| {
             self.open.borrow_mut().clear();
             let file = self.root.join(&**path);
@@ -78,8 +79,10 @@ impl RealDisk {
         if let Some(mut file) = open.get(path) {
             return file.write_all(data);
         }
+
         let mut file = self.create(path, OpenOptions::new().append(true))?;
         file.write_all(data)?;
+
         if open.len() >= MAX_OPEN {
             open.clear();
         }
@@ -184,6 +187,7 @@ impl Files for RealDisk {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             Err(error) => return Err(failed(error)),
         };
+
         let mut paths: Vec<FilePath> = Vec::new();
         for entry in entries {
             let entry = entry.map_err(failed)?;
@@ -194,6 +198,7 @@ impl Files for RealDisk {
                 paths.push(path.into());
             }
         }
+
         paths.sort();
         Ok(paths)
     }

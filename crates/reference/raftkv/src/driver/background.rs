@@ -53,13 +53,16 @@ fn run(shared: &SharedState, submissions: &Receiver<Submission>) {
         let disk = RealDisk::new(root, Arc::clone(&shared.log_syncs), shared.log.clone());
         let start = Instant::now();
         let log_syncs = shared.log_syncs.load(Relaxed);
+
         let mut remaining = effects.iter();
         let failure = remaining.find_map(|effect| disk.perform(effect).err());
         let failure = failure.map(|failure| DiskFailure { dropped: remaining.len(), ..failure });
         let elapsed = start.elapsed();
+
         if !shared.post_blocking(DriverEvent::Saved { token, failure }) {
             return;
         }
+
         if shared.log_syncs.load(Relaxed) > log_syncs {
             std::thread::sleep(elapsed);
         }

@@ -97,6 +97,7 @@ pub(crate) fn run(
         has_prior_state: meta.has_been_active,
         random: Box::new(OsRandom),
     };
+
     let root = &shared.settings.data_dir;
     let disk = Rc::new(RealDisk::new(root, Arc::clone(&shared.log_syncs), shared.log.clone()));
     let effects = Effects::new(disk.clone());
@@ -104,6 +105,7 @@ pub(crate) fn run(
         Ok(node) => node,
         Err(halt) => return Ok(halt),
     };
+
     let is_forced = !shared.settings.config.forced_members.is_empty();
     if is_forced && node.raft_status().last_index == 0 {
         return Err(format!(
@@ -111,6 +113,7 @@ pub(crate) fn run(
             root.display()
         ));
     }
+
     let start = Instant::now();
     let background = BackgroundWorker::start(&shared)?;
     let driver = Driver {
@@ -145,9 +148,12 @@ impl Driver {
     /// If the disk is full, that may be the only way to make room for the metadata. For a new
     /// directory the order is reversed, because its metadata must exist before its log does.
     fn recover(&mut self) -> Result<(), Halt> {
-        if self.directory.meta().starts > 0 {
-            self.perform().map_or(Ok(()), Err)?;
+        if self.directory.meta().starts > 0
+            && let Some(halt) = self.perform()
+        {
+            return Err(halt);
         }
+
         if !self.shared.settings.config.forced_members.is_empty() {
             // This precedes the first forced entry, so that even an interrupted attempt cannot rejoin.
             self.directory.start_new_cluster().map_err(disk_failed)?;
@@ -159,11 +165,15 @@ impl Driver {
         if let Err(halt) = self.recover() {
             return halt;
         }
+
         self.look_up_addresses();
         if let Some(halt) = self.perform() {
             return halt;
         }
+
+        // The peer transport starts only now, because the address book determines whom it rejects.
         self.shared.members_known.notify_one();
+
         loop {
             if let Some(halt) = self.perform() {
                 return halt;
@@ -171,11 +181,13 @@ impl Driver {
             if let Some(halt) = self.check_cluster_list() {
                 return halt;
             }
+
             self.shared.set_raft_status(self.node.raft_status());
             self.shared.state_bytes.store(self.node.state_size_bytes(), Relaxed);
             if let Some(halt) = self.halt.take() {
                 return halt;
             }
+
             let first = if self.inputs.is_empty() {
                 match mailbox.recv_timeout(self.timers.time_until_next(Instant::now())) {
                     Ok(event) => Some(event),
@@ -197,6 +209,7 @@ impl Driver {
         for event in first.into_iter().chain(mailbox.try_iter()).take(MAX_BATCH_EVENTS) {
             self.handle_event(event);
         }
+
         let at = Instant::now();
         while let Some(timer) = self.timers.pop_expired(at) {
             self.deliver(Input::Timer(timer));
@@ -207,6 +220,7 @@ impl Driver {
             self.finish_forcing();
             self.requesters.remove_abandoned();
         }
+
         self.node.flush(self.now(), &self.effects);
     }
 
@@ -283,6 +297,7 @@ impl Driver {
             DriverEvent::Resign { reply_to } => return self.resign(reply_to),
             DriverEvent::Stop => Input::Stop,
         };
+
         self.deliver(input);
     }
 
@@ -360,10 +375,11 @@ impl Driver {
                     Reply::Failed(Refusal::NotLeader { hint }) => hint,
                     _ => 0,
                 };
-                match admin.filter(|_| leader != 0 && leader != self.shared.settings.id) {
-                    Some(admin) => self.forward(leader, admin, reply_to, reply),
+                let is_led_by_peer = leader != 0 && leader != self.shared.settings.id;
+                match admin {
+                    Some(admin) if is_led_by_peer => self.forward(leader, admin, reply_to, reply),
                     // The client may have disconnected.
-                    None => drop(reply_to.send(reply)),
+                    _ => drop(reply_to.send(reply)),
                 }
             }
             Some(Requester::Peer { from, id }) => {
@@ -455,10 +471,12 @@ impl Driver {
         if forced.is_empty() || self.node.is_membership_forced() || !has_caught_up {
             return;
         }
+
         let others: Vec<_> = self.shared.address_book(|book| {
             let others = book.ids().difference(forced).iter().filter(|&id| !book.is_removed(id));
             others.filter_map(|id| Some((id, book.url(id)?.clone()))).collect()
         });
+
         if others.is_empty() && !self.wrote_final_record {
             // This clears the `leaving` mark of a node that had been removed. As one more entry, it also
             // makes the commit index of the other records durable.
@@ -474,6 +492,7 @@ impl Driver {
             let detail = "this node is now the only member; restart it without --force-new-cluster";
             self.halt = Some(Halt { reason: HaltReason::Stopped, detail: detail.into() });
         }
+
         for (id, url) in others {
             let value = MemberRecord { url, leaving: true }.encode();
             self.submit_local(
@@ -498,6 +517,7 @@ impl Driver {
         let Reply::Ok { response: Response::Output(Output::Value(value)), .. } = reply else {
             return;
         };
+
         let own = self.shared.settings.id;
         let members = self.members();
         let known =
@@ -549,10 +569,12 @@ impl Driver {
             others = self.shared.address_book(|book| book.ids());
         }
         others.remove(self.shared.settings.id);
+
         let is_majority = !others.is_empty() && others.has_majority_in(self.expelled_by);
         if why == ExpulsionReason::LostDisk {
             self.mark_unusable(DirState::Wiped);
         }
+
         if is_majority || why == ExpulsionReason::LostDisk {
             let by = self.expelled_by;
             let (reason, detail) = match why {
@@ -580,6 +602,7 @@ impl Driver {
         if self.checked_cluster_list || view.applied < view.commit {
             return None;
         }
+
         self.checked_cluster_list = true;
         let shared = Arc::clone(&self.shared);
         let settings = &shared.settings;
@@ -587,22 +610,29 @@ impl Driver {
         if !voters.iter().eq([settings.id]) || !settings.config.forced_members.is_empty() {
             return None;
         }
+
         self.look_up_addresses();
         if let Some(halt) = self.perform() {
             return Some(halt);
         }
+
         // An ID is a position in the list, so unused IDs below that of a member are unavoidable.
         let members = self.members();
         let listed = members.iter().max()? + 1..=settings.cluster.len() as u64;
         let unknown: NodeSet =
             listed.filter(|&id| !shared.address_book(|book| book.is_removed(id))).collect();
+
+        if unknown.is_empty() {
+            return None;
+        }
+
         let detail = format!(
             "cluster mismatch: {} holds a cluster whose members are {members}, but --cluster also \
              lists {unknown}. Restart with the original --cluster to keep this data and add them \
              with `raftkv conf add`, or with an empty data directory to join them",
             settings.data_dir.display()
         );
-        (!unknown.is_empty()).then_some(Halt { reason: HaltReason::Inconsistent, detail })
+        Some(Halt { reason: HaltReason::Inconsistent, detail })
     }
 
     /// Halts the node if its data directory belongs to a different cluster than the one in
@@ -620,6 +650,7 @@ impl Driver {
         let is_removed = |id| self.shared.address_book(|book| book.is_removed(id));
         let foreign = self.foreign_peers.difference(members).iter().filter(|&id| !is_removed(id));
         let foreign: NodeSet = foreign.collect();
+
         let listed = NodeSet::first_n(settings.cluster.len() as u64);
         if members.contains(settings.id) && listed.has_majority_in(foreign) {
             let detail = format!(

@@ -35,6 +35,7 @@ impl TimerQueue {
         let position = self.0.iter().position(|active| active.at <= now)?;
         let active = &mut self.0[position];
         let timer = active.timer;
+
         match active.period {
             Some(period) => {
                 let next = active.at + period;

@@ -33,10 +33,12 @@ pub(super) fn check_host_and_origin(
         // Browsers always send `Host`.
         (None, None) => return Ok(()),
     };
+
     let name = asked.parse::<Authority>();
     let name = name.as_ref().map(|authority| authority.host().trim_matches(['[', ']']));
     let name =
         name.map_err(|_| HttpError::bad_request("invalid Host header: expected NAME:PORT"))?;
+
     let is_own = name.parse::<IpAddr>().is_ok()
         || name.eq_ignore_ascii_case("localhost")
         || names.iter().any(|own| own.eq_ignore_ascii_case(name));
@@ -45,17 +47,15 @@ pub(super) fn check_host_and_origin(
             format!("unknown host name {name}; start the node with --allow-host to accept it");
         return Err(HttpError::new(StatusCode::FORBIDDEN, reason));
     }
-    let is_foreign = |origin: &&str| {
-        origin.split_once("://").is_none_or(|(_, page)| !page.eq_ignore_ascii_case(asked))
-    };
-    let origins = headers.get_all(ORIGIN).iter().map(|origin| origin.to_str().unwrap_or("null"));
-    match origins.into_iter().find(is_foreign) {
-        Some(origin) => {
+
+    for origin in headers.get_all(ORIGIN) {
+        let origin = origin.to_str().unwrap_or("null");
+        if origin.split_once("://").is_none_or(|(_, page)| !page.eq_ignore_ascii_case(asked)) {
             let reason = format!("cross-origin requests are not allowed (Origin: {origin})");
-            Err(HttpError::new(StatusCode::FORBIDDEN, reason))
+            return Err(HttpError::new(StatusCode::FORBIDDEN, reason));
         }
-        None => Ok(()),
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -67,15 +67,18 @@ async fn attempt(
         request.headers(),
         &shared.settings.client_names,
     )?;
+
     let route = route::route(request.method(), request.uri())?;
     let is_probe = route == Route::Health;
     if !is_probe && !shared.settings.access.is_authorized(request.headers()) {
         let reason = "missing or invalid token; send it as `Authorization: Bearer TOKEN`";
         return Err(HttpError::new(StatusCode::UNAUTHORIZED, reason));
     }
+
     if is_overflow && !is_probe {
         return Ok(response::unavailable(shared, "too many connections"));
     }
+
     let session = session(request.headers())?;
     let service = &shared.settings.service;
     let unsupported = || response::reply(shared, Reply::Failed(Refusal::Unsupported));
@@ -99,6 +102,7 @@ async fn attempt(
             if kind == OpKind::Call {
                 service.check_call(&value).map_err(HttpError::bad_request)?;
             }
+
             let op = kind.to_op(key, expect, value);
             let read = read.unwrap_or(default_read(shared));
             let session = session.filter(|_| !op.is_read());
@@ -186,6 +190,7 @@ async fn list(shared: &SharedState, prefix: Bytes) -> HttpResponse {
         Ok(failed) => return response::reply(shared, failed),
         Err(response) => return *response,
     }
+
     let (reply_to, receiver) = oneshot::channel();
     let is_taken = shared.post(DriverEvent::Pairs { from: prefix.clone(), reply_to });
     match receiver.await {
@@ -198,6 +203,7 @@ async fn list(shared: &SharedState, prefix: Bytes) -> HttpResponse {
 /// before the timeout.
 async fn submit(shared: &SharedState, request: Request) -> Result<Reply, Box<HttpResponse>> {
     let is_read = matches!(&request, Request::Op { op, .. } if op.is_read());
+
     let (sender, receiver) = oneshot::channel();
     if !shared.post(DriverEvent::Request { request, reply_to: sender }) {
         return Err(Box::new(response::unavailable(
@@ -205,6 +211,7 @@ async fn submit(shared: &SharedState, request: Request) -> Result<Reply, Box<Htt
             "the node is overloaded or has stopped",
         )));
     }
+
     let reason = match timeout(shared.settings.request_timeout, receiver).await {
         Ok(Ok(reply)) => return Ok(reply),
         Ok(Err(_)) => "the node has stopped",
@@ -233,6 +240,7 @@ async fn change_members(
         tokio::spawn(async move { propose_change(&shared, change, url).await });
         return response::empty(StatusCode::NO_CONTENT);
     }
+
     match check_quorum(shared, change) {
         Err(error) if !force => response::error(&error),
         _ => propose_change(shared, change, url).await,
@@ -260,9 +268,11 @@ async fn propose_change(
             Err(response) => return *response,
         }
     }
+
     if is_already_applied(&shared.raft_status(), change) {
         return response::empty(StatusCode::NO_CONTENT);
     }
+
     let changes = vec![change];
     let transition = ConfTransition::Auto;
     respond(shared, Request::Admin(AdminRequest::Reconfigure { changes, transition })).await
@@ -291,13 +301,14 @@ fn peer_address(shared: &SharedState, body: &[u8]) -> Result<Url, HttpError> {
 fn session(headers: &HeaderMap) -> Result<Option<SessionSeq>, HttpError> {
     let number = |name: &str| {
         let Some(value) = headers.get(name) else { return Ok(None) };
-        let number = value.to_str().ok().and_then(|text| text.parse::<u64>().ok());
-        let number = number.filter(|&number| number > 0);
-        let number = number.ok_or_else(|| {
-            HttpError::bad_request(format!("invalid {name} header: expected a positive number"))
-        })?;
-        Ok(Some(number))
+        match value.to_str().map(str::parse::<u64>) {
+            Ok(Ok(number)) if number > 0 => Ok(Some(number)),
+            _ => Err(HttpError::bad_request(format!(
+                "invalid {name} header: expected a positive number"
+            ))),
+        }
     };
+
     match (number("raftkv-session")?, number("raftkv-sequence")?) {
         (Some(session), Some(seq)) => Ok(Some(SessionSeq { session, seq })),
         (None, None) => Ok(None),
@@ -313,10 +324,12 @@ async fn body(request: HttpRequest<Incoming>) -> Result<Bytes, HttpError> {
         let reason = format!("the request body exceeds {MAX_BODY_BYTES} bytes");
         HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
     };
+
     let body = request.into_body();
     if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
         return Err(too_large());
     }
+
     let Ok(collected) = timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await
     else {
         return Err(HttpError::new(
@@ -406,8 +419,10 @@ pub(super) fn check_quorum(shared: &SharedState, change: ConfChange) -> Result<(
     let view = shared.raft_status();
     let connected = |id: u64| id == shared.settings.id || shared.is_up(id);
     let connected = view.voters.iter().filter(|&id| connected(id)).collect();
-    let reason = quorum_loss(view.voters, connected, change);
-    reason.map_or(Ok(()), |reason| Err(HttpError::new(StatusCode::CONFLICT, reason)))
+    match quorum_loss(view.voters, connected, change) {
+        Some(reason) => Err(HttpError::new(StatusCode::CONFLICT, reason)),
+        None => Ok(()),
+    }
 }
 
 fn quorum_loss(voters: NodeSet, connected: NodeSet, change: ConfChange) -> Option<String> {
@@ -418,11 +433,13 @@ fn quorum_loss(voters: NodeSet, connected: NodeSet, change: ConfChange) -> Optio
             voters.iter().filter(|&voter| voter != id).collect()
         }
     };
+
     let grows_from_one = voters.len() == 1 && after.len() == 2;
     let is_safe = grows_from_one || after.has_majority_in(connected);
     if after == voters || after.is_empty() || is_safe {
         return None;
     }
+
     let remaining = after.intersection(connected).len();
     let all = after.len();
     Some(format!(

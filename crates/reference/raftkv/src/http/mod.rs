@@ -115,6 +115,7 @@ pub(crate) async fn serve(
                 continue;
             }
         };
+
         regular.retain(|connection| !connection.task.is_finished());
         overflow.retain(|connection| !connection.task.is_finished());
         if regular.len() == limit
@@ -122,6 +123,7 @@ pub(crate) async fn serve(
         {
             overflow.push(evicted);
         }
+
         let is_overflow = regular.len() == limit;
         let idle_since = Mutex::new(Some(Instant::now()));
         let state = Arc::new(ConnectionState { idle_since, close: Notify::new() });
@@ -134,8 +136,11 @@ pub(crate) async fn serve(
             overflow.remove(0).task.abort();
         }
     }
+
     drop(listener);
-    regular.iter().for_each(|connection| connection.state.close.notify_one());
+    for connection in &regular {
+        connection.state.close.notify_one();
+    }
     let drain = async {
         for connection in regular {
             let _ = connection.task.await;
@@ -150,7 +155,12 @@ fn evict_idle(connections: &mut Vec<Connection>) -> Option<Connection> {
     let idle = connections.iter().enumerate();
     let idle =
         idle.filter_map(|(index, connection)| Some(((*connection.state.idle_since())?, index)));
-    let (_, index) = idle.min().filter(|(since, _)| since.elapsed() >= EVICTION_DELAY)?;
+
+    let (since, index) = idle.min()?;
+    if since.elapsed() < EVICTION_DELAY {
+        return None;
+    }
+
     let evicted = connections.swap_remove(index);
     evicted.state.close.notify_one();
     Some(evicted)
@@ -167,6 +177,7 @@ async fn open_connection(
     if stream.set_nodelay(true).is_err() {
         return;
     }
+
     let stream: Stream = match shared.settings.access.tls.clone() {
         None => Box::pin(stream),
         Some(tls) => {
@@ -207,6 +218,7 @@ async fn serve_connection(
             Ok::<_, Infallible>(response.map(|body| body.map_err(keep_busy).boxed_unsync()))
         }
     });
+
     let stream = TokioIo::new(with_timeout(stream, WRITE_TIMEOUT));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -216,6 +228,7 @@ async fn serve_connection(
         .max_headers(MAX_HEADERS)
         .serve_connection(stream, service);
     tokio::pin!(connection);
+
     // Connection errors affect only this client, so they are ignored.
     tokio::select! {
         _ = connection.as_mut() => return,

@@ -94,6 +94,7 @@ pub(super) fn unknown_outcome(shared: &SharedState, reason: &str) -> HttpRespons
 /// Adds the `Retry-After` header and a leader hint.
 fn with_retry_hint(shared: &SharedState, mut out: HttpResponse) -> HttpResponse {
     out.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+
     let leader = shared.raft_status().leader;
     let url = if leader == shared.settings.id {
         Some(shared.settings.client_url.clone())
@@ -113,6 +114,7 @@ pub(super) fn reply(shared: &SharedState, reply: Reply) -> HttpResponse {
         Reply::Failed(refusal) => return refused(shared, refusal),
         Reply::Unknown(reason) => return unknown_outcome(shared, reason),
     };
+
     let mut out = match response {
         squall_system::Response::Output(Output::Value(Some(value))) => {
             body(StatusCode::OK, "application/octet-stream", value)
@@ -131,6 +133,7 @@ pub(super) fn reply(shared: &SharedState, reply: Reply) -> HttpResponse {
         squall_system::Response::Output(Output::Done | Output::Swapped(true))
         | squall_system::Response::Changed => empty(StatusCode::NO_CONTENT),
     };
+
     out.headers_mut().insert(INDEX, HeaderValue::from(index));
     out.headers_mut().insert(PATH, HeaderValue::from_static(path.name()));
     out
@@ -189,6 +192,8 @@ impl KeyListing {
     fn part(&mut self) -> String {
         let mut part = String::with_capacity(CHUNK_BYTES);
         while part.len() < CHUNK_BYTES {
+            // The keys are in order and start at the prefix, so the first one without it ends the
+            // listing.
             let next = self.copy.pairs.next().filter(|(key, _)| key.starts_with(&self.prefix));
             let Some((key, value)) = next else {
                 self.finished = true;

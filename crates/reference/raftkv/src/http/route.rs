@@ -106,6 +106,7 @@ pub(super) fn route(method: &Method, uri: &Uri) -> Result<Route, HttpError> {
             }
         }
     };
+
     query.finish()?;
     Ok(route)
 }
@@ -144,11 +145,13 @@ fn member(method: &Method, id: &str, query: &mut QueryParams) -> Result<Route, H
 
 fn pair(method: &Method, key: &str, query: &mut QueryParams) -> Result<Route, HttpError> {
     let key = checked(decode(key)?)?;
+
     let mut kinds =
         OpKind::ALL.into_iter().filter(|kind| kind.http_method() == Some(method.as_str()));
     let (Some(plain), comparing) = (kinds.next(), kinds.next()) else {
         return Err(not_allowed(&[&Method::GET, &Method::PUT, &Method::POST, &Method::DELETE]));
     };
+
     let (kind, expect) = match comparing {
         Some(comparing) => match (query.take("expect"), query.take("expect-absent")) {
             (None, None) => (plain, None),
@@ -165,6 +168,7 @@ fn pair(method: &Method, key: &str, query: &mut QueryParams) -> Result<Route, Ht
         },
         None => (plain, None),
     };
+
     let mode = if *method == Method::GET { query.take("consistency") } else { None };
     let read = mode.map(|mode| read_mode(&mode)).transpose()?;
     Ok(Route::Op { kind, key, expect, read })
@@ -194,9 +198,10 @@ fn read_mode(text: &[u8]) -> Result<ReadMode, HttpError> {
 }
 
 fn node(text: &[u8]) -> Result<NodeId, HttpError> {
-    let id = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
-    let id = id.filter(|id| (1..=NodeSet::MAX).contains(id));
-    id.ok_or_else(|| HttpError::bad_request("expected a node id from 1 to 63"))
+    match str::from_utf8(text).map(str::parse::<NodeId>) {
+        Ok(Ok(id)) if (1..=NodeSet::MAX).contains(&id) => Ok(id),
+        _ => Err(HttpError::bad_request("expected a node id from 1 to 63")),
+    }
 }
 
 /// Decodes percent escapes, rejecting malformed ones.

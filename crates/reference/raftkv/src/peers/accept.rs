@@ -36,12 +36,14 @@ pub(crate) async fn listen(shared: Arc<SharedState>, tls: Option<PeerTls>, liste
                 continue;
             }
         };
+
         connections.retain(|(task, _)| !task.is_finished());
         if connections.len() == MAX_CONNECTIONS {
             let oldest = connections.iter().position(|(_, done)| !done.load(Ordering::Relaxed));
             let Some(oldest) = oldest else { continue };
             connections.remove(oldest).0.abort();
         }
+
         let authenticated = Arc::new(AtomicBool::new(false));
         let shared = Arc::clone(&shared);
         let tls = tls.clone();
@@ -67,6 +69,7 @@ async fn serve(
             }
             Err(_) => return refuse(shared, &address, "handshake timed out"),
         };
+
     authenticated.store(true, Ordering::Relaxed);
     if let Err(ConnectionError::Bad(why)) = receive(shared, peer, connection).await {
         slog::warn!(shared.log, "disconnected node {}: invalid frame ({why})", peer.0);
@@ -106,16 +109,18 @@ async fn receive(
             // rejected.
             _ = book.wait_for(|_| shared.expulsion(peer, disk).is_some()) => return Ok(()),
         };
+
         let Some(frame) = PeerFrame::decode(kind, &content) else {
             return Err(ConnectionError::Bad(FrameError::Malformed));
         };
+
         match frame {
             PeerFrame::Message { message, report } => {
                 if message.from != peer || message.to != shared.settings.id {
                     return Err(ConnectionError::Bad(FrameError::Forged));
                 }
                 let taken = shared.post_message(peer, message);
-                if let Some(token) = report.filter(|_| taken) {
+                if taken && let Some(token) = report {
                     PeerFrame::Ack { token }.encode(&mut out);
                 }
             }
@@ -132,6 +137,7 @@ async fn receive(
                 return Err(ConnectionError::Bad(FrameError::Malformed));
             }
         }
+
         if !out.is_empty() {
             wire::write(&mut writer, &out).await?;
             out.clear();

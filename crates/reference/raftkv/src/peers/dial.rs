@@ -49,6 +49,7 @@ pub(super) async fn run(link: PeerLink, mut frames: mpsc::Receiver<QueuedFrame>)
     let log = link.shared.log.clone();
     let mut backoff = BACKOFF_RANGE[0];
     let mut last_logged = String::new();
+
     // The node assumes that a peer is connected until told otherwise, and would retain log entries
     // for it.
     link.set_up(false);
@@ -82,11 +83,15 @@ pub(super) async fn run(link: PeerLink, mut frames: mpsc::Receiver<QueuedFrame>)
             Ok(Err(failure)) => Some(failure.to_string()),
             Err(_) => Some("handshake timed out".to_owned()),
         };
+
         // Log each distinct reason once, rather than once per attempt.
-        if let Some(failure) = failure.filter(|failure| *failure != last_logged) {
+        if let Some(failure) = failure
+            && failure != last_logged
+        {
             slog::warn!(log, "cannot reach node {} at {}: {failure}", link.peer, link.url);
             last_logged = failure;
         }
+
         if !link.discard(&mut frames) {
             return;
         }
@@ -144,6 +149,7 @@ impl PeerLink {
                     PeerFrame::Ping.encode(&mut out);
                 }
             }
+
             if !out.is_empty() {
                 let start = Instant::now();
                 wire::write(&mut writer, &out).await?;
@@ -153,6 +159,7 @@ impl PeerLink {
                     reader.reset_idle_timeout();
                 }
                 out.clear();
+                // Don't hold on to the memory that one large frame needed.
                 if out.capacity() > 4 * BATCH_BYTES {
                     out = Vec::new();
                 }
@@ -197,6 +204,7 @@ pub(crate) async fn maintain_links(shared: Arc<SharedState>, tls: Option<PeerTls
     loop {
         book.mark_unchanged();
         let wanted_links = wanted_links(&shared);
+
         // Dropping a link's outbox makes it send its remaining frames and exit.
         dialed.retain(|id, url| {
             let stays = wanted_links.get(id) == Some(url);
@@ -205,12 +213,14 @@ pub(crate) async fn maintain_links(shared: Arc<SharedState>, tls: Option<PeerTls
             }
             stays
         });
+
         for (id, url) in wanted_links {
             if let Entry::Vacant(slot) = dialed.entry(id) {
                 start_link(&shared, tls.as_ref(), id, url.clone());
                 slot.insert(url);
             }
         }
+
         if book.changed().await.is_err() {
             return;
         }
@@ -230,6 +240,7 @@ fn start_link(shared: &Arc<SharedState>, tls: Option<&PeerTls>, peer: NodeId, ur
         slog::error!(shared.log, "not connecting to node {peer}: {reason}");
         return;
     }
+
     let (queue, frames) = mpsc::channel(QUEUE_FRAMES);
     let up = Arc::new(AtomicBool::new(false));
     let capacity = Arc::new(Semaphore::new(QUEUE_BYTES));

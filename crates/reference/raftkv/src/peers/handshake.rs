@@ -109,6 +109,7 @@ pub(super) async fn dial(
 ) -> Result<Connection, HandshakeError> {
     let (mut reader, mut writer) = super::split(stream);
     let settings = &shared.settings;
+
     let (kind, challenge) = reader.next().await?;
     let malformed = || {
         HandshakeError::Rejected(
@@ -126,6 +127,7 @@ pub(super) async fn dial(
         );
         return Err(HandshakeError::Rejected(reason));
     }
+
     let hello = Hello {
         from: settings.id,
         to,
@@ -138,15 +140,19 @@ pub(super) async fn dial(
     };
     let proofs = Proofs::new(&settings.token, theirs, hello.nonce);
     send(&mut writer, wire::HELLO, &proofs.sign(b"dial", &hello)).await?;
+
     let (kind, response) = reader.next().await?;
     if kind == wire::REFUSAL {
         return Err(HandshakeError::Refused(String::from_utf8_lossy(&response).into_owned()));
     }
-    let parts = response.split_last_chunk::<PROOF_BYTES>().filter(|_| kind == wire::RESPONSE);
-    let (content, proof) = parts.ok_or_else(malformed)?;
+    if kind != wire::RESPONSE {
+        return Err(malformed());
+    }
+    let (content, proof) = response.split_last_chunk::<PROOF_BYTES>().ok_or_else(malformed)?;
     if !proofs.verify(b"accept", content, proof) {
         return Err(HandshakeError::Rejected("the peer's token is wrong or missing".into()));
     }
+
     let response: HelloResponse = serde_json::from_slice(content).map_err(|_| malformed())?;
     match response.admission {
         HandshakeDecision::Foreign => {
@@ -188,8 +194,10 @@ pub(super) async fn accept(
 ) -> Result<((NodeId, u64), Connection), HandshakeError> {
     let (mut reader, mut writer) = super::split(stream);
     let settings = &shared.settings;
+
     let ours = random_bytes();
     send(&mut writer, wire::CHALLENGE, &[&[VERSION], &ours[..]].concat()).await?;
+
     let (kind, message) = reader.next().await?;
     let (hello, url, proofs) = match authenticate(shared, ours, kind, &message) {
         Ok(authenticated) => authenticated,
@@ -198,11 +206,13 @@ pub(super) async fn accept(
             return Err(HandshakeError::Rejected(reason));
         }
     };
+
     let admission = admit(shared, &hello);
     let cluster_id = shared.cluster_id.get().copied();
     let client = settings.client_url.clone();
     let response = HelloResponse { admission, disk: shared.disk, cluster_id, client };
     send(&mut writer, wire::RESPONSE, &proofs.sign(b"accept", &response)).await?;
+
     let from = hello.from;
     Err(HandshakeError::Rejected(match admission {
         HandshakeDecision::Accepted => {
@@ -227,6 +237,7 @@ fn admit(shared: &SharedState, hello: &Hello) -> HandshakeDecision {
     let may_be_former_member = hello.cluster_id.is_none_or(|theirs| {
         shared.cluster_id.get() == Some(&theirs) || theirs == shared.settings.bootstrap_id()
     });
+
     if may_be_former_member && let Some(why) = shared.expulsion(hello.from, hello.disk) {
         return HandshakeDecision::Expelled(why);
     }
@@ -241,7 +252,8 @@ fn admit(shared: &SharedState, hello: &Hello) -> HandshakeDecision {
 
 /// Describes a cluster ID mismatch with `peer`, and how to resolve it.
 fn foreign(shared: &SharedState, peer: NodeId, theirs: Option<ClusterId>) -> String {
-    let [ours, theirs] = [shared.cluster_id.get().copied(), theirs].map(ClusterId::to_bits);
+    let ours = ClusterId::to_bits(shared.cluster_id.get().copied());
+    let theirs = ClusterId::to_bits(theirs);
     format!(
         "cluster id mismatch: node {peer} belongs to cluster {theirs:016x}, but this node \
              belongs to {ours:016x}. The data directories were not bootstrapped together with \
@@ -261,14 +273,19 @@ fn authenticate(
 ) -> Result<(Hello, Url, Proofs), String> {
     const INVALID: &str = "invalid or incompatible handshake";
     let settings = &shared.settings;
-    let parts = message.split_last_chunk::<PROOF_BYTES>().filter(|_| kind == wire::HELLO);
-    let (content, proof) = parts.ok_or(INVALID)?;
+
+    if kind != wire::HELLO {
+        return Err(INVALID.into());
+    }
+    let (content, proof) = message.split_last_chunk::<PROOF_BYTES>().ok_or(INVALID)?;
     let hello: Hello = serde_json::from_slice(content).map_err(|_| INVALID)?;
     let url = Url::parse(&hello.peer).map_err(|_| INVALID)?;
+
     let proofs = Proofs::new(&settings.token, ours, hello.nonce);
     if !proofs.verify(b"dial", content, proof) {
         return Err("wrong or missing token".into());
     }
+
     if hello.cluster != settings.cluster_name {
         let ours = &settings.cluster_name;
         return Err(format!("this node belongs to cluster \"{ours}\", not \"{}\"", hello.cluster));

@@ -116,6 +116,7 @@ impl PeerFrame {
             begin_frame(out, CONTROL);
             encode_into(out, self);
         }
+
         if out.len() - start - HEAD_BYTES > MAX_FRAME_BYTES {
             out.truncate(start);
             return false;
@@ -230,6 +231,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if let Some(frame) = self.take()? {
                 return Ok(frame);
             }
+
             // Grow the buffer as data arrives, instead of trusting the length in the header.
             self.buffer.reserve(16 << 10);
             let deadline = self.last_seen + IDLE_TIMEOUT;
@@ -251,16 +253,19 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         };
         let length = word(0);
         let crc = word(4);
+
         let body_bytes = length as usize;
         if body_bytes > self.frame_bytes_max {
             return Err(ConnectionError::Bad(FrameError::Oversized));
         }
+        // Every frame has at least a kind.
         if body_bytes == 0 {
             return Err(ConnectionError::Bad(FrameError::Malformed));
         }
         if self.buffer.len() < HEAD_BYTES + body_bytes {
             return Ok(None);
         }
+
         self.buffer.advance(HEAD_BYTES);
         let mut body = self.buffer.split_to(body_bytes);
         if checksum(&length.to_le_bytes(), &body) != crc {
