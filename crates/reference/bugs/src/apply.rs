@@ -74,6 +74,7 @@ fn strip_snapshot_sessions(_: &RaftNode, input: &mut NodeInput) {
         let data = message.get_snapshot().data.clone();
         if let Some(rest) = skip_key_values(data.clone()) {
             let mut state = data[..data.len() - rest.len()].to_vec();
+            // The list of sessions is now just a count of zero.
             state.push(0);
             message.mut_snapshot().data = state.into();
         }
@@ -85,7 +86,10 @@ fn skip_key_values(mut state: Bytes) -> Option<Bytes> {
     read_varint(&mut state)?;
     for _ in 0..2 * read_varint(&mut state)? {
         let len = usize::try_from(read_varint(&mut state)?).ok()?;
-        (len <= state.len()).then(|| state.advance(len))?;
+        if len > state.len() {
+            return None;
+        }
+        state.advance(len);
     }
     Some(state)
 }

@@ -66,6 +66,7 @@ impl Random for FixedSeedRng {
         if let Some(mut real) = self.real.take() {
             return real.next_u64();
         }
+
         // Knuth's MMIX linear congruential generator, whose high bits are good enough for timeouts.
         self.state = self
             .state
@@ -121,10 +122,12 @@ impl Connection {
         if now < self.backoff_until {
             return false;
         }
+
         let since = *self.silent_since.get_or_insert(now);
         if now < since + PEER_TIMEOUT {
             return true;
         }
+
         self.backoff_until = now + (INITIAL_BACKOFF << self.failures);
         self.failures = (self.failures + 1).min(MAX_DOUBLINGS);
         self.silent_since = None;

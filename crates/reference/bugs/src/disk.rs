@@ -105,6 +105,8 @@ impl EffectFilter for IgnoresFailure {
         let NodeInput::DiskFailed(failure) = &input else {
             return node.handle(now, input, effects);
         };
+
+        // The dropped effects are the last ones of the batch, and the failed one precedes them.
         let rest = self.last_effects.len() - failure.dropped;
         let from = match self.ignored {
             IgnoredFailures::Any => rest,
@@ -113,7 +115,9 @@ impl EffectFilter for IgnoresFailure {
             }
             IgnoredFailures::Sync => return node.handle(now, input, effects),
         };
-        self.last_effects.drain(from..).for_each(|effect| effects.push(effect));
+        for effect in self.last_effects.drain(from..) {
+            effects.push(effect);
+        }
     }
 
     fn rewrite(&mut self, _: &RaftNode, effects: &mut Vec<NodeEffect>) {
@@ -128,6 +132,7 @@ fn reject_torn_tail(
     effects: &Effects,
 ) -> Result<RaftNode, Halt> {
     let node = RaftNode::boot(config, boot, effects)?;
+
     let mut torn = None;
     effects.rewrite_from(0, |list| {
         torn = list.iter().find_map(|effect| match effect {
@@ -136,6 +141,7 @@ fn reject_torn_tail(
         });
         list
     });
+
     match torn {
         None => Ok(node),
         Some(bytes) => {

@@ -131,6 +131,7 @@ impl System for BuggyNode {
             InjectionPoint::Filter(make) => make(),
             injection => Box::new(injection),
         };
+
         let node = filter.boot(&config.node, boot, effects)?;
         let mut wrapped = BuggyNode { node, filter };
         wrapped.rewrite(effects);

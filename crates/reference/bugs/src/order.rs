@@ -228,7 +228,9 @@ impl EffectFilter for EarlyCompletion {
 
     fn flush(&mut self, node: &mut RaftNode, now: Nanos, effects: &Effects) {
         node.flush(now, effects);
-        while let Some(token) = last_submission(effects).filter(|token| *token > self.last) {
+        while let Some(token) = last_submission(effects)
+            && token > self.last
+        {
             self.last = token;
             node.handle(now, NodeInput::Completed { token, failure: None }, effects);
             node.flush(now, effects);

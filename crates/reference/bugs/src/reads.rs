@@ -94,24 +94,25 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
 /// Returns the message if `input` is a heartbeat response that confirms leadership for a pending
 /// read.
 fn read_confirmation(input: &NodeInput) -> Option<&Message> {
-    match input {
-        NodeInput::Message { message, .. } => Some(&**message).filter(|message| {
-            message.get_msg_type() == MessageType::MsgHeartbeatResponse
-                && !message.context.is_empty()
-        }),
-        _ => None,
+    let NodeInput::Message { message, .. } = input else { return None };
+    if message.get_msg_type() != MessageType::MsgHeartbeatResponse || message.context.is_empty() {
+        return None;
     }
+    Some(message)
 }
 
 /// Changes the sender of a learner's heartbeat response to a voter, so that it counts toward the
 /// quorum for a read.
 fn count_learner_as_voter(node: &RaftNode, input: &mut NodeInput) {
+    let Some(sender) = read_confirmation(input).map(|message| message.from) else { return };
     let status = node.raft_status();
-    let index = read_confirmation(input)
-        .and_then(|message| status.learners.iter().position(|id| id == message.from));
-    let voter =
-        index.and_then(|index| status.voters.iter().filter(|id| *id != status.leader).nth(index));
-    if let (Some(voter), NodeInput::Message { message, .. }) = (voter, input) {
+    let Some(position) = status.learners.iter().position(|id| id == sender) else { return };
+
+    // Each learner stands in for a different follower, so that their responses add up.
+    let mut followers = status.voters.iter().filter(|id| *id != status.leader);
+    if let Some(voter) = followers.nth(position)
+        && let NodeInput::Message { message, .. } = input
+    {
         message.from = voter;
     }
 }
@@ -132,6 +133,7 @@ impl EffectFilter for IgnoresOutgoingVoters {
                 node.handle(now, NodeInput::Message { from, message: copy }, effects);
             }
         }
+
         node.handle(now, input, effects);
     }
 }

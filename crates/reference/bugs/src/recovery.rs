@@ -173,6 +173,8 @@ fn ignore_snapshots(
     boot: BootContext,
     effects: &Effects,
 ) -> Result<RaftNode, Halt> {
+    // Reads see the queued effects, so queuing the removals hides the files. They are taken out of
+    // the queue again before they can run.
     let hidden = effects.list("snap").unwrap_or_default();
     for path in &hidden {
         effects.push(NodeEffect::Remove { path: path.clone() });
@@ -189,9 +191,11 @@ fn truncate_corruption(
     effects: &Effects,
 ) -> Result<RaftNode, Halt> {
     loop {
+        // Open the store only to find the next corruption, and discard the effects of doing so.
         let repaired = effects.len();
         let opened = Store::open(config, effects);
         effects.rewrite_from(repaired, |_| Vec::new());
+
         let Err(halt) = opened else { break };
         if !truncate_at_corruption(&halt, effects) {
             break;
@@ -210,6 +214,7 @@ fn truncate_at_corruption(halt: &Halt, effects: &Effects) -> bool {
     if later.is_empty() && at >= len {
         return false;
     }
+
     effects.push(NodeEffect::Truncate { path, len: at });
     for path in later {
         effects.push(NodeEffect::Remove { path });

@@ -97,10 +97,13 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     },
 ];
 
+/// The transport's frame size in the `snapshot-above-frame` bug.
+const FRAME_BYTES: usize = 1_500;
+
 /// Returns whether an effect sends a snapshot that exceeds the simulated frame size.
 fn exceeds_frame_size(effect: &NodeEffect) -> bool {
     match effect {
-        NodeEffect::Send { message, .. } => message.get_snapshot().data.len() > 1_500,
+        NodeEffect::Send { message, .. } => message.get_snapshot().data.len() > FRAME_BYTES,
         _ => false,
     }
 }
@@ -171,7 +174,7 @@ impl EffectFilter for KeepsTail {
                 NodeEffect::RaftEvent(RaftEvent::Append { index, .. }) => self.last_index = *index,
                 NodeEffect::RaftEvent(RaftEvent::SnapshotInstalled { index, .. }) => {
                     let last = std::mem::replace(&mut self.last_index, *index);
-                    self.longer = (*index < last).then_some((*index, last));
+                    self.longer = if *index < last { Some((*index, last)) } else { None };
                 }
                 NodeEffect::Send { message, .. }
                     if message.get_msg_type() == MessageType::MsgAppendResponse =>
@@ -202,6 +205,7 @@ impl EffectFilter for RemovesOlderSnapshots {
                 }
             }
         }
+
         node.handle(now, input, effects);
     }
 }

@@ -91,6 +91,7 @@ impl EffectFilter for RestartsSnapshots {
                 _ => {}
             }
         }
+
         for message in repeated {
             let to = message.to;
             let index = message.get_snapshot().get_metadata().index;
