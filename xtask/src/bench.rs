@@ -48,6 +48,7 @@ impl Bench {
                         .trim()
                         .parse()?)
                 };
+
                 let mut events = 0;
                 for seed in ["1", "2", "3", "4"] {
                     let result = repo::summary(cmd!(sh, "{squall} run chaos --seed {seed}"))?;
@@ -55,6 +56,7 @@ impl Bench {
                         .as_u64()
                         .context("the run's summary has no event count")?;
                 }
+
                 // Subtracting a one-seed run cancels the cost of starting the process.
                 println!("{} instructions per event", (count("0..5")? - count("0..1")?) / events);
             }
@@ -99,18 +101,21 @@ fn overhead(sh: &Shell) -> Result<()> {
     for nodes in ["3", "5"] {
         let scenario = SATURATED.replace("clients = 5", &format!("nodes = {nodes}, clients = 5"));
         sh.write_file("saturated.toml", scenario)?;
+
         let mut operations = 0.0;
         for seed in (0..SEEDS).map(|seed| seed.to_string()) {
             let result = repo::summary(cmd!(sh, "{squall} run saturated.toml --seed {seed}"))?;
             let completed = result["counters"]["ops-ok"].as_f64();
             operations += completed.context("the run's summary has no operation count")?;
         }
+
         let seeds = format!("0..{SEEDS}");
         let puts = PUTS.to_string();
         let simulate = cmd!(sh, "{squall} __hash saturated.toml --seeds {seeds}");
         let simulated = median_cpu_seconds(|_| Ok(simulate.read().map(drop)?))? / operations;
         let bare = cmd!(sh, "{bare_loop} {nodes} {puts}").quiet();
         let bare = median_cpu_seconds(|_| Ok(bare.run()?))? / f64::from(PUTS);
+
         println!(
             "{nodes} nodes: {:.1} µs per operation, {:.1} µs in the bare loop, ratio {:.1}",
             simulated * 1e6,
@@ -137,7 +142,7 @@ fn median_cpu_seconds(mut round: impl FnMut(u64) -> Result<()>) -> Result<f64> {
         samples.push(repo::child_cpu_ticks()? - before);
     }
     samples.sort_unstable();
-    Ok(samples[2] as f64 / 100.0)
+    Ok(samples[2] as f64 / repo::TICKS_PER_SECOND as f64)
 }
 
 /// Generates a linearizable history of Jepsen's standard workload in EDN: ten processes read, write
@@ -149,11 +154,13 @@ fn register_history(operations: u64, unknown: u64, seed: u64) -> String {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (state >> 33) % bound
     };
+
     let mut edn = String::new();
     let mut register = None;
     let mut invoked = 0;
     let mut processes: Vec<(u64, Option<String>, bool)> =
         (0..10).map(|p| (p, None, false)).collect();
+
     while invoked < operations || processes.iter().any(|(_, pending, _)| pending.is_some()) {
         let (process, pending, timed_out) = &mut processes[below(10) as usize];
         if let Some(completion) = pending.take() {
@@ -162,16 +169,26 @@ fn register_history(operations: u64, unknown: u64, seed: u64) -> String {
             *process += if *timed_out { 10 } else { 0 };
         } else if invoked < operations {
             invoked += 1;
-            let (from, to) = (below(5), below(5));
+
+            let from = below(5);
+            let to = below(5);
             let (f, argument, applies) = match below(3) {
                 0 => ("read", "nil".to_owned(), true),
                 1 => ("write", to.to_string(), true),
                 _ => ("cas", format!("[{from} {to}]"), register == Some(from)),
             };
-            let read = register.filter(|_| f == "read").map(|value| value.to_string());
-            register = if applies && f != "read" { Some(to) } else { register };
-            *timed_out = f != "read" && below(100) < unknown;
-            let outcome = if *timed_out { "info" } else { ["fail", "ok"][usize::from(applies)] };
+            let is_read = f == "read";
+            let read = if is_read { register.map(|value: u64| value.to_string()) } else { None };
+            if applies && !is_read {
+                register = Some(to);
+            }
+            *timed_out = !is_read && below(100) < unknown;
+            let outcome = match (*timed_out, applies) {
+                (true, _) => "info",
+                (false, true) => "ok",
+                (false, false) => "fail",
+            };
+
             let line = |kind, value| {
                 format!("{{:process {process} :type :{kind} :f :{f} :value {value}}}\n")
             };

@@ -42,6 +42,7 @@ pub(crate) fn package(sh: &Shell) -> Result<()> {
 pub(crate) fn projects(sh: &Shell) -> Result<()> {
     let squall = repo::squall(sh)?;
     let root = repo::root();
+
     // Inside the repository, Cargo would treat a project as a member of the workspace.
     let temp = sh.create_temp_dir()?;
     for (name, template) in
@@ -56,6 +57,7 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
             .run()?;
         sh.remove_path(dir.join("target"))?;
     }
+
     repo::require(sh, "go")?;
     let dir = temp.path().join("hashicorp");
     cmd!(sh, "{squall} init {dir} --hashicorp --squall {root}").run()?;
@@ -68,9 +70,11 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
 pub(crate) fn ecosystem(sh: &Shell) -> Result<()> {
     ensure!(cfg!(target_os = "linux"), Unavailable("Linux".to_owned()));
     repo::require(sh, "protoc")?;
+
     enter_ecosystem(sh);
     // An earlier run leaves a lock file, which would hide new releases.
     sh.remove_path("Cargo.lock")?;
+
     cmd!(sh, "cargo fmt --check").run()?;
     let manifest: toml::Table = sh.read_file("Cargo.toml")?.parse()?;
     // The packages need conflicting features, which cargo would unify if it built them together.
@@ -79,6 +83,7 @@ pub(crate) fn ecosystem(sh: &Shell) -> Result<()> {
         cmd!(sh, "cargo clippy --all-targets -- -D warnings").run()?;
         cmd!(sh, "cargo test").env("SQUALL_TEST_SCALE", "10").run()?;
     }
+
     // Handing off between real threads, as on AArch64, must work too.
     Ok(cmd!(sh, "cargo test -p ecosystem-tokio").env("SQUALL_OS_THREADS", "1").run()?)
 }
@@ -109,11 +114,13 @@ pub(crate) fn templates(sh: &Shell) -> Result<()> {
     const GITLAB: &str = "check-jsonschema --builtin-schema vendor.gitlab-ci";
     const BUILDKITE: &str = "check-jsonschema --builtin-schema vendor.buildkite";
     const KUBERNETES: &str = "kubernetes-validate -k 1.33 --strict";
+
     repo::require(sh, "python3")?;
     let venv = repo::scratch(sh, "validators")?;
     cmd!(sh, "python3 -m venv {venv}").run()?;
     cmd!(sh, "{venv}/bin/pip install -q kubernetes-validate==1.37.0 check-jsonschema==0.39.0")
         .run()?;
+
     for (file, validator, valid, invalid) in [
         ("src/cli/commands/init/workflow/check.yml", GITHUB, "permissions", "permission"),
         ("src/cli/commands/init/workflow/sweep.yml", GITHUB, "runs-on", "runs-at"),
@@ -133,6 +140,7 @@ pub(crate) fn templates(sh: &Shell) -> Result<()> {
             "the validator accepted a copy of {file} with the deliberate error `{invalid}`"
         );
     }
+
     repo::require(sh, "actionlint")?;
     Ok(cmd!(sh, "actionlint").run()?)
 }
@@ -144,6 +152,7 @@ pub(crate) fn lints(sh: &Shell) -> Result<()> {
     sh.copy_file(".clippy.toml", &dir)?;
     sh.change_dir(dir);
     sh.write_file("Cargo.toml", "[package]\nname = 'scratch'\nedition = '2024'\n[workspace]\n")?;
+
     for (statement, diagnostic) in [
         ("let _ = 7;", None),
         ("let _ = std::time::Instant::now();", Some("std::time::Instant::now")),

@@ -27,9 +27,11 @@ fn page(name: &str, help: &str) -> String {
     let (about, rest) = help.split_once("\n\n").unwrap_or((&help, ""));
     let mut page = format!(".TH {name} 1\n.SH NAME\n{name} \\- {about}\n.SH SYNOPSIS\n.nf\n");
     for line in rest.lines() {
-        page += &match line.strip_suffix(':').filter(|_| !line.starts_with(' ')) {
-            Some(heading) => format!(".SH {}\n.nf\n", heading.to_uppercase()),
-            None => format!("\\&{line}\n"),
+        page += &match line.strip_suffix(':') {
+            Some(heading) if !line.starts_with(' ') => {
+                format!(".SH {}\n.nf\n", heading.to_uppercase())
+            }
+            _ => format!("\\&{line}\n"),
         };
     }
     page

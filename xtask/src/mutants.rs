@@ -145,9 +145,11 @@ impl Mutants {
         for name in &self.filter {
             ensure!(all.iter().any(|m| is_named(m, name)), "no mutant matches `{name}`");
         }
+
         let is_selected = |mutant: &Mutant| {
             self.filter.is_empty() || self.filter.iter().any(|name| is_named(mutant, name))
         };
+
         // Apply all mutants of a package, so that selecting another one needs no new build.
         let packages: Vec<_> = all.iter().filter(|m| is_selected(m)).map(|m| m.package).collect();
         all.retain(|mutant| packages.contains(&mutant.package));
@@ -170,13 +172,16 @@ impl Mutants {
                 (None, None, None) => format!("MISSED: {}", mutant.breaks),
             };
             println!("{:<58} {seeds:>6} {cpu_seconds:>7.1}  {outcome}", mutant.name);
-            results.extend(finding.is_some().then_some(out));
+            if finding.is_some() {
+                results.push(out);
+            }
             match (&mutant.survives, finding) {
                 (None, None) => missed += 1,
                 (Some(_), Some(_)) => mislabeled.push(&mutant.name),
                 (None, Some(_)) | (Some(_), None) => {}
             }
         }
+
         println!("{} mutants killed, {missed} missed", results.len());
         ensure!(false_alarms.is_empty(), "these runs fail without a mutant: {false_alarms:?}");
         ensure!(mislabeled.is_empty(), "marked as equivalent, but killed: {mislabeled:?}");
@@ -189,6 +194,7 @@ impl Mutants {
         if let Some(squall) = &self.squall {
             return Ok(packages.into_keys().map(|package| (package, squall.clone())).collect());
         }
+
         let copy = mutated_copy(sh, mutants)?;
         let built = |(package, mutant)| Ok((package, build(sh, &copy, mutant, &self.profile)?));
         packages.into_iter().map(built).collect()
@@ -204,6 +210,7 @@ impl Mutants {
             let (swarm, others) = scenarios.partition(|name| name == "swarm");
             vec![swarm, others]
         };
+
         let mut total = Search::default();
         for stage in stages {
             let budget = f64::from(self.budget) / stage.len() as f64;
@@ -217,11 +224,14 @@ impl Mutants {
                     total.seeds += search.seeds;
                     total.cpu_seconds += search.cpu_seconds;
                     let Some(finding) = search.finding else { break };
+
+                    // A seed that also fails without the mutant doesn't kill it.
                     let failed = finding["seed"].to_string();
                     let control = cmd!(sh, "{squall} run {scenario} --seed {failed}");
                     if repo::verdict(control)?.0 != repo::VIOLATION {
                         return Ok(Search { finding: Some(finding), ..total });
                     }
+
                     total.false_alarms.push(format!("{scenario} --seed {failed}"));
                     seed += search.seeds;
                 }
@@ -245,11 +255,13 @@ fn sweep(
     // Request more seeds than any machine can run within the budget.
     let seed = seed.to_string();
     let count = (budget as u64 * 200 + 200).to_string();
+
     let sweep =
         cmd!(sh, "{squall} sweep {scenario} --seed {seed} --seeds {count} --chunk 1 --max-fail 1")
             .args(["-j1", "--verify=none", "--format=json", "--out"])
             .arg(out)
             .env("SQUALL_MUTANT", &mutant.name);
+
     let log = out.with_extension("log");
     let mut child =
         Command::from(sweep).stdout(Stdio::piped()).stderr(fs::File::create(&log)?).spawn()?;
@@ -265,10 +277,13 @@ fn sweep(
             Err(RecvTimeoutError::Timeout) => Value::Null,
             Err(RecvTimeoutError::Disconnected) => break,
         };
+        // Keep reading until the sweep exits, but stop measuring it.
         if is_spent || search.finding.is_some() {
             continue;
         }
-        search.cpu_seconds = repo::process_tree_cpu_ticks(child.id())? as f64 / 100.0;
+
+        let ticks = repo::process_tree_cpu_ticks(child.id())?;
+        search.cpu_seconds = ticks as f64 / repo::TICKS_PER_SECOND as f64;
         is_spent = search.cpu_seconds > budget;
         if is_spent {
             let pid = child.id().to_string();
@@ -277,9 +292,11 @@ fn sweep(
             search.finding = Some(record);
         }
     }
+
     let status = child.wait()?;
     let has_result = is_spent || search.finding.is_some() || status.success();
     ensure!(has_result, "{}: the sweep failed with {status}; see {}", mutant.name, log.display());
+
     let Some(finding) = &search.finding else {
         let is_chunk = |path: &&PathBuf| path.extension().is_some_and(|end| end == "jsonl");
         // One chunk is the sweep's self-test.
@@ -304,6 +321,7 @@ fn mutated_copy(sh: &Shell, mutants: &[Mutant]) -> Result<PathBuf> {
     for name in ["Cargo.toml", "Cargo.lock", "README.md", "crates", "scenarios", "xtask"] {
         read_tree(&repo::root().join(name), Path::new(name), &mut files)?;
     }
+
     if is_mutated("raft") {
         read_tree(&raft_source(sh)?, Path::new("raft"), &mut files)?;
         edit(&mut files, Path::new("Cargo.toml"), |manifest| {
@@ -311,6 +329,7 @@ fn mutated_copy(sh: &Shell, mutants: &[Mutant]) -> Result<PathBuf> {
             Ok(manifest.replacen("\nexclude = [", "\nexclude = [\"raft\", ", 1) + patch)
         })?;
     }
+
     for (file, mutants) in by_file(mutants) {
         edit(&mut files, file, |source| mutate(source, &mutants))?;
     }
@@ -320,6 +339,7 @@ fn mutated_copy(sh: &Shell, mutants: &[Mutant]) -> Result<PathBuf> {
             Ok(format!("#![allow(warnings)]\n{}{SWITCH}", source.replace("#![deny(", "#![allow(")))
         })?;
     }
+
     let copy = sh.create_dir(repo::target_dir().join("xtask/mutants"))?;
     write_changes(sh, &copy, &files)?;
     Ok(copy)
@@ -374,11 +394,13 @@ fn build(sh: &Shell, copy: &Path, mutant: &Mutant, profile: &str) -> Result<Path
     } else {
         (vec!["squall-cli"], "squall")
     };
+
     let _dir = sh.push_dir(copy);
     let target = repo::target_dir().join("mutants");
     let build =
         cmd!(sh, "cargo build -q --profile {profile} --target-dir {target} -p {package...}");
     build.quiet().run()?;
+
     let built = target.join(if profile == "test" { "debug" } else { profile }).join(binary);
     // Both applications name their binary `squall`.
     let path = target.join(format!("squall-{}", mutant.package));
@@ -415,6 +437,7 @@ fn mutate(source: &str, mutants: &[&Mutant]) -> Result<String> {
             mutant.to.contains("MUTANT"),
             "{name}: the replacement code must contain the `MUTANT` placeholder"
         );
+
         let snippet = offsets[0]..offsets[0] + mutant.from.len();
         // Skip the unchanged start of the snippet, which may include the function's signature.
         let pairs = mutant.from.chars().zip(mutant.to.chars());
@@ -422,11 +445,13 @@ fn mutate(source: &str, mutants: &[&Mutant]) -> Result<String> {
         let same = same.min(mutant.to.find("MUTANT").unwrap_or(0));
         let (start, end) = (snippet.start + same, snippet.end);
         let to = mutant.to[same..].replace("MUTANT", &mutant.switch());
+
         if replaced.iter().all(|other| other.end <= snippet.start || end <= other.start) {
             replaced.push(snippet);
             edits.push((start..end, to));
             continue;
         }
+
         let alone = format!("{}{to}{}", &source[..start], &source[end..]);
         let body = function_body(&alone, start).with_context(|| {
             format!("{name}: the snippet overlaps another one, and is not inside a function")
@@ -434,6 +459,7 @@ fn mutate(source: &str, mutants: &[&Mutant]) -> Result<String> {
         let copy = format!(" if {} {{ return {{{}}}; }}", mutant.switch(), &alone[body.clone()]);
         edits.push((body.start..body.start, copy));
     }
+
     edits.sort_by_key(|(range, _)| (range.start, range.end));
     let mut mutated = String::new();
     let mut copied = 0;

@@ -10,6 +10,9 @@ use xshell::{Cmd, Shell, cmd};
 /// The exit code of `squall` when it finds a violation.
 pub(crate) const VIOLATION: i32 = 100;
 
+/// The number of clock ticks per second in the CPU times that Linux reports.
+pub(crate) const TICKS_PER_SECOND: u64 = 100;
+
 /// The error returned when a task's prerequisite is not installed. The nightly suite skips the task
 /// instead of failing.
 #[derive(Debug)]
@@ -95,6 +98,7 @@ pub(crate) fn verify_explanations(sh: &Shell, sweeps: &[PathBuf]) -> Result<()> 
         traces.extend(sh.read_dir(dir)?);
     }
     traces.retain(|path| path.extension().is_some_and(|extension| extension == "zst"));
+
     let verify = cmd!(sh, "cargo run --profile test -p squall-verifier --bin verify-explanations");
     verify.arg("--").args(traces).quiet().run().context("an explanation is false")
 }
@@ -119,12 +123,17 @@ pub(crate) fn process_tree_cpu_ticks(pid: u32) -> Result<u64> {
         let fields: Vec<u64> = fields.map(|field| field.parse().unwrap_or(0)).collect();
         processes.push((id, fields[1], fields[11..15].iter().sum::<u64>()));
     }
+
     let mut pending = vec![u64::from(pid)];
     let mut total = 0;
     while let Some(next) = pending.pop() {
         for &(id, parent, ticks) in &processes {
-            total += if id == next { ticks } else { 0 };
-            pending.extend((parent == next).then_some(id));
+            if id == next {
+                total += ticks;
+            }
+            if parent == next {
+                pending.push(id);
+            }
         }
     }
     Ok(total)
@@ -144,5 +153,6 @@ pub(crate) fn scenarios(sh: &Shell) -> Result<Vec<(String, bool)>> {
 }
 
 pub(crate) fn passing_scenarios(sh: &Shell) -> Result<Vec<String>> {
-    Ok(scenarios(sh)?.into_iter().filter_map(|(name, passes)| passes.then_some(name)).collect())
+    let passing = scenarios(sh)?.into_iter().filter(|(_, passes)| *passes);
+    Ok(passing.map(|(name, _)| name).collect())
 }

@@ -7,8 +7,6 @@ use xshell::{Shell, cmd};
 
 use crate::repo;
 
-const TICKS_PER_SECOND: u64 = 100;
-
 /// The number of bugs that must be found.
 const REQUIRED: usize = 6;
 
@@ -156,6 +154,7 @@ impl ServerBugs {
             let _directory = sh.push_dir(repo::scratch(sh, &release.name())?);
             found += self.sweep(sh, &squall, release)?;
         }
+
         ensure!(found >= REQUIRED || !self.filter.is_empty(), "only {found} bugs were found");
         Ok(())
     }
@@ -170,14 +169,17 @@ impl ServerBugs {
             let number = seed.to_string();
             let run = cmd!(sh, "{squall} run swarm --sut server:{description} --seed {number}");
             let result = repo::summary(run.arg("--no-verify").quiet())?;
-            let seconds = (repo::child_cpu_ticks()? - start) / TICKS_PER_SECOND;
+            let seconds = (repo::child_cpu_ticks()? - start) / repo::TICKS_PER_SECOND;
+
             if let Some(signature) = result["sig"].as_str() {
                 let bug = missing.iter().position(|bug| bug.explains(sh, squall, signature));
-                let issue =
-                    bug.map(|position| format!(", issue {}", missing.remove(position).issue));
-                let issue = issue.unwrap_or_default();
+                let issue = match bug {
+                    Some(position) => format!(", issue {}", missing.remove(position).issue),
+                    None => String::new(),
+                };
                 println!("{name}: seed {seed} after {seconds} CPU-s: {signature}{issue}");
             }
+
             if missing.is_empty() || seconds >= 60 * self.minutes {
                 let seeds = seed - self.seed + 1;
                 for bug in &missing {
@@ -226,6 +228,7 @@ impl Release {
         if sh.path_exists(&bin) {
             return Ok(bin);
         }
+
         let _directory = sh.push_dir(repo::scratch(sh, "release")?);
         let sources = descriptions().join("go");
         match self.source {

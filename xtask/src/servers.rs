@@ -33,19 +33,23 @@ const CASES: &str = "traces/known-bugs/servers";
 pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
     let is_supported = cfg!(all(target_os = "linux", target_arch = "x86_64"));
     ensure!(is_supported, Unavailable("x86-64 Linux".to_owned()));
+
     let squall = repo::squall(sh)?;
     let prefix = repo::target_dir().join("servers");
     let bin = prefix.join("bin");
     let path = sh.var("PATH")?;
     sh.set_var("PATH", format!("{}:{path}", bin.display()));
     sh.change_dir("crates/third-party/servers");
+
     for (name, scenario, seeds, signatures) in SWEEPS.iter().filter(|row| row.0.contains(filter)) {
         install(sh, name, &prefix)?;
+
         let out = repo::scratch(sh, name)?;
         let scenario = scenario.split(' ');
         let sweep =
             cmd!(sh, "{squall} sweep {scenario...} --sut server:{name}.toml --seeds {seeds}");
         let summary = repo::summary(sweep.args(["--verify=all", "--out"]).arg(out))?;
+
         // The rest of the summary includes the canary's signature.
         let found = summary["signatures"].to_string();
         let expected = if signatures.is_empty() { "pass" } else { "failure" };
@@ -56,6 +60,7 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
             summary["conclusion"],
             summary["differed"]
         );
+
         run_cases(sh, &squall, name)?;
     }
     Ok(())

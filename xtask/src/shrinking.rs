@@ -68,6 +68,7 @@ impl Shrinking {
             cmd!(sh, "cargo build --release --package squall-adapters").run()?;
         }
         let binary = self.binary.unwrap_or(repo::target_dir().join("release/squall-adapters"));
+
         println!("| Bug | Scenario and seed | Faults | Events | Simulated events | CPU (s) |");
         println!("|---|---|---|---|---|---|");
         let mut results = Vec::new();
@@ -78,6 +79,7 @@ impl Shrinking {
                 results.push(result);
             }
         }
+
         ensure!(!results.is_empty(), "no known bug matches the filter");
         let (table, has_small_medians) = summarize(&results)?;
         println!("\n{table}");
@@ -101,7 +103,11 @@ fn record_failure(
     let sut = case["recorded"]["system"].as_str().and_then(|system| system.split(' ').next());
     let sut = sut.context("the case names no system")?;
     let signature = case["expect"]["sig"].as_str().context("the case has no signature")?;
-    let signature = SIGNATURES.iter().find(|(name, _)| *name == bug).map_or(signature, |s| s.1);
+    let signature = match SIGNATURES.iter().find(|(name, _)| *name == bug) {
+        Some((_, earlier)) => earlier,
+        None => signature,
+    };
+
     let flags = |excluded: &[&str]| -> Vec<String> {
         let node = case.get("node").and_then(toml::Value::as_table).into_iter().flatten();
         let node = node.filter(|(key, _)| !excluded.contains(&key.as_str()));
@@ -109,6 +115,7 @@ fn record_failure(
     };
     let options = flags(&PORTABLE_SETTINGS);
     let pinned = flags(&[]);
+
     for seed in (first_seed..first_seed + SEEDS).map(|seed| seed.to_string()) {
         for (settings, mark) in [(&options, ""), (&pinned, " †")] {
             let run = |trace: &str| {
@@ -134,10 +141,12 @@ fn measure(
 ) -> Result<Shrunk> {
     let _dir = sh.push_dir(repo::scratch(sh, &format!("shrinking/{bug}"))?);
     let (origin, failure) = record_failure(sh, binary, bug, scenario, first_seed)?;
+
     // This is the default budget without its time limit, which a busy machine could reach.
     let start = repo::child_cpu_ticks()?;
     let result = repo::summary(cmd!(sh, "{binary} shrink trace.jsonl -o small.toml --budget 8M"))?;
-    let seconds = (repo::child_cpu_ticks()? - start).div_ceil(100);
+    let seconds = (repo::child_cpu_ticks()? - start).div_ceil(repo::TICKS_PER_SECOND);
+
     ensure!(result["sig"] == failure["sig"], "the signature changed to {}", result["sig"]);
     cmd!(sh, "{binary} corpus add small.toml").quiet().ignore_stderr().read()?;
     cmd!(sh, "{binary} corpus verify").quiet().ignore_stderr().read()?;
@@ -180,11 +189,13 @@ fn summarize(results: &[Shrunk]) -> Result<(String, bool)> {
         if group.is_empty() {
             continue;
         }
+
         let of = |measure: fn(&&Shrunk) -> u64| group.iter().map(measure).collect::<Vec<_>>();
         let faults = median(of(|result| result.faults));
         let events = median(of(|result| result.events));
         let most = percentile(of(|result| result.events), 90);
         let seconds = percentile(of(|result| result.seconds), 100);
+
         let is_small = faults <= 3.0 && events <= 500.0;
         let targets = if is_small && most <= 5_000 && seconds <= 60 { "met" } else { "missed" };
         let bugs = group.len();

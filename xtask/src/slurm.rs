@@ -31,6 +31,7 @@ pub(crate) fn run(sh: &Shell) -> Result<()> {
     for program in ["slurmctld", "slurmd", "sbatch", "munged"] {
         repo::require(sh, program)?;
     }
+
     let squall = repo::squall(sh)?;
     let cluster = Cluster::new(sh)?;
     cluster.start().and_then(|()| test(&cluster, &squall)).with_context(|| cluster.log_tails())
@@ -42,6 +43,7 @@ fn test(cluster: &Cluster<'_>, squall: &Path) -> Result<()> {
     cmd!(sh, "{squall} sweep plan chaos raftexample --seeds 0..200 --chunk 5 --out plan.json")
         .run()?;
     let job = Job::submit(cluster, squall, TASKS, "sharded")?;
+
     let killed = 1;
     let evicted = 2;
     let worker = job.worker(killed)?;
@@ -54,6 +56,7 @@ fn test(cluster: &Cluster<'_>, squall: &Path) -> Result<()> {
     for task in [killed, evicted] {
         wait_for("a requeue", || job.status(task).ok().filter(|(_, restarts)| *restarts > 0))?;
     }
+
     // Slurm mistakes a task that restarts within the same second for the killed one.
     sleep(Duration::from_secs(4));
     // This fails if the node has already rejoined by itself.
@@ -62,6 +65,7 @@ fn test(cluster: &Cluster<'_>, squall: &Path) -> Result<()> {
         // By default a requeued task waits for two minutes.
         cmd!(sh, "scontrol update JobId={task} StartTime=now").run()?;
     }
+
     job.wait()?;
     for task in 0..TASKS {
         let (state, _) = job.status(task)?;
@@ -74,6 +78,7 @@ fn test(cluster: &Cluster<'_>, squall: &Path) -> Result<()> {
         !expected.is_empty() && chunks(sh, "sharded")? == expected,
         "the sharded and single-process sweeps wrote different result files"
     );
+
     let merge =
         |dir| repo::verdict(cmd!(sh, "{squall} sweep merge --format json --plan plan.json {dir}"));
     ensure!(
@@ -117,6 +122,8 @@ impl<'a> Cluster<'a> {
                 destroy(sh, &dir);
             }
         }
+
+        // These variables would change the behavior of the Slurm commands that the test runs.
         let inherited = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
         for name in inherited {
             let prefixes = ["SLURM", "SBATCH", "SQUEUE", "SCANCEL", "SINFO"];
@@ -125,6 +132,7 @@ impl<'a> Cluster<'a> {
                 "unset the environment variable {name} to run this test"
             );
         }
+
         let dir = std::env::temp_dir().join(format!("{DIR_PREFIX}{}", std::process::id()));
         for subdir in ["state", "spool", "log", "run"] {
             sh.create_dir(dir.join(subdir))?;
@@ -137,10 +145,13 @@ impl<'a> Cluster<'a> {
     /// Starts the daemons and waits until all nodes are idle.
     fn start(&self) -> Result<()> {
         let Cluster { sh, dir } = self;
+        // The search starts at a place that depends on the process, so that concurrent runs are
+        // unlikely to pick the same ports.
         let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
         let mut ports = (20_000..30_000).step_by(10).skip(std::process::id() as usize % 900);
         let port =
             ports.find(|&port| (port..=port + NODES).all(is_free)).context("no free ports")?;
+
         let config = format!(
             include_str!("slurm.conf"),
             dir = dir.display(),
@@ -151,6 +162,7 @@ impl<'a> Cluster<'a> {
             node_ports = format_args!("{}-{}", port + 1, port + NODES),
         );
         sh.write_file("slurm.conf", config)?;
+
         cmd!(sh, "sh -c 'umask 077 && head -c 128 /dev/urandom > munge.key'").run()?;
         cmd!(
             sh,
@@ -159,12 +171,14 @@ impl<'a> Cluster<'a> {
              --seed-file={dir}/run/munge.seed"
         )
         .run()?;
+
         cmd!(sh, "slurmctld -c").run()?;
         let stepd = repo::require(sh, "slurmstepd")?;
         for node in (1..=NODES).map(|node| format!("n{node}")) {
             sh.create_dir(format!("spool/{node}"))?;
             cmd!(sh, "slurmd -N {node} -d {stepd}").run()?;
         }
+
         let idle = cmd!(sh, "sinfo -h -t idle -o %D");
         wait_for("the nodes to be idle", || idle.read().ok().filter(|n| *n == NODES.to_string()))?;
         Ok(())
@@ -187,8 +201,10 @@ fn destroy(sh: &Shell, dir: &Path) {
     let marker = [format!("SLURM_CONF={}", dir.join("slurm.conf").display())];
     let _ = wait_for("the daemons to exit", || {
         let remaining = processes_with_env(&marker);
-        remaining.iter().for_each(|&pid| signal(sh, pid, "KILL"));
-        remaining.is_empty().then_some(())
+        for &pid in &remaining {
+            signal(sh, pid, "KILL");
+        }
+        if remaining.is_empty() { Some(()) } else { None }
     });
     let _ = fs::remove_dir_all(dir);
 }

@@ -23,10 +23,12 @@ pub(crate) fn engines(sh: &Shell, seeds: u64) -> Result<()> {
         let has_header = sh.path_exists(format!("/usr/include/{library}.h"));
         ensure!(has_header, Unavailable(format!("Debian's lib{library}-dev")));
     }
+
     let squall = repo::squall(sh)?;
     let directory = repo::scratch(sh, "engines")?;
     let seeds = format!("0..{seeds}");
     sh.change_dir("crates/third-party/servers/engines");
+
     for (engine, library) in ENGINES {
         let server = directory.join(engine);
         cmd!(sh, "cc -O2 -Wall -o {server} server.c {engine}.c -l{library}").run()?;
@@ -36,6 +38,7 @@ pub(crate) fn engines(sh: &Shell, seeds: u64) -> Result<()> {
                 "single-node = true\nsetup = [{server:?}, 'create']\ncommand = [{server:?}, '{mode}']"
             );
             sh.write_file(&description, commands + INTERFACE)?;
+
             let out = directory.join(format!("{engine}-{mode}"));
             let sweep = cmd!(sh, "{squall} sweep faults.toml --sut server:{description}");
             let sweep = sweep.args(["--seeds", &seeds, "--max-fail=1", "--out"]).arg(out);

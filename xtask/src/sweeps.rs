@@ -42,12 +42,15 @@ pub(crate) fn detection(sh: &Shell) -> Result<()> {
         let (scenario, limit) = after("sweep").zip(after("within")).context("unexpected text")?;
         let scenarios = BTreeSet::from(["swarm", scenario]);
         let seeds = (3 * limit.parse::<u64>()?).to_string();
+
         let out = repo::scratch(sh, "detection")?;
         let sweep = cmd!(sh, "{squall} sweep {scenarios...} --inject-bug {bug} --seeds {seeds}");
         let sweep = sweep.args(["--seed=1000000", "--max-fail=1", "--out"]).arg(out);
         let summary = repo::summary(sweep)?;
         println!("{bug}: {} after {} runs", summary["conclusion"], summary["run"]);
-        missed.extend((summary["conclusion"] != "failure").then_some(bug));
+        if summary["conclusion"] != "failure" {
+            missed.push(bug);
+        }
     }
     ensure!(missed.is_empty(), "not detected: {}", missed.join(", "));
     Ok(())
@@ -60,6 +63,7 @@ pub(crate) fn determinism(sh: &Shell, seeds: u64) -> Result<()> {
     let release = repo::squall(sh)?;
     cmd!(sh, "cargo build --package squall-cli --bin squall").run()?;
     let debug = repo::target_dir().join("debug/squall");
+
     for (scenario, _) in repo::scenarios(sh)? {
         let expected = hashes(sh, &[&release], &scenario, 0, seeds)?;
         let fresh = hashes(sh, &[&release], &scenario, seeds - 1, seeds)?;
@@ -67,6 +71,7 @@ pub(crate) fn determinism(sh: &Shell, seeds: u64) -> Result<()> {
             expected.ends_with(&fresh),
             "{scenario}: the trace hash differs in a fresh process: {fresh}"
         );
+
         // The debug build is about 20 times slower.
         let slow = hashes(sh, &[&debug], &scenario, 0, seeds.div_ceil(20))?;
         ensure!(
@@ -91,6 +96,7 @@ pub(crate) fn cross(sh: &Shell, seeds: u64) -> Result<()> {
             .env(format!("{prefix}_LINKER"), linker)
             .env(format!("{prefix}_RUSTFLAGS"), "-Ctarget-feature=+crt-static")
             .run()?;
+
         let binary = repo::target_dir().join(&target).join("release/squall");
         let command: Vec<&Path> = emulator.as_deref().into_iter().chain([&*binary]).collect();
         let native = repo::squall(sh)?;
@@ -127,17 +133,21 @@ pub(crate) fn adapters(sh: &Shell, systems: &[String], seeds: u64) -> Result<()>
         let sweep = cmd!(sh, "{binary} sweep {scenarios...} --sut {sut} --seeds {range}")
             .args(["--no-require-coverage", "--max-fail=0", "--out"])
             .arg(&out);
+
         let mut failures = BTreeMap::<String, u64>::new();
         for group in repo::summary(sweep)?["signatures"].as_array().into_iter().flatten() {
             let signature = group["sig"].as_str().unwrap_or_default().to_owned();
             *failures.entry(signature).or_default() += group["seeds"].as_u64().unwrap_or(0);
         }
+
         results.push(out);
         println!("{sut}: {} runs, failures: {failures:?}", seeds * scenarios.len() as u64);
+
         let page = sh.read_file(format!("crates/book/src/libraries/{}.md", library(sut)))?;
         let unknown = failures.keys().filter(|sig| !page.contains(&format!("`{sig}`")));
         new.extend(unknown.map(|signature| format!("{sut}: {signature}")));
     }
+
     ensure!(new.is_empty(), "undocumented failures:\n{}", new.join("\n"));
     repo::verify_explanations(sh, &results)
 }
@@ -165,10 +175,12 @@ pub(crate) fn record_golden(sh: &Shell) -> Result<()> {
         );
         println!("{file}: {}", result["hash"]);
     }
+
     cmd!(sh, "{squall} corpus update --quiet").run()?;
     let adapters = "traces/known-bugs/adapters";
     cmd!(sh, "cargo run --release --bin squall-adapters -- corpus update --quiet --dir {adapters}")
         .run()?;
+
     if repo::require(sh, "go").is_ok() {
         repo::build_go_adapters(sh)?;
         cmd!(sh, "{squall} corpus update --quiet --dir traces/known-bugs/go").run()?;

@@ -115,6 +115,7 @@ pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
         .filter_map(|bug| Some((&bug.report, bug.rerun.as_ref()?)))
         .collect();
     ensure!(!reruns.is_empty(), "no bug with a command has `{filter}` in the name of its report");
+
     if reruns.iter().any(|(report, _)| report.starts_with("go/")) {
         repo::build_go_adapters(sh)?;
     }
@@ -123,6 +124,7 @@ pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
         ("squall", repo::squall(sh)?),
         ("squall-adapters", repo::target_dir().join("release/squall-adapters")),
     ]);
+
     let mut stale = Vec::new();
     for (report, Rerun { command, signature }) in reruns {
         let words: Vec<&str> = command.split(' ').collect();
@@ -132,6 +134,7 @@ pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
             let out = repo::scratch(sh, "track-record")?;
             run = run.args(["--max-fail=0", "--no-require-coverage", "--out"]).arg(out);
         }
+
         let summary = repo::summary(run)?;
         let groups = summary["signatures"].as_array().into_iter().flatten();
         let is_found = groups.chain([&summary]).any(|result| result["sig"] == **signature);
@@ -140,6 +143,7 @@ pub(crate) fn rerun(sh: &Shell, filter: &str) -> Result<()> {
             stale.push(format!("`{command}` no longer reports {signature}"));
         }
     }
+
     ensure!(stale.is_empty(), "update the commands in {DATA}:\n{}", stale.join("\n"));
     Ok(())
 }

@@ -59,12 +59,14 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
         let _root = sh.push_env("CARGO_INSTALL_ROOT", &tools);
         let _path = sh.push_env("PATH", format!("{}/bin:{search}", tools.display()));
         cmd!(sh, "{squall} init {arguments...} --squall {url} .").run()?;
+
         let system = match name {
             "server" => "sut = 'server:server.toml'\nlimits.duration = '3s'\n",
             "hashicorp" => "sut = 'exec:./node'\n",
             _ => "",
         };
         sh.write_file("traces/one-node.case.toml", format!("{system}{CASE}"))?;
+
         cmd!(sh, "git init -q").run()?;
         cmd!(sh, "git -c user.name=a -c user.email=a@b commit -q --allow-empty -m first").run()?;
         run_job(sh, Path::new(".github/workflows/squall.yml"), job)
@@ -80,6 +82,7 @@ fn run_job(sh: &Shell, file: &Path, job: &str) -> Result<()> {
     let variables = variables.filter_map(|(name, value)| name.as_str().zip(value.as_str()));
     let github = [("GITHUB_RUN_NUMBER", "1"), ("GITHUB_REF_NAME", "v0.0.0")];
     let variables: Vec<(&str, &str)> = variables.chain(github).collect();
+
     let scripts = scripts(&workflow["jobs"][job]);
     ensure!(!scripts.is_empty(), "the job `{job}` in {} has no commands", file.display());
     for script in scripts {
