@@ -45,6 +45,7 @@ mod service;
 mod settings;
 mod shared;
 mod url;
+mod wire;
 
 use std::process::ExitCode;
 

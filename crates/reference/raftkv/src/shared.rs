@@ -17,8 +17,8 @@ use crate::address_book::AddressBook;
 use crate::cluster_id::ClusterId;
 use crate::disk::DirMetadata;
 use crate::log::LogRateLimiter;
-use crate::peers::{PeerFrame, RaftMessage};
 use crate::settings::ServerSettings;
+use crate::wire::{PeerFrame, RaftMessage};
 
 /// A snapshot of the key-value pairs at or after a given key, taken after applying the entry at
 /// `index`.

@@ -45,18 +45,21 @@ fn from_git(root: &Path, crates: &[&str]) -> Option<String> {
     if top.canonicalize().ok()? != root.canonicalize().ok()? {
         return None;
     }
+
     let hash = git(root, &["rev-parse", "HEAD"])?;
     let mut sources: Vec<String> =
         ["Cargo.toml", "Cargo.lock", "scenarios"].map(str::to_owned).to_vec();
     sources.extend(crates.iter().map(|directory| format!("crates/{directory}")));
     let sources: Vec<&str> = sources.iter().map(String::as_str).collect();
     let changes = git(root, &[&["status", "--porcelain", "--"], &*sources].concat())?;
+
     // Tests save their runs in these directories, which must not cause a rebuild.
     let tracked = git(root, &[&["ls-files", "--"], &*sources].concat())?;
     let watched = tracked.lines().map(|file| root.join(file));
     for path in watched.chain(heads(root)).filter(|path| path.exists()) {
         println!("cargo::rerun-if-changed={}", path.display());
     }
+
     let hash = hash.get(..DIGITS)?;
     Some(if changes.is_empty() { hash.to_owned() } else { format!("{hash}-dirty") })
 }

@@ -37,9 +37,9 @@ use tokio::sync::oneshot;
 use crate::address_book;
 use crate::address_book::MemberRecord;
 use crate::disk::{DataDir, DirState, RealDisk};
-use crate::peers::{PeerFrame, RaftMessage};
 use crate::random::OsRandom;
 use crate::shared::{DriverEvent, ExpulsionReason, SharedState, StoreScan};
+use crate::wire::{PeerFrame, RaftMessage};
 use background::BackgroundWorker;
 use timers::TimerQueue;
 

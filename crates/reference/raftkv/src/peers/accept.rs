@@ -11,9 +11,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
 use super::handshake::{self, HandshakeError};
-use super::wire::{self, ConnectionError, FrameError, PeerFrame};
 use super::{Connection, PeerTls, Stream};
 use crate::shared::{DriverEvent, SharedState};
+use crate::wire::{self, ConnectionError, FrameError, PeerFrame};
 
 /// The maximum number of incoming peer connections, including unauthenticated ones.
 const MAX_CONNECTIONS: usize = 256;

@@ -16,10 +16,10 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::handshake::{self, HandshakeError};
-use super::wire::{self, ConnectionError, FrameError, PeerFrame};
 use super::{Connection, PeerTls, Stream};
 use crate::shared::{DriverEvent, Outbox, QUEUE_BYTES, QueuedFrame, SharedState};
 use crate::url::Url;
+use crate::wire::{self, ConnectionError, FrameError, PeerFrame};
 
 /// Timeout for connecting and completing the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);

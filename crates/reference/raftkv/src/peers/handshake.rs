@@ -28,10 +28,10 @@ use serde::{Deserialize, Serialize};
 use squall_system::NodeId;
 use tokio::io::WriteHalf;
 
-use super::wire::{self, ConnectionError};
 use super::{Connection, Stream};
 use crate::cluster_id::ClusterId;
 use crate::random::random_bytes;
+use crate::wire::{self, ConnectionError};
 
 use crate::shared::{ExpulsionReason, SharedState};
 use crate::url::Url;

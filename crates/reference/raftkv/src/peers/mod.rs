@@ -11,7 +11,6 @@
 pub(crate) mod accept;
 pub(crate) mod dial;
 mod handshake;
-mod wire;
 
 use std::pin::Pin;
 
@@ -22,8 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::args::ServeArgs;
 use crate::credentials;
-
-pub(crate) use wire::{PeerFrame, RaftMessage};
+use crate::wire;
 
 /// A bidirectional byte stream, with or without TLS.
 pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send {}

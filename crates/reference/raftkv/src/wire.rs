@@ -30,7 +30,7 @@ pub(crate) type RaftMessage = <RaftNode as System>::Message;
 /// largest log entry.
 pub(crate) const MAX_FRAME_BYTES: usize = 8 << 20;
 
-pub(super) const HEAD_BYTES: usize = 8;
+pub(crate) const HEAD_BYTES: usize = 8;
 
 /// A Raft message, preceded by its optional delivery token.
 const MESSAGE: u8 = 1;
@@ -39,20 +39,20 @@ const CONTROL: u8 = 2;
 
 /// The frame kind of the challenge that opens a handshake. This kind and all higher ones are only
 /// used during the handshake.
-pub(super) const CHALLENGE: u8 = 16;
+pub(crate) const CHALLENGE: u8 = 16;
 
-pub(super) const HELLO: u8 = 17;
+pub(crate) const HELLO: u8 = 17;
 
-pub(super) const RESPONSE: u8 = 18;
+pub(crate) const RESPONSE: u8 = 18;
 
-pub(super) const REFUSAL: u8 = 19;
+pub(crate) const REFUSAL: u8 = 19;
 
 /// The maximum frame size before the handshake has completed.
-pub(super) const MAX_HANDSHAKE_BYTES: usize = 4 << 10;
+pub(crate) const MAX_HANDSHAKE_BYTES: usize = 4 << 10;
 
 /// A connection that transfers nothing for this long is considered dead. Pings keep an idle
 /// connection alive.
-pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Writes are split into chunks of this size, each with its own timeout.
 const WRITE_BYTES: usize = 128 << 10;
@@ -106,7 +106,7 @@ impl From<AdminOutcome> for Reply {
 impl PeerFrame {
     /// Appends the encoded frame to `out`. Returns false, leaving `out` unchanged, if the frame is
     /// too large.
-    pub(super) fn encode(&self, out: &mut Vec<u8>) -> bool {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) -> bool {
         let start = out.len();
         if let PeerFrame::Message { message, report } = self {
             begin_frame(out, MESSAGE);
@@ -126,7 +126,7 @@ impl PeerFrame {
     }
 
     /// Decodes a frame from its kind and payload, or returns `None` if it is malformed.
-    pub(super) fn decode(kind: u8, content: &[u8]) -> Option<PeerFrame> {
+    pub(crate) fn decode(kind: u8, content: &[u8]) -> Option<PeerFrame> {
         match kind {
             MESSAGE => {
                 let (report, message) = postcard::take_from_bytes(content).ok()?;
@@ -150,13 +150,13 @@ impl PeerFrame {
 }
 
 /// Appends a placeholder header to `out`. The caller appends the payload and then calls [`finish_frame`].
-pub(super) fn begin_frame(out: &mut Vec<u8>, kind: u8) {
+pub(crate) fn begin_frame(out: &mut Vec<u8>, kind: u8) {
     out.extend_from_slice(&[0; HEAD_BYTES]);
     out.push(kind);
 }
 
 /// Fills in the length and checksum of the frame that extends from `start` to the end of `out`.
-pub(super) fn finish_frame(out: &mut [u8], start: usize) {
+pub(crate) fn finish_frame(out: &mut [u8], start: usize) {
     let length =
         u32::try_from(out.len() - start - HEAD_BYTES).expect("frames are smaller than 4 GiB");
     out[start..start + 4].copy_from_slice(&length.to_le_bytes());
@@ -164,7 +164,7 @@ pub(super) fn finish_frame(out: &mut [u8], start: usize) {
     out[start + 4..start + HEAD_BYTES].copy_from_slice(&crc.to_le_bytes());
 }
 
-pub(super) fn checksum(length: &[u8], body: &[u8]) -> u32 {
+pub(crate) fn checksum(length: &[u8], body: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(length);
     hasher.update(body);
@@ -173,7 +173,7 @@ pub(super) fn checksum(length: &[u8], body: &[u8]) -> u32 {
 
 /// The reason a peer connection ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ConnectionError {
+pub(crate) enum ConnectionError {
     /// The connection was closed, timed out or failed.
     #[error(transparent)]
     Closed(#[from] io::Error),
@@ -200,7 +200,7 @@ pub(crate) enum FrameError {
 }
 
 /// Reads frames from a stream. Partial frames stay buffered, so reading is cancellation safe.
-pub(super) struct FrameReader<R> {
+pub(crate) struct FrameReader<R> {
     stream: R,
     buffer: BytesMut,
     frame_bytes_max: usize,
@@ -209,24 +209,24 @@ pub(super) struct FrameReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    pub(super) fn new(stream: R) -> Self {
+    pub(crate) fn new(stream: R) -> Self {
         let buffer = BytesMut::new();
         let last_seen = Instant::now();
         FrameReader { stream, buffer, frame_bytes_max: MAX_HANDSHAKE_BYTES, last_seen }
     }
 
     /// Resets the idle timeout.
-    pub(super) fn reset_idle_timeout(&mut self) {
+    pub(crate) fn reset_idle_timeout(&mut self) {
         self.last_seen = Instant::now();
     }
 
     /// Raises the frame size limit, once the peer has been authenticated.
-    pub(super) fn mark_authenticated(&mut self) {
+    pub(crate) fn mark_authenticated(&mut self) {
         self.frame_bytes_max = MAX_FRAME_BYTES;
     }
 
     /// Reads the next frame and returns its kind and payload.
-    pub(super) async fn next(&mut self) -> Result<(u8, BytesMut), ConnectionError> {
+    pub(crate) async fn next(&mut self) -> Result<(u8, BytesMut), ConnectionError> {
         loop {
             if let Some(frame) = self.take()? {
                 return Ok(frame);
@@ -281,7 +281,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 /// # Errors
 ///
 /// Fails if the connection breaks, or a write stalls for [`IDLE_TIMEOUT`].
-pub(super) async fn write<W: AsyncWrite + Unpin>(writer: &mut W, out: &[u8]) -> io::Result<()> {
+pub(crate) async fn write<W: AsyncWrite + Unpin>(writer: &mut W, out: &[u8]) -> io::Result<()> {
     for part in out.chunks(WRITE_BYTES) {
         timeout(IDLE_TIMEOUT, writer.write_all(part)).await.map_err(|_| timed_out())??;
     }
@@ -295,7 +295,6 @@ fn timed_out() -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::wire::PeerFrame;
     use squall_system::{ConfChange, ConfTransition};
 
     #[test]
