@@ -43,7 +43,7 @@ mod replicated;
 
 pub use chunked_snapshot::BACKGROUND_TOKEN_BIT;
 pub use config::Config;
-pub use raft_node::{ENTRIES_LOST, RaftNode};
+pub use raft_node::RaftNode;
 pub use replicated::StateMachineNode;
 pub use semantics::Semantics;
 pub use squall_kit::state_machine::{SnapshotRecords, StateMachine};

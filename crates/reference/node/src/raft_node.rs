@@ -33,10 +33,6 @@ use crate::{format, message};
 use ready::{PendingReadies, ReportedState};
 use snapshots::SnapshotDeliveries;
 
-/// The suffix of [`Halt::detail`] when a heartbeat shows that this node has lost acknowledged
-/// entries. The node's files look intact, so only the host can prevent it from restarting.
-pub const ENTRIES_LOST: &str = "the disk has lost entries";
-
 /// The label under which the node reports the memory used by uncommitted proposals, which is
 /// limited by [`Config::uncommitted_bytes_max`].
 const UNCOMMITTED_BYTES: &str = "bytes of uncommitted proposals";
@@ -124,6 +120,7 @@ pub struct RaftNode {
     joint_deadline: u64,
     deliveries: SnapshotDeliveries,
     lifecycle: Lifecycle,
+    has_lost_entries: bool,
     pending_readies: PendingReadies,
     chunked: ChunkedSnapshots,
     /// The peers that the transport has reported as disconnected.
@@ -293,6 +290,13 @@ impl RaftNode {
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.id
+    }
+
+    /// Returns whether the node halted because a heartbeat showed that it has lost acknowledged
+    /// entries. The node's files look intact, so only the host can prevent it from restarting.
+    #[must_use]
+    pub fn has_lost_entries(&self) -> bool {
+        self.has_lost_entries
     }
 
     /// Returns the total size of this leader's uncommitted proposals, in bytes. The oldest proposal
@@ -838,8 +842,9 @@ impl RaftNode {
         let commit = message.commit;
         let detail = format!(
             "the log ends at index {last}, but this node acknowledged index {commit} to \
-             n{leader}: {ENTRIES_LOST}"
+             n{leader}: the disk has lost entries"
         );
+        self.has_lost_entries = true;
         self.abort_pending_requests(effects);
         self.halt(HaltReason::Inconsistent, detail, effects);
         true
@@ -955,6 +960,7 @@ pub(crate) fn boot(
         joint_deadline: 0,
         deliveries: SnapshotDeliveries::default(),
         lifecycle: Lifecycle::Member,
+        has_lost_entries: false,
         pending_readies: PendingReadies::default(),
         chunked: ChunkedSnapshots::default(),
         unreachable: NodeSet::EMPTY,

@@ -325,7 +325,7 @@ impl Driver {
                 Effect::CancelTimer { timer } => self.timers.cancel(timer),
                 Effect::Submit { token, effects } => self.background.submit(token, effects),
                 Effect::Halt(halt) => {
-                    if halt.detail.ends_with(squall_node::ENTRIES_LOST) {
+                    if halt.reason == HaltReason::Inconsistent && self.node.has_lost_entries() {
                         self.mark_unusable(DirState::Wiped);
                     }
                     self.shared.set_raft_status(self.node.raft_status());
