@@ -1,36 +1,38 @@
 //! The types and structs that x86-64 Linux exchanges with a program.
 
+pub(crate) mod signal;
+
 use std::marker::PhantomData;
 
 use squall_system::Nanos;
 use squall_system::options::{MICROSECOND, SECOND};
 
 /// An address in a process, of bytes or of a C string.
-pub(super) type Address = u64;
+pub(crate) type Address = u64;
 
 /// A file descriptor.
-pub(super) type Fd = i32;
+pub(crate) type Fd = i32;
 
 /// The user and group of every process and of its files: `nobody`.
-pub(super) const USER: u32 = 65534;
+pub(crate) const USER: u32 = 65534;
 
 /// The address of a `T` in a process.
-pub(super) struct Pointer<T> {
-    pub(super) address: Address,
+pub(crate) struct Pointer<T> {
+    pub(crate) address: Address,
     target: PhantomData<T>,
 }
 
 impl<T: Wire> Pointer<T> {
-    pub(super) fn new(address: Address) -> Self {
+    pub(crate) fn new(address: Address) -> Self {
         Pointer { address, target: PhantomData }
     }
 
-    pub(super) fn is_null(self) -> bool {
+    pub(crate) fn is_null(self) -> bool {
         self.address == 0
     }
 
     /// Returns the element at `index` of the array that starts here.
-    pub(super) fn at(self, index: u64) -> Self {
+    pub(crate) fn at(self, index: u64) -> Self {
         Pointer::new(self.address.wrapping_add(index.wrapping_mul(T::BYTES as u64)))
     }
 }
@@ -50,7 +52,7 @@ impl<T: Wire> Default for Pointer<T> {
 }
 
 /// A value with a fixed layout in a process's memory.
-pub(super) trait Wire: Sized {
+pub(crate) trait Wire: Sized {
     const BYTES: usize;
 
     /// Removes a value from the front of `bytes`, which must be long enough.
@@ -72,7 +74,7 @@ pub(super) trait Wire: Sized {
 }
 
 /// A type that a system call's handler can have as a parameter.
-pub(super) trait Argument {
+pub(crate) trait Argument {
     fn from_register(value: u64) -> Self;
 }
 
@@ -137,25 +139,25 @@ macro_rules! structs {
     ($($(#[$doc:meta])* struct $name:ident { $($(#[$own:meta])* $field:ident: $type:ty,)* })*) => {$(
         $(#[$doc])*
         #[derive(Clone, Copy, Default)]
-        pub(in crate::linux) struct $name {
-            $($(#[$own])* pub(in crate::linux) $field: $type,)*
+        pub(crate) struct $name {
+            $($(#[$own])* pub(crate) $field: $type,)*
         }
 
-        impl $crate::linux::abi::Wire for $name {
-            const BYTES: usize = 0 $(+ <$type as $crate::linux::abi::Wire>::BYTES)*;
+        impl $crate::abi::Wire for $name {
+            const BYTES: usize = 0 $(+ <$type as $crate::abi::Wire>::BYTES)*;
 
             fn take(bytes: &mut &[u8]) -> Self {
-                $name { $($field: $crate::linux::abi::Wire::take(bytes),)* }
+                $name { $($field: $crate::abi::Wire::take(bytes),)* }
             }
 
             fn put(&self, bytes: &mut Vec<u8>) {
-                $($crate::linux::abi::Wire::put(&self.$field, bytes);)*
+                $($crate::abi::Wire::put(&self.$field, bytes);)*
             }
         }
     )*};
 }
 
-pub(super) use structs;
+pub(crate) use structs;
 
 structs! {
     /// `struct timespec`.
@@ -234,7 +236,7 @@ structs! {
 }
 
 /// A representation of a time or a duration.
-pub(super) trait Time: Wire {
+pub(crate) trait Time: Wire {
     fn from_nanos(nanos: Nanos) -> Self;
 
     /// Returns `None` if the value is negative or not normalized.
@@ -268,7 +270,7 @@ impl Time for Timeval {
 
 impl Stat {
     /// Returns the status of an empty file with one name, which belongs to [`USER`].
-    pub(super) fn new(device: u64, inode: u64, mode: u32) -> Self {
+    pub(crate) fn new(device: u64, inode: u64, mode: u32) -> Self {
         Stat {
             device,
             inode,
@@ -281,14 +283,14 @@ impl Stat {
         }
     }
 
-    pub(super) fn has_type(&self, file_type: u32) -> bool {
+    pub(crate) fn has_type(&self, file_type: u32) -> bool {
         self.mode & libc::S_IFMT == file_type
     }
 }
 
 impl DirectoryEntry {
     /// Returns the complete record, with `name` and its padding.
-    pub(super) fn with_name(mut self, name: &[u8]) -> Vec<u8> {
+    pub(crate) fn with_name(mut self, name: &[u8]) -> Vec<u8> {
         let len = (DirectoryEntry::BYTES + name.len() + 1).next_multiple_of(8);
         self.record_bytes = len as u16;
         let mut record = self.encode();

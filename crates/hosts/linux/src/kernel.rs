@@ -1,10 +1,18 @@
 //! A simulated machine, and the life cycle of a system call on it.
 //!
 //! The [`Kernel`] owns what all processes share: the clock, the file system, the network and the
-//! log. Everything that `fork` copies is in a [`Process`].
+//! observer. Everything that `fork` copies is in a [`Process`].
 //!
 //! A system call never blocks on the host. Its handler returns a [`Wait`] instead, and is called
 //! again once it may be able to proceed.
+//!
+//! The [`scheduler`] runs a thread until its next call, a handler in [`calls`] decodes that, and the
+//! [`objects`] hold the state that it acts on. All three add methods to [`Kernel`], and they refer to
+//! each other, because an object that becomes ready continues the call that waits for it.
+
+mod calls;
+pub(crate) mod objects;
+mod scheduler;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,45 +21,43 @@ use std::rc::Rc;
 
 use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
-use squall_system::{Nanos, Random};
+use squall_system::{Nanos, NodeId};
 
-use super::abi::{Fd, Pointer, Timespec};
-use super::affinity::Pin;
-use super::calls::FollowUp;
-use super::clock::Clock;
-use super::core_file::StoppedProcess;
-use super::descriptor::Shared;
-use super::disk::DiskQueue;
-use super::futex::FutexKey;
-use super::inet::Bindings;
-use super::locks::Locks;
-use super::log::Log;
-use super::memory::{BadAddress, Memory};
-use super::pipe::Fifos;
-use super::process::{Exit, Process, ProcessId, Thread, ThreadId, Zombie};
-use super::scheduler::Scheduler;
-use super::signal::SignalSet;
-use super::site::Site;
-use super::timer::TimerDescriptors;
-use super::unix::UnixNames;
-
-/// The amount of memory that the machine claims to have, and that its processes may use.
-pub(super) const MEMORY_BYTES: u64 = 4 << 30;
+use self::calls::FollowUp;
+use self::objects::descriptor::Shared;
+use self::objects::disk::DiskQueue;
+use self::objects::futex::FutexKey;
+use self::objects::inet::Bindings;
+use self::objects::locks::Locks;
+use self::objects::pipe::Fifos;
+use self::objects::process::{Process, ProcessId, Thread, ThreadId, Zombie};
+use self::objects::timer::TimerDescriptors;
+use self::objects::unix::UnixNames;
+use self::scheduler::Scheduler;
+use crate::abi::signal::SignalSet;
+use crate::abi::{Fd, Pointer, Timespec};
+use crate::observer::Observer;
+use crate::program::Exit;
+use crate::ptrace::affinity::Pin;
+use crate::ptrace::clock::Clock;
+use crate::ptrace::core_file::StoppedProcess;
+use crate::ptrace::memory::{BadAddress, Memory};
+use crate::random::SharedRandom;
 
 /// A system call that a thread has entered.
 #[derive(Clone, Copy)]
-pub(super) struct Call {
-    pub(super) thread: ThreadId,
-    pub(super) process: ProcessId,
-    pub(super) memory: Memory,
-    pub(super) number: i64,
-    pub(super) args: [u64; 6],
-    pub(super) attempt: Attempt,
+pub(crate) struct Call {
+    pub(crate) thread: ThreadId,
+    pub(crate) process: ProcessId,
+    pub(crate) memory: Memory,
+    pub(crate) number: i64,
+    pub(crate) args: [u64; 6],
+    pub(crate) attempt: Attempt,
 }
 
 /// The reason why a call is being handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Attempt {
+pub(crate) enum Attempt {
     First,
     /// The call has waited, and its condition may now hold.
     Again,
@@ -62,9 +68,9 @@ pub(super) enum Attempt {
 }
 
 /// The return value of a call, or the reason why its handler has none.
-pub(super) type CallResult<T = u64> = Result<T, Break>;
+pub(crate) type CallResult<T = u64> = Result<T, Break>;
 
-pub(super) enum Break {
+pub(crate) enum Break {
     Errno(i32),
     /// The host runs the call unchanged.
     Native,
@@ -98,13 +104,13 @@ impl From<BadAddress> for Break {
 }
 
 /// Fails a call with an error number.
-pub(super) fn errno<T>(errno: i32) -> CallResult<T> {
+pub(crate) fn errno<T>(errno: i32) -> CallResult<T> {
     Err(Break::Errno(errno))
 }
 
 /// The event that a blocked thread waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wait {
+pub(crate) enum Wait {
     /// Only the deadline or a signal.
     Sleep,
     Futex {
@@ -130,100 +136,107 @@ pub(super) enum Wait {
 
 /// A call that is waiting.
 #[derive(Clone, Copy)]
-pub(super) struct Blocked {
-    pub(super) call: Call,
-    pub(super) wait: Wait,
-    pub(super) deadline: Option<Nanos>,
+pub(crate) struct Blocked {
+    pub(crate) call: Call,
+    pub(crate) wait: Wait,
+    pub(crate) deadline: Option<Nanos>,
 }
 
 /// The state that a call keeps from one attempt to the next.
 #[derive(Default)]
-pub(super) struct CallState {
+pub(crate) struct CallState {
     /// The deadline of the first attempt that had one.
-    pub(super) deadline: Option<Nanos>,
+    pub(crate) deadline: Option<Nanos>,
     /// The number of bytes transferred so far, which is the result if the call is cut short.
-    pub(super) transferred: u64,
+    pub(crate) transferred: u64,
     /// The descriptor that the call waits for. Closing it doesn't affect the call.
-    pub(super) held: Option<(Fd, Shared)>,
+    pub(crate) held: Option<(Fd, Shared)>,
     /// The signal mask that replaces the thread's own while the call waits.
-    pub(super) signal_mask: Option<SignalSet>,
+    pub(crate) signal_mask: Option<SignalSet>,
     /// The location for the time that is left if a signal interrupts a sleep.
-    pub(super) remaining: Pointer<Timespec>,
+    pub(crate) remaining: Pointer<Timespec>,
     /// The work that remains once the call has a result.
-    pub(super) follow_up: Option<FollowUp>,
+    pub(crate) follow_up: Option<FollowUp>,
 }
 
-/// A node's random stream, which all of its processes draw from.
-#[derive(Clone)]
-pub(super) struct SharedRandom(pub(super) Rc<RefCell<Box<dyn Random>>>);
-
-impl Random for SharedRandom {
-    fn next_u64(&mut self) -> u64 {
-        self.0.borrow_mut().next_u64()
-    }
+/// The parts from which a [`Kernel`] is created.
+pub struct Machine {
+    /// The machine's number, which determines its uptime.
+    pub id: NodeId,
+    /// The wall-clock time at the local time 0, in nanoseconds since 1970.
+    pub epoch: Nanos,
+    /// The current local time.
+    pub now: Nanos,
+    /// The file system, from [`volumes::create`](crate::volumes::create).
+    pub fs: FileSystem,
+    /// The network stack.
+    pub net: Network,
+    /// The source of the scheduler's choices and of the programs' randomness.
+    pub random: SharedRandom,
+    /// The recipient of the programs' output. It must not be borrowed while the kernel runs.
+    pub observer: Rc<RefCell<dyn Observer>>,
 }
 
-pub(super) fn random_bytes(random: &mut dyn Random, len: usize) -> Vec<u8> {
-    std::iter::repeat_with(|| random.next_u64().to_le_bytes()).flatten().take(len).collect()
-}
+/// A simulated machine with its processes. Dropping it kills them.
+///
+/// Between two calls of [`run`](Self::run), the owner advances the clock, delivers packets and
+/// completes disk operations. It may also swap the file system and the network, so that several
+/// kernels can share them.
+pub struct Kernel {
+    /// The monotonic clock and the wall clock.
+    pub clock: Clock,
+    /// The files on the machine's own volumes.
+    pub fs: FileSystem,
+    pub(crate) disk: DiskQueue,
+    /// The TCP and UDP stack.
+    pub net: Network,
+    pub(crate) observer: Rc<RefCell<dyn Observer>>,
+    pub(crate) random: SharedRandom,
+    pub(crate) scheduler: Scheduler,
 
-/// A machine with its processes.
-pub(super) struct Kernel {
-    pub(super) site: Rc<Site>,
-    pub(super) clock: Clock,
-    pub(super) fs: FileSystem,
-    pub(super) disk: DiskQueue,
-    pub(super) net: Network,
-    pub(super) log: Log,
-    pub(super) random: SharedRandom,
-    pub(super) scheduler: Scheduler,
-
-    pub(super) processes: BTreeMap<ProcessId, Process>,
-    pub(super) threads: BTreeMap<ThreadId, Thread>,
-    pub(super) zombies: BTreeMap<ProcessId, Zombie>,
+    pub(crate) processes: BTreeMap<ProcessId, Process>,
+    pub(crate) threads: BTreeMap<ThreadId, Thread>,
+    pub(crate) zombies: BTreeMap<ProcessId, Zombie>,
     /// The most recently assigned ID of a process or thread.
-    pub(super) last_id: ThreadId,
+    pub(crate) last_id: ThreadId,
     /// The process whose exit stops the machine.
-    pub(super) main: ProcessId,
+    pub(crate) main: ProcessId,
     /// Whether the main process has been asked to stop.
-    pub(super) is_stopping: bool,
+    pub(crate) is_stopping: bool,
     /// The reason why the machine has stopped.
-    pub(super) exit: Option<Exit>,
-    /// If the run writes core files, the processes that have failed in the current turn.
-    pub(super) failed_processes: Option<Vec<StoppedProcess>>,
+    pub(crate) exit: Option<Exit>,
+    /// The processes that have failed and have not been taken yet, if the machine keeps them.
+    pub(crate) failed_processes: Option<Vec<StoppedProcess>>,
 
     /// The number of signals that have been sent.
-    pub(super) signals_sent: u64,
+    pub(crate) signals_sent: u64,
     /// The number of open file descriptions that have been created.
-    pub(super) descriptions_created: u64,
-    pub(super) bindings: Bindings,
-    pub(super) unix_names: UnixNames,
-    pub(super) fifos: Fifos,
-    pub(super) locks: Locks,
-    pub(super) timer_descriptors: TimerDescriptors,
+    pub(crate) descriptions_created: u64,
+    pub(crate) bindings: Bindings,
+    pub(crate) unix_names: UnixNames,
+    pub(crate) fifos: Fifos,
+    pub(crate) locks: Locks,
+    pub(crate) timer_descriptors: TimerDescriptors,
     /// The names of the calls that have failed because Squall doesn't simulate them.
-    pub(super) missing_calls: BTreeSet<String>,
+    pub(crate) missing_calls: BTreeSet<String>,
     /// Declared last, so that it is released after the processes have been killed.
     _pin: Option<Rc<Pin>>,
 }
 
 impl Kernel {
-    /// Creates a machine without processes. `now` is the node's local time.
-    pub(super) fn new(
-        site: &Rc<Site>,
-        now: Nanos,
-        fs: FileSystem,
-        net: Network,
-        log: Log,
-        mut random: SharedRandom,
-    ) -> io::Result<Self> {
+    /// Creates a kernel without processes.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the host can't provide the clock's shared memory or the watchdog.
+    pub fn new(machine: Machine) -> io::Result<Self> {
+        let Machine { id, epoch, now, fs, net, mut random, observer } = machine;
         Ok(Kernel {
-            site: Rc::clone(site),
-            clock: Clock::new(log.node, site.config.findings.epoch, now)?,
+            clock: Clock::new(id, epoch, now)?,
             fs,
             disk: DiskQueue::default(),
             net,
-            log,
+            observer,
             scheduler: Scheduler::new(&mut random)?,
             random,
             processes: BTreeMap::new(),
@@ -247,40 +260,52 @@ impl Kernel {
     }
 
     /// Returns the monotonic time.
-    pub(super) fn now(&self) -> Nanos {
+    pub fn now(&self) -> Nanos {
         self.clock.now()
     }
 
-    pub(super) fn wall_time(&self) -> Nanos {
+    /// Returns the wall-clock time, in nanoseconds since 1970.
+    pub fn wall_time(&self) -> Nanos {
         self.clock.read(libc::CLOCK_REALTIME)
     }
 
+    /// Returns the reason why the machine has stopped, or `None` if it is still running.
+    pub fn exit(&self) -> Option<&Exit> {
+        self.exit.as_ref()
+    }
+
+    /// Stops the machine, and replaces any earlier reason with `exit`. The next call of
+    /// [`run`](Self::run) kills its processes.
+    pub fn abort(&mut self, exit: Exit) {
+        self.exit = Some(exit);
+    }
+
     /// Returns the process that has made a call.
-    pub(super) fn process(&self, call: Call) -> &Process {
+    pub(crate) fn process(&self, call: Call) -> &Process {
         &self.processes[&call.process]
     }
 
-    pub(super) fn process_mut(&mut self, call: Call) -> &mut Process {
+    pub(crate) fn process_mut(&mut self, call: Call) -> &mut Process {
         self.processes.get_mut(&call.process).expect("the caller exists")
     }
 
     /// Returns the thread that has made a call.
-    pub(super) fn thread(&self, call: Call) -> &Thread {
+    pub(crate) fn thread(&self, call: Call) -> &Thread {
         &self.threads[&call.thread]
     }
 
-    pub(super) fn thread_mut(&mut self, call: Call) -> &mut Thread {
+    pub(crate) fn thread_mut(&mut self, call: Call) -> &mut Thread {
         self.threads.get_mut(&call.thread).expect("the caller exists")
     }
 
     /// Returns the process and the thread that have made a call.
-    pub(super) fn caller(&mut self, call: Call) -> (&mut Process, &mut Thread) {
+    pub(crate) fn caller(&mut self, call: Call) -> (&mut Process, &mut Thread) {
         let process = self.processes.get_mut(&call.process).expect("the caller exists");
         (process, self.threads.get_mut(&call.thread).expect("the caller exists"))
     }
 
     /// Acts on a handler's result.
-    pub(super) fn conclude(&mut self, mut call: Call, mut result: CallResult) {
+    pub(crate) fn conclude(&mut self, mut call: Call, mut result: CallResult) {
         loop {
             if let Err(Break::Exit(exit)) = result {
                 self.exit.get_or_insert(exit);
@@ -288,7 +313,7 @@ impl Kernel {
             }
             // A read fails without a change to the disk, so `finish_change` doesn't see its error.
             if let Err(Break::Errno(libc::EIO)) = result {
-                self.log.disk_error_at = Some(self.now());
+                self.observer.borrow_mut().disk_failed(self.now());
             }
             // The call may have ended its own thread.
             let Some(thread) = self.threads.get_mut(&call.thread) else { return };
@@ -317,18 +342,18 @@ impl Kernel {
     }
 
     /// Runs the call `number` on the host, in place of `call`.
-    pub(super) fn execute(&mut self, call: Call, number: i64, args: &[u64]) -> CallResult {
+    pub(crate) fn execute(&mut self, call: Call, number: i64, args: &[u64]) -> CallResult {
         let (process, thread) = self.caller(call);
         host_result(process.host.execute(&mut thread.tracee, number, args)?)
     }
 
     /// Describes an exit, with the log line that most likely explains it.
-    pub(super) fn explain(&mut self, exit: Exit) -> String {
+    pub fn explain(&mut self, exit: Exit) -> String {
         let mut text = exit.to_string();
         if let Exit::Unsupported(_) = exit {
             return text;
         }
-        if let Some(line) = self.log.explanation(self.now()) {
+        if let Some(line) = self.observer.borrow_mut().explanation(self.now()) {
             text += &format!(" after it logged: {line}");
         }
         if !self.missing_calls.is_empty() {
@@ -340,7 +365,7 @@ impl Kernel {
 }
 
 /// Converts the raw result of a call that the host has run.
-pub(super) fn host_result(result: i64) -> CallResult {
+pub(crate) fn host_result(result: i64) -> CallResult {
     match result {
         -4095..0 => errno(-result as i32),
         value => Ok(value as u64),

@@ -6,13 +6,12 @@ mod reader;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use squall_posix::net::address_of;
 use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, Role};
 
 use crate::Error;
 use crate::operations::{Endpoint, Operations};
-use crate::template::Placeholder::{self, Cluster, Here, Id, Ip, Nodes, Seconds};
-use crate::template::{Pattern, Template};
+use crate::template::Placeholder::{self, Cluster, Here, Nodes, Seconds};
+use crate::template::{Pattern, Template, describe_node};
 
 /// Returns the JSON Schema of a server description.
 #[must_use]
@@ -24,15 +23,6 @@ pub fn description_schema() -> serde_json::Value {
 #[must_use]
 pub fn is_description(contents: &[u8]) -> bool {
     toml::from_slice::<toml::Table>(contents).is_ok_and(|keys| keys.contains_key("command"))
-}
-
-/// Returns the value of `{id}` or `{ip}` for a node, or `None` for any other placeholder.
-pub(crate) fn describe_node(node: NodeId, placeholder: Placeholder) -> Option<String> {
-    match placeholder {
-        Id => Some(node.to_string()),
-        Ip => Some(address_of(node).to_string()),
-        _ => None,
-    }
 }
 
 /// A validated description.

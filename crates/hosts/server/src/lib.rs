@@ -2,10 +2,9 @@
 //!
 //! A [`Server`] is loaded from a short TOML description, which gives the command line and the HTTP
 //! requests or the client program that perform operations. [`Server::try_out`] checks the
-//! description, and [`Server::run`] runs a plan. Each node is a real process under ptrace and
-//! seccomp, and Squall acts as its kernel: it runs one thread at a time, and implements clocks,
-//! randomness, sockets and files on top of the simulator. The same seed therefore gives the same
-//! run.
+//! description, and [`Server::run`] runs a plan. Each node is a real process on the simulated
+//! kernel of `squall-linux`, whose clock, network and disk are those of the simulator. The same seed
+//! therefore gives the same run.
 //!
 //! This is not a security sandbox. Run only programs that you trust.
 
@@ -13,11 +12,14 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 #![cfg_attr(not(all(target_os = "linux", target_arch = "x86_64")), allow(dead_code))]
 
+mod config;
+mod core_file;
 mod description;
 mod findings;
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
-mod linux;
 mod operations;
+mod options;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod runner;
 mod scenarios;
 mod server;
 mod template;
@@ -29,13 +31,13 @@ mod unavailable;
 
 use std::path::PathBuf;
 
+pub use core_file::{CoreError, CoreFile};
 pub use description::{description_schema, is_description};
-#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
-use linux as platform;
-pub use server::{CoreFile, KernelOptions, Server};
+pub use options::KernelOptions;
+pub use server::Server;
 pub use trial::TrialRun;
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64")))]
-use unavailable as platform;
+use unavailable as runner;
 
 /// A commented description of etcd, to be adapted to another server.
 pub const EXAMPLE: &str = include_str!("example.toml");
@@ -56,8 +58,8 @@ pub enum Error {
         error: std::io::Error,
     },
     /// A core file cannot be written.
-    #[error("{0}")]
-    Core(String),
+    #[error(transparent)]
+    Core(CoreError),
     /// The description has mistakes.
     #[error("{}", .0.render(false))]
     Invalid(Box<squall_scenario::Diagnostics>),

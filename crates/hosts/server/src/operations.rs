@@ -12,8 +12,9 @@ use squall_system::{
     Capabilities, NodeId, NodeSet, Op, Output, ReadPath, Refusal, Reply, Response,
 };
 
-use crate::description::describe_node;
-use crate::template::{Captures, MissingFile, Pattern, Placeholder, Template, Variables};
+use crate::template::{
+    Captures, MissingFile, Pattern, Placeholder, Template, Variables, describe_node,
+};
 
 /// The words with which servers report errors, sometimes with a status code for success.
 const ALARMS: [&str; 7] =

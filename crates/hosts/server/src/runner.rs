@@ -1,56 +1,33 @@
-//! The runner: a small kernel that stands between traced processes and the simulator.
+//! The runner, which puts each node and the operator on a simulated Linux machine, and connects
+//! those to the simulator.
 
-mod abi;
-mod affinity;
 mod assertions;
-mod calls;
-mod client;
-mod clock;
-mod core_file;
-mod descriptor;
-mod disk;
-mod elf;
-mod fs;
-mod futex;
+mod client_program;
+mod deployment;
+mod files;
 mod http;
-mod inet;
-mod interfaces;
-mod kernel;
-mod locks;
+mod launch;
 mod log;
-mod memory;
 mod node;
 mod operator;
-mod outside;
-mod patch;
-mod pipe;
-mod process;
 mod requests;
-mod scheduler;
-mod signal;
-mod site;
-mod socket;
-mod special;
-mod sys;
-mod timer;
-mod tracee;
-mod unix;
-mod watchdog;
 
 use std::cell::RefCell;
 use std::path::Path;
 use std::rc::{Rc, Weak};
 
+use squall_linux::StoppedProcess;
 use squall_scenario::Plan;
 use squall_simulator::operator::Operator;
 use squall_simulator::{RunReport, run_with_operator};
 use squall_trace::Event;
 use squall_trace::text::format_event_line;
 
-use crate::server::{Config, CoreFile};
+use crate::config::Config;
+use crate::core_file::{CoreError, CoreFile};
+use deployment::Deployment;
 use node::ServerNode;
 use operator::OperatorMachine;
-use site::Site;
 
 /// Runs a plan on the server in `config`.
 pub(crate) fn run(plan: &Plan, config: &Config, observer: &mut dyn FnMut(&Event)) -> RunReport {
@@ -63,53 +40,54 @@ pub(crate) fn write_cores(
     config: &Config,
     seq: u64,
     directory: &Path,
-) -> Result<Vec<CoreFile>, String> {
-    let site = RefCell::<Weak<Site>>::default();
+) -> Result<Vec<CoreFile>, CoreError> {
+    let deployment = RefCell::<Weak<Deployment>>::default();
     let mut result = None;
-    let report = run_at(plan, config, &site, &mut |event| {
+    let report = run_at(plan, config, &deployment, &mut |event| {
         if event.seq == seq {
-            result = Some(write_cores_at(site.borrow().upgrade().as_deref(), event, directory));
+            result =
+                Some(write_cores_at(deployment.borrow().upgrade().as_deref(), event, directory));
         }
     });
     let last = report.events.saturating_sub(1);
-    result.unwrap_or(Err(format!("there is no event {seq}; the last event in this run is {last}")))
+    result.unwrap_or(Err(CoreError::NoSuchEvent { seq, last }))
 }
 
 fn write_cores_at(
-    site: Option<&Site>,
+    deployment: Option<&Deployment>,
     event: &Event,
     directory: &Path,
-) -> Result<Vec<CoreFile>, String> {
+) -> Result<Vec<CoreFile>, CoreError> {
     let seq = event.seq;
-    let node = event.kind.subject().node.unwrap_or(0);
-    let processes = site.map(|site| std::mem::take(&mut site.node(node).processes));
-    let Some(processes) = processes.filter(|processes| !processes.is_empty()) else {
-        return Err(format!(
-            "no server is running at event {seq} ({}); choose a request, response, log line or \
-             disk operation that precedes the server's end",
-            format_event_line(event)
-        ));
+    let not_running = || CoreError::NotRunning { seq, event: format_event_line(event) };
+    let (Some(deployment), Some(node)) = (deployment, event.kind.subject().node) else {
+        return Err(not_running());
     };
-    let write = |process: core_file::StoppedProcess| {
-        let path = directory.join(format!("n{node}-{seq}-{}.core", process.id));
+    let processes = std::mem::take(&mut deployment.node(node).processes);
+    if processes.is_empty() {
+        return Err(not_running());
+    }
+
+    let write = |process: StoppedProcess| {
+        let path = directory.join(format!("n{node}-{seq}-{}.core", process.id()));
         let written = std::fs::create_dir_all(directory).and_then(|()| process.write_core(&path));
-        written.map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-        Ok(CoreFile { path, program: process.program.into() })
+        written.map_err(|error| CoreError::Write { path: path.clone(), error })?;
+        Ok(CoreFile { path, program: process.program().into() })
     };
     processes.into_iter().map(write).collect()
 }
 
-/// Runs a plan, and keeps `site` pointing to the current simulation.
+/// Runs a plan, and keeps `deployment` pointing to the current simulation.
 fn run_at(
     plan: &Plan,
     config: &Config,
-    site: &RefCell<Weak<Site>>,
+    deployment: &RefCell<Weak<Deployment>>,
     observer: &mut dyn FnMut(&Event),
 ) -> RunReport {
     let deploy = |context| {
         let operator = OperatorMachine::new(config.clone(), context);
-        site.replace(Rc::downgrade(&operator.site()));
-        (operator.site(), Box::new(operator) as Box<dyn Operator<_>>)
+        deployment.replace(Rc::downgrade(&operator.deployment()));
+        (operator.deployment(), Box::new(operator) as Box<dyn Operator<_>>)
     };
     run_with_operator::<ServerNode>(plan, config.contract, deploy, observer)
 }

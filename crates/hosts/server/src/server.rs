@@ -1,57 +1,28 @@
-//! A server, and its configuration for one scenario.
+//! A server, and the runs of a plan on it.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use squall_scenario::{Fault, FaultDistribution, Plan, Scenario};
 use squall_simulator::{RunReport, UnsupportedFeature};
-use squall_system::options::{OptionKind, OptionValue, SECOND};
+use squall_system::options::{OptionValue, SECOND};
 use squall_system::{
-    Contract, CrashModel, LinkContract, Nanos, NodeId, NodeSet, PortableSettings, RestartContract,
-    SettingsSupport, Support, system_options,
+    Contract, CrashModel, LinkContract, Nanos, NodeSet, PortableSettings, RestartContract,
+    SettingsSupport, Support,
 };
 use squall_trace::{Event, EventKind, UnknownCause, Verdict};
 
 use crate::Error;
-use crate::description::{CommandLine, Description, Subject};
+use crate::config::Config;
+use crate::core_file::CoreFile;
+use crate::description::Description;
 use crate::findings::{Findings, Survey};
-use crate::template::{MissingFile, Template, Variables};
-
-/// The file to which the Antithesis SDKs write the results of assertions.
-pub(crate) const ASSERTIONS_PATH: &str = "/dev/assertions";
-
-/// The environment of every program apart from `PATH`, unless the description overrides it.
-const ENVIRONMENT: [(&str, &str); 3] = [
-    ("ANTITHESIS_SDK_LOCAL_OUTPUT", ASSERTIONS_PATH),
-    ("HOME", "/squall/data"),
-    ("TMPDIR", "/tmp"),
-];
+use crate::options::KernelOptions;
 
 /// The checks that need no Raft events, and thus apply to a server.
 const CHECKS: [&str; 6] =
     ["linearizable", "durability", "sut", "liveness", "recovery", "assertion"];
-
-system_options! {
-    /// The settings of the simulated kernel.
-    pub struct KernelOptions {
-        /// Whether a new, renamed or removed name is only certain to survive a power failure once
-        /// its directory has been synced, as POSIX allows. Otherwise, the rules of ext4 apply.
-        pub strict_names: bool = false, OptionKind::Flag;
-        /// The time after which a TCP connection with unacknowledged data is reset, as by a
-        /// firewall that has lost its state. 0 means never.
-        pub reset_after: u64 = 0, OptionKind::Duration(0);
-    }
-}
-
-/// A core file of one of a server's processes.
-#[derive(Clone, Debug)]
-pub struct CoreFile {
-    /// The path of the core file.
-    pub path: PathBuf,
-    /// The path of the program that the process runs.
-    pub program: PathBuf,
-}
 
 /// A server binary with its description. It is cheap to clone.
 #[derive(Clone)]
@@ -166,8 +137,8 @@ impl Server {
         directory: &Path,
     ) -> Result<Vec<CoreFile>, Error> {
         let plan = self.adapt(plan);
-        let config = Config { writes_cores: true, ..Config::new(self, &plan.scenario, None, None) };
-        crate::platform::write_cores(&plan, &config, seq, directory).map_err(Error::Core)
+        let config = Config { writes_cores: true, ..self.config(&plan.scenario, None, None) };
+        crate::runner::write_cores(&plan, &config, seq, directory).map_err(Error::Core)
     }
 
     /// Returns the default of `limits.settle`. Even an idle server costs CPU time, but some wait for a
@@ -198,9 +169,9 @@ impl Server {
     ) -> RunReport {
         let plan = self.adapt(plan);
         let is_trial = survey.is_some();
-        let config = Config::new(self, &plan.scenario, kept_data, survey);
+        let config = self.config(&plan.scenario, kept_data, survey);
         let mut has_faults = false;
-        let mut report = crate::platform::run(&plan, &config, &mut |event| {
+        let mut report = crate::runner::run(&plan, &config, &mut |event| {
             has_faults |= matches!(event.kind, EventKind::FaultStart { .. });
             observer(event);
         });
@@ -230,53 +201,15 @@ impl Server {
         }
         report
     }
-}
 
-impl fmt::Debug for Server {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.name(), self.version())
-    }
-}
-
-/// The configuration of a [`Server`] in one run.
-#[derive(Clone)]
-pub(crate) struct Config {
-    pub(crate) description: Arc<Description>,
-    pub(crate) findings: Arc<Findings>,
-    pub(crate) contract: Contract,
-    /// The number of nodes, including spares.
-    pub(crate) nodes: NodeId,
-    pub(crate) initial_members: NodeSet,
-    /// How long a client waits for a response.
-    pub(crate) request_timeout: Nanos,
-    /// The end of the fault phase.
-    pub(crate) faults_until: Nanos,
-    pub(crate) options: KernelOptions,
-    /// The chosen alternative of each setting.
-    pub(crate) settings: Vec<String>,
-    pub(crate) kept_data: Option<PathBuf>,
-    /// Whether the nodes keep a record of their processes, from which core files can be written.
-    pub(crate) writes_cores: bool,
-    /// The record of what the programs do, if this is a trial.
-    pub(crate) survey: Option<Survey>,
-}
-
-/// A program with everything that it needs to start.
-pub(crate) struct Launch {
-    pub(crate) program: PathBuf,
-    pub(crate) arguments: Vec<String>,
-    pub(crate) environment: Vec<(String, String)>,
-    pub(crate) files: Vec<(String, String)>,
-}
-
-impl Config {
-    fn new(
-        server: &Server,
+    /// Returns the configuration for one run of `scenario`.
+    fn config(
+        &self,
         scenario: &Scenario,
         kept_data: Option<&Path>,
         survey: Option<Survey>,
-    ) -> Self {
-        let description = &server.description;
+    ) -> Config {
+        let description = &self.description;
         // The simulator adds the voters that are missing.
         let missing = description.min_nodes.saturating_sub(scenario.cluster.nodes);
         let settings = description.settings.iter().map(|setting| {
@@ -290,8 +223,8 @@ impl Config {
         });
         Config {
             description: Arc::clone(description),
-            findings: Arc::clone(&server.findings),
-            contract: server.contract(scenario),
+            findings: Arc::clone(&self.findings),
+            contract: self.contract(scenario),
             nodes: scenario.cluster.total_nodes() + missing,
             initial_members: NodeSet::first_n(scenario.cluster.nodes + missing),
             request_timeout: scenario.workload.attempt_timeout,
@@ -303,33 +236,10 @@ impl Config {
             survey,
         }
     }
+}
 
-    /// Fills in a command, with the description's environment and files.
-    pub(crate) fn launch(
-        &self,
-        command: &CommandLine,
-        subject: Subject,
-        variables: Variables<'_>,
-    ) -> Result<Launch, MissingFile> {
-        let description = &self.description;
-        let fill = |text: &Template| text.fill(variables, &|own| description.value(subject, own));
-        let fill_all = |table: &[(String, Template)]| {
-            let entries = table.iter().map(|(name, text)| Ok((name.clone(), fill(text)?)));
-            entries.collect::<Result<Vec<_>, MissingFile>>()
-        };
-        let mut arguments = Vec::new();
-        for template in &command.arguments {
-            let argument = fill(template)?;
-            if !argument.is_empty() || template.settings().next().is_none() {
-                arguments.push(argument);
-            }
-        }
-        let path = self.findings.search_path();
-        let path: Vec<_> = path.iter().map(|directory| directory.to_string_lossy()).collect();
-        let mut environment = vec![("PATH".to_owned(), path.join(":"))];
-        environment.extend(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        environment.extend(fill_all(&description.environment)?);
-        let files = fill_all(&description.files)?;
-        Ok(Launch { program: command.program.clone(), arguments, environment, files })
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.name(), self.version())
     }
 }

@@ -6,6 +6,9 @@
 
 use std::fmt;
 
+use squall_posix::net::address_of;
+use squall_system::NodeId;
+
 squall_system::named! {
     /// A name that can appear in braces.
     pub enum Placeholder {
@@ -246,6 +249,15 @@ impl Pattern {
                 text.rmatch_indices(&self.prefix).find_map(|(at, _)| self.match_start(&text[at..]))
             }
         }
+    }
+}
+
+/// Returns the value of `{id}` or `{ip}` for a node, or `None` for any other placeholder.
+pub(crate) fn describe_node(node: NodeId, placeholder: Placeholder) -> Option<String> {
+    match placeholder {
+        Placeholder::Id => Some(node.to_string()),
+        Placeholder::Ip => Some(address_of(node).to_string()),
+        _ => None,
     }
 }
 

@@ -1,6 +1,5 @@
 //! Runs the `server-fixture` example in the simulator.
 
-mod conformance;
 mod operator;
 mod storage;
 mod trial;

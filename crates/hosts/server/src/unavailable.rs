@@ -5,7 +5,8 @@ use squall_simulator::{RunReport, run_system};
 use squall_system::{BootContext, Contract, Effects, Halt, HaltReason, Input, Nanos, System};
 use squall_trace::Event;
 
-use crate::server::{Config, CoreFile};
+use crate::config::Config;
+use crate::core_file::{CoreError, CoreFile};
 
 /// Runs a plan on nodes that refuse to start.
 pub(crate) fn run(plan: &Plan, config: &Config, observer: &mut dyn FnMut(&Event)) -> RunReport {
@@ -17,8 +18,8 @@ pub(crate) fn write_cores(
     _: &Config,
     _: u64,
     _: &std::path::Path,
-) -> Result<Vec<CoreFile>, String> {
-    Err("Squall can run servers only on x86-64 Linux".to_owned())
+) -> Result<Vec<CoreFile>, CoreError> {
+    Err(CoreError::UnsupportedPlatform)
 }
 
 struct Unavailable;

@@ -25,14 +25,14 @@ mod table;
 mod threads;
 mod time;
 
-pub(super) use aio::AioContext;
+pub(crate) use aio::AioContext;
 use squall_system::Nanos;
 use squall_system::diagnostics::{self, Level};
-pub(super) use table::untraced_calls;
+pub(crate) use table::untraced_calls;
 
-use super::abi::{Argument, Fd, Pointer, Time};
-use super::descriptor::Shared;
-use super::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait, errno, host_result};
+use super::objects::descriptor::Shared;
+use super::{Attempt, Break, Call, CallResult, Kernel, Wait, errno, host_result};
+use crate::abi::{Argument, Fd, Pointer, Time};
 
 /// The number of distinct missing calls that are named in notes.
 const MAX_MISSING_CALLS: usize = 32;
@@ -103,12 +103,12 @@ impl Handler<Treatment> for Treatment {
 }
 
 /// Returns a call's name in backquotes, for a message.
-pub(super) fn call_name(number: i64) -> String {
+pub(crate) fn call_name(number: i64) -> String {
     table::name(number).map_or_else(|| format!("system call {number}"), |name| format!("`{name}`"))
 }
 
 /// The work that remains once a call, or the call that it has delegated to, has a result.
-pub(super) enum FollowUp {
+pub(crate) enum FollowUp {
     /// Moves the input of a copy past the bytes that have been written.
     Copy(copying::Transfer),
     /// Reports the result of one operation of an `io_submit`, and starts the next.
@@ -117,12 +117,12 @@ pub(super) enum FollowUp {
 
 impl Kernel {
     /// Handles one attempt of a call.
-    pub(super) fn handle(&mut self, call: Call) -> CallResult {
+    pub(crate) fn handle(&mut self, call: Call) -> CallResult {
         table::handle(self, call)
     }
 
     /// Continues a call with its `outcome`, which is a result or a negative error number.
-    pub(super) fn follow_up(&mut self, call: Call, work: FollowUp, outcome: i64) -> CallResult {
+    pub(crate) fn follow_up(&mut self, call: Call, work: FollowUp, outcome: i64) -> CallResult {
         match work {
             FollowUp::Copy(transfer) => self.finish_copy(call, transfer, host_result(outcome)?),
             FollowUp::Submit(submission) => self.finish_operation(call, submission, outcome),
@@ -132,7 +132,8 @@ impl Kernel {
     /// Fails a call with `ENOSYS`, because Squall doesn't simulate `feature`.
     fn report_missing(&mut self, feature: String) -> CallResult {
         if self.missing_calls.len() < MAX_MISSING_CALLS && !self.missing_calls.contains(&feature) {
-            self.log.note(&format!("Squall does not simulate {feature}, so it failed with ENOSYS"));
+            let remark = format!("Squall does not simulate {feature}, so it failed with ENOSYS");
+            self.observer.borrow_mut().note(&remark);
             self.missing_calls.insert(feature);
         }
         errno(libc::ENOSYS)

@@ -11,12 +11,14 @@ use squall_system::options::{MICROSECOND, SECOND};
 use squall_system::{Nanos, Random};
 
 use super::calls::call_name;
-use super::elf::Elf;
-use super::kernel::{Attempt, Blocked, Break, Call, Kernel, MEMORY_BYTES, Wait, errno};
-use super::process::{Exit, Thread, ThreadId};
-use super::sys::Pid;
-use super::tracee::Stop;
-use super::watchdog::{CPU_LIMIT, Watchdog, use_more_than};
+use super::objects::process::{Thread, ThreadId};
+use super::{Attempt, Blocked, Break, Call, Kernel, Wait, errno};
+use crate::program::Exit;
+use crate::ptrace::elf::Elf;
+use crate::ptrace::memory::MEMORY_BYTES;
+use crate::ptrace::sys::Pid;
+use crate::ptrace::tracee::Stop;
+use crate::ptrace::watchdog::{CPU_LIMIT, Watchdog, use_more_than};
 
 /// The virtual CPU time of a system call.
 const CALL_COST: Nanos = MICROSECOND / 2;
@@ -65,7 +67,7 @@ const MAX_SETUP_BUSY_TIME: Nanos = MAX_SETUP_TIME / 60;
 /// The choices for the mean number of system calls after which another thread runs.
 const SLICES: [u64; 4] = [1, 4, 32, 1024];
 
-pub(super) struct Scheduler {
+pub(crate) struct Scheduler {
     slice: u64,
     watchdog: Watchdog,
     busy: Option<BusyPeriod>,
@@ -118,7 +120,7 @@ impl CpuAllowance {
 }
 
 impl Scheduler {
-    pub(super) fn new(random: &mut dyn Random) -> io::Result<Self> {
+    pub(crate) fn new(random: &mut dyn Random) -> io::Result<Self> {
         Ok(Scheduler {
             slice: SLICES[random.below(SLICES.len() as u64) as usize],
             watchdog: Watchdog::start()?,
@@ -132,23 +134,23 @@ impl Scheduler {
     }
 
     /// Makes the threads in a [`Wait::Io`] check their condition again.
-    pub(super) fn notify(&mut self) {
+    pub(crate) fn notify(&mut self) {
         self.has_new_io = true;
     }
 
     /// Makes the waiting threads check for pending signals.
-    pub(super) fn notify_of_signal(&mut self) {
+    pub(crate) fn notify_of_signal(&mut self) {
         self.has_new_io = true;
         self.has_new_signals = true;
     }
 
     /// Like [`notify_of_signal`](Self::notify_of_signal), for signals that were already pending.
-    pub(super) fn recheck_signals(&mut self) {
+    pub(crate) fn recheck_signals(&mut self) {
         self.has_new_signals = true;
     }
 
     /// Records that the running thread does useful work, such as replaying a log.
-    pub(super) fn record_work(&mut self, now: Nanos) {
+    pub(crate) fn record_work(&mut self, now: Nanos) {
         if let Some(busy) = &mut self.busy {
             busy.futile_calls = 0;
             busy.futile_since = Moment { time: now, cpu_time: self.watchdog.cpu_time() };
@@ -173,7 +175,7 @@ impl Scheduler {
     }
 
     /// Records that the current call has copied `len` bytes.
-    pub(super) fn record_copy(&mut self, len: u64) {
+    pub(crate) fn record_copy(&mut self, len: u64) {
         self.calls_since_audit += len / BYTES_PER_CALL;
         if let Some(busy) = &mut self.busy {
             busy.calls += len / BYTES_PER_CALL;
@@ -183,7 +185,7 @@ impl Scheduler {
 
 impl Kernel {
     /// Runs threads until all of them wait, the machine stops, or its clock is too far ahead.
-    pub(super) fn run(&mut self) {
+    pub fn run(&mut self) {
         while self.exit.is_none() && !self.is_ahead() {
             self.wake_threads();
             let runnable = self.threads.iter().filter(|(_, thread)| thread.is_runnable());
@@ -207,7 +209,12 @@ impl Kernel {
 
     /// Runs the main process until it exits, outside the simulation: no time passes there. No volume
     /// may be durable yet.
-    pub(super) fn run_to_completion(&mut self) -> Result<(), Exit> {
+    ///
+    /// # Errors
+    ///
+    /// Returns the exit unless it has the status 0. A program that takes more than a minute of virtual
+    /// time, or a second of virtual CPU time, is [`Exit::Unsupported`].
+    pub fn run_to_completion(&mut self) -> Result<(), Exit> {
         let mut now: Nanos = 0;
         let mut busy_time: Nanos = 0;
         loop {
@@ -231,7 +238,7 @@ impl Kernel {
     }
 
     /// Returns the monotonic time at which [`run`](Self::run) must next be called.
-    pub(super) fn deadline(&self) -> Option<Nanos> {
+    pub fn deadline(&self) -> Option<Nanos> {
         let own = match self.exit {
             Some(_) => None,
             None if self.is_ahead() => Some(self.now()),
@@ -249,6 +256,12 @@ impl Kernel {
             }
         };
         own.into_iter().chain(self.net.deadline()).min()
+    }
+
+    /// Makes the waiting threads look at their descriptors again, after the owner has used the
+    /// machine's [`Pipes`](crate::Pipes).
+    pub fn notify(&mut self) {
+        self.scheduler.notify();
     }
 
     /// Returns whether the machine must wait for the simulation to catch up with its clock.
@@ -335,7 +348,8 @@ impl Kernel {
             return Ok(());
         }
         let thread = self.describe_thread(id);
-        let line = self.log.explanation(now).map(|line| format!(". It logged: {line}"));
+        let line = self.observer.borrow_mut().explanation(now);
+        let line = line.map(|line| format!(". It logged: {line}"));
         Err(Exit::Unsupported(format!(
             "{thread} {action} again and again, and virtual time hardly passes. If it polls in a \
              spin loop, configure it to block; otherwise, it is stuck in an endless loop{}",
@@ -400,13 +414,13 @@ impl Kernel {
     }
 
     /// Returns whether the thread that has made `call` still waits for `wait`.
-    pub(super) fn is_waiting(&self, call: Call, wait: Wait) -> bool {
+    pub(crate) fn is_waiting(&self, call: Call, wait: Wait) -> bool {
         let blocked = self.threads.get(&call.thread).and_then(|thread| thread.blocked);
         self.exit.is_none() && blocked.is_some_and(|blocked| blocked.wait == wait)
     }
 
     /// Returns the blocked calls that satisfy `predicate`, starting with a random one.
-    pub(super) fn blocked_calls(
+    pub(crate) fn blocked_calls(
         &mut self,
         predicate: impl Fn(&Thread, &Blocked) -> bool,
     ) -> Vec<Blocked> {

@@ -15,7 +15,7 @@ thread_local! {
 }
 
 /// A guard that restricts the current thread, and the processes that it starts, to one processor.
-pub(super) struct Pin {
+pub(crate) struct Pin {
     allowed: Vec<usize>,
     /// A socket whose name keeps other simulations off the processor.
     _claim: UnixDatagram,
@@ -23,7 +23,7 @@ pub(super) struct Pin {
 
 impl Pin {
     /// Returns the current thread's guard, or `None` if other simulations use all processors.
-    pub(super) fn acquire() -> Option<Rc<Pin>> {
+    pub(crate) fn acquire() -> Option<Rc<Pin>> {
         CURRENT.with_borrow(Weak::upgrade).or_else(|| {
             let (current, allowed) = sys::processors()?;
             let (processor, claim) =

@@ -20,14 +20,14 @@ use super::sys::{self, PAGE_BYTES, SharedPage};
 
 /// The address of the shared pages in every process: the clock, the code, and a buffer for the
 /// arguments of calls that the host runs.
-pub(super) const SHARED_ADDRESS: u64 = 0x6f00_0000;
-pub(super) const CODE_ADDRESS: u64 = SHARED_ADDRESS + PAGE_BYTES as u64;
-pub(super) const BUFFER_ADDRESS: u64 = CODE_ADDRESS + PAGE_BYTES as u64;
-pub(super) const BUFFER_BYTES: u64 = 1 << 20;
-pub(super) const SHARED_BYTES: u64 = BUFFER_ADDRESS - SHARED_ADDRESS + BUFFER_BYTES;
+pub(crate) const SHARED_ADDRESS: u64 = 0x6f00_0000;
+pub(crate) const CODE_ADDRESS: u64 = SHARED_ADDRESS + PAGE_BYTES as u64;
+pub(crate) const BUFFER_ADDRESS: u64 = CODE_ADDRESS + PAGE_BYTES as u64;
+pub(crate) const BUFFER_BYTES: u64 = 1 << 20;
+pub(crate) const SHARED_BYTES: u64 = BUFFER_ADDRESS - SHARED_ADDRESS + BUFFER_BYTES;
 
 /// An address in the shared pages that is followed by half a page of zeros.
-pub(super) const ZEROS_ADDRESS: u64 = SHARED_ADDRESS + PAGE_BYTES as u64 / 2;
+pub(crate) const ZEROS_ADDRESS: u64 = SHARED_ADDRESS + PAGE_BYTES as u64 / 2;
 
 /// The value of the monotonic clock when a run starts. Some programs subtract from it.
 const UPTIME: Nanos = 1000 * SECOND;
@@ -69,12 +69,13 @@ const CODE: &[&[u8]] = &[
 ];
 
 /// Returns the monotonic time at the virtual time `now`, on a node whose clock has no faults.
-pub(super) fn monotonic(node: NodeId, now: Nanos) -> Nanos {
+#[must_use]
+pub fn monotonic(node: NodeId, now: Nanos) -> Nanos {
     UPTIME + node * UPTIME_PER_NODE + now
 }
 
 /// The monotonic clock and the wall clock of one machine. Only the wall clock jumps.
-pub(super) struct Clock {
+pub struct Clock {
     file: File,
     page: SharedPage,
     node: NodeId,
@@ -87,7 +88,7 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    pub(super) fn new(node: NodeId, epoch: Nanos, now: Nanos) -> io::Result<Self> {
+    pub(crate) fn new(node: NodeId, epoch: Nanos, now: Nanos) -> io::Result<Self> {
         let file = sys::memory_file()?;
         file.set_len(SHARED_BYTES)?;
         file.write_all_at(&CODE.concat(), CODE_ADDRESS - SHARED_ADDRESS)?;
@@ -97,13 +98,23 @@ impl Clock {
         Ok(clock)
     }
 
+    /// Starts over at the local time 0. Running processes keep reading the old clock.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the host can't provide the shared memory.
+    pub fn reset(&mut self) -> io::Result<()> {
+        *self = Clock::new(self.node, self.epoch, 0)?;
+        Ok(())
+    }
+
     /// Returns the file that each process must map at [`SHARED_ADDRESS`].
-    pub(super) fn file(&self) -> &File {
+    pub(crate) fn file(&self) -> &File {
         &self.file
     }
 
     /// Catches up with the node's local time, `now`.
-    pub(super) fn synchronize(&mut self, now: Nanos) {
+    pub fn synchronize(&mut self, now: Nanos) {
         self.simulated = monotonic(self.node, now).saturating_add_signed(-self.jumped);
         self.page.word(MONOTONIC).fetch_max(self.simulated, Relaxed);
         let offset = (self.epoch - monotonic(self.node, 0)).saturating_add_signed(self.jumped);
@@ -111,13 +122,13 @@ impl Clock {
     }
 
     /// Records a jump of the node's local time.
-    pub(super) fn jump(&mut self, by: i64) {
+    pub fn jump(&mut self, by: i64) {
         self.jumped += by;
     }
 
     /// Makes the monotonic time of a new clock continue that of an `older` one, which has seen the
     /// node's earlier jumps. `now` is the node's local time.
-    pub(super) fn continue_from(&mut self, older: &mut Clock, now: Nanos) {
+    pub fn continue_from(&mut self, older: &mut Clock, now: Nanos) {
         // A jump while the node was down must not move the monotonic time backward.
         let most = monotonic(self.node, now).wrapping_sub(older.simulated).cast_signed();
         older.jumped = older.jumped.min(most);
@@ -125,25 +136,25 @@ impl Clock {
     }
 
     /// Lets `work` nanoseconds of CPU time pass.
-    pub(super) fn advance(&self, work: Nanos) {
+    pub fn advance(&self, work: Nanos) {
         self.page.word(MONOTONIC).fetch_add(work, Relaxed);
         self.page.word(READS_LEFT).store(READS_PER_CALL, Relaxed);
     }
 
     /// Returns the monotonic time.
-    pub(super) fn now(&self) -> Nanos {
+    pub(crate) fn now(&self) -> Nanos {
         self.page.word(MONOTONIC).load(Relaxed)
     }
 
     /// Returns the time on the clock with the given `CLOCK_*` ID.
-    pub(super) fn read(&self, id: i32) -> Nanos {
+    pub(crate) fn read(&self, id: i32) -> Nanos {
         let is_wall =
             matches!(id, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI);
         self.now().wrapping_add(if is_wall { self.page.word(WALL_OFFSET).load(Relaxed) } else { 0 })
     }
 
     /// Returns how much simulated time must pass until the monotonic time is `deadline`.
-    pub(super) fn until(&self, deadline: Nanos) -> Nanos {
+    pub fn until(&self, deadline: Nanos) -> Nanos {
         deadline.saturating_sub(self.simulated)
     }
 }

@@ -9,11 +9,11 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use super::abi::{Wire, structs};
 use super::elf::Header;
 use super::memory::{Memory, Region};
 use super::sys::{self, Pid, Registers};
 use super::tracee::HostProcess;
+use crate::abi::{Wire, structs};
 
 const PAGE_BYTES: u64 = sys::PAGE_BYTES as u64;
 
@@ -27,16 +27,16 @@ const MAPPED_FILES: u32 = 0x4649_4c45;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// A process whose threads are all stopped.
-pub(super) struct StoppedProcess {
-    pub(super) memory: Memory,
+pub struct StoppedProcess {
+    pub(crate) memory: Memory,
     /// The process's ID, as the program sees it.
-    pub(super) id: Pid,
+    pub(crate) id: Pid,
     /// The host's path of the program.
-    pub(super) program: String,
+    pub(crate) program: String,
     /// The ID and the registers of each thread.
-    pub(super) threads: Vec<(Pid, Registers)>,
+    pub(crate) threads: Vec<(Pid, Registers)>,
     /// If the process has exited in the simulation, the host's process, which still has its memory.
-    pub(super) remains: Option<HostProcess>,
+    pub(crate) remains: Option<HostProcess>,
 }
 
 structs! {
@@ -57,7 +57,30 @@ structs! {
 const IDENTIFICATION: [u8; 16] = *b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0";
 
 impl StoppedProcess {
-    pub(super) fn write_core(&self, path: &Path) -> io::Result<()> {
+    /// Returns the process's ID, as the program sees it.
+    #[must_use]
+    pub fn id(&self) -> i32 {
+        self.id
+    }
+
+    /// Returns the host's path of the program.
+    #[must_use]
+    pub fn program(&self) -> &Path {
+        Path::new(&self.program)
+    }
+
+    /// Returns whether the process has exited. Its memory then lasts as long as this value.
+    #[must_use]
+    pub fn has_exited(&self) -> bool {
+        self.remains.is_some()
+    }
+
+    /// Writes a core file to the host's `path`.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the process cannot be read, or the file cannot be written.
+    pub fn write_core(&self, path: &Path) -> io::Result<()> {
         let mut regions = self.memory.regions();
         regions.retain(|region| region.permissions.starts_with('r'));
         let count = u16::try_from(regions.len() + 1)

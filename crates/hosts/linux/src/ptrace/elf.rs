@@ -3,11 +3,11 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
-use super::abi::{Wire, structs};
 use super::sys;
+use crate::abi::{Wire, structs};
 
 /// The first bytes of a 64-bit ELF file.
-pub(super) const MAGIC: &[u8] = b"\x7fELF\x02";
+pub(crate) const MAGIC: &[u8] = b"\x7fELF\x02";
 
 const SYMBOL_TABLE: u32 = 2;
 const DYNAMIC_SYMBOL_TABLE: u32 = 11;
@@ -60,13 +60,13 @@ structs! {
 }
 
 /// The location of a symbol's definition in its file.
-pub(super) struct Definition {
-    pub(super) offset: u64,
-    pub(super) len: u64,
+pub(crate) struct Definition {
+    pub(crate) offset: u64,
+    pub(crate) len: u64,
 }
 
 /// An ELF file, which may be malformed.
-pub(super) struct Elf<'a> {
+pub(crate) struct Elf<'a> {
     file: &'a File,
     /// The position of the ELF header in `file`.
     start: u64,
@@ -75,7 +75,7 @@ pub(super) struct Elf<'a> {
 
 impl<'a> Elf<'a> {
     /// Reads the section headers of the image at `start`. Returns `None` if there is no image.
-    pub(super) fn open(file: &'a File, start: u64) -> Option<Self> {
+    pub(crate) fn open(file: &'a File, start: u64) -> Option<Self> {
         let mut elf = Elf { file, start, sections: Vec::new() };
         let header = Header::decode(&elf.read(0, Header::BYTES as u64)?)?;
         if !header.identity.starts_with(MAGIC) {
@@ -119,7 +119,7 @@ impl<'a> Elf<'a> {
     }
 
     /// Returns the definition of the symbol `name`.
-    pub(super) fn find(&self, name: &str) -> Option<Definition> {
+    pub(crate) fn find(&self, name: &str) -> Option<Definition> {
         let name = [name.as_bytes(), b"\0"].concat();
         self.tables().find_map(|(table, names)| {
             // Most files lack the name, and searching the strings is much faster than the symbols.
@@ -132,7 +132,7 @@ impl<'a> Elf<'a> {
     }
 
     /// Returns the name of the symbol whose definition contains `offset`.
-    pub(super) fn name_at(&self, offset: u64) -> Option<String> {
+    pub(crate) fn name_at(&self, offset: u64) -> Option<String> {
         self.tables().find_map(|(table, names)| {
             let (symbol, _) =
                 self.search(table, |_, own| offset.wrapping_sub(own.offset) < own.len)?;

@@ -1,21 +1,24 @@
 //! Access to the memory of a traced process.
 
-use super::abi::{Address, IoVector, Pointer, Wire};
 use super::sys::{self, PAGE_BYTES, Pid};
+use crate::abi::{Address, IoVector, Pointer, Wire};
+
+/// The amount of memory that the machine claims to have, and that its processes may use.
+pub(crate) const MEMORY_BYTES: u64 = 4 << 30;
 
 /// The largest buffer that is copied into or out of a process at once.
-pub(super) const MAX_COPY_BYTES: u64 = 64 << 20;
+pub(crate) const MAX_COPY_BYTES: u64 = 64 << 20;
 
 /// An error indicating that the process passed an invalid address.
-pub(super) struct BadAddress;
+pub(crate) struct BadAddress;
 
 /// The address space of a process.
 #[derive(Clone, Copy)]
-pub(super) struct Memory(pub(super) Pid);
+pub(crate) struct Memory(pub(crate) Pid);
 
 impl Memory {
     /// Reads `len` bytes, or [`MAX_COPY_BYTES`] if that is less.
-    pub(super) fn read_bytes(self, address: Address, len: u64) -> Result<Vec<u8>, BadAddress> {
+    pub(crate) fn read_bytes(self, address: Address, len: u64) -> Result<Vec<u8>, BadAddress> {
         let mut bytes = vec![0; len.min(MAX_COPY_BYTES) as usize];
         if len > 0 && sys::read_memory(self.0, address, &mut bytes).ok() != Some(bytes.len()) {
             return Err(BadAddress);
@@ -23,7 +26,7 @@ impl Memory {
         Ok(bytes)
     }
 
-    pub(super) fn write_bytes(self, address: Address, bytes: &[u8]) -> Result<(), BadAddress> {
+    pub(crate) fn write_bytes(self, address: Address, bytes: &[u8]) -> Result<(), BadAddress> {
         if !bytes.is_empty() && sys::write_memory(self.0, address, bytes).ok() != Some(bytes.len())
         {
             return Err(BadAddress);
@@ -32,7 +35,7 @@ impl Memory {
     }
 
     /// Reads a C string. Returns only the first page of a longer one.
-    pub(super) fn read_string(self, address: Address) -> Result<Vec<u8>, BadAddress> {
+    pub(crate) fn read_string(self, address: Address) -> Result<Vec<u8>, BadAddress> {
         let mut bytes = vec![0; PAGE_BYTES];
         let len = sys::read_memory(self.0, address, &mut bytes).map_err(|_| BadAddress)?;
         match bytes[..len].iter().position(|byte| *byte == 0) {
@@ -43,20 +46,20 @@ impl Memory {
         Ok(bytes)
     }
 
-    pub(super) fn read<T: Wire>(self, pointer: Pointer<T>) -> Result<T, BadAddress> {
+    pub(crate) fn read<T: Wire>(self, pointer: Pointer<T>) -> Result<T, BadAddress> {
         let bytes = self.read_bytes(pointer.address, T::BYTES as u64)?;
         T::decode(&bytes).ok_or(BadAddress)
     }
 
     /// Like [`read`](Self::read), but returns `None` for a null pointer.
-    pub(super) fn read_optional<T: Wire>(
+    pub(crate) fn read_optional<T: Wire>(
         self,
         pointer: Pointer<T>,
     ) -> Result<Option<T>, BadAddress> {
         if pointer.is_null() { Ok(None) } else { self.read(pointer).map(Some) }
     }
 
-    pub(super) fn read_array<T: Wire>(
+    pub(crate) fn read_array<T: Wire>(
         self,
         start: Pointer<T>,
         count: u64,
@@ -65,12 +68,12 @@ impl Memory {
         Ok(bytes.chunks_exact(T::BYTES).filter_map(T::decode).collect())
     }
 
-    pub(super) fn write<T: Wire>(self, pointer: Pointer<T>, value: &T) -> Result<(), BadAddress> {
+    pub(crate) fn write<T: Wire>(self, pointer: Pointer<T>, value: &T) -> Result<(), BadAddress> {
         self.write_bytes(pointer.address, &value.encode())
     }
 
     /// Like [`write`](Self::write), but does nothing for a null pointer.
-    pub(super) fn write_optional<T: Wire>(
+    pub(crate) fn write_optional<T: Wire>(
         self,
         pointer: Pointer<T>,
         value: &T,
@@ -78,7 +81,7 @@ impl Memory {
         if pointer.is_null() { Ok(()) } else { self.write(pointer, value) }
     }
 
-    pub(super) fn write_array<T: Wire>(
+    pub(crate) fn write_array<T: Wire>(
         self,
         start: Pointer<T>,
         values: &[T],
@@ -90,22 +93,22 @@ impl Memory {
 }
 
 /// A buffer in a process, which may consist of several parts.
-pub(super) struct Buffers {
+pub(crate) struct Buffers {
     memory: Memory,
     parts: Vec<IoVector>,
 }
 
 impl Buffers {
-    pub(super) fn new(memory: Memory, parts: Vec<IoVector>) -> Self {
+    pub(crate) fn new(memory: Memory, parts: Vec<IoVector>) -> Self {
         Buffers { memory, parts }
     }
 
-    pub(super) fn single(memory: Memory, address: Address, len: u64) -> Self {
+    pub(crate) fn single(memory: Memory, address: Address, len: u64) -> Self {
         Buffers::new(memory, vec![IoVector { address, len }])
     }
 
     /// Returns the number of bytes that one call transfers at most.
-    pub(super) fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         let total = self.parts.iter().map(|part| part.len).fold(0, u64::saturating_add);
         total.min(MAX_COPY_BYTES)
     }
@@ -122,7 +125,7 @@ impl Buffers {
     }
 
     /// Returns at most `len` bytes from `offset` on.
-    pub(super) fn gather(&self, offset: u64, len: u64) -> Result<Vec<u8>, BadAddress> {
+    pub(crate) fn gather(&self, offset: u64, len: u64) -> Result<Vec<u8>, BadAddress> {
         let mut bytes = Vec::new();
         for piece in self.pieces(offset, len.min(self.len().saturating_sub(offset))) {
             bytes.append(&mut self.memory.read_bytes(piece.address, piece.len)?);
@@ -131,7 +134,7 @@ impl Buffers {
     }
 
     /// Copies as much of `bytes` as fits to `offset`, and returns that length.
-    pub(super) fn scatter(&self, offset: u64, bytes: &[u8]) -> Result<u64, BadAddress> {
+    pub(crate) fn scatter(&self, offset: u64, bytes: &[u8]) -> Result<u64, BadAddress> {
         let mut copied = 0;
         for piece in self.pieces(offset, bytes.len() as u64) {
             let end = copied + piece.len as usize;
@@ -143,15 +146,15 @@ impl Buffers {
 }
 
 /// One line of a process's memory map.
-pub(super) struct Region {
-    pub(super) start: Address,
-    pub(super) end: Address,
+pub(crate) struct Region {
+    pub(crate) start: Address,
+    pub(crate) end: Address,
     /// Four letters, such as `rw-p`.
-    pub(super) permissions: String,
-    pub(super) offset: u64,
+    pub(crate) permissions: String,
+    pub(crate) offset: u64,
     /// The host's inode number for the mapped file, which can differ between runs.
-    pub(super) inode: u64,
-    pub(super) path: String,
+    pub(crate) inode: u64,
+    pub(crate) path: String,
 }
 
 impl Region {
@@ -169,23 +172,23 @@ impl Region {
         })
     }
 
-    pub(super) fn is_shared(&self) -> bool {
+    pub(crate) fn is_shared(&self) -> bool {
         self.permissions.ends_with('s')
     }
 
     /// Returns the offset of `address` in the mapped file.
-    pub(super) fn file_offset(&self, address: Address) -> u64 {
+    pub(crate) fn file_offset(&self, address: Address) -> u64 {
         self.offset.wrapping_add(address - self.start)
     }
 }
 
 impl Memory {
-    pub(super) fn regions(self) -> Vec<Region> {
+    pub(crate) fn regions(self) -> Vec<Region> {
         let map = std::fs::read(format!("/proc/{}/maps", self.0)).unwrap_or_default();
         String::from_utf8_lossy(&map).lines().filter_map(Region::parse).collect()
     }
 
-    pub(super) fn region_at(self, address: Address) -> Option<Region> {
+    pub(crate) fn region_at(self, address: Address) -> Option<Region> {
         self.regions().into_iter().find(|region| (region.start..region.end).contains(&address))
     }
 }

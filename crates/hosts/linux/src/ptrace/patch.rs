@@ -6,11 +6,11 @@ use std::os::unix::fs::FileExt;
 
 use squall_system::Random;
 
-use super::abi::{Address, Wire, structs};
 use super::clock::CODE_ADDRESS;
 use super::elf::Elf;
-use super::kernel::random_bytes;
 use super::memory::Memory;
+use crate::abi::{Address, Wire, structs};
+use crate::random::random_bytes;
 
 /// The function behind C++'s `std::random_device`, which uses `RDSEED` or `RDRAND` in libstdc++.
 const RANDOM_DEVICE: &str = "_ZNSt13random_device9_M_getvalEv";
@@ -56,7 +56,7 @@ fn open_memory(memory: Memory) -> io::Result<File> {
 
 /// Patches a program that has not run yet: the random bytes in its auxiliary vector, its vDSO and
 /// its own code. Returns the address of a `syscall` instruction.
-pub(super) fn patch_program(memory: Memory, random: &mut dyn Random) -> io::Result<Address> {
+pub(crate) fn patch_program(memory: Memory, random: &mut dyn Random) -> io::Result<Address> {
     let image = open_memory(memory)?;
     let vector = std::fs::read(format!("/proc/{}/auxv", memory.0))?;
     let mut syscall_instruction = None;
@@ -95,7 +95,7 @@ fn patch_vdso(image: &File, start: Address) -> io::Result<Option<Address>> {
 }
 
 /// Patches the private, executable mapping of `file` that contains `address`.
-pub(super) fn patch_library(memory: Memory, file: &File, address: Address) -> io::Result<()> {
+pub(crate) fn patch_library(memory: Memory, file: &File, address: Address) -> io::Result<()> {
     let code = RANDOM_DEVICE_CODE.concat();
     let function = Elf::open(file, 0).and_then(|elf| elf.find(RANDOM_DEVICE));
     if let Some(function) = function.filter(|function| function.len >= code.len() as u64)

@@ -15,11 +15,11 @@ use std::time::Duration;
 use libc::{c_long, c_void};
 
 /// The host's ID for a process or thread.
-pub(super) type Pid = libc::pid_t;
+pub(crate) type Pid = libc::pid_t;
 
-pub(super) type Registers = libc::user_regs_struct;
+pub(crate) type Registers = libc::user_regs_struct;
 
-pub(super) const PAGE_BYTES: usize = 4096;
+pub(crate) const PAGE_BYTES: usize = 4096;
 
 fn check(result: impl Into<c_long>) -> io::Result<c_long> {
     match result.into() {
@@ -33,7 +33,7 @@ fn check(result: impl Into<c_long>) -> io::Result<c_long> {
 ///
 /// The process inherits nothing that could vary between runs: it has a fixed address space layout,
 /// default signal actions, no extra descriptors and no access to the time stamp counter.
-pub(super) fn spawn(command: &mut Command) -> io::Result<Pid> {
+pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
     let tracer = std::process::id();
     let prepare = move || {
         // SAFETY: The pointers refer to values that outlive the calls.
@@ -87,7 +87,7 @@ unsafe fn ptrace(request: u32, thread: Pid, address: u64, data: *mut c_void) -> 
 
 /// Makes the kernel report all events that the tracer needs, and kill the process if the tracer
 /// dies.
-pub(super) fn set_trace_options(process: Pid) -> io::Result<()> {
+pub(crate) fn set_trace_options(process: Pid) -> io::Result<()> {
     let options = libc::PTRACE_O_TRACESECCOMP
         | libc::PTRACE_O_TRACECLONE
         | libc::PTRACE_O_TRACEEXEC
@@ -99,18 +99,18 @@ pub(super) fn set_trace_options(process: Pid) -> io::Result<()> {
 }
 
 /// Resumes a stopped thread, and delivers `signal` unless it is 0.
-pub(super) fn resume(thread: Pid, signal: i32) -> io::Result<()> {
+pub(crate) fn resume(thread: Pid, signal: i32) -> io::Result<()> {
     // SAFETY: The data is an integer.
     unsafe { ptrace(libc::PTRACE_CONT as _, thread, 0, signal as usize as _) }
 }
 
 /// Like [`resume`], but the thread also stops when it enters or leaves any system call.
-pub(super) fn resume_until_call(thread: Pid, signal: i32) -> io::Result<()> {
+pub(crate) fn resume_until_call(thread: Pid, signal: i32) -> io::Result<()> {
     // SAFETY: The data is an integer.
     unsafe { ptrace(libc::PTRACE_SYSCALL as _, thread, 0, signal as usize as _) }
 }
 
-pub(super) fn registers(thread: Pid) -> io::Result<Registers> {
+pub(crate) fn registers(thread: Pid) -> io::Result<Registers> {
     // SAFETY: The struct consists of integers, and is the one that the request fills in.
     unsafe {
         let mut registers: Registers = std::mem::zeroed();
@@ -119,14 +119,14 @@ pub(super) fn registers(thread: Pid) -> io::Result<Registers> {
     }
 }
 
-pub(super) fn set_registers(thread: Pid, registers: &Registers) -> io::Result<()> {
+pub(crate) fn set_registers(thread: Pid, registers: &Registers) -> io::Result<()> {
     // SAFETY: The request only reads the struct.
     unsafe { ptrace(libc::PTRACE_SETREGS as _, thread, 0, ptr::from_ref(registers) as _) }
 }
 
 /// Returns the detail of the event at which a thread is stopped: the ID of a new thread, or an exit
 /// status.
-pub(super) fn event_detail(thread: Pid) -> io::Result<u64> {
+pub(crate) fn event_detail(thread: Pid) -> io::Result<u64> {
     let mut detail = 0_u64;
     // SAFETY: The request writes one word.
     unsafe { ptrace(libc::PTRACE_GETEVENTMSG as _, thread, 0, (&raw mut detail).cast()) }?;
@@ -134,7 +134,7 @@ pub(super) fn event_detail(thread: Pid) -> io::Result<u64> {
 }
 
 /// Returns the signals that a stopped thread blocks. Bit 0 stands for signal 1.
-pub(super) fn signal_mask(thread: Pid) -> io::Result<u64> {
+pub(crate) fn signal_mask(thread: Pid) -> io::Result<u64> {
     const PTRACE_GETSIGMASK: u32 = 0x420a;
     let mut mask = 0_u64;
     // SAFETY: The request writes as many bytes as the address argument specifies.
@@ -142,21 +142,21 @@ pub(super) fn signal_mask(thread: Pid) -> io::Result<u64> {
     Ok(mask)
 }
 
-pub(super) fn set_signal_mask(thread: Pid, mut mask: u64) -> io::Result<()> {
+pub(crate) fn set_signal_mask(thread: Pid, mut mask: u64) -> io::Result<()> {
     const PTRACE_SETSIGMASK: u32 = 0x420b;
     // SAFETY: The request reads as many bytes as the address argument specifies.
     unsafe { ptrace(PTRACE_SETSIGMASK, thread, 8, (&raw mut mask).cast()) }
 }
 
 /// Replaces the `siginfo_t` of the signal at which a thread is stopped.
-pub(super) fn set_signal_info(thread: Pid, info: &[u8]) -> io::Result<()> {
+pub(crate) fn set_signal_info(thread: Pid, info: &[u8]) -> io::Result<()> {
     assert_eq!(info.len(), size_of::<libc::siginfo_t>());
     // SAFETY: The request only reads a `siginfo_t`.
     unsafe { ptrace(libc::PTRACE_SETSIGINFO as _, thread, 0, info.as_ptr() as _) }
 }
 
 /// Returns the contents of a stopped thread's floating-point and vector registers.
-pub(super) fn vector_registers(thread: Pid) -> io::Result<Vec<u8>> {
+pub(crate) fn vector_registers(thread: Pid) -> io::Result<Vec<u8>> {
     const NT_X86_XSTATE: u64 = 0x202;
     let mut state = vec![0_u8; 4 * PAGE_BYTES];
     let mut buffer = libc::iovec { iov_base: state.as_mut_ptr().cast(), iov_len: state.len() };
@@ -168,7 +168,7 @@ pub(super) fn vector_registers(thread: Pid) -> io::Result<Vec<u8>> {
 }
 
 /// Returns the position of the first occurrence of `needle` in `haystack`.
-pub(super) fn find_bytes(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+pub(crate) fn find_bytes(haystack: &[u8], needle: &[u8]) -> Option<usize> {
     let start = haystack.as_ptr();
     // SAFETY: Both pointers are valid for their lengths.
     let found =
@@ -177,7 +177,7 @@ pub(super) fn find_bytes(haystack: &[u8], needle: &[u8]) -> Option<usize> {
 }
 
 /// Waits until a thread stops or exits, and returns its wait status.
-pub(super) fn wait(thread: Pid) -> io::Result<i32> {
+pub(crate) fn wait(thread: Pid) -> io::Result<i32> {
     let mut status = 0;
     loop {
         // SAFETY: `status` is valid for writes.
@@ -188,13 +188,13 @@ pub(super) fn wait(thread: Pid) -> io::Result<i32> {
     }
 }
 
-pub(super) fn send_signal(process: Pid, thread: Pid, signal: i32) -> io::Result<()> {
+pub(crate) fn send_signal(process: Pid, thread: Pid, signal: i32) -> io::Result<()> {
     // SAFETY: All arguments are integers.
     check(unsafe { libc::syscall(libc::SYS_tgkill, process, thread, signal) }).map(drop)
 }
 
 /// Copies another process's memory into `buffer`. Returns the number of bytes copied.
-pub(super) fn read_memory(process: Pid, address: u64, buffer: &mut [u8]) -> io::Result<usize> {
+pub(crate) fn read_memory(process: Pid, address: u64, buffer: &mut [u8]) -> io::Result<usize> {
     let local = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
     let remote = libc::iovec { iov_base: address as _, iov_len: buffer.len() };
     // SAFETY: `local` describes `buffer`, and the kernel validates `remote`.
@@ -203,7 +203,7 @@ pub(super) fn read_memory(process: Pid, address: u64, buffer: &mut [u8]) -> io::
 }
 
 /// Copies `bytes` into another process's memory. Returns the number of bytes copied.
-pub(super) fn write_memory(process: Pid, address: u64, bytes: &[u8]) -> io::Result<usize> {
+pub(crate) fn write_memory(process: Pid, address: u64, bytes: &[u8]) -> io::Result<usize> {
     let local = libc::iovec { iov_base: bytes.as_ptr() as _, iov_len: bytes.len() };
     let remote = libc::iovec { iov_base: address as _, iov_len: bytes.len() };
     // SAFETY: `local` describes `bytes`, which is only read, and the kernel validates `remote`.
@@ -212,7 +212,7 @@ pub(super) fn write_memory(process: Pid, address: u64, bytes: &[u8]) -> io::Resu
 }
 
 /// Returns the CPU time that a process has used.
-pub(super) fn cpu_time(process: Pid) -> Option<Duration> {
+pub(crate) fn cpu_time(process: Pid) -> Option<Duration> {
     let mut clock = 0;
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: Both pointers are valid for writes.
@@ -224,7 +224,7 @@ pub(super) fn cpu_time(process: Pid) -> Option<Duration> {
 }
 
 /// Raises this process's limit on open files as far as it is allowed to.
-pub(super) fn raise_file_limit() {
+pub(crate) fn raise_file_limit() {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: `limit` is valid for reads and writes.
     unsafe {
@@ -236,7 +236,7 @@ pub(super) fn raise_file_limit() {
 }
 
 /// Returns the processor that the calling thread runs on, and all that it may run on.
-pub(super) fn processors() -> Option<(usize, Vec<usize>)> {
+pub(crate) fn processors() -> Option<(usize, Vec<usize>)> {
     // SAFETY: The set consists of integers, and the indexes are within it.
     unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();
@@ -247,7 +247,7 @@ pub(super) fn processors() -> Option<(usize, Vec<usize>)> {
 }
 
 /// Restricts the calling thread to some of the [`processors`], if that is possible.
-pub(super) fn set_processors(processors: &[usize]) {
+pub(crate) fn set_processors(processors: &[usize]) {
     // SAFETY: The set consists of integers, and `CPU_SET` checks its bounds.
     unsafe {
         let mut set: libc::cpu_set_t = std::mem::zeroed();
@@ -257,7 +257,7 @@ pub(super) fn set_processors(processors: &[usize]) {
 }
 
 /// Creates an empty file that exists only in memory.
-pub(super) fn memory_file() -> io::Result<File> {
+pub(crate) fn memory_file() -> io::Result<File> {
     // SAFETY: The name is a C string, and nothing else owns the new descriptor.
     unsafe {
         let fd = check(libc::memfd_create(c"squall".as_ptr(), libc::MFD_CLOEXEC))?;
@@ -266,11 +266,11 @@ pub(super) fn memory_file() -> io::Result<File> {
 }
 
 /// The first page of a file, mapped into this process.
-pub(super) struct SharedPage(NonNull<[AtomicU64; PAGE_BYTES / 8]>);
+pub(crate) struct SharedPage(NonNull<[AtomicU64; PAGE_BYTES / 8]>);
 
 impl SharedPage {
     /// Maps the first page of `file`, which must be at least one page long.
-    pub(super) fn map(file: &File) -> io::Result<Self> {
+    pub(crate) fn map(file: &File) -> io::Result<Self> {
         let access = libc::PROT_READ | libc::PROT_WRITE;
         let fd = file.as_raw_fd();
         // SAFETY: The kernel chooses an unused address.
@@ -280,7 +280,7 @@ impl SharedPage {
         Ok(SharedPage(NonNull::new(page.cast()).expect("a mapping is never at address 0")))
     }
 
-    pub(super) fn word(&self, index: usize) -> &AtomicU64 {
+    pub(crate) fn word(&self, index: usize) -> &AtomicU64 {
         // SAFETY: The page is mapped until `self` is dropped, and any bytes are valid atomics.
         unsafe { &self.0.as_ref()[index] }
     }

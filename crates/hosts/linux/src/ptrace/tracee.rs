@@ -14,16 +14,14 @@ use std::process::{Command, Stdio};
 
 use squall_system::{Nanos, Random};
 
-use super::abi::{Address, Wire, structs};
-use super::calls::untraced_calls;
 use super::clock::{BUFFER_ADDRESS, BUFFER_BYTES, Clock, SHARED_ADDRESS, SHARED_BYTES};
 use super::memory::Memory;
 use super::patch::patch_program;
-use super::process::Exit;
-use super::signal::{SignalInfo, SignalSet};
 use super::sys::{self, Pid, Registers};
 use super::watchdog::{Runaway, Watchdog};
-use crate::server::Launch;
+use crate::abi::signal::{SignalInfo, SignalSet};
+use crate::abi::{Address, Wire, structs};
+use crate::program::{Exit, Program};
 
 /// The signals with which the host reports that an instruction has failed.
 const FAULTS: [i32; 5] = [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGILL, libc::SIGTRAP];
@@ -41,7 +39,7 @@ const CALL_BOUNDARY: i32 = libc::SIGTRAP | 0x80;
 const INTERRUPTED: i64 = -513;
 
 /// The reason why a thread has stopped running.
-pub(super) enum Stop {
+pub(crate) enum Stop {
     /// The thread has entered a system call.
     Call { number: i64, args: [u64; 6] },
     /// The thread has read the time stamp counter.
@@ -57,7 +55,7 @@ pub(super) enum Stop {
 }
 
 /// One stopped thread.
-pub(super) struct Tracee {
+pub(crate) struct Tracee {
     id: Pid,
     /// The registers with which the thread will resume.
     registers: Registers,
@@ -83,42 +81,42 @@ impl Tracee {
     }
 
     /// Skips the current call, and makes it return `result`.
-    pub(super) fn complete(&mut self, result: i64) {
+    pub(crate) fn complete(&mut self, result: i64) {
         self.registers.orig_rax = NO_CALL;
         self.registers.rax = result as u64;
         self.is_modified = true;
     }
 
     /// Skips the current call, and makes the thread enter it again.
-    pub(super) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.registers.rip -= SYSCALL_BYTES;
         self.complete(self.registers.orig_rax as i64);
     }
 
-    pub(super) fn registers(&self) -> Registers {
+    pub(crate) fn registers(&self) -> Registers {
         self.registers
     }
 
-    pub(super) fn instruction(&self) -> Address {
+    pub(crate) fn instruction(&self) -> Address {
         self.registers.rip
     }
 
     /// Returns whether the thread will enter a signal handler as soon as it resumes.
-    pub(super) fn has_signal(&self) -> bool {
+    pub(crate) fn has_signal(&self) -> bool {
         self.signal.is_some() || self.fault.is_some()
     }
 
-    pub(super) fn signal_mask(&self) -> SignalSet {
+    pub(crate) fn signal_mask(&self) -> SignalSet {
         SignalSet(sys::signal_mask(self.id).unwrap_or(u64::MAX))
     }
 
-    pub(super) fn set_signal_mask(&self, mask: SignalSet) -> io::Result<()> {
+    pub(crate) fn set_signal_mask(&self, mask: SignalSet) -> io::Result<()> {
         sys::set_signal_mask(self.id, mask.0)
     }
 }
 
 /// A process on the host. Dropping it kills the process.
-pub(super) struct HostProcess {
+pub(crate) struct HostProcess {
     id: Pid,
     /// The threads other than the main thread.
     others: Vec<Pid>,
@@ -127,33 +125,34 @@ pub(super) struct HostProcess {
 }
 
 impl HostProcess {
-    /// Starts a program, and returns it with its main thread.
-    pub(super) fn start(
-        launch: &Launch,
+    /// Starts a program, and returns it with its main thread. The `untraced` calls never stop it.
+    pub(crate) fn start(
+        program: &Program,
+        untraced: impl Iterator<Item = i64>,
         clock: &Clock,
         random: &mut dyn Random,
     ) -> Result<(HostProcess, Tracee), Exit> {
-        let id = spawn(launch)?;
+        let id = spawn(program)?;
         let mut process = HostProcess { id, others: Vec::new(), syscall_instruction: 0 };
         sys::set_trace_options(id)?;
         let mut main = Tracee::new(id)?;
         process.syscall_instruction = patch_program(process.memory(), random)?;
-        process.install_filter(&mut main)?;
+        process.install_filter(&mut main, &filter(untraced))?;
         process.map_clock(&mut main, clock)?;
         Ok((process, main))
     }
 
-    pub(super) fn memory(&self) -> Memory {
+    pub(crate) fn memory(&self) -> Memory {
         Memory(self.id)
     }
 
     /// Returns the host's path of the program.
-    pub(super) fn program(&self) -> io::Result<String> {
+    pub(crate) fn program(&self) -> io::Result<String> {
         Ok(std::fs::read_link(format!("/proc/{}/exe", self.id))?.display().to_string())
     }
 
     /// Returns the program's arguments, each followed by a zero byte.
-    pub(super) fn command_line(&self) -> Vec<u8> {
+    pub(crate) fn command_line(&self) -> Vec<u8> {
         std::fs::read(format!("/proc/{}/cmdline", self.id)).unwrap_or_default()
     }
 
@@ -161,7 +160,7 @@ impl HostProcess {
     ///
     /// Changes to the signal mask don't normally stop a thread. While signals are `pending`, it
     /// therefore stops after every call, to find out whether it has unblocked one.
-    pub(super) fn run(
+    pub(crate) fn run(
         &mut self,
         thread: &mut Tracee,
         pending: SignalSet,
@@ -216,14 +215,14 @@ impl HostProcess {
     }
 
     /// Makes a thread run the handler for a signal, which it must not block, when it resumes.
-    pub(super) fn deliver(&self, thread: &mut Tracee, info: SignalInfo) -> io::Result<()> {
+    pub(crate) fn deliver(&self, thread: &mut Tracee, info: SignalInfo) -> io::Result<()> {
         thread.signal = Some(info);
         sys::send_signal(self.id, thread.id, info.signal)
     }
 
     /// Like [`deliver`](Self::deliver), for a thread whose call has replaced its signal mask with
     /// `mask`. The original mask returns when the handler does.
-    pub(super) fn deliver_with_mask(
+    pub(crate) fn deliver_with_mask(
         &mut self,
         thread: &mut Tracee,
         info: SignalInfo,
@@ -237,7 +236,7 @@ impl HostProcess {
 
     /// Makes a thread run the call `number` on the host, and returns the result. If the thread has
     /// entered a call of its own, the caller must then complete or restart that.
-    pub(super) fn execute(
+    pub(crate) fn execute(
         &mut self,
         thread: &mut Tracee,
         number: i64,
@@ -248,7 +247,7 @@ impl HostProcess {
     }
 
     /// Opens one of Squall's files in the process. Returns the descriptor, or a negative error.
-    pub(super) fn open(
+    pub(crate) fn open(
         &mut self,
         thread: &mut Tracee,
         file: &File,
@@ -260,7 +259,7 @@ impl HostProcess {
 
     /// Creates a thread that continues after the call that `parent` has entered. Returns the
     /// negative error number if the host refuses.
-    pub(super) fn create_thread(
+    pub(crate) fn create_thread(
         &mut self,
         parent: &mut Tracee,
         stack: Address,
@@ -272,7 +271,7 @@ impl HostProcess {
     }
 
     /// Like [`create_thread`](Self::create_thread), but the thread belongs to a new process.
-    pub(super) fn fork(
+    pub(crate) fn fork(
         &mut self,
         parent: &mut Tracee,
         shares_memory: bool,
@@ -320,7 +319,7 @@ impl HostProcess {
 
     /// Runs `execve` or `execveat` in the only thread. Returns the negative error number if the
     /// host refuses.
-    pub(super) fn replace_program(
+    pub(crate) fn replace_program(
         &mut self,
         thread: &mut Tracee,
         number: i64,
@@ -348,7 +347,7 @@ impl HostProcess {
 
     /// Ends a thread. Returns the main thread instead, which must stay, because the process's
     /// memory is accessed through it.
-    pub(super) fn end_thread(&mut self, mut thread: Tracee) -> Result<Option<Tracee>, Exit> {
+    pub(crate) fn end_thread(&mut self, mut thread: Tracee) -> Result<Option<Tracee>, Exit> {
         if thread.id == self.id {
             return Ok(Some(thread));
         }
@@ -360,7 +359,7 @@ impl HostProcess {
 
     /// Copies `bytes` into the process for the next call that the host runs, and returns their
     /// address.
-    pub(super) fn stage(&self, bytes: &[u8]) -> io::Result<Address> {
+    pub(crate) fn stage(&self, bytes: &[u8]) -> io::Result<Address> {
         assert!(bytes.len() as u64 <= BUFFER_BYTES, "the caller limits the length");
         sys::write_memory(self.id, BUFFER_ADDRESS, bytes)?;
         Ok(BUFFER_ADDRESS)
@@ -419,8 +418,11 @@ impl HostProcess {
 
     /// Installs the seccomp filter. Until then, no call stops a thread, not even the `execve` that
     /// has started the program.
-    fn install_filter(&mut self, thread: &mut Tracee) -> Result<(), Exit> {
-        let instructions = filter();
+    fn install_filter(
+        &mut self,
+        thread: &mut Tracee,
+        instructions: &[FilterInstruction],
+    ) -> Result<(), Exit> {
         let mut bytes = vec![0; FilterProgram::BYTES];
         instructions.iter().for_each(|instruction| instruction.put(&mut bytes));
         let result = self.with_copy(thread, &bytes, |process, thread, address| {
@@ -487,18 +489,18 @@ impl Drop for HostProcess {
 }
 
 /// Starts a program, and waits until it has stopped before its first instruction.
-fn spawn(launch: &Launch) -> Result<Pid, Exit> {
+fn spawn(program: &Program) -> Result<Pid, Exit> {
     sys::raise_file_limit();
-    let mut command = Command::new(&launch.program);
-    command.arg0(launch.program.file_name().unwrap_or_default()).args(&launch.arguments);
-    command.env_clear().envs(launch.environment.iter().cloned()).current_dir("/");
+    let mut command = Command::new(&program.path);
+    command.arg0(program.path.file_name().unwrap_or_default()).args(&program.arguments);
+    command.env_clear().envs(program.environment.iter().cloned()).current_dir("/");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let id = sys::spawn(&mut command).map_err(|error| match error.raw_os_error() {
         Some(libc::EPERM | libc::EINVAL | libc::ENOSYS) => cannot_trace(&error),
         _ => Exit::Unsupported(format!(
             "cannot execute {}: {error}; it must be an executable x86-64 program, or a script whose \
              interpreter exists",
-            launch.program.display()
+            program.path.display()
         )),
     })?;
     wait(id)?;
@@ -576,7 +578,7 @@ structs! {
 
 /// Returns the seccomp program, which stops at every call except for the untraced ones, an `mmap`
 /// of private, anonymous memory, and an `mprotect` that doesn't allow writing.
-fn filter() -> Vec<FilterInstruction> {
+fn filter(untraced: impl Iterator<Item = i64>) -> Vec<FilterInstruction> {
     use libc::{BPF_ABS, BPF_ALU, BPF_AND, BPF_JEQ, BPF_JMP, BPF_LD, BPF_RET, BPF_W};
     const X86_64: u32 = 0xc000_003e;
     // The offsets in `struct seccomp_data`.
@@ -602,7 +604,7 @@ fn filter() -> Vec<FilterInstruction> {
         finish(libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32),
         load(NUMBER),
     ];
-    for call in untraced_calls() {
+    for call in untraced {
         program.extend([if_equal(call as u32, 1), finish(libc::SECCOMP_RET_ALLOW)]);
     }
     program.extend([

@@ -21,14 +21,13 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::abi::Wire;
 use super::clock::SHARED_ADDRESS;
-use super::kernel::MEMORY_BYTES;
-use super::memory::{Memory, Region};
+use super::memory::{MEMORY_BYTES, Memory, Region};
 use super::sys::{self, PAGE_BYTES, Pid, Registers};
+use crate::abi::Wire;
 
 /// The CPU time that a thread may use between two system calls.
-pub(super) const CPU_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const CPU_LIMIT: Duration = Duration::from_secs(30);
 
 /// How often the watchdog looks at the running thread.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -44,7 +43,7 @@ const MIN_PROGRESS: Duration = Duration::from_millis(250);
 const MIN_FAULTS: u64 = 1024;
 
 /// The reason why a thread must not continue.
-pub(super) enum Runaway {
+pub(crate) enum Runaway {
     Spinning,
     /// The handler for this signal returns to the fault without having changed anything.
     Faulting(i32),
@@ -110,7 +109,7 @@ struct Observed {
     is_measurement_due: AtomicBool,
 }
 
-pub(super) struct Watchdog {
+pub(crate) struct Watchdog {
     observed: Arc<Observed>,
     /// The number of times that a thread has been watched.
     sequence: u64,
@@ -129,7 +128,7 @@ struct Faults {
 }
 
 impl Watchdog {
-    pub(super) fn start() -> io::Result<Self> {
+    pub(crate) fn start() -> io::Result<Self> {
         let observed = Arc::new(Observed::default());
         let watched = Arc::clone(&observed);
         let (sender, stop) = mpsc::channel();
@@ -143,18 +142,18 @@ impl Watchdog {
     }
 
     /// Estimates the real CPU time that the machine's processes have used.
-    pub(super) fn cpu_time(&self) -> Duration {
+    pub(crate) fn cpu_time(&self) -> Duration {
         Duration::from_millis(self.observed.cpu_milliseconds.load(Relaxed))
     }
 
     /// Returns `true` once in each period of real time after which memory should be measured.
-    pub(super) fn take_measurement_request(&self) -> bool {
+    pub(crate) fn take_measurement_request(&self) -> bool {
         let is_due = &self.observed.is_measurement_due;
         is_due.load(Relaxed) && is_due.swap(false, Relaxed)
     }
 
     /// Watches a thread until the returned value is dropped.
-    pub(super) fn watch(&mut self, process: Pid, thread: Pid) -> Watch<'_> {
+    pub(crate) fn watch(&mut self, process: Pid, thread: Pid) -> Watch<'_> {
         self.sequence += 1;
         self.observed.running.store(Running::new(self.sequence, process, thread).0, Relaxed);
         Watch { watchdog: self, process, thread, samples: None }
@@ -200,7 +199,7 @@ fn is_too_large(process: Pid) -> bool {
 
 /// Returns whether `processes` together use more than `limit` bytes. A page that several of them
 /// share counts once.
-pub(super) fn use_more_than(processes: &[Pid], limit: u64) -> bool {
+pub(crate) fn use_more_than(processes: &[Pid], limit: u64) -> bool {
     let total = |measure: fn(Pid) -> u64| processes.iter().copied().map(measure).sum::<u64>();
     // The first measure is an upper bound on the second, and is much cheaper.
     total(resident_bytes) > limit && total(proportional_bytes) > limit
@@ -221,7 +220,7 @@ fn proportional_bytes(process: Pid) -> u64 {
 }
 
 /// One stretch of a thread's execution between two system calls.
-pub(super) struct Watch<'a> {
+pub(crate) struct Watch<'a> {
     watchdog: &'a mut Watchdog,
     process: Pid,
     thread: Pid,
@@ -276,7 +275,7 @@ impl Samples {
 
 impl Watch<'_> {
     /// Decides whether the thread, which the watchdog has interrupted, may continue.
-    pub(super) fn examine(&mut self, registers: &Registers) -> Option<Runaway> {
+    pub(crate) fn examine(&mut self, registers: &Registers) -> Option<Runaway> {
         if is_too_large(self.process) {
             return Some(Runaway::TooLarge);
         }
@@ -291,7 +290,7 @@ impl Watch<'_> {
     }
 
     /// Records a fault. Returns whether the thread has been in exactly this state at an earlier one.
-    pub(super) fn is_fault_endless(&mut self, registers: &Registers) -> bool {
+    pub(crate) fn is_fault_endless(&mut self, registers: &Registers) -> bool {
         let Watchdog { faults, sequence, .. } = &mut *self.watchdog;
         if faults.sequence + 1 != *sequence {
             *faults = Faults::default();

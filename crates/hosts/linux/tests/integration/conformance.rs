@@ -2,12 +2,30 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::{Directory, INTERFACE, Run, example_path, load, run};
+use squall_server::Server;
+use squall_simulator::{RunReport, build_plan};
+use squall_trace::EventKind;
 
 /// The accepted differences, as a Markdown table that the book includes.
 const DIFFERENCES: &str = include_str!("../../examples/conformance/differences.md");
+
+/// The description of the program as a server, apart from its command.
+const INTERFACE: &str = r#"
+election-timeout = "100ms"
+port = 80
+get = { request = "GET /{key}", ok = "200 {value}", absent = "404" }
+put = { request = "PUT /{key}/{value}", ok = "204" }
+"#;
+
+const SCENARIO: &str = "
+about = 'Runs one program to its end.'
+cluster = { nodes = 1, clients = 0 }
+limits = { duration = '10m', probe = 0, available-within = '0s', stop-on-violation = true }
+";
 
 /// The observations of each case, as lines of the form `EXPRESSION => VALUE`.
 type Observations = BTreeMap<String, Vec<String>>;
@@ -38,23 +56,48 @@ fn accepted_differences() -> BTreeMap<&'static str, &'static str> {
     DIFFERENCES.lines().skip(2).filter(|line| !line.contains("` (tokio) |")).map(row).collect()
 }
 
+fn program() -> PathBuf {
+    let path = std::env::current_exe().unwrap().with_file_name("../examples/conformance");
+    path.canonicalize().expect("`cargo test` builds the example")
+}
+
+/// Calls `action` with a new, empty directory.
+fn in_directory<T>(action: impl FnOnce(&Path) -> T) -> T {
+    let directory = std::env::temp_dir().join(format!("squall-linux-{}", std::process::id()));
+    fs::create_dir_all(&directory).unwrap();
+    let result = action(&directory);
+    let _ = fs::remove_dir_all(directory);
+    result
+}
+
 fn observe_natively() -> Observations {
-    let directory = Directory::new();
-    let mut command = Command::new(example_path("conformance"));
-    let output = command.current_dir(&directory.0).env("LC_ALL", "C").output().unwrap();
+    let output = in_directory(|directory| {
+        Command::new(program()).current_dir(directory).env("LC_ALL", "C").output().unwrap()
+    });
     parse(String::from_utf8(output.stdout).unwrap().lines())
 }
 
+struct Run {
+    report: RunReport,
+    log: Vec<String>,
+}
+
 fn simulate(seed: u64) -> Run {
-    let server =
-        load(&format!("command = [{:?}]{INTERFACE}", example_path("conformance"))).unwrap();
-    let settings = [
-        ("cluster.clients", "0"),
-        ("limits.duration", "10m"),
-        ("limits.available-within", "0s"),
-        ("limits.stop-on-violation", "true"),
-    ];
-    run(&server, seed, "", &settings)
+    let server = in_directory(|directory| {
+        let path = directory.join("conformance.toml");
+        fs::write(&path, format!("command = [{:?}]{INTERFACE}", program())).unwrap();
+        Server::load(&path).unwrap()
+    });
+    let scenario = squall_scenario::parse_scenario("test.toml", SCENARIO, &[])
+        .unwrap_or_else(|error| panic!("{}", error.render(false)));
+
+    let mut log = Vec::new();
+    let report = server.run(&build_plan(&scenario, seed), None, &mut |event| {
+        if let EventKind::Log { node: 1, text, .. } = &event.kind {
+            log.push(text.to_string());
+        }
+    });
+    Run { report, log }
 }
 
 fn values(observations: &[String]) -> String {

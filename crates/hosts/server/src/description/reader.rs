@@ -17,13 +17,14 @@ use super::{
     Action, Actions, CommandLine, Description, Interface, LogPatterns, Setting, Start,
     find_program, user_path,
 };
+use crate::Error;
 use crate::operations::{Endpoint, Meaning, MemberList, Operations};
+use crate::options::KernelOptions;
 use crate::template::Placeholder::{
     self, Cluster, Digest, Expect, ExpectBase64, Here, Id, Ip, Key, KeyBase64, Member, Nodes,
     Seconds, Term, Value, ValueBase64, Version,
 };
 use crate::template::{Pattern, Scope, Template, is_name};
-use crate::{Error, KernelOptions};
 
 /// The placeholders in commands, environment variables and files.
 const NODE_PLACEHOLDERS: [Placeholder; 5] = [Id, Ip, Nodes, Cluster, Here];

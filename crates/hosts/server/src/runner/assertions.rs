@@ -7,7 +7,7 @@ use squall_system::NodeId;
 use squall_system::diagnostics::format_truncated;
 use squall_trace::EventKind;
 
-use super::site::Site;
+use super::deployment::Deployment;
 
 /// The number of different results that a run records.
 const MAX_RESULTS: usize = 1 << 14;
@@ -46,7 +46,7 @@ enum AssertionType {
 ///
 /// Programs mark their handling of disk errors as unreachable if they are normally tested without
 /// any. Reaching such code is no violation if it `follows_disk_error`.
-pub(super) fn report(site: &Site, node: NodeId, line: &[u8], follows_disk_error: bool) {
+pub(super) fn report(deployment: &Deployment, node: NodeId, line: &[u8], follows_disk_error: bool) {
     let Ok(Line { antithesis_assert: assertion }) = serde_json::from_slice(line) else { return };
     let Assertion { assert_type, hit, must_hit, condition, message, details } = assertion;
     let name = name_of(&message);
@@ -55,7 +55,7 @@ pub(super) fn report(site: &Site, node: NodeId, line: &[u8], follows_disk_error:
         AssertionType::Sometimes => (true, hit && condition),
         AssertionType::Reachability => (must_hit, hit && (must_hit || !follows_disk_error)),
     };
-    let mut known = site.assertions.borrow_mut();
+    let mut known = deployment.assertions.borrow_mut();
     if !is_coverage && !is_notable
         || known.len() == MAX_RESULTS
         || !known.insert((name.clone(), is_notable))
@@ -63,7 +63,7 @@ pub(super) fn report(site: &Site, node: NodeId, line: &[u8], follows_disk_error:
         return;
     }
     let name = name.into();
-    site.report(match is_coverage {
+    deployment.report(match is_coverage {
         true => EventKind::Sometimes { node, name, reached: is_notable },
         false => {
             let text = if details.is_null() { message } else { format!("{message} {details}") };

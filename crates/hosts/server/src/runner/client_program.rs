@@ -8,19 +8,17 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::json;
+use squall_linux::{Exit, Kernel, Machine, Pipes, SharedRandom};
 use squall_posix::net::{Network, address_of};
+use squall_simulator::operator::OPERATOR;
 use squall_system::diagnostics::format_truncated;
 use squall_system::{Nanos, Op, Output, Random, Refusal, Reply, RequestId};
 
-use super::descriptor::Object;
-use super::fs;
-use super::kernel::{Kernel, SharedRandom};
+use super::files;
+use super::launch::Launch;
 use super::log::Log;
-use super::pipe::PipeEnd;
-use super::process::Exit;
 use super::requests::{Answer, Wire};
 use crate::operations::{CHANGED, MemberChange, escape, success, unescape, unknown};
-use crate::server::Launch;
 
 /// The length at which an unfinished line is an error.
 const MAX_LINE_BYTES: usize = 64 << 20;
@@ -58,10 +56,7 @@ pub(super) struct ClientProgram {
     /// The program's machine. It has an empty network, except while it borrows the node's.
     pub(super) kernel: Kernel,
     wire: Wire,
-    /// Squall's end of the program's standard input.
-    input: PipeEnd,
-    /// Squall's end of the program's standard output.
-    output: PipeEnd,
+    pipes: Pipes,
     unfinished: Vec<u8>,
     last_id: u64,
     /// The last ID before the node's latest crash. Nobody waits for these results.
@@ -77,21 +72,25 @@ impl ClientProgram {
         now: Nanos,
         mut random: SharedRandom,
     ) -> Result<Self, Exit> {
-        let wall_time = wire.site.config.findings.epoch + now;
-        let mut files = fs::create(random.next_u64(), wall_time);
-        fs::add_config_files(&mut files, &launch.files, wall_time);
-        let log = Log::new(&wire.site, wire.node, "client");
-        let mut kernel = Kernel::new(&wire.site, now, files, Network::new(0, 0, 0), log, random)?;
-        kernel.start(launch)?;
-        let (standard_input, input) = PipeEnd::pair();
-        let (output, standard_output) = PipeEnd::pair();
-        kernel.redirect(libc::STDIN_FILENO, Object::Pipe(standard_input), libc::O_RDONLY);
-        kernel.redirect(libc::STDOUT_FILENO, Object::Pipe(standard_output), libc::O_WRONLY);
+        let epoch = wire.deployment.config.findings.epoch;
+        let wall_time = epoch + now;
+        let mut files = files::create(random.next_u64(), wall_time);
+        files::add_config_files(&mut files, &launch.files, wall_time);
+        let mut kernel = Kernel::new(Machine {
+            id: wire.node,
+            epoch,
+            now,
+            fs: files,
+            net: Network::new(0, 0, 0),
+            random,
+            observer: Log::new(&wire.deployment, wire.node, Some("client")),
+        })?;
+        kernel.start(&launch.program)?;
+        let pipes = kernel.open_pipes();
         Ok(ClientProgram {
             kernel,
             wire,
-            input,
-            output,
+            pipes,
             unfinished: Vec::new(),
             last_id: 0,
             last_abandoned: 0,
@@ -130,13 +129,12 @@ impl ClientProgram {
     ) -> Option<Reply> {
         self.last_id += 1;
         line["id"] = self.last_id.into();
-        if self.input.room_for(1).is_err() {
+        if !self.pipes.can_write() {
             return Some(Reply::Failed(Refusal::Overloaded));
         }
         self.wire.request(request.0, &line);
-        // A long line may exceed the pipe's capacity.
-        self.input.write(format!("{line}\n").as_bytes());
-        self.kernel.scheduler.notify();
+        self.pipes.write(format!("{line}\n").as_bytes());
+        self.kernel.notify();
         self.pending.insert(self.last_id, request);
         None
     }
@@ -148,26 +146,26 @@ impl ClientProgram {
         std::mem::swap(net, &mut self.kernel.net);
         loop {
             self.kernel.run();
-            let output = self.output.read(u64::MAX).unwrap_or_default();
+            let output = self.pipes.read();
             if output.is_empty() || self.unfinished.len() > MAX_LINE_BYTES {
                 break;
             }
             self.unfinished.extend(output);
             // The program may be waiting for room in the pipe.
-            self.kernel.scheduler.notify();
+            self.kernel.notify();
         }
         std::mem::swap(net, &mut self.kernel.net);
-        self.wire.site.survey(|usage| {
+        self.wire.deployment.survey(|usage| {
             let own = (net.packets_received > delivered).then_some(self.wire.node);
             let others =
-                net.outgoing[sent..].iter().map(|(node, _)| *node).filter(|node| *node > 0);
+                net.outgoing[sent..].iter().map(|(node, _)| *node).filter(|node| *node != OPERATOR);
             others.chain(own).for_each(|node| usage.contacted.insert(node));
         });
     }
 
     /// Returns the answers that the program has written, or the reason why it has failed.
     pub(super) fn receive(&mut self) -> Result<Vec<Answer>, Exit> {
-        if let Some(exit) = self.kernel.exit.clone() {
+        if let Some(exit) = self.kernel.exit().cloned() {
             return Err(Exit::Unsupported(format!(
                 "the client program failed: {}",
                 self.kernel.explain(exit)

@@ -3,23 +3,24 @@
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 
+use squall_linux::StoppedProcess;
 use squall_posix::fs::FileSystem;
 use squall_posix::net::Network;
 use squall_simulator::operator::Reporter;
 use squall_system::{Key, NodeId, Value};
 use squall_trace::EventKind;
 
-use super::client::ClientProgram;
-use super::core_file::StoppedProcess;
-use super::fs;
+use super::client_program::ClientProgram;
+use super::files;
+use crate::config::Config;
 use crate::findings::Usage;
-use crate::server::Config;
 use crate::template::Variables;
 
 /// The length up to which a file of the operator can be used in a request.
 const MAX_VARIABLE_BYTES: u64 = 64 << 10;
 
-pub(super) struct Site {
+/// The configuration of one simulation, and the records that its machines keep together.
+pub(super) struct Deployment {
     pub(super) config: Config,
     reporter: Reporter,
     /// The files of the operator's machine.
@@ -62,10 +63,10 @@ pub(super) struct WriteRecord {
     pub(super) refusal: String,
 }
 
-impl Site {
+impl Deployment {
     pub(super) fn new(config: Config, reporter: Reporter, seed: u64) -> Self {
-        Site {
-            operator_files: RefCell::new(fs::create(seed, config.findings.epoch)),
+        Deployment {
+            operator_files: RefCell::new(files::create(seed, config.findings.epoch)),
             config,
             reporter,
             nodes: RefCell::default(),
@@ -83,7 +84,7 @@ impl Site {
         RefMut::map(self.nodes.borrow_mut(), |nodes| nodes.entry(id).or_default())
     }
 
-    /// Ends the parked client programs, which refer to this site.
+    /// Ends the parked client programs, which refer to this deployment.
     pub(super) fn close(&self) {
         drop(self.nodes.take());
     }
@@ -92,7 +93,7 @@ impl Site {
     pub(super) fn with_variables<T>(&self, fill: impl FnOnce(Variables<'_>) -> T) -> T {
         let read_file = |name: &str| {
             let bytes =
-                fs::read_data_file(&self.operator_files.borrow(), name, MAX_VARIABLE_BYTES)?;
+                files::read_data_file(&self.operator_files.borrow(), name, MAX_VARIABLE_BYTES)?;
             let text = String::from_utf8_lossy(&bytes).trim().to_owned();
             (!text.is_empty()).then_some(text)
         };

@@ -8,7 +8,7 @@ use std::net::SocketAddrV4;
 use squall_posix::net::{End, Error, Network, address_of};
 use squall_system::{Nanos, NodeId};
 
-use super::site::Site;
+use super::deployment::Deployment;
 use crate::operations::HttpRequest;
 
 /// The size at which a response is abandoned.
@@ -66,7 +66,7 @@ impl<P> HttpClient<P> {
     pub(super) fn send(
         &mut self,
         net: &mut Network,
-        site: &Site,
+        deployment: &Deployment,
         node: NodeId,
         request: &HttpRequest,
         purpose: P,
@@ -79,10 +79,10 @@ impl<P> HttpClient<P> {
             }
             is_usable
         });
-        let host = SocketAddrV4::new(address_of(node), site.config.description.port);
+        let host = SocketAddrV4::new(address_of(node), deployment.config.description.port);
         let reused = self.idle.pop_if(|end| net.connection(*end).remote == host);
         let end = reused.or_else(|| net.connect(host)).expect("the node exists");
-        let text = format(site, request, host);
+        let text = format(deployment, request, host);
         let unsent = net.write(end, text.as_bytes()).is_err().then_some(text);
         self.exchanges.push(Exchange { purpose, end, unsent, response: Vec::new(), deadline });
     }
@@ -126,9 +126,13 @@ impl<P> HttpClient<P> {
     }
 }
 
-fn format(site: &Site, HttpRequest { line, body }: &HttpRequest, host: SocketAddrV4) -> String {
-    let headers: String = site.with_variables(|variables| {
-        let headers = site.config.description.headers.iter().filter_map(|(name, value)| {
+fn format(
+    deployment: &Deployment,
+    HttpRequest { line, body }: &HttpRequest,
+    host: SocketAddrV4,
+) -> String {
+    let headers: String = deployment.with_variables(|variables| {
+        let headers = deployment.config.description.headers.iter().filter_map(|(name, value)| {
             Some(format!("{name}: {}\r\n", value.fill(variables, &|_| String::new()).ok()?))
         });
         headers.collect()

@@ -1,15 +1,17 @@
 //! The standard output and standard error of a machine's processes.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use squall_linux::{Observer, PathUse};
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
 use squall_system::{Nanos, NodeId, NodeStatus};
 use squall_trace::EventKind;
 
 use super::assertions;
-use super::site::Site;
+use super::deployment::Deployment;
 use crate::NOTE_PROGRAM;
 use crate::template::{Pattern, Placeholder};
 
@@ -60,61 +62,37 @@ const LEVELS: [&str; 12] = [
     "panic",
 ];
 
-/// Reports the output of a machine as events. For a server, it also applies the description's
-/// patterns.
+/// The observer of a machine's kernel, which reports the output as events. For a server, it also
+/// applies the description's patterns.
 pub(super) struct Log {
-    site: Rc<Site>,
-    pub(super) node: NodeId,
-    /// The name of the program, or an empty string for the server.
-    program: String,
+    deployment: Rc<Deployment>,
+    node: NodeId,
+    /// The name of the program, or `None` for the server.
+    program: Option<String>,
     unfinished: Vec<u8>,
     unfinished_assertion: Vec<u8>,
     recent: VecDeque<(Nanos, String)>,
     pub(super) status: NodeStatus,
     /// The time of the latest error that the simulated disk has returned.
-    pub(super) disk_error_at: Option<Nanos>,
+    disk_error_at: Option<Nanos>,
 }
 
 impl Log {
-    pub(super) fn new(site: &Rc<Site>, node: NodeId, program: &str) -> Self {
-        Log {
-            site: Rc::clone(site),
+    pub(super) fn new(
+        deployment: &Rc<Deployment>,
+        node: NodeId,
+        program: Option<&str>,
+    ) -> Rc<RefCell<Self>> {
+        Rc::new(RefCell::new(Log {
+            deployment: Rc::clone(deployment),
             node,
-            program: program.to_owned(),
+            program: program.map(str::to_owned),
             unfinished: Vec::new(),
             unfinished_assertion: Vec::new(),
             recent: VecDeque::new(),
             status: NodeStatus::default(),
             disk_error_at: None,
-        }
-    }
-
-    pub(super) fn write(&mut self, bytes: &[u8], now: Nanos) {
-        for &byte in bytes {
-            if byte != b'\n' {
-                self.unfinished.push(byte);
-            }
-            if byte == b'\n' || self.unfinished.len() == MAX_LINE_BYTES {
-                self.end_line(now);
-            }
-        }
-    }
-
-    /// Handles output in the [format of the Antithesis SDKs](assertions).
-    pub(super) fn write_assertions(&mut self, bytes: &[u8], now: Nanos) {
-        let follows_disk_error =
-            self.disk_error_at.is_some_and(|at| now <= at + EXPLANATION_WINDOW);
-        let report =
-            |line: &[u8]| assertions::report(&self.site, self.node, line, follows_disk_error);
-        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
-            self.unfinished_assertion.extend_from_slice(piece);
-            if piece.ends_with(b"\n") || self.unfinished_assertion.len() > MAX_ASSERTION_BYTES {
-                report(&std::mem::take(&mut self.unfinished_assertion));
-            } else if piece.ends_with(b"}") {
-                // The last line may never end. A result that is reported twice counts once.
-                report(&self.unfinished_assertion);
-            }
-        }
+        }))
     }
 
     fn end_line(&mut self, now: Nanos) {
@@ -122,15 +100,15 @@ impl Log {
         if line.trim().is_empty() {
             return;
         }
-        let before = self.site.logged_bytes.get();
+        let before = self.deployment.logged_bytes.get();
         if before < MAX_REPORTED_BYTES {
-            self.report(&self.program, &line);
-            self.site.logged_bytes.set(before + EVENT_BYTES + line.len());
-            if self.site.logged_bytes.get() >= MAX_REPORTED_BYTES {
+            self.report(self.program.as_deref().unwrap_or_default(), &line);
+            self.deployment.logged_bytes.set(before + EVENT_BYTES + line.len());
+            if self.deployment.logged_bytes.get() >= MAX_REPORTED_BYTES {
                 self.note("the programs have logged too much, so their further output is omitted");
             }
         }
-        if self.program.is_empty() {
+        if self.program.is_none() {
             self.interpret(&line);
         }
         if self.recent.len() == MAX_RECENT_LINES {
@@ -141,11 +119,11 @@ impl Log {
 
     fn report(&self, program: &str, line: &str) {
         let program = program.to_owned().into();
-        self.site.report(EventKind::Log { node: self.node, program, text: line.into() });
+        self.deployment.report(EventKind::Log { node: self.node, program, text: line.into() });
     }
 
     fn interpret(&mut self, line: &str) {
-        let patterns = &self.site.config.description.log;
+        let patterns = &self.deployment.config.description.log;
         let mut roles = patterns.roles.iter();
         if let Some((role, captures)) =
             roles.find_map(|(role, pattern)| Some((*role, pattern.find(line)?)))
@@ -158,17 +136,12 @@ impl Log {
             self.status.term = term.map(u64::from);
         }
         if matches_any(&patterns.ready, line) {
-            self.site.node(self.node).has_logged_ready = true;
+            self.deployment.node(self.node).has_logged_ready = true;
         }
         for (name, _) in patterns.events.iter().filter(|(_, own)| matches_any(own, line)) {
             let name = name.clone().into();
-            self.site.report(EventKind::Sometimes { node: self.node, name, reached: true });
+            self.deployment.report(EventKind::Sometimes { node: self.node, name, reached: true });
         }
-    }
-
-    /// Adds a remark of Squall's own to the log.
-    pub(super) fn note(&self, remark: &str) {
-        self.report(NOTE_PROGRAM, remark);
     }
 
     /// Returns whether one of the recent lines matches one of the `patterns`.
@@ -183,12 +156,78 @@ impl Log {
         lines.map(|(_, line)| line.trim()).collect::<Vec<_>>().join(" | ")
     }
 
+    /// Returns the words that tell this exit from others, or `None` if the log doesn't explain it.
+    pub(super) fn signature(&mut self, now: Nanos) -> Option<String> {
+        let line = self.explanation(now)?;
+        let is_same =
+            |(_, own): &(Nanos, String)| format_truncated(own, MAX_EXPLANATION_BYTES) == line;
+        let position = self.recent.iter().rposition(is_same)?;
+        let is_recent = self.recent[position].0.saturating_add(EXPLANATION_WINDOW) >= now;
+        let lower = line.to_lowercase();
+        if !is_recent && !FAILURE_WORDS.iter().any(|word| lower.contains(word)) {
+            return None;
+        }
+        let following = self.recent.iter().skip(position + 1).map(|(_, line)| line.as_str());
+        Some(signature(&line, following)).filter(|words| !words.is_empty())
+    }
+}
+
+impl Observer for Log {
+    fn write(&mut self, bytes: &[u8], now: Nanos) {
+        for &byte in bytes {
+            if byte != b'\n' {
+                self.unfinished.push(byte);
+            }
+            if byte == b'\n' || self.unfinished.len() == MAX_LINE_BYTES {
+                self.end_line(now);
+            }
+        }
+    }
+
+    /// Handles output in the [format of the Antithesis SDKs](assertions).
+    fn write_assertions(&mut self, bytes: &[u8], now: Nanos) {
+        let follows_disk_error =
+            self.disk_error_at.is_some_and(|at| now <= at + EXPLANATION_WINDOW);
+        let report =
+            |line: &[u8]| assertions::report(&self.deployment, self.node, line, follows_disk_error);
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.unfinished_assertion.extend_from_slice(piece);
+            if piece.ends_with(b"\n") || self.unfinished_assertion.len() > MAX_ASSERTION_BYTES {
+                report(&std::mem::take(&mut self.unfinished_assertion));
+            } else if piece.ends_with(b"}") {
+                // The last line may never end. A result that is reported twice counts once.
+                report(&self.unfinished_assertion);
+            }
+        }
+    }
+
+    /// Adds a remark of Squall's own to the log.
+    fn note(&mut self, remark: &str) {
+        self.report(NOTE_PROGRAM, remark);
+    }
+
+    fn disk_failed(&mut self, now: Nanos) {
+        self.disk_error_at = Some(now);
+    }
+
+    fn path_used(&mut self, path: &str, kind: PathUse) {
+        self.deployment.survey(|usage| {
+            let paths = match kind {
+                PathUse::Probed => &mut usage.probed,
+                PathUse::Opened => &mut usage.opened,
+                PathUse::Executed => &mut usage.executed,
+                PathUse::Refused => &mut usage.refused,
+            };
+            paths.insert(path.to_owned());
+        });
+    }
+
     /// Returns the line that most likely explains why the process has just exited.
     ///
     /// A stack trace or a usage message often follows the explanation, and harmless errors often
     /// precede it. So this is the first recent line that mentions a panic or the like, or else the
     /// last one that mentions a failure, or else the last line.
-    pub(super) fn explanation(&mut self, now: Nanos) -> Option<String> {
+    fn explanation(&mut self, now: Nanos) -> Option<String> {
         self.end_line(now);
         let recent =
             self.recent.iter().filter(|(at, _)| at.saturating_add(EXPLANATION_WINDOW) >= now);
@@ -209,21 +248,6 @@ impl Log {
             .map(|(line, _)| *line)
             .or(self.recent.back().map(|(_, line)| line))?;
         Some(format_truncated(line, MAX_EXPLANATION_BYTES))
-    }
-
-    /// Returns the words that tell this exit from others, or `None` if the log doesn't explain it.
-    pub(super) fn signature(&mut self, now: Nanos) -> Option<String> {
-        let line = self.explanation(now)?;
-        let is_same =
-            |(_, own): &(Nanos, String)| format_truncated(own, MAX_EXPLANATION_BYTES) == line;
-        let position = self.recent.iter().rposition(is_same)?;
-        let is_recent = self.recent[position].0.saturating_add(EXPLANATION_WINDOW) >= now;
-        let lower = line.to_lowercase();
-        if !is_recent && !FAILURE_WORDS.iter().any(|word| lower.contains(word)) {
-            return None;
-        }
-        let following = self.recent.iter().skip(position + 1).map(|(_, line)| line.as_str());
-        Some(signature(&line, following)).filter(|words| !words.is_empty())
     }
 }
 

@@ -6,6 +6,8 @@ use std::fmt;
 use std::net::SocketAddrV4;
 use std::rc::Rc;
 
+use squall_linux::volumes::data_directory;
+use squall_linux::{Exit, Kernel, Machine, SharedRandom, StoppedProcess, WriteBack};
 use squall_posix::fs::{FileSystem, is_formatted};
 use squall_posix::net::{Network, Packet};
 use squall_system::diagnostics::format_truncated;
@@ -17,18 +19,14 @@ use squall_system::{
 };
 use squall_trace::EventKind;
 
-use super::client::ClientProgram;
-use super::clock::Clock;
-use super::disk::WriteBack;
-use super::fs;
-use super::kernel::{Kernel, SharedRandom};
+use super::client_program::ClientProgram;
+use super::deployment::Deployment;
+use super::files;
+use super::launch::Launch;
 use super::log::Log;
-use super::process::Exit;
 use super::requests::{Answer, READINESS_READ, Requests, Wire, as_stale};
-use super::site::Site;
 use crate::description::{CommandLine, Interface, Subject};
 use crate::operations::{MemberChange, escape, table_name};
-use crate::server::Launch;
 use crate::template::MissingFile;
 
 /// The only timer, which is set for the earliest deadline of any thread or connection.
@@ -53,9 +51,12 @@ const MAX_EXAMINED_BYTES: u64 = 16 << 20;
 
 /// A node that runs an unmodified server binary.
 pub(super) struct ServerNode {
-    site: Rc<Site>,
+    deployment: Rc<Deployment>,
     id: NodeId,
     kernel: Kernel,
+    log: Rc<RefCell<Log>>,
+    /// The random stream that the node shares with its kernels.
+    random: SharedRandom,
     client: Client,
     phase: Phase,
     /// The node's local time.
@@ -105,33 +106,45 @@ enum Phase {
 }
 
 impl System for ServerNode {
-    type Config = Rc<Site>;
+    type Config = Rc<Deployment>;
     type Message = Packet;
 
-    fn contract(site: &Rc<Site>) -> Contract {
-        site.config.contract
+    fn contract(deployment: &Rc<Deployment>) -> Contract {
+        deployment.config.contract
     }
 
     fn boot(
-        site: &Rc<Site>,
+        deployment: &Rc<Deployment>,
         mut boot: BootContext,
         effects: &Effects<Packet>,
     ) -> Result<Self, Halt> {
         let is_new = !is_formatted(&effects.disk());
-        let files = mount(site, &mut boot, effects, is_new)?;
-        let random = SharedRandom(Rc::new(RefCell::new(boot.random)));
-        let log = Log::new(site, boot.id, "");
-        let net = Network::new(boot.id, 0, 0);
-        let mut kernel = Kernel::new(site, 0, files, net, log, random).map_err(runner_error)?;
-        kernel.failed_processes = site.config.writes_cores.then(Vec::new);
+        let files = mount(deployment, &mut boot, effects, is_new)?;
+        let random = SharedRandom::new(boot.random);
+        let log = Log::new(deployment, boot.id, None);
+        let machine = Machine {
+            id: boot.id,
+            epoch: deployment.config.findings.epoch,
+            now: 0,
+            fs: files,
+            net: Network::new(boot.id, 0, 0),
+            random: random.clone(),
+            observer: log.clone(),
+        };
+        let mut kernel = Kernel::new(machine).map_err(runner_error)?;
+        if deployment.config.writes_cores {
+            kernel.keep_failed_processes();
+        }
         let (members, is_added) = match boot.start {
             StartMode::Bootstrap { voters, .. } => (voters, false),
             StartMode::Join => (NodeSet::first_n(boot.id), true),
         };
         let mut node = ServerNode {
-            site: Rc::clone(site),
+            deployment: Rc::clone(deployment),
             id: boot.id,
             kernel,
+            log,
+            random,
             client: Client::None,
             phase: Phase::Mounting,
             now: boot.now,
@@ -148,7 +161,7 @@ impl System for ServerNode {
         }
         node.connect(boot.incarnation);
         node.start(is_added).map_err(runner_error)?;
-        let data = fs::data_directory(&node.kernel.fs);
+        let data = data_directory(&node.kernel.fs);
         let formatting =
             if is_new { node.kernel.fs.format(data, effects.disk()) } else { Ok(Vec::new()) };
         let formatting = formatting.map_err(|error| {
@@ -187,10 +200,10 @@ impl System for ServerNode {
         self.run();
         if let Err(exit) = self.try_to_join() {
             self.joining = None;
-            self.kernel.exit = Some(exit);
+            self.kernel.abort(exit);
         }
         self.update_record();
-        if self.site.config.writes_cores {
+        if self.deployment.config.writes_cores {
             self.record_processes();
         }
         self.release_outputs(effects);
@@ -198,7 +211,7 @@ impl System for ServerNode {
             effects.submit(0, submission);
         }
         let has_ended = self.kernel.is_disk_idle() && self.retry_at().is_none();
-        if let Some(exit) = self.kernel.exit.clone().filter(|_| has_ended) {
+        if let Some(exit) = self.kernel.exit().cloned().filter(|_| has_ended) {
             return effects.halt(self.halt_for(exit));
         }
         let client = match &self.client {
@@ -220,7 +233,7 @@ impl System for ServerNode {
     }
 
     fn status(&self) -> NodeStatus {
-        self.kernel.log.status
+        self.log.borrow().status
     }
 
     fn summary(packet: &Packet) -> MessageSummary {
@@ -234,42 +247,44 @@ impl System for ServerNode {
 
 impl Drop for ServerNode {
     fn drop(&mut self) {
-        if let Some(directory) = &self.site.config.kept_data {
+        if let Some(directory) = &self.deployment.config.kept_data {
             // The copy at the node's start has shown that the directory is writable.
-            let _ = fs::export(&self.kernel.fs, &directory.join(format!("n{}/end", self.id)));
+            let _ = files::export(&self.kernel.fs, &directory.join(format!("n{}/end", self.id)));
         }
-        self.site.survey(|usage| {
-            usage.temporary_files.extend(fs::temporary_files(&self.kernel.fs, MAX_EXAMINED_BYTES));
+        self.deployment.survey(|usage| {
+            usage
+                .temporary_files
+                .extend(files::temporary_files(&self.kernel.fs, MAX_EXAMINED_BYTES));
         });
-        self.site.node(self.id).is_up = false;
-        self.site.node(self.id).processes.retain(|process| process.remains.is_some());
+        self.deployment.node(self.id).is_up = false;
+        self.deployment.node(self.id).processes.retain(StoppedProcess::has_exited);
         if let Client::Program(mut client) = std::mem::replace(&mut self.client, Client::None) {
             self.kernel.kill_all_processes();
             client.abandon_requests();
             let net = std::mem::replace(&mut self.kernel.net, Network::new(0, 0, 0));
-            self.site.node(self.id).parked = Some((client, net));
+            self.deployment.node(self.id).parked = Some((client, net));
         }
     }
 }
 
 /// Creates a node's file system, with the files on its simulated disk unless that `is_new`.
 fn mount(
-    site: &Site,
+    deployment: &Deployment,
     boot: &mut BootContext,
     effects: &Effects<Packet>,
     is_new: bool,
 ) -> Result<FileSystem, Halt> {
-    let now = site.config.findings.epoch + boot.now;
-    let mut files = fs::create(boot.random.next_u64(), now);
+    let now = deployment.config.findings.epoch + boot.now;
+    let mut files = files::create(boot.random.next_u64(), now);
     if !is_new {
-        files.load(fs::data_directory(&files), effects.disk(), now);
+        files.load(data_directory(&files), effects.disk(), now);
     } else if boot.has_prior_state {
         // An operator would replace such a node instead of restarting it.
         return Err(Halt { reason: HaltReason::Corrupt, detail: "its disk was lost".to_owned() });
     }
-    if let Some(directory) = &site.config.kept_data {
+    if let Some(directory) = &deployment.config.kept_data {
         let path = directory.join(format!("n{}/start-{}", boot.id, boot.incarnation));
-        fs::export(&files, &path).map_err(|error| {
+        files::export(&files, &path).map_err(|error| {
             runner_error(Exit::Unsupported(format!("cannot write {}: {error}", path.display())))
         })?;
     }
@@ -279,42 +294,49 @@ fn mount(
 /// Starting the server.
 impl ServerNode {
     fn is_joiner(&self, is_added: bool) -> bool {
-        is_added || self.site.config.description.start.forms_by_joining && self.id > 1
+        is_added || self.deployment.config.description.start.forms_by_joining && self.id > 1
     }
 
     fn launch(&self, command: &CommandLine) -> Result<Launch, MissingFile> {
         let subject = Subject { node: self.id, members: self.members, seconds: 0 };
-        self.site.with_variables(|variables| self.site.config.launch(command, subject, variables))
+        self.deployment
+            .with_variables(|variables| self.deployment.config.launch(command, subject, variables))
     }
 
     /// Starts one of the description's commands for this node, with its configuration files.
     fn start_command(&mut self, command: &CommandLine) -> Result<(), Exit> {
         let launch = self.launch(command).expect("a node's command contains no file");
         let wall_time = self.kernel.wall_time();
-        fs::add_config_files(&mut self.kernel.fs, &launch.files, wall_time);
+        files::add_config_files(&mut self.kernel.fs, &launch.files, wall_time);
         self.report_launch(&launch);
-        self.kernel.start(&launch)
+        self.kernel.start(&launch.program)
     }
 
     fn report_launch(&self, launch: &Launch) {
         let node = self.id;
         for (name, text) in &launch.files {
-            let previous = self.site.node(node).config_files.insert(name.clone(), text.clone());
+            let previous =
+                self.deployment.node(node).config_files.insert(name.clone(), text.clone());
             if previous.as_ref() != Some(text) {
-                let path = format!("{}/{name}", fs::CONFIG).into();
-                self.site.report(EventKind::ConfigFile { node, path, text: text.as_str().into() });
+                let path = format!("{}/{name}", files::CONFIG).into();
+                self.deployment.report(EventKind::ConfigFile {
+                    node,
+                    path,
+                    text: text.as_str().into(),
+                });
             }
         }
-        let program = launch.program.display().to_string();
-        let command = [program].into_iter().chain(launch.arguments.iter().cloned()).collect();
-        let described = &self.site.config.description.environment;
-        let variables = launch.environment.iter().rev().take(described.len()).rev();
+        let program = launch.program.path.display().to_string();
+        let command =
+            [program].into_iter().chain(launch.program.arguments.iter().cloned()).collect();
+        let described = &self.deployment.config.description.environment;
+        let variables = launch.program.environment.iter().rev().take(described.len()).rev();
         let environment = variables.map(|(name, value)| format!("{name}={value}")).collect();
-        self.site.report(EventKind::Launch { node, command, environment });
+        self.deployment.report(EventKind::Launch { node, command, environment });
     }
 
     fn set_up(&mut self, is_added: bool) -> Result<(), Exit> {
-        let description = std::sync::Arc::clone(&self.site.config.description);
+        let description = std::sync::Arc::clone(&self.deployment.config.description);
         let start = &description.start;
         let setup = if self.is_joiner(is_added) { &start.join_setup } else { &start.setup };
         let Some(setup) = setup else { return Ok(()) };
@@ -322,14 +344,14 @@ impl ServerNode {
         self.kernel.run_to_completion().map_err(|exit| {
             Exit::Unsupported(format!("`setup` failed: {}", self.kernel.explain(exit)))
         })?;
-        self.kernel.clock = Clock::new(self.id, self.site.config.findings.epoch, 0)?;
+        self.kernel.clock.reset()?;
         Ok(())
     }
 
     /// Connects the machine to the network, to its client and to the operator.
     fn connect(&mut self, incarnation: u64) {
-        let config = &self.site.config;
-        let mut record = self.site.node(self.id);
+        let config = &self.deployment.config;
+        let mut record = self.deployment.node(self.id);
         record.boots += 1;
         record.processes.clear();
         record.is_up = true;
@@ -344,23 +366,23 @@ impl ServerNode {
             kernel.net = net;
             self.client = Client::Program(client);
         } else if let Interface::Http(_) = config.description.interface {
-            let wire = Wire { site: Rc::clone(&self.site), node: self.id };
+            let wire = Wire { deployment: Rc::clone(&self.deployment), node: self.id };
             self.client = Client::Http(Requests::new(wire));
         }
-        kernel.net.choose_short_transfers(kernel.random.next_u64());
+        kernel.net.choose_short_transfers(self.random.next_u64());
         kernel.net.reset_after = config.options.reset_after;
         kernel.clock.synchronize(self.now);
-        kernel.clock.advance(kernel.random.below(MAX_BOOT_TIME));
+        kernel.clock.advance(self.random.below(MAX_BOOT_TIME));
         let needs_read =
             config.findings.serves_everywhere && !config.description.defines_readiness();
         self.read_at = (needs_read && !record.has_served).then(|| kernel.now());
     }
 
     fn start(&mut self, is_added: bool) -> Result<(), Exit> {
-        let description = std::sync::Arc::clone(&self.site.config.description);
+        let description = std::sync::Arc::clone(&self.deployment.config.description);
         let start = &description.start;
-        let is_empty = self.kernel.fs.is_empty(fs::data_directory(&self.kernel.fs));
-        let record = self.site.node(self.id);
+        let is_empty = self.kernel.fs.is_empty(data_directory(&self.kernel.fs));
+        let record = self.deployment.node(self.id);
         let restart = start.restart.as_ref().filter(|_| record.has_been_ready && !is_empty);
         let has_joined =
             record.has_served || record.has_been_ready && description.defines_readiness();
@@ -383,21 +405,21 @@ impl ServerNode {
     }
 
     fn was_removed(&self) -> bool {
-        self.kernel.log.contains(&self.site.config.description.log.removed)
+        self.log.borrow().contains(&self.deployment.config.description.log.removed)
     }
 
     /// Starts the server of a joining node if it is not running and may start.
     fn try_to_join(&mut self) -> Result<(), Exit> {
         let Some(mut joining) = self.joining.take() else { return Ok(()) };
-        let description = std::sync::Arc::clone(&self.site.config.description);
+        let description = std::sync::Arc::clone(&self.deployment.config.description);
         let timeout = description.election_timeout;
         let now = self.kernel.now();
-        if let Some(exit) = self.kernel.exit.clone()
+        if let Some(exit) = self.kernel.exit().cloned()
             && joining.retry_at.is_none()
             && self.kernel.is_disk_idle()
         {
             let has_joined =
-                self.kernel.log.status.role.is_some() || self.site.node(self.id).has_served;
+                self.log.borrow().status.role.is_some() || self.deployment.node(self.id).has_served;
             let is_failure = matches!(exit, Exit::Status(_)) && self.phase == Phase::Running;
             if has_joined || !is_failure || self.was_removed() {
                 return Ok(());
@@ -416,9 +438,9 @@ impl ServerNode {
                 }
                 let is_listed = answer.is_some_and(|members| members.contains(self.id));
                 if is_due && !is_listed {
-                    let nodes = self.site.config.nodes;
-                    let peer = (self.id + self.kernel.random.below(nodes - 1)) % nodes + 1;
-                    let deadline = now + self.site.config.request_timeout.max(timeout);
+                    let nodes = self.deployment.config.nodes;
+                    let peer = (self.id + self.random.below(nodes - 1)) % nodes + 1;
+                    let deadline = now + self.deployment.config.request_timeout.max(timeout);
                     client.ask_for_members(&mut self.kernel.net, peer, deadline);
                     joining.retry_at = Some(now + timeout);
                     joining.questions += 1;
@@ -442,8 +464,8 @@ impl ServerNode {
     fn test_readiness(&mut self) {
         let now = self.kernel.now();
         if self.read_at.is_some_and(|at| at <= now) {
-            self.read_at = Some(now + self.site.config.description.election_timeout);
-            if self.site.node(self.id).is_listening {
+            self.read_at = Some(now + self.deployment.config.description.election_timeout);
+            if self.deployment.node(self.id).is_listening {
                 self.perform(READINESS_READ, Op::Get { key: READINESS_KEY.into() });
             }
         }
@@ -452,19 +474,18 @@ impl ServerNode {
     /// Records the processes of which a core file can be written until the node's next turn.
     fn record_processes(&mut self) {
         let kernel = &mut self.kernel;
-        let processes = &mut self.site.node(self.id).processes;
+        let processes = &mut self.deployment.node(self.id).processes;
         // The node halts only when its disk is idle, which may be some turns after the exit.
-        processes.retain(|process| process.remains.is_some() && kernel.exit.is_some());
-        processes.append(kernel.failed_processes.get_or_insert_default());
-        processes.extend(kernel.processes.keys().filter_map(|id| kernel.stopped_process(*id)));
+        processes.retain(|process| process.has_exited() && kernel.exit().is_some());
+        processes.extend(kernel.take_stopped_processes());
     }
 
     fn update_record(&mut self) {
         let net = &mut self.kernel.net;
-        self.site.survey(|usage| usage.listening.extend(net.listeners.addresses()));
-        let mut record = self.site.node(self.id);
+        self.deployment.survey(|usage| usage.listening.extend(net.listeners.addresses()));
+        let mut record = self.deployment.node(self.id);
         record.is_listening = record.is_listening
-            || match self.site.config.description.port {
+            || match self.deployment.config.description.port {
                 0 => {
                     let mut bound = net.listeners.addresses().chain(net.datagrams.addresses());
                     record.has_logged_ready || bound.next().is_some()
@@ -487,7 +508,7 @@ impl ServerNode {
             Request::Admin(AdminRequest::Transfer { .. }) | Request::OpenSession => None,
         };
         self.start_client(id);
-        let deadline = self.kernel.now() + self.site.config.request_timeout;
+        let deadline = self.kernel.now() + self.deployment.config.request_timeout;
         let reply = match (&mut self.client, change) {
             (_, None) => Some(Reply::Failed(Refusal::Unsupported)),
             (Client::None, _) => Some(Reply::Failed(Refusal::Stopping)),
@@ -501,12 +522,12 @@ impl ServerNode {
 
     fn perform(&mut self, id: RequestId, op: Op) {
         if let Some(value) = op.value() {
-            let mut writes = self.site.writes.borrow_mut();
+            let mut writes = self.deployment.writes.borrow_mut();
             writes.entry((op.key().clone(), value.clone())).or_default().unrefused += 1;
         }
         self.operations.insert(id, op.clone());
         self.start_client(id);
-        let deadline = self.kernel.now() + self.site.config.request_timeout;
+        let deadline = self.kernel.now() + self.deployment.config.request_timeout;
         let reply = match &mut self.client {
             Client::None => Some(Reply::Failed(Refusal::Stopping)),
             Client::Http(client) => return client.perform(&mut self.kernel.net, id, op, deadline),
@@ -518,16 +539,16 @@ impl ServerNode {
     /// Starts the client program for the request `id`, if it is not running and can start.
     fn start_client(&mut self, id: RequestId) {
         let (Client::None, Interface::Program(command, _)) =
-            (&self.client, &self.site.config.description.interface)
+            (&self.client, &self.deployment.config.description.interface)
         else {
             return;
         };
-        let wire = Wire { site: Rc::clone(&self.site), node: self.id };
+        let wire = Wire { deployment: Rc::clone(&self.deployment), node: self.id };
         let launch = match self.launch(command) {
             Ok(launch) => launch,
             Err(missing) => return wire.response(id, format_args!("({missing})")),
         };
-        match ClientProgram::start(wire, &launch, self.now, self.kernel.random.clone()) {
+        match ClientProgram::start(wire, &launch, self.now, self.random.clone()) {
             Ok(program) => self.client = Client::Program(Box::new(program)),
             Err(exit) => self.fail_setup(exit.to_string()),
         }
@@ -535,7 +556,7 @@ impl ServerNode {
 
     fn fail_setup(&mut self, problem: String) {
         self.joining = None;
-        self.kernel.exit = Some(Exit::Unsupported(problem));
+        self.kernel.abort(Exit::Unsupported(problem));
     }
 
     fn answer_at_once(&mut self, id: RequestId, reply: Option<Reply>) {
@@ -547,13 +568,13 @@ impl ServerNode {
     fn answer(&mut self, Answer { id, mut reply, response }: Answer) {
         if let Some(op) = self.operations.remove(&id) {
             if let Reply::Ok { .. } = reply {
-                self.site.node(self.id).has_served = true;
+                self.deployment.node(self.id).has_served = true;
                 self.read_at = None;
             }
             if let Err(problem) = self.audit(&op, &reply, &response) {
                 return self.fail_setup(problem);
             }
-            if op.is_read() && self.site.config.description.has_stale_reads() {
+            if op.is_read() && self.deployment.config.description.has_stale_reads() {
                 reply = as_stale(reply);
             }
         }
@@ -565,7 +586,7 @@ impl ServerNode {
     /// Fails if a read has returned a value that every attempt to write was refused. It is the
     /// description, and not the server, that has promised that such a write has no effect.
     fn audit(&self, op: &Op, reply: &Reply, response: &str) -> Result<(), String> {
-        let mut writes = self.site.writes.borrow_mut();
+        let mut writes = self.deployment.writes.borrow_mut();
         match (op.value(), reply) {
             (Some(value), Reply::Failed(_)) => {
                 let record = writes.entry((op.key().clone(), value.clone())).or_default();
@@ -650,7 +671,7 @@ impl ServerNode {
     /// Killing a process doesn't lose such stores, so they must reach the disk's page cache before
     /// anyone can observe their consequences.
     fn release_outputs(&mut self, effects: &Effects<Packet>) {
-        let is_observable = !self.outputs.is_empty() || self.kernel.exit.is_some();
+        let is_observable = !self.outputs.is_empty() || self.kernel.exit().is_some();
         if !is_observable || self.held.is_some() {
             return;
         }
@@ -662,7 +683,7 @@ impl ServerNode {
             Ok(WriteBack::Blocked) => {}
             Err(error) => {
                 let problem = format!("cannot read a memory map of the server: {error}");
-                self.kernel.exit = Some(Exit::Unsupported(problem));
+                self.kernel.abort(Exit::Unsupported(problem));
             }
         }
     }
@@ -690,14 +711,14 @@ impl ServerNode {
 
     /// Records an unexpected exit, and returns its description.
     fn report_exit(&mut self, exit: Exit) -> String {
-        let words = self.kernel.log.signature(self.kernel.now());
+        let words = self.log.borrow_mut().signature(self.kernel.now());
         let summary = match (words, &exit) {
             (Some(words), _) => words,
             (None, Exit::Signal(signal)) => format!("signal-{signal}"),
             (None, Exit::Status(_) | Exit::Unsupported(_)) => "exit".to_owned(),
         };
         let detail = self.kernel.explain(exit);
-        self.site.report(EventKind::ProgramExit {
+        self.deployment.report(EventKind::ProgramExit {
             node: self.id,
             program: "".into(),
             succeeded: false,

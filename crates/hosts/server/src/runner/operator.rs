@@ -1,12 +1,13 @@
 //! The operator's machine, which runs the description's programs and requests.
 //!
 //! Each program has a [`Kernel`] of its own, which borrows the machine's files and network while it
-//! runs. The operator watches the nodes by polling their [records](super::site::NodeRecord).
+//! runs. The operator watches the nodes by polling their [records](super::deployment::NodeRecord).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use squall_linux::{Exit, Kernel, Machine, SharedRandom, monotonic};
 use squall_posix::fs::FileSystem;
 use squall_posix::net::{Network, Packet};
 use squall_simulator::operator::{
@@ -17,16 +18,14 @@ use squall_system::options::SECOND;
 use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::EventKind;
 
-use super::clock::monotonic;
-use super::fs;
+use super::deployment::Deployment;
+use super::files;
 use super::http::{Completion, HttpClient};
-use super::kernel::{Kernel, SharedRandom};
+use super::launch::Launch;
 use super::log::Log;
-use super::process::Exit;
-use super::site::Site;
+use crate::config::Config;
 use crate::description::{Action, Subject};
 use crate::operations::Meaning;
-use crate::server::{Config, Launch};
 use crate::template::{MissingFile, Placeholder};
 
 /// The number of times in one election timeout that the operator looks at the nodes.
@@ -106,7 +105,8 @@ struct Duty {
 enum State {
     /// The action starts at this time.
     Due(Nanos),
-    Program(Box<Kernel>),
+    /// A program runs on this kernel, and writes to this log.
+    Program(Box<Kernel>, Rc<RefCell<Log>>),
     /// The request with this number is in flight.
     Request(u64),
 }
@@ -141,7 +141,7 @@ struct Comparison {
 }
 
 pub(super) struct OperatorMachine {
-    site: Rc<Site>,
+    deployment: Rc<Deployment>,
     random: SharedRandom,
     now: Nanos,
     net: Network,
@@ -159,15 +159,15 @@ pub(super) struct OperatorMachine {
 impl OperatorMachine {
     pub(super) fn new(config: Config, context: OperatorContext) -> Self {
         let OperatorContext { mut random, reporter } = context;
-        let site = Rc::new(Site::new(config, reporter, random.next_u64()));
-        let events = site.config.description.log.events.keys();
+        let deployment = Rc::new(Deployment::new(config, reporter, random.next_u64()));
+        let events = deployment.config.description.log.events.keys();
         for name in events.map(|name| name.clone().into()) {
-            site.report(EventKind::Sometimes { node: OPERATOR, name, reached: false });
+            deployment.report(EventKind::Sometimes { node: OPERATOR, name, reached: false });
         }
         OperatorMachine {
-            net: Network::new(OPERATOR, site.config.nodes, 0).with_operator(),
-            site,
-            random: SharedRandom(Rc::new(RefCell::new(random))),
+            net: Network::new(OPERATOR, deployment.config.nodes, 0).with_operator(),
+            deployment,
+            random: SharedRandom::new(random),
             now: 0,
             http: HttpClient::new(),
             started: 0,
@@ -180,12 +180,12 @@ impl OperatorMachine {
         }
     }
 
-    pub(super) fn site(&self) -> Rc<Site> {
-        Rc::clone(&self.site)
+    pub(super) fn deployment(&self) -> Rc<Deployment> {
+        Rc::clone(&self.deployment)
     }
 
     fn election_timeout(&self) -> Nanos {
-        self.site.config.description.election_timeout
+        self.deployment.config.description.election_timeout
     }
 
     /// Returns the pause after an action has failed this many times.
@@ -195,7 +195,7 @@ impl OperatorMachine {
 
     /// Schedules an action. Returns `false` if the description has none for this purpose.
     fn add_duty(&mut self, purpose: Purpose, at: Nanos) -> bool {
-        let exists = purpose.action(&self.site.config).is_some();
+        let exists = purpose.action(&self.deployment.config).is_some();
         if exists {
             let duty = Duty { state: State::Due(at), failures: 0, last_failure: None };
             self.duties.insert(purpose, duty);
@@ -207,21 +207,26 @@ impl OperatorMachine {
         let purposes: Vec<_> =
             self.duties.keys().filter(|own| is_cancelled(own)).cloned().collect();
         for purpose in purposes {
-            if let Some(Duty { state: State::Program(mut kernel), .. }) =
+            if let Some(Duty { state: State::Program(mut kernel, _), .. }) =
                 self.duties.remove(&purpose)
             {
-                on_machine(&mut kernel, &mut self.net, &self.site, Kernel::kill_all_processes);
+                on_machine(
+                    &mut kernel,
+                    &mut self.net,
+                    &self.deployment,
+                    Kernel::kill_all_processes,
+                );
             }
         }
     }
 
     /// Advances each node through the stages of its start.
     fn watch_nodes(&mut self) {
-        let site = Rc::clone(&self.site);
-        let description = &site.config.description;
-        for node in 1..=site.config.nodes {
+        let deployment = Rc::clone(&self.deployment);
+        let description = &deployment.config.description;
+        for node in 1..=deployment.config.nodes {
             let mut view = self.nodes.get(&node).copied().unwrap_or_default();
-            let mut record = site.node(node);
+            let mut record = deployment.node(node);
             if !record.is_up || record.boots != view.boots {
                 view.boots = record.boots;
                 view.stage = Stage::Starting;
@@ -235,7 +240,7 @@ impl OperatorMachine {
             }
             let may_be_ready = match description.defines_readiness() {
                 true => record.has_logged_ready || description.log.ready.is_empty(),
-                false => record.has_served || !site.config.findings.serves_everywhere,
+                false => record.has_served || !deployment.config.findings.serves_everywhere,
             };
             if view.stage == Stage::Prepared && may_be_ready {
                 self.add_duty(Purpose::Ready(node), self.now);
@@ -244,14 +249,14 @@ impl OperatorMachine {
             if view.stage == Stage::Checking && !self.duties.contains_key(&Purpose::Ready(node)) {
                 view.stage = Stage::Ready;
                 record.has_been_ready = true;
-                site.report(EventKind::Ready { node });
+                deployment.report(EventKind::Ready { node });
             }
             self.nodes.insert(node, view);
         }
         let listened_at = |node| self.nodes.get(&node).and_then(|view| view.first_listened_at);
         let patience = INIT_WAIT_TIMEOUTS * self.election_timeout();
         let is_init_due =
-            site.config.initial_members.iter().all(|node| listened_at(node).is_some())
+            deployment.config.initial_members.iter().all(|node| listened_at(node).is_some())
                 || listened_at(1).is_some_and(|at| at + patience <= self.now);
         if is_init_due && !std::mem::replace(&mut self.has_begun_init, true) {
             self.add_duty(Purpose::Init, self.now);
@@ -278,16 +283,17 @@ impl OperatorMachine {
     }
 
     fn start(&mut self, purpose: &Purpose) -> Result<State, MissingFile> {
-        let site = Rc::clone(&self.site);
-        let config = &site.config;
+        let deployment = Rc::clone(&self.deployment);
+        let config = &deployment.config;
         let seconds = config.faults_until.saturating_sub(self.now).div_ceil(SECOND).max(1);
         let node = purpose.node().unwrap_or(1);
         let subject = Subject { node, members: config.initial_members, seconds };
         let state = match purpose.action(config).expect("a duty has an action") {
             Action::Program(command) => {
-                let launch = site.with_variables(|own| config.launch(command, subject, own))?;
+                let launch =
+                    deployment.with_variables(|own| config.launch(command, subject, own))?;
                 match self.start_program(purpose, &launch) {
-                    Ok(kernel) => State::Program(Box::new(kernel)),
+                    Ok(state) => state,
                     Err(exit) => {
                         self.setup_error.get_or_insert(exit.to_string());
                         State::Due(Nanos::MAX)
@@ -296,32 +302,38 @@ impl OperatorMachine {
             }
             Action::Request(endpoint) => {
                 let value = |placeholder| config.description.value(subject, placeholder);
-                let request = site.with_variables(|own| endpoint.fill(own, &value))?;
+                let request = deployment.with_variables(|own| endpoint.fill(own, &value))?;
                 let deadline =
                     monotonic(OPERATOR, self.now) + REQUEST_TIMEOUTS * self.election_timeout();
                 let id = (purpose.clone(), self.started);
-                self.http.send(&mut self.net, &site, node, &request, id, deadline);
+                self.http.send(&mut self.net, &deployment, node, &request, id, deadline);
                 State::Request(self.started)
             }
         };
         self.started += 1;
         let program = purpose.name().to_owned().into();
-        site.report(EventKind::ProgramStart { program, about: purpose.node().unwrap_or(0) });
+        deployment.report(EventKind::ProgramStart { program, about: purpose.node().unwrap_or(0) });
         Ok(state)
     }
 
-    fn start_program(&mut self, purpose: &Purpose, launch: &Launch) -> Result<Kernel, Exit> {
-        let log = Log::new(&self.site, OPERATOR, purpose.name());
-        let net = Network::new(OPERATOR, 0, 0);
-        let mut kernel =
-            Kernel::new(&self.site, self.now, FileSystem::new(0), net, log, self.random.clone())?;
-        let number = self.started;
-        on_machine(&mut kernel, &mut self.net, &self.site, |kernel| {
-            let wall_time = kernel.wall_time();
-            fs::add_config_files(&mut kernel.fs, &launch.files, wall_time);
-            kernel.start_among_others(launch, number)
+    fn start_program(&mut self, purpose: &Purpose, launch: &Launch) -> Result<State, Exit> {
+        let log = Log::new(&self.deployment, OPERATOR, Some(purpose.name()));
+        let mut kernel = Kernel::new(Machine {
+            id: OPERATOR,
+            epoch: self.deployment.config.findings.epoch,
+            now: self.now,
+            fs: FileSystem::new(0),
+            net: Network::new(OPERATOR, 0, 0),
+            random: self.random.clone(),
+            observer: log.clone(),
         })?;
-        Ok(kernel)
+        let number = self.started;
+        on_machine(&mut kernel, &mut self.net, &self.deployment, |kernel| {
+            let wall_time = kernel.wall_time();
+            files::add_config_files(&mut kernel.fs, &launch.files, wall_time);
+            kernel.start_among_others(&launch.program, number)
+        })?;
+        Ok(State::Program(Box::new(kernel), log))
     }
 
     /// Runs the programs and requests until all of them wait. Returns the results of the finished ones.
@@ -330,9 +342,9 @@ impl OperatorMachine {
         loop {
             let packets = self.net.packets_received;
             for duty in self.duties.values_mut() {
-                if let State::Program(kernel) = &mut duty.state {
+                if let State::Program(kernel, _) = &mut duty.state {
                     kernel.clock.synchronize(self.now);
-                    on_machine(kernel, &mut self.net, &self.site, Kernel::run);
+                    on_machine(kernel, &mut self.net, &self.deployment, Kernel::run);
                 }
             }
             if self.net.packets_received == packets {
@@ -340,10 +352,10 @@ impl OperatorMachine {
             }
         }
         for (purpose, duty) in &mut self.duties {
-            let State::Program(kernel) = &mut duty.state else { continue };
-            let Some(exit) = kernel.exit.clone() else { continue };
+            let State::Program(kernel, log) = &mut duty.state else { continue };
+            let Some(exit) = kernel.exit().cloned() else { continue };
             let lines = if matches!(purpose, Purpose::Digest(_)) { 1 } else { RESULT_LINES };
-            let output = kernel.log.tail(kernel.now(), lines);
+            let output = log.borrow_mut().tail(kernel.now(), lines);
             let failure = || format!("{exit}; its last output: {output}");
             if matches!(exit, Exit::Unsupported(_))
                 || matches!(exit, Exit::Status(status) if SHELL_FAILURES.contains(&status))
@@ -371,7 +383,7 @@ impl OperatorMachine {
     ) -> Option<(Purpose, Result<String, String>)> {
         let duty = self.duties.get(&purpose)?;
         let (State::Request(current), Some(Action::Request(endpoint))) =
-            (&duty.state, purpose.action(&self.site.config))
+            (&duty.state, purpose.action(&self.deployment.config))
         else {
             return None;
         };
@@ -392,7 +404,7 @@ impl OperatorMachine {
         let name = purpose.name().to_owned();
         let (Ok(detail) | Err(detail)) = &result;
         let detail = format_truncated(detail, MAX_RESULT_BYTES);
-        self.site.report(EventKind::ProgramExit {
+        self.deployment.report(EventKind::ProgramExit {
             node: OPERATOR,
             program: name.clone().into(),
             succeeded: result.is_ok(),
@@ -407,7 +419,7 @@ impl OperatorMachine {
             (Purpose::Task(..), _) | (_, Ok(_)) => {}
             (Purpose::Workload | Purpose::Check, Err(_)) => {
                 let message = detail.into();
-                self.site.report(EventKind::AssertionFailed {
+                self.deployment.report(EventKind::AssertionFailed {
                     node: OPERATOR,
                     name: name.into(),
                     message,
@@ -447,7 +459,7 @@ impl OperatorMachine {
         let state = match (&duty.state, &duty.last_failure) {
             (_, Some(failure)) => format!("keeps failing: {failure}"),
             (State::Request(_), None) => "has received no response".to_owned(),
-            (State::Program(_) | State::Due(_), None) => "has not exited".to_owned(),
+            (State::Program(..) | State::Due(_), None) => "has not exited".to_owned(),
         };
         Some(Obstacle::Program(format!("`{name}`{target} {state}")))
     }
@@ -457,10 +469,10 @@ impl OperatorMachine {
 fn on_machine<T>(
     kernel: &mut Kernel,
     net: &mut Network,
-    site: &Site,
+    deployment: &Deployment,
     action: impl FnOnce(&mut Kernel) -> T,
 ) -> T {
-    let mut files = site.operator_files.borrow_mut();
+    let mut files = deployment.operator_files.borrow_mut();
     std::mem::swap(net, &mut kernel.net);
     std::mem::swap(&mut *files, &mut kernel.fs);
     let result = action(kernel);
@@ -528,8 +540,12 @@ impl Operator<Packet> for OperatorMachine {
             Job::Check(disks) => {
                 let exists = self.add_duty(Purpose::Check, 0);
                 if exists {
-                    let wall_time = self.site.config.findings.epoch + self.now;
-                    fs::add_copies(&mut self.site.operator_files.borrow_mut(), &disks, wall_time);
+                    let wall_time = self.deployment.config.findings.epoch + self.now;
+                    files::add_copies(
+                        &mut self.deployment.operator_files.borrow_mut(),
+                        &disks,
+                        wall_time,
+                    );
                 }
                 exists
             }
@@ -545,7 +561,7 @@ impl Operator<Packet> for OperatorMachine {
             self.conclude(purpose, result);
         }
         let programs = self.duties.values().filter_map(|duty| match &duty.state {
-            State::Program(kernel) => kernel.deadline(),
+            State::Program(kernel, _) => kernel.deadline(),
             State::Due(_) | State::Request(_) => None,
         });
         let deadline = programs.chain(self.net.deadline()).chain(self.http.deadline()).min();
@@ -557,12 +573,12 @@ impl Operator<Packet> for OperatorMachine {
     }
 
     fn is_initialized(&self) -> bool {
-        let has_init = self.site.config.description.actions.init.is_some();
+        let has_init = self.deployment.config.description.actions.init.is_some();
         !has_init || self.has_begun_init && !self.duties.contains_key(&Purpose::Init)
     }
 
     fn can_compare(&self) -> bool {
-        self.site.config.description.actions.digest.is_some()
+        self.deployment.config.description.actions.digest.is_some()
     }
 
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {
@@ -579,6 +595,6 @@ impl Operator<Packet> for OperatorMachine {
 
 impl Drop for OperatorMachine {
     fn drop(&mut self) {
-        self.site.close();
+        self.deployment.close();
     }
 }

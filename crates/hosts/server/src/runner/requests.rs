@@ -15,13 +15,13 @@ use squall_system::{
 };
 use squall_trace::EventKind;
 
+use super::deployment::Deployment;
 use super::http::{Completion, HttpClient, NoResponse};
-use super::site::Site;
-use crate::description::{Interface, describe_node};
+use crate::description::Interface;
 use crate::operations::{
     CHANGED, Endpoint, HttpRequest, Meaning, MemberChange, Operations, reply, success, unknown,
 };
-use crate::template::{Captures, MissingFile, Placeholder};
+use crate::template::{Captures, MissingFile, Placeholder, describe_node};
 
 /// The ID of the reads with which a node tests whether its server has joined the cluster.
 pub(super) const READINESS_READ: RequestId = RequestId::MAX;
@@ -42,7 +42,7 @@ pub(super) struct Answer {
 /// Records the requests to one node's server, and their responses.
 #[derive(Clone)]
 pub(super) struct Wire {
-    pub(super) site: Rc<Site>,
+    pub(super) deployment: Rc<Deployment>,
     pub(super) node: NodeId,
 }
 
@@ -63,7 +63,7 @@ impl Wire {
     ) {
         if id != READINESS_READ {
             let text = format_truncated(text, MAX_WIRE_BYTES).trim_end().into();
-            self.site.report(event(self.node, OpId::from_request_id(id), text));
+            self.deployment.report(event(self.node, OpId::from_request_id(id), text));
         }
     }
 }
@@ -94,8 +94,8 @@ pub(super) struct Requests {
     pub(super) members: Option<NodeSet>,
 }
 
-fn operations(site: &Site) -> &Operations {
-    match &site.config.description.interface {
+fn operations(deployment: &Deployment) -> &Operations {
+    match &deployment.config.description.interface {
         Interface::Http(operations) => operations,
         Interface::None | Interface::Program(..) => {
             unreachable!("the server has an HTTP interface")
@@ -109,16 +109,17 @@ impl Requests {
     }
 
     pub(super) fn can_list_members(&self) -> bool {
-        operations(&self.wire.site).members.is_some()
+        operations(&self.wire.deployment).members.is_some()
     }
 
     /// Starts an operation, which is abandoned at `deadline`.
     pub(super) fn perform(&mut self, net: &mut Network, id: RequestId, op: Op, deadline: Nanos) {
-        let step = match operations(&self.wire.site).endpoint(&op).map(Endpoint::sends_version) {
-            Some(true) => Step::VersionRead { op, version_reads: 1 },
-            Some(false) => Step::Operation { op, version_reads: 0 },
-            None => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
-        };
+        let step =
+            match operations(&self.wire.deployment).endpoint(&op).map(Endpoint::sends_version) {
+                Some(true) => Step::VersionRead { op, version_reads: 1 },
+                Some(false) => Step::Operation { op, version_reads: 0 },
+                None => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
+            };
         self.send(net, id, step, "", deadline);
     }
 
@@ -130,7 +131,7 @@ impl Requests {
         change: MemberChange,
         deadline: Nanos,
     ) {
-        let operations = operations(&self.wire.site);
+        let operations = operations(&self.wire.deployment);
         let step = match (&operations.changes, &operations.members) {
             (None, _) => return self.answer(id, Reply::Failed(Refusal::Unsupported), ""),
             (_, Some(_)) => Step::Lookup(change),
@@ -143,15 +144,15 @@ impl Requests {
     pub(super) fn ask_for_members(&mut self, net: &mut Network, peer: NodeId, deadline: Nanos) {
         if let Ok(request) = self.request(&Step::Admission, "") {
             let purpose = (READINESS_READ, Step::Admission);
-            self.http.send(net, &self.wire.site, peer, &request, purpose, deadline);
+            self.http.send(net, &self.wire.deployment, peer, &request, purpose, deadline);
         }
     }
 
     /// Returns the request for a step. `known` is the key's version, or the server's name for the
     /// node that a change concerns.
     fn request(&self, step: &Step, known: &str) -> Result<HttpRequest, MissingFile> {
-        let operations = operations(&self.wire.site);
-        self.wire.site.with_variables(|variables| match step {
+        let operations = operations(&self.wire.deployment);
+        self.wire.deployment.with_variables(|variables| match step {
             Step::Operation { op, .. } => {
                 let endpoint = operations.endpoint(op).expect("the operation is supported");
                 endpoint.fill_operation(variables, op, known)
@@ -176,7 +177,7 @@ impl Requests {
                 self.wire.request(id, format_args!("{} {}", request.line, request.body));
                 self.http.send(
                     net,
-                    &self.wire.site,
+                    &self.wire.deployment,
                     self.wire.node,
                     &request,
                     (id, step),
@@ -226,12 +227,12 @@ impl Requests {
         endpoint: &Endpoint,
         response: &'a str,
     ) -> Option<(Meaning, Captures<'a>)> {
-        let site = &self.wire.site;
+        let deployment = &self.wire.deployment;
         let (meaning, captures) = endpoint.interpret(response)?;
         let alarms = endpoint.alarms(meaning, response);
-        let known = site.config.findings.usual_alarms.as_ref();
+        let known = deployment.config.findings.usual_alarms.as_ref();
         let is_usual = known.is_none_or(|known| alarms.iter().all(|alarm| known.contains(alarm)));
-        site.survey(|usage| usage.alarms.extend(alarms));
+        deployment.survey(|usage| usage.alarms.extend(alarms));
         is_usual.then_some((meaning, captures))
     }
 
@@ -244,8 +245,8 @@ impl Requests {
         deadline: Nanos,
     ) {
         self.wire.response(id, response);
-        let site = Rc::clone(&self.wire.site);
-        let operations = operations(&site);
+        let deployment = Rc::clone(&self.wire.deployment);
+        let operations = operations(&deployment);
         let next = match &step {
             Step::Operation { op, version_reads } => {
                 self.continue_operation(op, *version_reads, response)
@@ -277,7 +278,7 @@ impl Requests {
     }
 
     fn continue_operation(&self, op: &Op, version_reads: u32, response: &str) -> Option<Next> {
-        let endpoint = operations(&self.wire.site).endpoint(op)?;
+        let endpoint = operations(&self.wire.deployment).endpoint(op)?;
         let (meaning, captures) = self.interpret(endpoint, response)?;
         Some(match (meaning, version_reads) {
             (Meaning::Negative, MAX_VERSION_READS) => Next::refusal(Refusal::Overloaded),
@@ -292,8 +293,8 @@ impl Requests {
 
     /// Continues a compare-and-swap whose key has been read.
     fn compare(&self, op: &Op, version_reads: u32, response: &str) -> Option<Next> {
-        let site = &self.wire.site;
-        let (meaning, captures) = self.interpret(&operations(site).get, response)?;
+        let deployment = &self.wire.deployment;
+        let (meaning, captures) = self.interpret(&operations(deployment).get, response)?;
         let read = reply(&Op::Get { key: op.key().clone() }, meaning, &captures)?;
         let Reply::Ok { response: Response::Output(Output::Value(value)), .. } = read else {
             return Some(Next::Reply(read));
@@ -303,17 +304,17 @@ impl Requests {
         let mut version = None;
         if value.as_ref() == Some(expected) {
             let current = captures.get(Placeholder::Version)?;
-            site.survey(|usage| _ = usage.versions.insert(entry, current.to_owned()));
+            deployment.survey(|usage| _ = usage.versions.insert(entry, current.to_owned()));
             version = Some(current.to_owned());
         } else {
             // Only an outdated version shows a trial how the server reports a mismatch.
-            site.survey(|usage| version = usage.versions.remove(&entry));
+            deployment.survey(|usage| version = usage.versions.remove(&entry));
         }
         if let Some(version) = version {
             return Some(Next::Step(Step::Operation { op: op.clone(), version_reads }, version));
         }
         let mismatch = success(Output::Swapped(false));
-        let is_stale = site.config.description.has_stale_reads();
+        let is_stale = deployment.config.description.has_stale_reads();
         Some(Next::Reply(if is_stale { as_stale(mismatch) } else { mismatch }))
     }
 

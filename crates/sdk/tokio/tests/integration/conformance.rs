@@ -10,7 +10,7 @@ use crate::script::script;
 
 /// The accepted differences. The cases that concern this crate have the suffix `(tokio)`.
 const DIFFERENCES: &str =
-    include_str!("../../../../hosts/server/examples/conformance/differences.md");
+    include_str!("../../../../hosts/linux/examples/conformance/differences.md");
 
 /// Declares a module in which the cases use the sockets of `$net`.
 macro_rules! cases_on {
@@ -21,7 +21,7 @@ macro_rules! cases_on {
             use super::*;
 
             pub(super) mod cases {
-                include!("../../../../hosts/server/examples/conformance/linux/portable.rs");
+                include!("../../../../hosts/linux/examples/conformance/linux/portable.rs");
             }
 
             /// Runs the case at `index` in a new directory, and returns the values that it observes.

@@ -9,10 +9,10 @@ use libc::*;
 
 use super::io::open_flags_for;
 use super::{FollowUp, read_time};
-use crate::linux::abi::{Address, Fd, Pointer, Timespec, structs};
-use crate::linux::clock::ZEROS_ADDRESS;
-use crate::linux::descriptor::Object;
-use crate::linux::kernel::{Attempt, Break, Call, CallResult, Kernel, errno};
+use crate::abi::{Address, Fd, Pointer, Timespec, structs};
+use crate::kernel::objects::descriptor::Object;
+use crate::kernel::{Attempt, Break, Call, CallResult, Kernel, errno};
+use crate::ptrace::clock::ZEROS_ADDRESS;
 
 const MAX_CONTEXTS: u64 = 64;
 const MAX_EVENTS: u32 = 65536;
@@ -62,13 +62,13 @@ structs! {
     }
 }
 
-pub(in crate::linux) struct AioContext {
+pub(crate) struct AioContext {
     capacity: usize,
     completions: VecDeque<Completion>,
 }
 
 /// An `io_submit` in progress.
-pub(in crate::linux) struct Submission {
+pub(crate) struct Submission {
     context: Address,
     operations: Pointer<Pointer<Operation>>,
     count: u64,

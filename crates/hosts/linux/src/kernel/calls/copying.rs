@@ -7,9 +7,9 @@ use libc::*;
 
 use super::io::Source;
 use super::{FollowUp, Open, check_flags};
-use crate::linux::abi::{Fd, Pointer};
-use crate::linux::descriptor::Object;
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
+use crate::abi::{Fd, Pointer};
+use crate::kernel::objects::descriptor::Object;
+use crate::kernel::{Break, Call, CallResult, Kernel, errno};
 
 /// The number of bytes that one call copies at most.
 const MAX_COPIED_BYTES: u64 = 1 << 20;
@@ -38,7 +38,7 @@ impl Side {
 }
 
 /// A copy whose write is in progress.
-pub(in crate::linux) struct Transfer {
+pub(crate) struct Transfer {
     input: Side,
     output: Side,
 }

@@ -3,12 +3,12 @@
 use libc::*;
 
 use super::check_flags;
-use crate::linux::abi::{Address, Fd, Pointer, Stat};
-use crate::linux::descriptor::{Counter, Description, Object};
-use crate::linux::interfaces::query_interface;
-use crate::linux::kernel::{Call, CallResult, Kernel, errno};
-use crate::linux::outside::device_status;
-use crate::linux::pipe::PipeEnd;
+use crate::abi::{Address, Fd, Pointer, Stat};
+use crate::kernel::objects::descriptor::{Counter, Description, Object};
+use crate::kernel::objects::interfaces::query_interface;
+use crate::kernel::objects::pipe::PipeEnd;
+use crate::kernel::objects::read_only_files::device_status;
+use crate::kernel::{Call, CallResult, Kernel, errno};
 
 /// The device number of pipes, sockets and other objects without a name.
 const ANONYMOUS_DEVICE: u64 = 3;
@@ -201,7 +201,7 @@ impl Kernel {
         Ok(0)
     }
 
-    pub(in crate::linux) fn status_of(&self, description: &Description) -> Stat {
+    pub(crate) fn status_of(&self, description: &Description) -> Stat {
         let anonymous = |mode| Stat::new(ANONYMOUS_DEVICE, description.inode(), mode);
         match &description.object {
             Object::File(file) => self.file_status(file.inode()),

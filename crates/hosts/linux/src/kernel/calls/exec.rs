@@ -10,13 +10,15 @@ use libc::*;
 
 use super::check_flags;
 use super::processes::refusal;
-use crate::linux::abi::{Address, Fd, Pointer, Wire};
-use crate::linux::clock::{BUFFER_ADDRESS, BUFFER_BYTES};
-use crate::linux::elf;
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno, host_result};
-use crate::linux::process::{Exit, Thread};
-use crate::linux::timer::TimerId;
-use crate::linux::tracee::Tracee;
+use crate::abi::{Address, Fd, Pointer, Wire};
+use crate::kernel::objects::process::Thread;
+use crate::kernel::objects::timer::TimerId;
+use crate::kernel::{Break, Call, CallResult, Kernel, errno, host_result};
+use crate::observer::PathUse;
+use crate::program::Exit;
+use crate::ptrace::clock::{BUFFER_ADDRESS, BUFFER_BYTES};
+use crate::ptrace::elf;
+use crate::ptrace::tracee::Tracee;
 
 /// The number of bytes at the start of a file in which its `#!` line must end.
 const HEADER_BYTES: usize = 256;
@@ -110,7 +112,7 @@ impl Kernel {
             let mut header = vec![0; HEADER_BYTES];
             let len = executable.file.read_at(&mut header, 0)?;
             if executable.is_on_host {
-                self.site.survey(|usage| _ = usage.executed.insert(executable.path.clone()));
+                self.observer.borrow_mut().path_used(&executable.path, PathUse::Executed);
             }
             if header.starts_with(elf::MAGIC) {
                 return Ok(Program { executable, leading_arguments });

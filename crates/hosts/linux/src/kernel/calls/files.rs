@@ -7,15 +7,13 @@ use squall_posix::fs::{InodeId, OpenFile};
 
 use super::check_flags;
 use super::mappings::Mapping;
-use crate::linux::abi::{
-    Address, DirectoryEntry, Fd, FileSystemStat, Pointer, Stat, Time, Timespec,
-};
-use crate::linux::descriptor::{Object, Shared};
-use crate::linux::disk::Continuation;
-use crate::linux::fs::temporary_directory;
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
-use crate::linux::memory::Region;
-use crate::linux::sys::PAGE_BYTES;
+use crate::abi::{Address, DirectoryEntry, Fd, FileSystemStat, Pointer, Stat, Time, Timespec};
+use crate::kernel::objects::descriptor::{Object, Shared};
+use crate::kernel::objects::disk::Continuation;
+use crate::kernel::{Break, Call, CallResult, Kernel, errno};
+use crate::ptrace::memory::Region;
+use crate::ptrace::sys::PAGE_BYTES;
+use crate::volumes::temporary_directory;
 
 /// The alignment that `O_DIRECT` requires of offsets and lengths, in bytes.
 const DIRECT_ALIGNMENT: u64 = 512;

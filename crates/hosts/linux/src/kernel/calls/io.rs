@@ -5,11 +5,13 @@ use squall_system::Nanos;
 
 use super::Open;
 use super::messages::Envelope;
-use crate::linux::abi::{Address, Fd, IoVector, Pointer, Wire, structs};
-use crate::linux::descriptor::{Counter, Object};
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno, random_bytes};
-use crate::linux::memory::Buffers;
-use crate::linux::signal::{SignalInfo, SignalSet, Target};
+use crate::abi::signal::{SignalInfo, SignalSet};
+use crate::abi::{Address, Fd, IoVector, Pointer, Wire, structs};
+use crate::kernel::objects::descriptor::{Counter, Object};
+use crate::kernel::objects::signal::Target;
+use crate::kernel::{Break, Call, CallResult, Kernel, errno};
+use crate::ptrace::memory::Buffers;
+use crate::random::random_bytes;
 
 /// The offset with which `preadv2` and `pwritev2` use the description's own.
 const CURRENT_OFFSET: i64 = -1;
@@ -334,12 +336,12 @@ impl Kernel {
             Object::Log => {
                 let now = self.now();
                 self.scheduler.record_copy(source.len());
-                self.log.write(&source.all()?, now);
+                self.observer.borrow_mut().write(&source.all()?, now);
             }
             Object::Assertions => {
                 self.scheduler.record_copy(source.len());
                 let now = self.now();
-                self.log.write_assertions(&source.all()?, now);
+                self.observer.borrow_mut().write_assertions(&source.all()?, now);
             }
             Object::ThreadName(id) => {
                 let thread = self.threads.get_mut(id).ok_or(Break::Errno(ESRCH))?;

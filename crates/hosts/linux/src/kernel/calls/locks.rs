@@ -5,10 +5,10 @@ use std::rc::Rc;
 
 use libc::*;
 
-use crate::linux::abi::{Fd, Pointer, structs};
-use crate::linux::descriptor::{Description, Object, Shared};
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
-use crate::linux::locks::{END_OF_FILE, Lock, LockedFile, Owner};
+use crate::abi::{Fd, Pointer, structs};
+use crate::kernel::objects::descriptor::{Description, Object, Shared};
+use crate::kernel::objects::locks::{END_OF_FILE, Lock, LockedFile, Owner};
+use crate::kernel::{Break, Call, CallResult, Kernel, errno};
 
 structs! {
     /// `struct flock`.

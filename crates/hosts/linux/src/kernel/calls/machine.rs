@@ -6,11 +6,12 @@ use squall_system::options::SECOND;
 
 use super::processes::id_or_caller;
 use super::signals::check_signal;
-use crate::linux::abi::{Address, Limit, Pointer, Timespec, USER, structs};
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, MEMORY_BYTES, errno, random_bytes};
-use crate::linux::memory::MAX_COPY_BYTES;
-use crate::linux::process::{Process, ProcessId};
-use crate::linux::special::{HOST_NAME, RELEASE};
+use crate::abi::{Address, Limit, Pointer, Timespec, USER, structs};
+use crate::kernel::objects::process::{Process, ProcessId};
+use crate::kernel::objects::pseudo_files::{HOST_NAME, RELEASE};
+use crate::kernel::{Break, Call, CallResult, Kernel, errno};
+use crate::ptrace::memory::{MAX_COPY_BYTES, MEMORY_BYTES};
+use crate::random::random_bytes;
 
 /// The ID with which a call leaves a user or group unchanged.
 const UNCHANGED: u32 = u32::MAX;

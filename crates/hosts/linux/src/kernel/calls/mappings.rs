@@ -4,12 +4,12 @@ use std::fs::File;
 
 use libc::*;
 
-use crate::linux::abi::{Address, Fd};
-use crate::linux::descriptor::Object;
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno, host_result};
-use crate::linux::memory::MAX_COPY_BYTES;
-use crate::linux::patch::patch_library;
-use crate::linux::sys::PAGE_BYTES;
+use crate::abi::{Address, Fd};
+use crate::kernel::objects::descriptor::Object;
+use crate::kernel::{Break, Call, CallResult, Kernel, errno, host_result};
+use crate::ptrace::memory::MAX_COPY_BYTES;
+use crate::ptrace::patch::patch_library;
+use crate::ptrace::sys::PAGE_BYTES;
 
 /// The arguments of an `mmap`, apart from the descriptor.
 #[derive(Clone, Copy)]

@@ -9,13 +9,13 @@ use squall_system::Nanos;
 use super::Open;
 use super::io::{Source, read_vectors};
 use super::sockets::{read_address, write_address};
-use crate::linux::abi::{Address, Fd, IoVector, Pointer, Wire, structs};
-use crate::linux::inet::MAX_DATAGRAM_BYTES;
-use crate::linux::interfaces;
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
-use crate::linux::memory::Buffers;
-use crate::linux::socket::{Credentials, Family, Message, Socket, SocketAddress};
-use crate::linux::unix::{self, InFlight};
+use crate::abi::{Address, Fd, IoVector, Pointer, Wire, structs};
+use crate::kernel::objects::inet::MAX_DATAGRAM_BYTES;
+use crate::kernel::objects::interfaces;
+use crate::kernel::objects::socket::{Credentials, Family, Message, Socket, SocketAddress};
+use crate::kernel::objects::unix::{self, InFlight};
+use crate::kernel::{Break, Call, CallResult, Kernel, errno};
+use crate::ptrace::memory::Buffers;
 
 /// The number of descriptors that one message can carry.
 const MAX_DESCRIPTORS: usize = 253;

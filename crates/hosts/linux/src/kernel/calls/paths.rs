@@ -1,7 +1,7 @@
 //! The calls that take a path.
 //!
-//! A path below [`MOUNT_POINT`](crate::linux::fs::MOUNT_POINT) belongs to the node's own
-//! [file system](squall_posix::fs). The module [`outside`](crate::linux::outside) handles all others.
+//! A path below [`MOUNT_POINT`](crate::volumes::MOUNT_POINT) belongs to the node's own
+//! [file system](squall_posix::fs). The module [`outside`](crate::kernel::objects::read_only_files) handles all others.
 
 use libc::*;
 use squall_posix::fs::{Directory, Entry, FileKind, Follow, InodeId, Place};
@@ -11,14 +11,12 @@ use squall_system::options::SECOND;
 use super::check_flags;
 use super::exec::Executable;
 use super::files::file_system_status;
-use crate::linux::abi::{
-    Address, Fd, FileSystemStat, Pointer, Stat, Time, Timespec, Timeval, USER,
-};
-use crate::linux::descriptor::Object;
-use crate::linux::disk::Continuation;
-use crate::linux::kernel::{Attempt, Break, Call, CallResult, Kernel, errno};
-use crate::linux::outside::open_on_host;
-use crate::linux::special::visible_path;
+use crate::abi::{Address, Fd, FileSystemStat, Pointer, Stat, Time, Timespec, Timeval, USER};
+use crate::kernel::objects::descriptor::Object;
+use crate::kernel::objects::disk::Continuation;
+use crate::kernel::objects::pseudo_files::visible_path;
+use crate::kernel::objects::read_only_files::open_on_host;
+use crate::kernel::{Attempt, Break, Call, CallResult, Kernel, errno};
 
 /// The number of times that one path can leave the node's own file system.
 const MAX_CROSSINGS: u32 = 40;
@@ -47,7 +45,7 @@ impl Kernel {
     }
 
     /// Returns the absolute path of a directory, unless it has been removed.
-    pub(in crate::linux) fn directory_path(&self, directory: &Directory) -> Option<String> {
+    pub(crate) fn directory_path(&self, directory: &Directory) -> Option<String> {
         match directory {
             Directory::Own(handle) => Some(visible_path(&self.fs.path(handle.inode())?).to_owned()),
             Directory::Host(path) => Some(path.clone()),

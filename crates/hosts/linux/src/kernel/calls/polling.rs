@@ -7,10 +7,10 @@ use squall_system::options::MILLISECOND;
 use squall_system::{Nanos, Random};
 
 use super::{check_flags, read_time};
-use crate::linux::abi::{Address, Fd, Pointer, Time, Timespec, Timeval, structs};
-use crate::linux::descriptor::{Interest, Interests, Object};
-use crate::linux::kernel::{Attempt, Break, Call, CallResult, Kernel, errno};
-use crate::linux::signal::SignalSet;
+use crate::abi::signal::SignalSet;
+use crate::abi::{Address, Fd, Pointer, Time, Timespec, Timeval, structs};
+use crate::kernel::objects::descriptor::{Interest, Interests, Object};
+use crate::kernel::{Attempt, Break, Call, CallResult, Kernel, errno};
 
 structs! {
     /// `struct epoll_event`.

@@ -4,10 +4,11 @@ use libc::*;
 use squall_system::Nanos;
 
 use super::check_flags;
-use crate::linux::abi::{Address, Pointer, Time, Timeval, Usage};
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
-use crate::linux::process::{ChildEvent, Exit, Family, Process, ProcessId, Thread};
-use crate::linux::signal::SignalInfo;
+use crate::abi::signal::SignalInfo;
+use crate::abi::{Address, Pointer, Time, Timeval, Usage};
+use crate::kernel::objects::process::{ChildEvent, Family, Process, ProcessId, Thread};
+use crate::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
+use crate::program::Exit;
 
 /// The numbers of threads and of processes, including zombies, that a machine can have.
 const MAX_THREADS: usize = 2048;

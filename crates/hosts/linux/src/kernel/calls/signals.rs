@@ -3,11 +3,12 @@
 use libc::*;
 
 use super::{check_flags, read_time};
-use crate::linux::abi::{Fd, Pointer, Timespec};
-use crate::linux::descriptor::Object;
-use crate::linux::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait, errno};
-use crate::linux::process::{Family, INIT, ProcessId, ThreadId};
-use crate::linux::signal::{Action, Disposition, LAST_SIGNAL, SignalInfo, SignalSet, Target};
+use crate::abi::signal::{SignalInfo, SignalSet};
+use crate::abi::{Fd, Pointer, Timespec};
+use crate::kernel::objects::descriptor::Object;
+use crate::kernel::objects::process::{Family, INIT, ProcessId, ThreadId};
+use crate::kernel::objects::signal::{Action, Disposition, LAST_SIGNAL, Target};
+use crate::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait, errno};
 
 /// Checks the number of a signal to send. 0 only tests whether the target exists.
 pub(super) fn check_signal(signal: i32) -> CallResult<()> {

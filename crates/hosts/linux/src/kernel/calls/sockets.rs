@@ -4,13 +4,15 @@ use libc::*;
 use squall_posix::net::Readiness;
 
 use super::{Open, check_flags};
-use crate::linux::abi::{Address, Fd, Pointer, Wire, structs};
-use crate::linux::descriptor::Object;
-use crate::linux::inet::{InetSocket, Protocol};
-use crate::linux::interfaces::RouteSocket;
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, errno};
-use crate::linux::socket::{Credentials, Family, MAX_OPTION_BYTES, Socket, SocketAddress};
-use crate::linux::unix::{UnixName, UnixSocket};
+use crate::abi::{Address, Fd, Pointer, Wire, structs};
+use crate::kernel::objects::descriptor::Object;
+use crate::kernel::objects::inet::{InetSocket, Protocol};
+use crate::kernel::objects::interfaces::RouteSocket;
+use crate::kernel::objects::socket::{
+    Credentials, Family, MAX_OPTION_BYTES, Socket, SocketAddress,
+};
+use crate::kernel::objects::unix::{UnixName, UnixSocket};
+use crate::kernel::{Break, Call, CallResult, Kernel, errno};
 
 const DESCRIPTOR_FLAGS: i32 = SOCK_CLOEXEC | SOCK_NONBLOCK;
 

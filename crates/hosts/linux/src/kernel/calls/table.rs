@@ -4,8 +4,8 @@ use libc::{EINVAL, EOPNOTSUPP, EPERM};
 
 use super::Handler;
 use super::Treatment::{Fails, Missing, Optional, Returns, Untraced};
-use crate::linux::abi::USER;
-use crate::linux::kernel::{Call, CallResult, Kernel};
+use crate::abi::USER;
+use crate::kernel::{Call, CallResult, Kernel};
 
 macro_rules! system_calls {
     ($($number:literal $name:ident => $handler:expr,)*) => {
@@ -24,7 +24,7 @@ macro_rules! system_calls {
         }
 
         /// Returns the numbers of the calls that never stop a thread.
-        pub(in crate::linux) fn untraced_calls() -> impl Iterator<Item = i64> {
+        pub(crate) fn untraced_calls() -> impl Iterator<Item = i64> {
             let calls = [$(($number, $handler.is_traced()),)*];
             calls.into_iter().filter(|(_, is_traced)| !is_traced).map(|(number, _)| number)
         }

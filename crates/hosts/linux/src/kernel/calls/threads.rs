@@ -5,9 +5,9 @@ use squall_system::Nanos;
 use squall_system::options::MICROSECOND;
 
 use super::read_time;
-use crate::linux::abi::{Pointer, Timespec};
-use crate::linux::futex::{Futex, RobustList};
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
+use crate::abi::{Pointer, Timespec};
+use crate::kernel::objects::futex::{Futex, RobustList};
+use crate::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
 
 /// How long `sched_yield` sleeps, so that time passes while a thread waits in a loop of yields.
 const YIELD: Nanos = 50 * MICROSECOND;

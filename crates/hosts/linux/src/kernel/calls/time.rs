@@ -10,12 +10,13 @@ use squall_system::options::SECOND;
 use super::processes::usage_of;
 use super::signals::check_signal;
 use super::{check_flags, read_time};
-use crate::linux::abi::{Fd, Pointer, Time, Timespec, Timeval, Usage, structs};
-use crate::linux::descriptor::Object;
-use crate::linux::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
-use crate::linux::signal::{SignalInfo, Target};
-use crate::linux::special::CLOCK_TICK;
-use crate::linux::timer::{MIN_SLEEP, SignalTimer, Timer, TimerDescriptor, TimerId};
+use crate::abi::signal::SignalInfo;
+use crate::abi::{Fd, Pointer, Time, Timespec, Timeval, Usage, structs};
+use crate::kernel::objects::descriptor::Object;
+use crate::kernel::objects::pseudo_files::CLOCK_TICK;
+use crate::kernel::objects::signal::Target;
+use crate::kernel::objects::timer::{MIN_SLEEP, SignalTimer, Timer, TimerDescriptor, TimerId};
+use crate::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
 
 /// The number of timers that a process can create.
 const MAX_TIMERS: i32 = 1024;

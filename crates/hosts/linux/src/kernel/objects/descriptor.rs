@@ -11,14 +11,14 @@ use libc::*;
 use squall_posix::fs::OpenFile;
 use squall_posix::net::Readiness;
 
-use super::abi::Fd;
-use super::kernel::{Break, Call, CallResult, Kernel};
-use super::outside::OutsideFile;
 use super::pipe::PipeEnd;
 use super::process::{ProcessId, ThreadId};
-use super::signal::SignalSet;
+use super::read_only_files::ReadOnlyFile;
 use super::socket::{Family, Socket};
 use super::timer::TimerDescriptor;
+use crate::abi::Fd;
+use crate::abi::signal::SignalSet;
+use crate::kernel::{Break, Call, CallResult, Kernel};
 
 /// The flags of `open` that are not part of a description.
 const CREATION_FLAGS: i32 = O_CLOEXEC | O_CREAT | O_EXCL | O_NOCTTY | O_TRUNC;
@@ -27,37 +27,37 @@ const CREATION_FLAGS: i32 = O_CLOEXEC | O_CREAT | O_EXCL | O_NOCTTY | O_TRUNC;
 const MAX_EPOLL_DEPTH: u32 = 4;
 
 /// An open file description, which duplicates of a descriptor share.
-pub(super) type Shared = Rc<RefCell<Description>>;
+pub(crate) type Shared = Rc<RefCell<Description>>;
 
-pub(super) struct Description {
+pub(crate) struct Description {
     /// A number that no other description on the machine has.
-    pub(super) id: u64,
-    pub(super) object: Object,
+    pub(crate) id: u64,
+    pub(crate) object: Object,
     /// The access mode and status flags, such as `O_NONBLOCK`.
-    pub(super) flags: i32,
+    pub(crate) flags: i32,
 }
 
 impl Description {
     /// Returns the inode number of an object that has no name.
-    pub(super) fn inode(&self) -> u64 {
+    pub(crate) fn inode(&self) -> u64 {
         match &self.object {
             Object::Pipe(end) => end.identify(self.id),
             _ => self.id,
         }
     }
 
-    pub(super) fn is_readable(&self) -> bool {
+    pub(crate) fn is_readable(&self) -> bool {
         self.flags & O_PATH == 0 && self.flags & O_ACCMODE != O_WRONLY
     }
 
-    pub(super) fn is_writable(&self) -> bool {
+    pub(crate) fn is_writable(&self) -> bool {
         self.flags & O_PATH == 0 && self.flags & O_ACCMODE != O_RDONLY
     }
 }
 
-pub(super) enum Object {
+pub(crate) enum Object {
     File(OpenFile),
-    Outside(OutsideFile),
+    Outside(ReadOnlyFile),
     /// Standard output or standard error.
     Log,
     /// The file to which the Antithesis SDKs write. It is always empty.
@@ -90,62 +90,62 @@ impl Object {
 }
 
 /// An eventfd.
-pub(super) struct Counter {
-    pub(super) count: u64,
-    pub(super) is_semaphore: bool,
-    pub(super) edges: u64,
+pub(crate) struct Counter {
+    pub(crate) count: u64,
+    pub(crate) is_semaphore: bool,
+    pub(crate) edges: u64,
 }
 
 impl Counter {
-    pub(super) const MAX: u64 = u64::MAX - 1;
+    pub(crate) const MAX: u64 = u64::MAX - 1;
 
-    pub(super) fn add(&mut self, amount: u64) {
+    pub(crate) fn add(&mut self, amount: u64) {
         self.count = self.count.saturating_add(amount);
         self.edges += 1;
     }
 }
 
 /// The interests of an epoll instance, by descriptor and the ID of its description.
-pub(super) type Interests = BTreeMap<(Fd, u64), Interest>;
+pub(crate) type Interests = BTreeMap<(Fd, u64), Interest>;
 
 /// A descriptor that an epoll instance watches.
-pub(super) struct Interest {
-    pub(super) target: Weak<RefCell<Description>>,
+pub(crate) struct Interest {
+    pub(crate) target: Weak<RefCell<Description>>,
     /// The requested events and flags, or `None` if a one-shot interest has fired.
-    pub(super) events: Option<u32>,
-    pub(super) data: u64,
+    pub(crate) events: Option<u32>,
+    pub(crate) data: u64,
     /// The target's edge counter when it was last reported.
-    pub(super) reported: Option<u64>,
+    pub(crate) reported: Option<u64>,
 }
 
 #[derive(Clone)]
-pub(super) struct Descriptor {
-    pub(super) description: Shared,
-    pub(super) closes_on_exec: bool,
+pub(crate) struct Descriptor {
+    pub(crate) description: Shared,
+    pub(crate) closes_on_exec: bool,
 }
 
 /// The descriptors of one process.
 #[derive(Clone, Default)]
-pub(super) struct DescriptorTable {
+pub(crate) struct DescriptorTable {
     open: BTreeMap<Fd, Descriptor>,
     /// A number below which all descriptors are in use.
     first_candidate: Fd,
 }
 
 impl DescriptorTable {
-    pub(super) fn get(&self, fd: Fd) -> CallResult<&Descriptor> {
+    pub(crate) fn get(&self, fd: Fd) -> CallResult<&Descriptor> {
         self.open.get(&fd).ok_or(Break::Errno(EBADF))
     }
 
-    pub(super) fn get_mut(&mut self, fd: Fd) -> CallResult<&mut Descriptor> {
+    pub(crate) fn get_mut(&mut self, fd: Fd) -> CallResult<&mut Descriptor> {
         self.open.get_mut(&fd).ok_or(Break::Errno(EBADF))
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Fd, &Descriptor)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Fd, &Descriptor)> {
         self.open.iter().map(|(fd, descriptor)| (*fd, descriptor))
     }
 
-    pub(super) fn insert(&mut self, fd: Fd, description: Shared, closes_on_exec: bool) {
+    pub(crate) fn insert(&mut self, fd: Fd, description: Shared, closes_on_exec: bool) {
         self.open.insert(fd, Descriptor { description, closes_on_exec });
         while self.open.contains_key(&self.first_candidate) {
             self.first_candidate += 1;
@@ -167,14 +167,14 @@ impl DescriptorTable {
 }
 
 impl Kernel {
-    pub(super) fn new_description(&mut self, object: Object, flags: i32) -> Shared {
+    pub(crate) fn new_description(&mut self, object: Object, flags: i32) -> Shared {
         self.descriptions_created += 1;
         let id = self.descriptions_created;
         Rc::new(RefCell::new(Description { id, object, flags: flags & !CREATION_FLAGS }))
     }
 
     /// Returns the description that one of the caller's descriptors refers to.
-    pub(super) fn description(&self, call: Call, fd: Fd) -> CallResult<Shared> {
+    pub(crate) fn description(&self, call: Call, fd: Fd) -> CallResult<Shared> {
         match &self.thread(call).call_state.held {
             Some((held, description)) if *held == fd => Ok(description.clone()),
             _ => Ok(self.process(call).descriptors.get(fd)?.description.clone()),
@@ -182,13 +182,13 @@ impl Kernel {
     }
 
     /// Creates a descriptor for an object. `flags` are those of `open`.
-    pub(super) fn install(&mut self, call: Call, object: Object, flags: i32) -> CallResult {
+    pub(crate) fn install(&mut self, call: Call, object: Object, flags: i32) -> CallResult {
         let description = self.new_description(object, flags);
         self.add_descriptor(call, description, 0, flags & O_CLOEXEC != 0).map(|fd| fd as u64)
     }
 
     /// Creates the lowest unused descriptor from `min` on.
-    pub(super) fn add_descriptor(
+    pub(crate) fn add_descriptor(
         &mut self,
         call: Call,
         description: Shared,
@@ -201,18 +201,18 @@ impl Kernel {
     }
 
     /// Returns the lowest unused descriptor from `min` on, unless that exceeds the caller's limit.
-    pub(super) fn free_descriptor(&self, call: Call, min: Fd) -> CallResult<Fd> {
+    pub(crate) fn free_descriptor(&self, call: Call, min: Fd) -> CallResult<Fd> {
         let fd = self.process(call).descriptors.lowest_free(min);
         if self.is_within_limit(call, fd) { Ok(fd) } else { Err(Break::Errno(EMFILE)) }
     }
 
-    pub(super) fn is_within_limit(&self, call: Call, fd: Fd) -> bool {
+    pub(crate) fn is_within_limit(&self, call: Call, fd: Fd) -> bool {
         let limit = self.process(call).limits[RLIMIT_NOFILE as usize].soft;
         u64::try_from(fd).is_ok_and(|fd| fd < limit)
     }
 
     /// Closes a descriptor. Returns `false` if it was not open.
-    pub(super) fn close_descriptor(&mut self, id: ProcessId, fd: Fd) -> bool {
+    pub(crate) fn close_descriptor(&mut self, id: ProcessId, fd: Fd) -> bool {
         let closed = self.processes.get_mut(&id).and_then(|own| own.descriptors.remove(fd));
         let Some(Descriptor { description, .. }) = closed else { return false };
         self.locks.release_on_close(id, &description.borrow());
@@ -223,7 +223,7 @@ impl Kernel {
     }
 
     /// Estimates the memory that the descriptors of all processes take, apart from the network's.
-    pub(super) fn descriptor_footprint(&self) -> usize {
+    pub(crate) fn descriptor_footprint(&self) -> usize {
         let mut seen = BTreeSet::new();
         let mut bytes = 0;
         for (_, descriptor) in self.processes.values().flat_map(|own| own.descriptors.iter()) {
@@ -237,12 +237,12 @@ impl Kernel {
     }
 
     /// Returns the events that are true of a description, as the thread `observer` sees it.
-    pub(super) fn readiness(&self, description: &Description, observer: ThreadId) -> Readiness {
+    pub(crate) fn readiness(&self, description: &Description, observer: ThreadId) -> Readiness {
         self.nested_readiness(description, observer, 0)
     }
 
     /// Returns the events that an epoll instance must report for an interest, if there are any.
-    pub(super) fn pending_events(
+    pub(crate) fn pending_events(
         &self,
         interest: &Interest,
         observer: ThreadId,

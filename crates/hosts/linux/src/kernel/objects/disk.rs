@@ -6,10 +6,10 @@ use squall_posix::fs::{Change, Errno, FileKind};
 use squall_system::{DiskError, FileEffect};
 
 use super::descriptor::Object;
-use super::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait};
+use crate::kernel::{Attempt, Break, Call, CallResult, Kernel, Wait};
 
 /// The way in which a call continues after its change to the file system has succeeded.
-pub(super) enum Continuation {
+pub(crate) enum Continuation {
     /// Returns the change's result.
     Result,
     /// Returns 0.
@@ -22,7 +22,7 @@ pub(super) enum Continuation {
 
 /// The state of the stores to memory maps, relative to the simulated disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum WriteBack {
+pub enum WriteBack {
     /// The disk has all of them.
     Complete,
     /// A change that writes all of them has just been started.
@@ -32,7 +32,7 @@ pub(super) enum WriteBack {
 }
 
 #[derive(Default)]
-pub(super) struct DiskQueue {
+pub(crate) struct DiskQueue {
     /// The change in flight.
     change: Option<Change>,
     /// The call that waits for the change.
@@ -40,7 +40,7 @@ pub(super) struct DiskQueue {
     /// The effects of the change, until the node submits them.
     submission: Option<Vec<FileEffect>>,
     /// Whether there has been a shared mapping that `mprotect` could make writable.
-    pub(super) has_protected_mappings: bool,
+    pub(crate) has_protected_mappings: bool,
 }
 
 impl From<Errno> for Break {
@@ -50,12 +50,13 @@ impl From<Errno> for Break {
 }
 
 impl Kernel {
-    pub(super) fn is_disk_idle(&self) -> bool {
+    /// Returns whether no change to the file system is in flight.
+    pub fn is_disk_idle(&self) -> bool {
         self.disk.change.is_none()
     }
 
     /// Starts a change to the file system on behalf of a call, or makes the call wait for the disk.
-    pub(super) fn request_change(
+    pub(crate) fn request_change(
         &mut self,
         call: Call,
         change: Change,
@@ -78,7 +79,11 @@ impl Kernel {
     }
 
     /// Starts to pass the stores to shared mappings on to the simulated disk, if there are any.
-    pub(super) fn write_back_mappings(&mut self) -> Result<WriteBack, Errno> {
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if a mapping cannot be read.
+    pub fn write_back_mappings(&mut self) -> Result<WriteBack, Errno> {
         let change = self.fs.write_back()?;
         if change.effects().is_empty() {
             return Ok(WriteBack::Complete);
@@ -89,16 +94,21 @@ impl Kernel {
         Ok(WriteBack::Started)
     }
 
-    /// Returns the effects of a change that has just been started.
-    pub(super) fn take_submission(&mut self) -> Option<Vec<FileEffect>> {
+    /// Returns the effects of a change that has just been started. The owner applies them to the
+    /// simulated disk, and then calls [`finish_change`](Self::finish_change).
+    pub fn take_submission(&mut self) -> Option<Vec<FileEffect>> {
         self.disk.submission.take()
     }
 
     /// Ends the change in flight with the simulated disk's result.
-    pub(super) fn finish_change(&mut self, outcome: Result<(), DiskError>) {
+    ///
+    /// # Panics
+    ///
+    /// Panics if no change is in flight.
+    pub fn finish_change(&mut self, outcome: Result<(), DiskError>) {
         let change = self.disk.change.take().expect("a change is in flight");
         if outcome.is_err() {
-            self.log.disk_error_at = Some(self.now());
+            self.observer.borrow_mut().disk_failed(self.now());
         }
         let result = self.fs.finish(change, outcome, self.wall_time()).map_err(Break::from);
         if let Some((call, next)) = self.disk.waiter.take()

@@ -3,9 +3,9 @@
 use libc::*;
 use squall_system::Nanos;
 
-use super::abi::{Address, Pointer, structs};
-use super::kernel::{Blocked, Break, Call, CallResult, Kernel, Wait, errno};
 use super::process::{ProcessId, Thread, ThreadId};
+use crate::abi::{Address, Pointer, structs};
+use crate::kernel::{Blocked, Break, Call, CallResult, Kernel, Wait, errno};
 
 // The parts of a futex that holds the ID of its owner.
 const HAS_WAITERS: u32 = 1 << 31;
@@ -17,16 +17,16 @@ const MAX_ROBUST_FUTEXES: usize = 2048;
 
 /// The identity of a futex, which is the same in all processes that can reach it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum FutexKey {
+pub(crate) enum FutexKey {
     Private { address_space: ProcessId, address: Address },
     Shared { host_inode: u64, offset: u64 },
 }
 
 /// A futex as one process sees it.
 #[derive(Clone, Copy)]
-pub(super) struct Futex {
-    pub(super) word: Pointer<u32>,
-    pub(super) key: FutexKey,
+pub(crate) struct Futex {
+    pub(crate) word: Pointer<u32>,
+    pub(crate) key: FutexKey,
 }
 
 structs! {
@@ -42,7 +42,7 @@ structs! {
 
 impl Kernel {
     /// Identifies the futex at `word`. `is_private` promises that no other process uses it.
-    pub(super) fn futex(&self, process: ProcessId, word: Pointer<u32>, is_private: bool) -> Futex {
+    pub(crate) fn futex(&self, process: ProcessId, word: Pointer<u32>, is_private: bool) -> Futex {
         let process = &self.processes[&process];
         let address = word.address;
         let may_be_shared = !is_private && process.has_shared_memory;
@@ -64,7 +64,7 @@ impl Kernel {
     }
 
     /// Wakes at most `limit` waiters whose bits overlap `mask`, and returns their number.
-    pub(super) fn wake_futex(&mut self, futex: Futex, mask: u32, limit: u32) -> u64 {
+    pub(crate) fn wake_futex(&mut self, futex: Futex, mask: u32, limit: u32) -> u64 {
         let mut waiters = self.futex_waiters(futex, mask);
         waiters.truncate(limit as usize);
         waiters.iter().for_each(|waiter| self.conclude(waiter.call, Ok(0)));
@@ -72,7 +72,7 @@ impl Kernel {
     }
 
     /// Makes at most `limit` waiters wait for another futex, and returns their number.
-    pub(super) fn move_futex_waiters(&mut self, from: Futex, to: Futex, limit: u32) -> u64 {
+    pub(crate) fn move_futex_waiters(&mut self, from: Futex, to: Futex, limit: u32) -> u64 {
         let mut waiters = self.futex_waiters(from, u32::MAX);
         waiters.truncate(limit as usize);
         for waiter in &waiters {
@@ -85,7 +85,7 @@ impl Kernel {
     }
 
     /// Acquires a priority-inheritance futex, or waits until it is passed to the caller.
-    pub(super) fn lock_futex(
+    pub(crate) fn lock_futex(
         &mut self,
         call: Call,
         futex: Futex,
@@ -107,7 +107,7 @@ impl Kernel {
     }
 
     /// Releases a priority-inheritance futex that the caller holds.
-    pub(super) fn unlock_futex(&mut self, call: Call, futex: Futex) -> CallResult {
+    pub(crate) fn unlock_futex(&mut self, call: Call, futex: Futex) -> CallResult {
         if call.memory.read(futex.word)? & OWNER != call.thread as u32 {
             return errno(EPERM);
         }
@@ -126,7 +126,7 @@ impl Kernel {
 
     /// Marks the robust mutexes of a thread that has exited, and wakes those that wait for them or
     /// for the thread.
-    pub(super) fn release_futexes(&mut self, id: ThreadId, thread: &Thread) {
+    pub(crate) fn release_futexes(&mut self, id: ThreadId, thread: &Thread) {
         let memory = self.processes[&thread.process].host.memory();
         if let Ok(Some(list)) = memory.read_optional(thread.robust_list) {
             // The lowest bit of a link marks a priority-inheritance mutex.

@@ -7,10 +7,10 @@ use std::rc::{Rc, Weak};
 use libc::*;
 use squall_posix::net::{self, End, Network, Readiness};
 
-use super::kernel::{Break, CallResult, Kernel, errno};
 use super::socket::{Message, Options, SocketAddress};
+use crate::kernel::{Break, CallResult, Kernel, errno};
 
-pub(super) const MAX_DATAGRAM_BYTES: u64 = 65507;
+pub(crate) const MAX_DATAGRAM_BYTES: u64 = 65507;
 
 /// The number of ephemeral ports.
 const EPHEMERAL_PORTS: usize = 1 << 14;
@@ -21,7 +21,7 @@ const UNCONNECTED_EDGES: u64 = u32::MAX as u64;
 const UNBOUND: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Protocol {
+pub(crate) enum Protocol {
     Tcp,
     Udp,
 }
@@ -57,7 +57,7 @@ enum Dropped {
 
 /// The local addresses of a machine's sockets.
 #[derive(Default)]
-pub(super) struct Bindings {
+pub(crate) struct Bindings {
     all: Vec<Weak<Binding>>,
     /// The work that sockets have left behind, because they can't reach the network when they are
     /// dropped.
@@ -88,7 +88,7 @@ impl Bindings {
 
 impl Kernel {
     /// Closes the connections and queues of the sockets that have been dropped.
-    pub(super) fn close_dropped_sockets(&mut self) {
+    pub(crate) fn close_dropped_sockets(&mut self) {
         for dropped in self.bindings.dropped.take() {
             match dropped {
                 Dropped::Queue(protocol, address)
@@ -116,8 +116,8 @@ enum State {
     Associated(SocketAddrV4),
 }
 
-pub(super) struct InetSocket {
-    pub(super) protocol: Protocol,
+pub(crate) struct InetSocket {
+    pub(crate) protocol: Protocol,
     state: State,
     binding: Option<Rc<Binding>>,
     /// Whether the program has been told of the connection's error.
@@ -132,7 +132,7 @@ pub(super) struct InetSocket {
 }
 
 impl InetSocket {
-    pub(super) fn new(protocol: Protocol, bindings: &Bindings) -> Self {
+    pub(crate) fn new(protocol: Protocol, bindings: &Bindings) -> Self {
         InetSocket {
             protocol,
             state: State::Unconnected,
@@ -156,11 +156,11 @@ impl InetSocket {
         self.binding.as_ref().map(|binding| binding.address)
     }
 
-    pub(super) fn is_listening(&self) -> bool {
+    pub(crate) fn is_listening(&self) -> bool {
         matches!(self.state, State::Listening(_))
     }
 
-    pub(super) fn bind(
+    pub(crate) fn bind(
         &mut self,
         kernel: &mut Kernel,
         address: SocketAddrV4,
@@ -203,7 +203,7 @@ impl InetSocket {
         self.binding.clone().ok_or(Break::Errno(EINVAL))
     }
 
-    pub(super) fn listen(&mut self, kernel: &mut Kernel) -> CallResult<()> {
+    pub(crate) fn listen(&mut self, kernel: &mut Kernel) -> CallResult<()> {
         match self.state {
             _ if self.protocol == Protocol::Udp => errno(EOPNOTSUPP),
             State::Unconnected => {
@@ -218,7 +218,7 @@ impl InetSocket {
     }
 
     /// Returns the next connection. Fails with `EAGAIN` if there is none.
-    pub(super) fn accept(&self, kernel: &mut Kernel) -> CallResult<InetSocket> {
+    pub(crate) fn accept(&self, kernel: &mut Kernel) -> CallResult<InetSocket> {
         let State::Listening(local) = self.state else {
             return errno(if self.protocol == Protocol::Udp { EOPNOTSUPP } else { EINVAL });
         };
@@ -228,7 +228,7 @@ impl InetSocket {
     }
 
     /// Starts to connect, which fails with `EINPROGRESS`, or returns the outcome of an earlier call.
-    pub(super) fn connect(&mut self, kernel: &mut Kernel, to: SocketAddrV4) -> CallResult<()> {
+    pub(crate) fn connect(&mut self, kernel: &mut Kernel, to: SocketAddrV4) -> CallResult<()> {
         match self.state {
             _ if self.protocol == Protocol::Udp => {
                 kernel.net.owner(*to.ip()).ok_or(Break::Errno(ENETUNREACH))?;
@@ -260,7 +260,7 @@ impl InetSocket {
     }
 
     /// Dissolves the socket's association or connection, or makes it stop listening.
-    pub(super) fn disconnect(&mut self, aborts: bool) {
+    pub(crate) fn disconnect(&mut self, aborts: bool) {
         let dropped = match std::mem::replace(&mut self.state, State::Unconnected) {
             State::Connecting(end) | State::Connected(end) => Dropped::Connection { end, aborts },
             State::Listening(address) => {
@@ -272,14 +272,14 @@ impl InetSocket {
         self.dropped.borrow_mut().push(dropped);
     }
 
-    pub(super) fn close(&mut self, aborts: bool) {
+    pub(crate) fn close(&mut self, aborts: bool) {
         self.disconnect(aborts);
         if let Some(binding) = self.binding.take().filter(|binding| binding.uses_queue.get()) {
             self.dropped.borrow_mut().push(Dropped::Queue(binding.protocol, binding.address));
         }
     }
 
-    pub(super) fn shut_down(&mut self, net: &mut Network, how: i32) -> CallResult<()> {
+    pub(crate) fn shut_down(&mut self, net: &mut Network, how: i32) -> CallResult<()> {
         // As on Linux, this takes effect even if the call fails because there is no peer.
         if self.protocol == Protocol::Udp {
             self.is_read_closed |= how != SHUT_WR;
@@ -301,7 +301,7 @@ impl InetSocket {
         Ok(())
     }
 
-    pub(super) fn local_address(&self, net: &Network) -> SocketAddrV4 {
+    pub(crate) fn local_address(&self, net: &Network) -> SocketAddrV4 {
         let bound = self.bound_address().unwrap_or(UNBOUND);
         match self.state {
             State::Connecting(end) | State::Connected(end) => net.connection(end).local,
@@ -313,21 +313,21 @@ impl InetSocket {
     }
 
     /// Returns the address of the peer, even if the connection has failed.
-    pub(super) fn remote_address(&self, net: &Network) -> Option<SocketAddrV4> {
+    pub(crate) fn remote_address(&self, net: &Network) -> Option<SocketAddrV4> {
         match self.state {
             State::Associated(peer) => Some(peer),
             _ => self.end().map(|end| net.connection(end).remote),
         }
     }
 
-    pub(super) fn is_connected(&self, net: &Network) -> bool {
+    pub(crate) fn is_connected(&self, net: &Network) -> bool {
         let connection = self.end().map(|end| net.connection(end));
         matches!(self.state, State::Associated(_))
             || connection.is_some_and(|own| own.is_established() && own.error.is_none())
     }
 
     /// Returns the pending error. Each error is returned only once.
-    pub(super) fn take_error(&mut self, net: &Network) -> Option<i32> {
+    pub(crate) fn take_error(&mut self, net: &Network) -> Option<i32> {
         if std::mem::take(&mut self.was_refused) {
             return Some(ECONNREFUSED);
         }
@@ -337,7 +337,7 @@ impl InetSocket {
         Some(if connection.is_at_end { EPIPE } else { error.errno() })
     }
 
-    pub(super) fn readiness(&self, net: &Network) -> Readiness {
+    pub(crate) fn readiness(&self, net: &Network) -> Readiness {
         match (self.state, self.protocol) {
             (State::Connecting(end) | State::Connected(end), _) => {
                 let mut readiness = net.connection(end).readiness();
@@ -368,7 +368,7 @@ impl InetSocket {
     }
 
     /// Returns how many of `len` bytes may be written to the stream now.
-    pub(super) fn room_for(&mut self, net: &Network, len: u64) -> CallResult {
+    pub(crate) fn room_for(&mut self, net: &Network, len: u64) -> CallResult {
         if let Some(error) = self.take_error(net) {
             return errno(error);
         }
@@ -377,15 +377,15 @@ impl InetSocket {
     }
 
     /// Returns how much of a read or a nonblocking write of `len` bytes takes place now.
-    pub(super) fn shorten(&self, net: &mut Network, len: u64) -> u64 {
+    pub(crate) fn shorten(&self, net: &mut Network, len: u64) -> u64 {
         self.end().map_or(len, |end| net.shorten(end, len as usize) as u64)
     }
 
-    pub(super) fn write(&self, net: &mut Network, bytes: &[u8]) -> CallResult<()> {
+    pub(crate) fn write(&self, net: &mut Network, bytes: &[u8]) -> CallResult<()> {
         net.write(self.end().ok_or(Break::Errno(EPIPE))?, bytes).map_err(network_error)
     }
 
-    pub(super) fn send_datagram(
+    pub(crate) fn send_datagram(
         &mut self,
         kernel: &mut Kernel,
         to: Option<SocketAddrV4>,
@@ -408,7 +408,7 @@ impl InetSocket {
         Ok(())
     }
 
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &mut self,
         net: &mut Network,
         len: usize,
@@ -459,14 +459,14 @@ impl InetSocket {
     }
 
     /// Returns whether a connection has fewer than `len` unread bytes, but may receive more.
-    pub(super) fn awaits_bytes(&self, net: &Network, len: u64) -> bool {
+    pub(crate) fn awaits_bytes(&self, net: &Network, len: u64) -> bool {
         self.end().map(|end| net.connection(end)).is_some_and(|connection| {
             let is_open = !connection.is_at_end && connection.error.is_none();
             is_open && (connection.readable.len() as u64) < len
         })
     }
 
-    pub(super) fn unread_bytes(&self, net: &Network) -> usize {
+    pub(crate) fn unread_bytes(&self, net: &Network) -> usize {
         match self.protocol {
             Protocol::Tcp => self.end().map_or(0, |end| net.connection(end).readable.len()),
             Protocol::Udp => self.next_datagram(net).map_or(0, <[u8]>::len),

@@ -6,12 +6,12 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use libc::*;
 use squall_posix::net::Readiness;
 
-use super::abi::{Address, Pointer, Wire, structs};
-use super::kernel::{Break, Call, CallResult, errno};
 use super::socket::SocketAddress;
+use crate::abi::{Address, Pointer, Wire, structs};
+use crate::kernel::{Break, Call, CallResult, errno};
 
 const NAME: [u8; IFNAMSIZ] = *b"lo\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
-pub(super) const INDEX: i32 = 1;
+pub(crate) const INDEX: i32 = 1;
 const FLAGS: i32 = IFF_UP | IFF_LOOPBACK | IFF_RUNNING;
 const MTU: i32 = 65536;
 const PREFIX_BITS: u8 = 8;
@@ -70,17 +70,17 @@ structs! {
 
 /// A netlink socket, which lists the interface and its address. All other lists are empty.
 #[derive(Default)]
-pub(super) struct RouteSocket {
-    pub(super) responses: VecDeque<Vec<u8>>,
+pub(crate) struct RouteSocket {
+    pub(crate) responses: VecDeque<Vec<u8>>,
     requests: u64,
 }
 
 impl RouteSocket {
-    pub(super) fn readiness(&self) -> Readiness {
+    pub(crate) fn readiness(&self) -> Readiness {
         Readiness::new(!self.responses.is_empty(), true, self.requests)
     }
 
-    pub(super) fn request(&mut self, bytes: &[u8]) -> CallResult<()> {
+    pub(crate) fn request(&mut self, bytes: &[u8]) -> CallResult<()> {
         let request = NetlinkHeader::decode(bytes).ok_or(Break::Errno(EINVAL))?;
         if self.responses.len() >= MAX_RESPONSES {
             return errno(ENOBUFS);
@@ -134,7 +134,7 @@ fn describe_address() -> Vec<u8> {
 }
 
 /// Handles an `ioctl` on a socket that asks about interfaces. Fails with `ENOTTY` for any other.
-pub(super) fn query_interface(call: Call, request: u64, argument: Address) -> CallResult {
+pub(crate) fn query_interface(call: Call, request: u64, argument: Address) -> CallResult {
     let address = |ip| SocketAddress::Inet(SocketAddrV4::new(ip, 0)).encode();
     let entry = |value: &[u8]| InterfaceRequest {
         name: NAME,

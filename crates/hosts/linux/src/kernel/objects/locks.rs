@@ -11,14 +11,14 @@ use super::descriptor::{Description, Object};
 use super::process::ProcessId;
 
 /// The end of a range that covers the rest of a file, however long it becomes.
-pub(super) const END_OF_FILE: u64 = i64::MAX as u64 + 1;
+pub(crate) const END_OF_FILE: u64 = i64::MAX as u64 + 1;
 
 /// The number of locks that one file can have.
 const MAX_LOCKS: usize = 4096;
 
 /// The identity of a file that can be locked.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum LockedFile {
+pub(crate) enum LockedFile {
     Own(InodeId),
     /// A file outside the node's file system. Its locks don't reach the host.
     Outside(String),
@@ -27,7 +27,7 @@ pub(super) enum LockedFile {
 }
 
 impl LockedFile {
-    pub(super) fn of(description: &Description) -> Self {
+    pub(crate) fn of(description: &Description) -> Self {
         match &description.object {
             Object::File(file) => LockedFile::Own(file.inode()),
             Object::Outside(file) => LockedFile::Outside(file.path.clone()),
@@ -37,7 +37,7 @@ impl LockedFile {
 }
 
 #[derive(Clone)]
-pub(super) enum Owner {
+pub(crate) enum Owner {
     /// The owner of a traditional record lock.
     Process(ProcessId),
     /// The owner of an open file description lock.
@@ -70,19 +70,19 @@ impl Owner {
 }
 
 #[derive(Clone)]
-pub(super) struct Lock {
-    pub(super) owner: Owner,
-    pub(super) range: Range<u64>,
-    pub(super) is_exclusive: bool,
+pub(crate) struct Lock {
+    pub(crate) owner: Owner,
+    pub(crate) range: Range<u64>,
+    pub(crate) is_exclusive: bool,
 }
 
 /// All locks of a machine.
 #[derive(Default)]
-pub(super) struct Locks(BTreeMap<LockedFile, Vec<Lock>>);
+pub(crate) struct Locks(BTreeMap<LockedFile, Vec<Lock>>);
 
 impl Locks {
     /// Returns a lock that prevents `wanted` from being granted.
-    pub(super) fn conflict(&self, file: &LockedFile, wanted: &Lock) -> Option<&Lock> {
+    pub(crate) fn conflict(&self, file: &LockedFile, wanted: &Lock) -> Option<&Lock> {
         self.0.get(file)?.iter().find(|held| {
             held.owner.competes_with(&wanted.owner)
                 && (held.is_exclusive || wanted.is_exclusive)
@@ -91,13 +91,13 @@ impl Locks {
         })
     }
 
-    pub(super) fn is_full(&self, file: &LockedFile) -> bool {
+    pub(crate) fn is_full(&self, file: &LockedFile) -> bool {
         self.0.get(file).is_some_and(|locks| locks.len() >= MAX_LOCKS)
     }
 
     /// Grants a lock, in place of its owner's other locks on the range. Adjacent locks of the same
     /// kind become one.
-    pub(super) fn grant(&mut self, file: LockedFile, mut lock: Lock) {
+    pub(crate) fn grant(&mut self, file: LockedFile, mut lock: Lock) {
         self.release(&file, &lock.owner, lock.range.clone());
         let locks = self.0.entry(file).or_default();
         locks.retain(|other| {
@@ -116,7 +116,7 @@ impl Locks {
     }
 
     /// Removes a range from an owner's locks, which may split one of them.
-    pub(super) fn release(&mut self, file: &LockedFile, owner: &Owner, range: Range<u64>) {
+    pub(crate) fn release(&mut self, file: &LockedFile, owner: &Owner, range: Range<u64>) {
         let mut kept = Vec::new();
         for lock in self.0.remove(file).unwrap_or_default() {
             if lock.owner.is(owner) {
@@ -134,19 +134,19 @@ impl Locks {
     }
 
     /// Releases a process's record locks on a file, because it closes any descriptor for that file.
-    pub(super) fn release_on_close(&mut self, process: ProcessId, description: &Description) {
+    pub(crate) fn release_on_close(&mut self, process: ProcessId, description: &Description) {
         self.release(&LockedFile::of(description), &Owner::Process(process), 0..END_OF_FILE);
     }
 
     /// Releases the record locks of a process that has exited.
-    pub(super) fn release_all(&mut self, process: ProcessId) {
+    pub(crate) fn release_all(&mut self, process: ProcessId) {
         self.0.retain(|_, locks| {
             locks.retain(|lock| lock.owner.exists() && !lock.owner.is(&Owner::Process(process)));
             !locks.is_empty()
         });
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
 }

@@ -9,7 +9,7 @@ use squall_posix::fs::InodeId;
 use squall_posix::net::Readiness;
 
 use super::descriptor::Object;
-use super::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
+use crate::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
 
 const DEFAULT_CAPACITY: usize = 64 << 10;
 const MAX_CAPACITY: usize = 1 << 20;
@@ -57,8 +57,35 @@ impl Pipe {
     }
 }
 
+/// The owner's ends of a main process's standard input and output.
+///
+/// The process only notices a read or a write after [`Kernel::notify`].
+pub struct Pipes {
+    pub(super) input: PipeEnd,
+    pub(super) output: PipeEnd,
+}
+
+impl Pipes {
+    /// Returns whether the standard input is open and not full.
+    #[must_use]
+    pub fn can_write(&self) -> bool {
+        self.input.room_for(1).is_ok()
+    }
+
+    /// Appends all `bytes` to the standard input, even if they exceed the pipe's capacity.
+    pub fn write(&self, bytes: &[u8]) {
+        self.input.write(bytes);
+    }
+
+    /// Removes and returns the bytes that the process has written to its standard output.
+    #[must_use]
+    pub fn read(&self) -> Vec<u8> {
+        self.output.read(u64::MAX).unwrap_or_default()
+    }
+}
+
 /// An open pipe. Only a FIFO can be open for both reading and writing.
-pub(super) struct PipeEnd {
+pub(crate) struct PipeEnd {
     pipe: Rc<RefCell<Pipe>>,
     reads: bool,
     writes: bool,
@@ -68,7 +95,7 @@ pub(super) struct PipeEnd {
 
 impl PipeEnd {
     /// Creates a pipe, and returns its reading and its writing end.
-    pub(super) fn pair() -> (PipeEnd, PipeEnd) {
+    pub(crate) fn pair() -> (PipeEnd, PipeEnd) {
         let pipe = Pipe::new();
         (PipeEnd::open(&pipe, O_RDONLY), PipeEnd::open(&pipe, O_WRONLY))
     }
@@ -84,7 +111,7 @@ impl PipeEnd {
     }
 
     /// Opens the same pipe again, with the flags of `open`.
-    pub(super) fn reopen(&self, flags: i32) -> PipeEnd {
+    pub(crate) fn reopen(&self, flags: i32) -> PipeEnd {
         PipeEnd::open(&self.pipe, flags)
     }
 
@@ -96,20 +123,20 @@ impl PipeEnd {
     }
 
     /// Returns the number that all ends of the pipe share. The first call sets it to `candidate`.
-    pub(super) fn identify(&self, candidate: u64) -> u64 {
+    pub(crate) fn identify(&self, candidate: u64) -> u64 {
         *self.pipe.borrow().id.get_or_init(|| candidate)
     }
 
-    pub(super) fn unread_bytes(&self) -> usize {
+    pub(crate) fn unread_bytes(&self) -> usize {
         self.pipe.borrow().bytes.len()
     }
 
-    pub(super) fn capacity(&self) -> usize {
+    pub(crate) fn capacity(&self) -> usize {
         self.pipe.borrow().capacity
     }
 
     /// Sets the capacity to at least `len` bytes, and returns it.
-    pub(super) fn resize(&self, len: usize) -> CallResult<usize> {
+    pub(crate) fn resize(&self, len: usize) -> CallResult<usize> {
         if len > MAX_CAPACITY {
             return errno(EPERM);
         }
@@ -121,7 +148,7 @@ impl PipeEnd {
         Ok(capacity)
     }
 
-    pub(super) fn readiness(&self) -> Readiness {
+    pub(crate) fn readiness(&self) -> Readiness {
         let pipe = self.pipe.borrow();
         let is_readable = self.reads && !pipe.bytes.is_empty();
         let is_writable = self.writes && pipe.room() >= PIPE_BUF;
@@ -134,7 +161,7 @@ impl PipeEnd {
 
     /// Returns at most `len` bytes, and none at the end of the stream. Fails with `EAGAIN` if there
     /// are none yet.
-    pub(super) fn peek(&self, len: u64) -> CallResult<Vec<u8>> {
+    pub(crate) fn peek(&self, len: u64) -> CallResult<Vec<u8>> {
         let pipe = self.pipe.borrow();
         if len > 0 && pipe.bytes.is_empty() && pipe.writers.is_open() {
             return errno(EAGAIN);
@@ -145,7 +172,7 @@ impl PipeEnd {
     }
 
     /// Like [`peek`](Self::peek), but removes the bytes.
-    pub(super) fn read(&self, len: u64) -> CallResult<Vec<u8>> {
+    pub(crate) fn read(&self, len: u64) -> CallResult<Vec<u8>> {
         let bytes = self.peek(len)?;
         let mut pipe = self.pipe.borrow_mut();
         pipe.write_edges += u64::from(pipe.room() < PIPE_BUF);
@@ -154,13 +181,13 @@ impl PipeEnd {
     }
 
     /// Returns the number of bytes for which a write would not wait.
-    pub(super) fn room(&self) -> u64 {
+    pub(crate) fn room(&self) -> u64 {
         let pipe = self.pipe.borrow();
         (if pipe.readers.is_open() { pipe.room() } else { pipe.capacity }) as u64
     }
 
     /// Returns how many of `len` bytes may be written now. A short write is never split.
-    pub(super) fn room_for(&self, len: u64) -> CallResult {
+    pub(crate) fn room_for(&self, len: u64) -> CallResult {
         let pipe = self.pipe.borrow();
         let room = pipe.room() as u64;
         if len > 0 && !pipe.readers.is_open() {
@@ -172,7 +199,7 @@ impl PipeEnd {
         }
     }
 
-    pub(super) fn write(&self, bytes: &[u8]) {
+    pub(crate) fn write(&self, bytes: &[u8]) {
         let mut pipe = self.pipe.borrow_mut();
         pipe.bytes.extend(bytes);
         pipe.read_edges += 1;
@@ -189,7 +216,7 @@ impl Drop for PipeEnd {
 
 /// The pipes of the FIFOs that are open.
 #[derive(Default)]
-pub(super) struct Fifos(BTreeMap<InodeId, Weak<RefCell<Pipe>>>);
+pub(crate) struct Fifos(BTreeMap<InodeId, Weak<RefCell<Pipe>>>);
 
 impl Fifos {
     fn pipe(&mut self, inode: InodeId) -> Rc<RefCell<Pipe>> {
@@ -202,7 +229,7 @@ impl Fifos {
 
 impl Kernel {
     /// Opens a FIFO, once its other side is open too.
-    pub(super) fn open_fifo(&mut self, call: Call, inode: InodeId, flags: i32) -> CallResult {
+    pub(crate) fn open_fifo(&mut self, call: Call, inode: InodeId, flags: i32) -> CallResult {
         /// The number under which the call holds a description that has no descriptor yet.
         const NO_DESCRIPTOR: i32 = -1;
 

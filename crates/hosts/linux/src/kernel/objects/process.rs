@@ -1,35 +1,37 @@
 //! Processes and threads, from their start until their parent has learned of their exit.
 
 use std::collections::BTreeMap;
-use std::{fmt, io};
 
 use libc::{CLD_EXITED, CLD_KILLED, SIGCHLD, SIGTERM};
 use squall_posix::fs::Directory;
 use squall_system::Nanos;
 
-use super::abi::{Address, Fd, Limit, Pointer};
-use super::calls::AioContext;
-use super::core_file::StoppedProcess;
 use super::descriptor::{DescriptorTable, Object};
-use super::fs::data_directory;
 use super::futex::RobustList;
-use super::kernel::{Blocked, CallState, Kernel, Wait};
-use super::signal::{Actions, SignalInfo, SignalQueue, Target};
+use super::pipe::{PipeEnd, Pipes};
+use super::signal::{Actions, SignalQueue, Target};
 use super::timer::{SignalTimer, TimerId};
-use super::tracee::{HostProcess, Tracee};
-use crate::server::Launch;
+use crate::abi::signal::SignalInfo;
+use crate::abi::{Address, Fd, Limit, Pointer};
+use crate::kernel::calls::{AioContext, untraced_calls};
+use crate::kernel::{Blocked, CallState, Kernel, Wait};
+use crate::observer::PathUse;
+use crate::program::{Exit, Program};
+use crate::ptrace::core_file::StoppedProcess;
+use crate::ptrace::tracee::{HostProcess, Tracee};
+use crate::volumes::data_directory;
 
 /// The maximum number of failed processes whose memory is kept for core files.
 const MAX_FAILED_PROCESSES: usize = 8;
 
 /// A thread's ID, as the program sees it.
-pub(super) type ThreadId = i32;
+pub(crate) type ThreadId = i32;
 
 /// A process's ID, which is also the ID of its main thread.
-pub(super) type ProcessId = ThreadId;
+pub(crate) type ProcessId = ThreadId;
 
 /// The parent of the processes that Squall starts, and of orphans. It doesn't really exist.
-pub(super) const INIT: ProcessId = 1;
+pub(crate) const INIT: ProcessId = 1;
 
 /// The ID of the first process.
 const FIRST_ID: ProcessId = 100;
@@ -40,91 +42,66 @@ const RESOURCES: usize = 16;
 /// The length to which the name of a thread is truncated.
 const MAX_NAME_BYTES: usize = 15;
 
-/// The reason why a process or a machine has ended.
-#[derive(Clone, Debug)]
-pub(super) enum Exit {
-    Status(i32),
-    Signal(i32),
-    /// Squall cannot continue to run the program. The text gives the problem and the remedy.
-    Unsupported(String),
-}
-
-impl fmt::Display for Exit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Exit::Status(status) => write!(f, "the process exited with status {status}"),
-            Exit::Signal(signal) => write!(f, "the process was killed by signal {signal}"),
-            Exit::Unsupported(problem) => f.write_str(problem),
-        }
-    }
-}
-
-impl From<io::Error> for Exit {
-    fn from(error: io::Error) -> Self {
-        Exit::Unsupported(format!("Squall lost control of the server's process: {error}"))
-    }
-}
-
 /// A change in the state of a process, as its parent learns of it.
 #[derive(Clone, Copy)]
-pub(super) struct ChildEvent {
+pub(crate) struct ChildEvent {
     /// One of the `CLD_*` codes.
-    pub(super) code: i32,
+    pub(crate) code: i32,
     /// The exit status or the signal.
-    pub(super) status: i32,
+    pub(crate) status: i32,
 }
 
 /// The place of a process among the others.
 #[derive(Clone, Copy)]
-pub(super) struct Family {
-    pub(super) parent: ProcessId,
-    pub(super) group: ProcessId,
-    pub(super) session: ProcessId,
+pub(crate) struct Family {
+    pub(crate) parent: ProcessId,
+    pub(crate) group: ProcessId,
+    pub(crate) session: ProcessId,
 }
 
-pub(super) struct Process {
-    pub(super) host: HostProcess,
+pub(crate) struct Process {
+    pub(crate) host: HostProcess,
     /// The main thread, if it has exited before the others.
-    pub(super) exited_main: Option<Tracee>,
+    pub(crate) exited_main: Option<Tracee>,
     /// The path of the program.
-    pub(super) program: String,
-    pub(super) family: Family,
+    pub(crate) program: String,
+    pub(crate) family: Family,
     /// The signal that the process receives when its parent exits, or 0.
-    pub(super) orphan_signal: i32,
+    pub(crate) orphan_signal: i32,
     /// Whether the process adopts its orphaned descendants.
-    pub(super) is_reaper: bool,
+    pub(crate) is_reaper: bool,
     /// A stop or a continuation that the parent has not waited for yet.
-    pub(super) event: Option<ChildEvent>,
+    pub(crate) event: Option<ChildEvent>,
 
     /// The process whose memory this one uses. It differs from its own ID after a `vfork`.
-    pub(super) address_space: ProcessId,
+    pub(crate) address_space: ProcessId,
     /// Whether the process may have a mapping that it shares with another.
-    pub(super) has_shared_memory: bool,
+    pub(crate) has_shared_memory: bool,
 
-    pub(super) descriptors: DescriptorTable,
-    pub(super) working_directory: Directory,
-    pub(super) umask: u32,
-    pub(super) limits: [Limit; RESOURCES],
-    pub(super) niceness: i32,
+    pub(crate) descriptors: DescriptorTable,
+    pub(crate) working_directory: Directory,
+    pub(crate) umask: u32,
+    pub(crate) limits: [Limit; RESOURCES],
+    pub(crate) niceness: i32,
     /// The `SCHED_*` policy. Like the niceness, it doesn't influence the scheduler.
-    pub(super) policy: i32,
+    pub(crate) policy: i32,
     /// The value of `PR_SET_DUMPABLE`. No process ever dumps core.
-    pub(super) is_dumpable: bool,
+    pub(crate) is_dumpable: bool,
     /// Whether the process has called `execve` since it was forked.
-    pub(super) has_new_program: bool,
+    pub(crate) has_new_program: bool,
 
-    pub(super) actions: Actions,
+    pub(crate) actions: Actions,
     /// Whether the host may have removed the handler for `SIGSEGV`. It does that if a thread reads
     /// the time stamp counter, which faults, while it blocks that signal.
-    pub(super) may_lack_fault_handler: bool,
+    pub(crate) may_lack_fault_handler: bool,
     /// The signals for the process that every thread has blocked so far.
-    pub(super) signals: SignalQueue,
-    pub(super) timers: BTreeMap<TimerId, SignalTimer>,
-    pub(super) aio_contexts: BTreeMap<Address, AioContext>,
+    pub(crate) signals: SignalQueue,
+    pub(crate) timers: BTreeMap<TimerId, SignalTimer>,
+    pub(crate) aio_contexts: BTreeMap<Address, AioContext>,
 
-    pub(super) cpu_time: Nanos,
+    pub(crate) cpu_time: Nanos,
     /// The CPU time of the children that the process has waited for.
-    pub(super) children_cpu_time: Nanos,
+    pub(crate) children_cpu_time: Nanos,
 }
 
 impl Process {
@@ -169,7 +146,7 @@ impl Process {
     }
 
     /// Returns a child of this process, whose own ID is `parent`.
-    pub(super) fn fork(&self, parent: ProcessId, child: ProcessId, host: HostProcess) -> Process {
+    pub(crate) fn fork(&self, parent: ProcessId, child: ProcessId, host: HostProcess) -> Process {
         Process {
             family: Family { parent, ..self.family },
             has_shared_memory: self.has_shared_memory,
@@ -196,23 +173,23 @@ fn default_limit(resource: usize) -> Limit {
     Limit { soft: limit, hard: limit }
 }
 
-pub(super) struct Thread {
-    pub(super) tracee: Tracee,
-    pub(super) process: ProcessId,
-    pub(super) name: String,
-    pub(super) blocked: Option<Blocked>,
-    pub(super) call_state: CallState,
+pub(crate) struct Thread {
+    pub(crate) tracee: Tracee,
+    pub(crate) process: ProcessId,
+    pub(crate) name: String,
+    pub(crate) blocked: Option<Blocked>,
+    pub(crate) call_state: CallState,
     /// Whether a signal has stopped the thread's process.
-    pub(super) is_stopped: bool,
-    pub(super) signals: SignalQueue,
+    pub(crate) is_stopped: bool,
+    pub(crate) signals: SignalQueue,
     /// The futex to clear and wake when the thread exits.
-    pub(super) exit_futex: Pointer<u32>,
-    pub(super) robust_list: Pointer<RobustList>,
-    pub(super) cpu_time: Nanos,
+    pub(crate) exit_futex: Pointer<u32>,
+    pub(crate) robust_list: Pointer<RobustList>,
+    pub(crate) cpu_time: Nanos,
 }
 
 impl Thread {
-    pub(super) fn new(tracee: Tracee, process: ProcessId, name: &str) -> Self {
+    pub(crate) fn new(tracee: Tracee, process: ProcessId, name: &str) -> Self {
         Thread {
             tracee,
             process,
@@ -227,11 +204,11 @@ impl Thread {
         }
     }
 
-    pub(super) fn rename(&mut self, name: &[u8]) {
+    pub(crate) fn rename(&mut self, name: &[u8]) {
         self.name = thread_name(name);
     }
 
-    pub(super) fn is_runnable(&self) -> bool {
+    pub(crate) fn is_runnable(&self) -> bool {
         self.blocked.is_none() && !self.is_stopped
     }
 }
@@ -241,87 +218,107 @@ fn thread_name(name: &[u8]) -> String {
 }
 
 /// A process that has exited, and that its parent has not waited for yet.
-pub(super) struct Zombie {
-    pub(super) family: Family,
-    pub(super) event: ChildEvent,
-    pub(super) cpu_time: Nanos,
+pub(crate) struct Zombie {
+    pub(crate) family: Family,
+    pub(crate) event: ChildEvent,
+    pub(crate) cpu_time: Nanos,
 }
 
 impl Kernel {
     /// Starts a program as the main process, in place of all earlier processes.
-    pub(super) fn start(&mut self, launch: &Launch) -> Result<(), Exit> {
-        self.start_among_others(launch, 0)
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the program cannot be started or traced.
+    pub fn start(&mut self, program: &Program) -> Result<(), Exit> {
+        self.start_among_others(program, 0)
     }
 
     /// Like [`start`](Self::start), on a machine whose files `earlier` programs have used. Their
     /// process IDs differ, because scripts use those in the names of files.
-    pub(super) fn start_among_others(&mut self, launch: &Launch, earlier: u64) -> Result<(), Exit> {
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the program cannot be started or traced.
+    pub fn start_among_others(&mut self, program: &Program, earlier: u64) -> Result<(), Exit> {
         const IDS_PER_PROGRAM: ProcessId = 1000;
         const MAX_PROGRAMS: u64 = 1000;
         self.kill_all_processes();
         self.last_id = FIRST_ID - 1 + (earlier % MAX_PROGRAMS) as ProcessId * IDS_PER_PROGRAM;
         self.exit = None;
-        self.main = self.spawn(launch)?;
+        self.main = self.spawn(program)?;
         Ok(())
     }
 
-    /// Starts a program in a new session. It has no input, and its output goes to the log.
-    fn spawn(&mut self, launch: &Launch) -> Result<ProcessId, Exit> {
-        let (host, tracee) = HostProcess::start(launch, &self.clock, &mut self.random)?;
+    /// Starts a program in a new session. It has no input, and its output goes to the observer.
+    fn spawn(&mut self, program: &Program) -> Result<ProcessId, Exit> {
+        let (host, tracee) =
+            HostProcess::start(program, untraced_calls(), &self.clock, &mut self.random)?;
         let id = self.next_id();
-        let program = host.program()?;
-        self.site.survey(|usage| _ = usage.executed.insert(program.clone()));
+        let path = host.program()?;
+        self.observer.borrow_mut().path_used(&path, PathUse::Executed);
         let directory = Directory::Own(self.fs.hold(data_directory(&self.fs)));
-        let mut process = Process::new(id, host, program, directory);
+        let mut process = Process::new(id, host, path, directory);
         let input = self.new_description(Object::Null, libc::O_RDONLY);
         let output = self.new_description(Object::Log, libc::O_WRONLY);
         process.descriptors.insert(libc::STDIN_FILENO, input, false);
         process.descriptors.insert(libc::STDOUT_FILENO, output.clone(), false);
         process.descriptors.insert(libc::STDERR_FILENO, output, false);
-        let name = launch.program.file_name().unwrap_or_default().to_string_lossy();
+        let name = program.path.file_name().unwrap_or_default().to_string_lossy();
         self.processes.insert(id, process);
         self.threads.insert(id, Thread::new(tracee, id, &name));
         Ok(id)
     }
 
+    /// Replaces the standard input and output of the main process with pipes, and returns their other
+    /// ends.
+    pub fn open_pipes(&mut self) -> Pipes {
+        let (standard_input, input) = PipeEnd::pair();
+        let (output, standard_output) = PipeEnd::pair();
+        self.redirect(libc::STDIN_FILENO, Object::Pipe(standard_input), libc::O_RDONLY);
+        self.redirect(libc::STDOUT_FILENO, Object::Pipe(standard_output), libc::O_WRONLY);
+        Pipes { input, output }
+    }
+
     /// Replaces one of the standard descriptors of the main process.
-    pub(super) fn redirect(&mut self, fd: Fd, object: Object, flags: i32) {
+    fn redirect(&mut self, fd: Fd, object: Object, flags: i32) {
         let description = self.new_description(object, flags);
         if let Some(process) = self.processes.get_mut(&self.main) {
             process.descriptors.insert(fd, description, false);
         }
     }
 
-    pub(super) fn next_id(&mut self) -> ThreadId {
+    pub(crate) fn next_id(&mut self) -> ThreadId {
         self.last_id += 1;
         self.last_id
     }
 
     /// Returns the IDs of a process's threads, starting with the main thread.
-    pub(super) fn threads_of(&self, process: ProcessId) -> Vec<ThreadId> {
+    pub(crate) fn threads_of(&self, process: ProcessId) -> Vec<ThreadId> {
         let own = self.threads.iter().filter(|(_, thread)| thread.process == process);
         own.map(|(id, _)| *id).collect()
     }
 
     /// Returns the family of a process, which may be a zombie.
-    pub(super) fn family_of(&self, id: ProcessId) -> Option<Family> {
+    pub(crate) fn family_of(&self, id: ProcessId) -> Option<Family> {
         let zombie = || self.zombies.get(&id).map(|zombie| zombie.family);
         self.processes.get(&id).map(|process| process.family).or_else(zombie)
     }
 
     /// Returns all processes, including zombies.
-    pub(super) fn families(&self) -> impl Iterator<Item = (ProcessId, Family)> {
+    pub(crate) fn families(&self) -> impl Iterator<Item = (ProcessId, Family)> {
         let zombies = self.zombies.iter().map(|(id, zombie)| (*id, zombie.family));
         self.processes.iter().map(|(id, process)| (*id, process.family)).chain(zombies)
     }
 
     /// Asks the main process to exit, as a service manager would.
-    pub(super) fn request_stop(&mut self) {
+    pub fn request_stop(&mut self) {
         self.is_stopping = true;
         self.send_signal(Target::Process(self.main), SignalInfo::from_process(SIGTERM, INIT));
     }
 
-    pub(super) fn kill_all_processes(&mut self) {
+    /// Kills all processes at once, and closes their sockets.
+    pub fn kill_all_processes(&mut self) {
         self.threads.clear();
         self.processes.clear();
         self.zombies.clear();
@@ -329,8 +326,21 @@ impl Kernel {
         self.close_dropped_sockets();
     }
 
+    /// Keeps the memory of processes that fail from now on, so that their core files can be written.
+    pub fn keep_failed_processes(&mut self) {
+        self.failed_processes.get_or_insert_default();
+    }
+
+    /// Returns the kept processes that have failed since the last call, followed by the live ones.
+    /// The state of a live process is only valid until the machine runs again.
+    pub fn take_stopped_processes(&mut self) -> Vec<StoppedProcess> {
+        let mut stopped = self.failed_processes.as_mut().map(std::mem::take).unwrap_or_default();
+        stopped.extend(self.processes.keys().filter_map(|id| self.stopped_process(*id)));
+        stopped
+    }
+
     /// Returns the state of a process for its core file, unless the host has killed it.
-    pub(super) fn stopped_process(&self, id: ProcessId) -> Option<StoppedProcess> {
+    fn stopped_process(&self, id: ProcessId) -> Option<StoppedProcess> {
         let process = self.processes.get(&id)?;
         let own = self.threads.iter().filter(|(_, thread)| thread.process == id);
         Some(StoppedProcess {
@@ -343,7 +353,7 @@ impl Kernel {
     }
 
     /// Ends a process with all of its threads, and tells its parent.
-    pub(super) fn end_process(&mut self, id: ProcessId, exit: Exit) {
+    pub(crate) fn end_process(&mut self, id: ProcessId, exit: Exit) {
         let event = match exit {
             Exit::Status(status) => ChildEvent { code: CLD_EXITED, status },
             Exit::Signal(status) => ChildEvent { code: CLD_KILLED, status },
@@ -391,7 +401,7 @@ impl Kernel {
             }
             return;
         } else if matches!(exit, Exit::Status(0)) && !others.is_empty() && !self.is_stopping {
-            self.log.note(
+            self.observer.borrow_mut().note(
                 "the command has exited, which kills its child processes; a server must stay in \
                  the foreground",
             );
@@ -409,7 +419,7 @@ impl Kernel {
     }
 
     /// Tells the parent of a process that it has been stopped or continued.
-    pub(super) fn report_event(&mut self, id: ProcessId, event: ChildEvent) {
+    pub(crate) fn report_event(&mut self, id: ProcessId, event: ChildEvent) {
         let Some(process) = self.processes.get_mut(&id) else { return };
         process.event = Some(event);
         let parent = process.family.parent;
@@ -439,7 +449,7 @@ impl Kernel {
     }
 
     /// Resumes the thread that has created `child` with `vfork`, if there is one.
-    pub(super) fn release_vfork_parent(&mut self, child: ProcessId) {
+    pub(crate) fn release_vfork_parent(&mut self, child: ProcessId) {
         for parent in self.blocked_calls(|_, blocked| blocked.wait == Wait::Vfork(child)) {
             self.conclude(parent.call, Ok(child as u64));
         }
@@ -447,7 +457,7 @@ impl Kernel {
 
     /// Removes a thread from the machine, but not from the host, and wakes those that wait for its
     /// exit.
-    pub(super) fn remove_thread(&mut self, id: ThreadId) -> Option<Thread> {
+    pub(crate) fn remove_thread(&mut self, id: ThreadId) -> Option<Thread> {
         let thread = self.threads.remove(&id)?;
         self.release_futexes(id, &thread);
         Some(thread)

@@ -5,21 +5,23 @@ use std::fmt::Write;
 
 use squall_system::options::{MILLISECOND, SECOND};
 
-use super::abi::{Fd, Limit, USER};
 use super::descriptor::{Object, Shared};
-use super::fs::MOUNT_POINT;
-use super::kernel::{Call, Kernel, MEMORY_BYTES, random_bytes};
 use super::process::{Family, ProcessId, ThreadId};
-use crate::server::ASSERTIONS_PATH;
+use crate::abi::{Fd, Limit, USER};
+use crate::kernel::{Call, Kernel};
+use crate::observer::ASSERTIONS_PATH;
+use crate::ptrace::memory::MEMORY_BYTES;
+use crate::random::random_bytes;
+use crate::volumes::MOUNT_POINT;
 
 /// The simulated directories, and a file that would make the time zone depend on the host.
 const ROOTS: [&str; 4] = ["/dev", "/proc", "/sys", "/etc/localtime"];
 
-pub(super) const HOST_NAME: &str = "localhost";
-pub(super) const RELEASE: &str = "6.1.0";
+pub(crate) const HOST_NAME: &str = "localhost";
+pub(crate) const RELEASE: &str = "6.1.0";
 
 /// The unit of the times in `/proc`, and of `times`.
-pub(super) const CLOCK_TICK: u64 = 10 * MILLISECOND;
+pub(crate) const CLOCK_TICK: u64 = 10 * MILLISECOND;
 
 const MOUNTS: &str = "\
 /dev/root / ext4 ro,relatime 0 0
@@ -192,7 +194,7 @@ enum Fixed {
 }
 
 /// An entry in one of the simulated directories.
-pub(super) enum Node {
+pub(crate) enum Node {
     Directory,
     Link(String),
     Device(Object),
@@ -205,7 +207,7 @@ pub(super) enum Node {
 }
 
 /// A file whose contents are generated when it is opened.
-pub(super) enum SpecialFile {
+pub(crate) enum SpecialFile {
     Text(String),
     Uuid,
     CommandLine(ProcessId),
@@ -213,7 +215,7 @@ pub(super) enum SpecialFile {
 }
 
 /// Returns whether a resolved path is simulated, instead of belonging to the host.
-pub(super) fn contains(path: &str) -> bool {
+pub(crate) fn contains(path: &str) -> bool {
     ROOTS.iter().any(|root| path == *root || child_of(root, path).is_some())
 }
 
@@ -243,7 +245,7 @@ impl Kernel {
     }
 
     /// Looks up a resolved path for which [`contains`] is true.
-    pub(super) fn special_node(&self, call: Call, path: &str) -> Option<Node> {
+    pub(crate) fn special_node(&self, call: Call, path: &str) -> Option<Node> {
         let text = |text: String| Node::File(SpecialFile::Text(text));
         if let Some(path) = self.process_path(path) {
             return self.process_node(&path);
@@ -312,7 +314,7 @@ impl Kernel {
     }
 
     /// Returns the path under which an open object can be found, if there is one.
-    pub(super) fn path_of(&self, object: &Object) -> Option<String> {
+    pub(crate) fn path_of(&self, object: &Object) -> Option<String> {
         match object {
             Object::File(file) => Some(visible_path(&self.fs.path(file.inode())?).to_owned()),
             Object::Outside(file) => Some(file.path.clone()),
@@ -369,7 +371,7 @@ impl Kernel {
         }
     }
 
-    pub(super) fn special_contents(&mut self, file: SpecialFile) -> Vec<u8> {
+    pub(crate) fn special_contents(&mut self, file: SpecialFile) -> Vec<u8> {
         match file {
             SpecialFile::Text(text) => text.into_bytes(),
             SpecialFile::CommandLine(id) => self.processes[&id].host.command_line(),
@@ -402,7 +404,7 @@ impl Kernel {
     }
 
     /// Returns the names in a simulated directory.
-    pub(super) fn special_names(&self, path: &str) -> BTreeSet<String> {
+    pub(crate) fn special_names(&self, path: &str) -> BTreeSet<String> {
         if let Some(ProcessPath { process, names, .. }) = self.process_path(path) {
             let descriptors = self.processes[&process].descriptors.iter();
             return match names[..] {
@@ -439,7 +441,7 @@ fn describe_limits(limits: &[Limit]) -> String {
 }
 
 /// Returns the name that a program uses for a path, which differs for those in `/tmp`.
-pub(super) fn visible_path(path: &str) -> &str {
+pub(crate) fn visible_path(path: &str) -> &str {
     let own = path.strip_prefix(MOUNT_POINT);
     own.filter(|own| *own == "/tmp" || own.starts_with("/tmp/")).unwrap_or(path)
 }

@@ -10,12 +10,13 @@ use std::os::unix::fs::{DirEntryExt, FileExt, MetadataExt, OpenOptionsExt};
 
 use libc::*;
 
-use super::abi::{DirectoryEntry, Stat, Timespec};
 use super::descriptor::{Object, Shared};
 use super::disk::Continuation;
-use super::fs::MOUNT_POINT;
-use super::kernel::{Break, Call, CallResult, Kernel, errno};
-use super::special::{self, Node};
+use super::pseudo_files::{self, Node};
+use crate::abi::{DirectoryEntry, Stat, Timespec};
+use crate::kernel::{Break, Call, CallResult, Kernel, errno};
+use crate::observer::PathUse;
+use crate::volumes::MOUNT_POINT;
 
 /// The number of symbolic links that one path can pass through.
 const MAX_LINKS: u32 = 40;
@@ -24,11 +25,11 @@ const MAX_LINKS: u32 = 40;
 const SPECIAL_DEVICE: u64 = 2;
 
 /// An open file or directory that can only be read.
-pub(super) struct OutsideFile {
-    pub(super) path: String,
-    pub(super) status: Stat,
+pub(crate) struct ReadOnlyFile {
+    pub(crate) path: String,
+    pub(crate) status: Stat,
     /// The position in a file, or the number of entries that have been listed.
-    pub(super) offset: u64,
+    pub(crate) offset: u64,
     contents: Contents,
 }
 
@@ -48,8 +49,8 @@ struct Entry {
     kind: u8,
 }
 
-impl OutsideFile {
-    pub(super) fn host_file(&self) -> Option<&File> {
+impl ReadOnlyFile {
+    pub(crate) fn host_file(&self) -> Option<&File> {
         match &self.contents {
             Contents::Host(file) => Some(file),
             Contents::Text(_) | Contents::Directory(_) | Contents::Nothing => None,
@@ -57,7 +58,7 @@ impl OutsideFile {
     }
 
     /// Estimates the memory that the contents take.
-    pub(super) fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         match &self.contents {
             Contents::Text(text) => text.len(),
             Contents::Directory(entries) => 2 * entries.len() * size_of::<Entry>(),
@@ -65,7 +66,7 @@ impl OutsideFile {
         }
     }
 
-    pub(super) fn read(&self, offset: u64, len: u64) -> CallResult<Vec<u8>> {
+    pub(crate) fn read(&self, offset: u64, len: u64) -> CallResult<Vec<u8>> {
         match &self.contents {
             Contents::Host(file) => {
                 let mut bytes = vec![0; len.min(self.status.len.saturating_sub(offset)) as usize];
@@ -82,7 +83,7 @@ impl OutsideFile {
         }
     }
 
-    pub(super) fn seek(&mut self, distance: i64, whence: i32) -> CallResult {
+    pub(crate) fn seek(&mut self, distance: i64, whence: i32) -> CallResult {
         let len = self.status.len;
         let target = match whence {
             SEEK_SET => u64::try_from(distance).ok(),
@@ -103,7 +104,7 @@ impl Kernel {
     /// enters the node's own file system. A link at the end is only resolved if `follows` is set.
     ///
     /// The host must not do this, because its links may lead into its own `/dev` or `/proc`.
-    pub(super) fn resolve_path(&self, call: Call, path: &str, follows: bool) -> CallResult<String> {
+    pub(crate) fn resolve_path(&self, call: Call, path: &str, follows: bool) -> CallResult<String> {
         let mut resolved = String::new();
         let mut remaining = path.to_owned();
         let mut links = 0;
@@ -147,7 +148,7 @@ impl Kernel {
     }
 
     fn link_to_follow(&self, call: Call, path: &str) -> Option<String> {
-        if !special::contains(path) {
+        if !pseudo_files::contains(path) {
             return fs::read_link(path).ok()?.into_os_string().into_string().ok();
         }
         match self.special_node(call, path)? {
@@ -157,8 +158,8 @@ impl Kernel {
     }
 
     /// Returns the target of a symbolic link at a resolved path.
-    pub(super) fn outside_link(&self, call: Call, path: &str) -> CallResult<Vec<u8>> {
-        if !special::contains(path) {
+    pub(crate) fn outside_link(&self, call: Call, path: &str) -> CallResult<Vec<u8>> {
+        if !pseudo_files::contains(path) {
             return Ok(fs::read_link(path).map_err(host_error)?.into_os_string().into_vec());
         }
         match self.special_node(call, path).ok_or(Break::Errno(ENOENT))? {
@@ -169,9 +170,9 @@ impl Kernel {
     }
 
     /// Returns the status of the file at a resolved path.
-    pub(super) fn outside_status(&self, call: Call, path: &str) -> CallResult<Stat> {
-        if !special::contains(path) {
-            self.site.survey(|usage| _ = usage.probed.insert(path.to_owned()));
+    pub(crate) fn outside_status(&self, call: Call, path: &str) -> CallResult<Stat> {
+        if !pseudo_files::contains(path) {
+            self.observer.borrow_mut().path_used(path, PathUse::Probed);
             return Ok(host_status(&fs::symlink_metadata(path).map_err(host_error)?));
         }
         let mode = match self.special_node(call, path).ok_or(Break::Errno(ENOENT))? {
@@ -185,7 +186,7 @@ impl Kernel {
     }
 
     /// Checks whether the file at a resolved path may be accessed with the `*_OK` bits in `mode`.
-    pub(super) fn outside_access(&self, call: Call, path: &str, mode: i32) -> CallResult {
+    pub(crate) fn outside_access(&self, call: Call, path: &str, mode: i32) -> CallResult {
         let status = self.outside_status(call, path)?;
         if mode & W_OK != 0 && (status.has_type(S_IFREG) || status.has_type(S_IFDIR)) {
             errno(EROFS)
@@ -197,19 +198,19 @@ impl Kernel {
     }
 
     /// Fails a call that would create or change the file at a resolved path.
-    pub(super) fn refuse_change<T>(&self, path: &str) -> CallResult<T> {
-        self.site.survey(|usage| _ = usage.refused.insert(path.to_owned()));
+    pub(crate) fn refuse_change<T>(&self, path: &str) -> CallResult<T> {
+        self.observer.borrow_mut().path_used(path, PathUse::Refused);
         errno(EROFS)
     }
 
     /// Opens the file at a resolved path.
-    pub(super) fn open_outside(&mut self, call: Call, path: &str, flags: i32) -> CallResult {
+    pub(crate) fn open_outside(&mut self, call: Call, path: &str, flags: i32) -> CallResult {
         let status = match self.outside_status(call, path) {
             Err(Break::Errno(ENOENT)) if flags & O_CREAT != 0 => return self.refuse_change(path),
             result => result?,
         };
         let changes = flags & O_ACCMODE != O_RDONLY || flags & O_TRUNC != 0;
-        let node = special::contains(path).then(|| self.special_node(call, path)).flatten();
+        let node = pseudo_files::contains(path).then(|| self.special_node(call, path)).flatten();
         let contents = match (node, status.mode & S_IFMT) {
             _ if flags & (O_CREAT | O_EXCL) == O_CREAT | O_EXCL => return errno(EEXIST),
             (_, kind) if flags & O_DIRECTORY != 0 && kind != S_IFDIR => return errno(ENOTDIR),
@@ -224,13 +225,13 @@ impl Kernel {
             _ if changes => return self.refuse_change(path),
             (Some(Node::File(file)), _) => Contents::Text(self.special_contents(file)),
             (None, S_IFREG) => {
-                self.site.survey(|usage| _ = usage.opened.insert(path.to_owned()));
+                self.observer.borrow_mut().path_used(path, PathUse::Opened);
                 Contents::Host(open_on_host(path)?)
             }
             // The host's devices, FIFOs and sockets lead out of the simulation.
             _ => return errno(EACCES),
         };
-        let file = OutsideFile { path: path.to_owned(), status, offset: 0, contents };
+        let file = ReadOnlyFile { path: path.to_owned(), status, offset: 0, contents };
         self.install(call, Object::Outside(file), flags)
     }
 
@@ -249,9 +250,9 @@ impl Kernel {
     }
 
     /// Returns the next `linux_dirent64` records of a directory, in alphabetical order.
-    pub(super) fn list_outside(
+    pub(crate) fn list_outside(
         &self,
-        directory: &mut OutsideFile,
+        directory: &mut ReadOnlyFile,
         capacity: usize,
     ) -> CallResult<Vec<u8>> {
         let Contents::Directory(entries) = &mut directory.contents else { return errno(ENOTDIR) };
@@ -277,7 +278,7 @@ impl Kernel {
         let unknown = |name: &str| Entry { name: name.into(), inode: 1, kind: DT_UNKNOWN };
         let mut entries =
             Vec::from([".", ".."].map(|name| Entry { kind: DT_DIR, ..unknown(name) }));
-        if special::contains(path) {
+        if pseudo_files::contains(path) {
             entries.extend(self.special_names(path).iter().map(|name| unknown(name)));
             return Ok(entries);
         }
@@ -306,12 +307,12 @@ fn is_visible_on_host(path: &str) -> bool {
 }
 
 /// Opens a regular file of the host for reading.
-pub(super) fn open_on_host(path: &str) -> CallResult<File> {
+pub(crate) fn open_on_host(path: &str) -> CallResult<File> {
     File::options().read(true).custom_flags(O_NONBLOCK | O_NOFOLLOW).open(path).map_err(host_error)
 }
 
 /// Returns the status of one of the objects that have a name in `/dev` or `/proc`.
-pub(super) fn device_status(object: &Object) -> Stat {
+pub(crate) fn device_status(object: &Object) -> Stat {
     const MEMORY_DEVICES: u32 = 1;
     let minor = match object {
         Object::Null => 3,

@@ -7,12 +7,14 @@ use std::collections::VecDeque;
 
 use libc::*;
 
-use super::abi::{Address, Time, Timespec, USER, Wire, structs};
-use super::kernel::{Blocked, Call, CallState, Kernel, Wait, errno};
-use super::process::{ChildEvent, Exit, ProcessId, Thread, ThreadId};
+use super::process::{ChildEvent, ProcessId, Thread, ThreadId};
+use crate::abi::signal::{SignalInfo, SignalSet};
+use crate::abi::{Address, Time, Timespec, USER, Wire, structs};
+use crate::kernel::{Blocked, Call, CallState, Kernel, Wait, errno};
+use crate::program::Exit;
 
 /// The highest signal number.
-pub(super) const LAST_SIGNAL: i32 = 64;
+pub(crate) const LAST_SIGNAL: i32 = 64;
 
 /// The first real-time signal. Several instances of one of those can be pending.
 const FIRST_QUEUED_SIGNAL: i32 = 32;
@@ -21,71 +23,7 @@ const MAX_QUEUED_SIGNALS: usize = 1024;
 
 const STOP_SIGNALS: [i32; 4] = [SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU];
 
-/// A set of signals. Bit 0 stands for signal 1.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct SignalSet(pub(super) u64);
-
-impl SignalSet {
-    pub(super) const ALL: SignalSet = SignalSet(u64::MAX);
-
-    pub(super) fn of(signal: i32) -> Self {
-        SignalSet(1 << (signal - 1))
-    }
-
-    pub(super) fn is_empty(self) -> bool {
-        self.0 == 0
-    }
-
-    pub(super) fn contains(self, signal: i32) -> bool {
-        self.0 & SignalSet::of(signal).0 != 0
-    }
-
-    pub(super) fn with(self, other: SignalSet) -> Self {
-        SignalSet(self.0 | other.0)
-    }
-
-    pub(super) fn without(self, other: SignalSet) -> Self {
-        SignalSet(self.0 & !other.0)
-    }
-
-    pub(super) fn within(self, other: SignalSet) -> Self {
-        SignalSet(self.0 & other.0)
-    }
-
-    /// Removes the signals that cannot be blocked or waited for.
-    pub(super) fn catchable(self) -> Self {
-        self.without(SignalSet::of(SIGKILL)).without(SignalSet::of(SIGSTOP))
-    }
-}
-
-impl Wire for SignalSet {
-    const BYTES: usize = u64::BYTES;
-
-    fn take(bytes: &mut &[u8]) -> Self {
-        SignalSet(u64::take(bytes))
-    }
-
-    fn put(&self, bytes: &mut Vec<u8>) {
-        self.0.put(bytes);
-    }
-}
-
 structs! {
-    /// `siginfo_t`.
-    struct SignalInfo {
-        signal: i32,
-        errno: i32,
-        code: i32,
-        padding: i32,
-        /// The sending process, the child, or the timer.
-        sender: i32,
-        /// The sender's user, or the timer's overrun count.
-        user: u32,
-        /// The value that the sender or timer has attached, or the child's status.
-        value: u64,
-        reserved: [u64; 12],
-    }
-
     /// The kernel's `struct sigaction`.
     struct Action {
         handler: Address,
@@ -97,18 +35,18 @@ structs! {
 
 impl SignalInfo {
     /// Describes a signal from `kill`.
-    pub(super) fn from_process(signal: i32, sender: ProcessId) -> Self {
+    pub(crate) fn from_process(signal: i32, sender: ProcessId) -> Self {
         SignalInfo { signal, code: SI_USER, sender, user: USER, ..SignalInfo::default() }
     }
 
-    pub(super) fn from_child(child: ProcessId, event: ChildEvent) -> Self {
+    pub(crate) fn from_child(child: ProcessId, event: ChildEvent) -> Self {
         let value = event.status as u64;
         SignalInfo { code: event.code, value, ..SignalInfo::from_process(SIGCHLD, child) }
     }
 }
 
 impl Action {
-    pub(super) fn has(self, flag: i32) -> bool {
+    pub(crate) fn has(self, flag: i32) -> bool {
         self.flags as i32 & flag != 0
     }
 
@@ -119,7 +57,7 @@ impl Action {
 
 /// The effect of delivering a signal.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Disposition {
+pub(crate) enum Disposition {
     Ignore,
     Handle,
     Stop,
@@ -128,7 +66,7 @@ pub(super) enum Disposition {
 
 /// The action that a process has chosen for each signal. The host has the same table.
 #[derive(Clone)]
-pub(super) struct Actions([Action; LAST_SIGNAL as usize]);
+pub(crate) struct Actions([Action; LAST_SIGNAL as usize]);
 
 impl Default for Actions {
     fn default() -> Self {
@@ -137,15 +75,15 @@ impl Default for Actions {
 }
 
 impl Actions {
-    pub(super) fn get(&self, signal: i32) -> Action {
+    pub(crate) fn get(&self, signal: i32) -> Action {
         self.0[signal as usize - 1]
     }
 
-    pub(super) fn set(&mut self, signal: i32, action: Action) {
+    pub(crate) fn set(&mut self, signal: i32, action: Action) {
         self.0[signal as usize - 1] = action;
     }
 
-    pub(super) fn disposition(&self, signal: i32) -> Disposition {
+    pub(crate) fn disposition(&self, signal: i32) -> Disposition {
         let action = self.get(signal);
         match signal {
             _ if action.ignores() => Disposition::Ignore,
@@ -157,13 +95,13 @@ impl Actions {
     }
 
     /// Returns whether the process wants to wait for its children.
-    pub(super) fn keeps_zombies(&self) -> bool {
+    pub(crate) fn keeps_zombies(&self) -> bool {
         let action = self.get(SIGCHLD);
         !action.ignores() && !action.has(SA_NOCLDWAIT)
     }
 
     /// Removes the handlers, which a new program doesn't have.
-    pub(super) fn reset_handlers(&mut self) {
+    pub(crate) fn reset_handlers(&mut self) {
         for action in &mut self.0 {
             let handler = if action.ignores() { SIG_IGN } else { SIG_DFL };
             *action = Action { handler: handler as Address, ..Action::default() };
@@ -180,7 +118,7 @@ impl Actions {
 
 /// The pending signals of a thread or a process.
 #[derive(Default)]
-pub(super) struct SignalQueue(VecDeque<SignalInfo>);
+pub(crate) struct SignalQueue(VecDeque<SignalInfo>);
 
 impl SignalQueue {
     fn push(&mut self, info: SignalInfo) {
@@ -190,7 +128,7 @@ impl SignalQueue {
         }
     }
 
-    pub(super) fn set(&self) -> SignalSet {
+    pub(crate) fn set(&self) -> SignalSet {
         self.0.iter().fold(SignalSet::default(), |set, info| set.with(SignalSet::of(info.signal)))
     }
 
@@ -208,7 +146,7 @@ impl SignalQueue {
 
 /// The recipient of a signal.
 #[derive(Clone, Copy)]
-pub(super) enum Target {
+pub(crate) enum Target {
     Process(ProcessId),
     Thread(ThreadId),
 }
@@ -230,7 +168,7 @@ impl Kernel {
     /// Sends a signal. Does nothing if the target doesn't exist or the signal is 0.
     ///
     /// A fatal signal ends its target at once, even if that has made the current call.
-    pub(super) fn send_signal(&mut self, target: Target, info: SignalInfo) {
+    pub(crate) fn send_signal(&mut self, target: Target, info: SignalInfo) {
         let signal = info.signal;
         let candidates = match target {
             Target::Process(id) => self.threads_of(id),
@@ -297,7 +235,7 @@ impl Kernel {
     }
 
     /// Removes all pending instances of a signal from a process and its threads.
-    pub(super) fn discard_signal(&mut self, id: ProcessId, signal: i32) {
+    pub(crate) fn discard_signal(&mut self, id: ProcessId, signal: i32) {
         let threads = self.threads.values_mut().filter(|thread| thread.process == id);
         threads.for_each(|thread| thread.signals.discard(signal));
         if let Some(process) = self.processes.get_mut(&id) {
@@ -306,13 +244,13 @@ impl Kernel {
     }
 
     /// Returns the signals that are pending for a thread or for its process.
-    pub(super) fn pending_signals(&self, id: ThreadId) -> SignalSet {
+    pub(crate) fn pending_signals(&self, id: ThreadId) -> SignalSet {
         let Some(thread) = self.threads.get(&id) else { return SignalSet::default() };
         thread.signals.set().with(self.processes[&thread.process].signals.set())
     }
 
     /// Removes one of the `wanted` signals that are pending for a thread or for its process.
-    pub(super) fn take_signal(&mut self, id: ThreadId, wanted: SignalSet) -> Option<SignalInfo> {
+    pub(crate) fn take_signal(&mut self, id: ThreadId, wanted: SignalSet) -> Option<SignalInfo> {
         let thread = self.threads.get_mut(&id)?;
         let process = self.processes.get_mut(&thread.process)?;
         thread.signals.take(wanted).or_else(|| process.signals.take(wanted))
@@ -339,7 +277,7 @@ impl Kernel {
 
     /// Delivers a signal to a thread that is about to run, if it accepts one. Returns the signals
     /// that remain pending.
-    pub(super) fn deliver_signal(&mut self, id: ThreadId) -> Result<SignalSet, Exit> {
+    pub(crate) fn deliver_signal(&mut self, id: ThreadId) -> Result<SignalSet, Exit> {
         if let Some(info) = self.next_handled_signal(id) {
             let thread = self.threads.get_mut(&id).expect("the thread handles the signal");
             self.processes[&thread.process].host.deliver(&mut thread.tracee, info)?;
@@ -348,7 +286,7 @@ impl Kernel {
     }
 
     /// Prepares for the host to deliver the signal for a fault, at which a thread is stopped.
-    pub(super) fn prepare_fault(&mut self, id: ThreadId, signal: i32) -> Result<(), Exit> {
+    pub(crate) fn prepare_fault(&mut self, id: ThreadId, signal: i32) -> Result<(), Exit> {
         let thread = self.threads.get_mut(&id).expect("the thread is stopped");
         let process = self.processes.get_mut(&thread.process).expect("the process has a thread");
         if signal == SIGSEGV && std::mem::take(&mut process.may_lack_fault_handler) {
@@ -363,14 +301,14 @@ impl Kernel {
     }
 
     /// Arranges for a call that has started to wait to be interrupted, if a signal is pending.
-    pub(super) fn recheck_signals(&mut self, call: Call) {
+    pub(crate) fn recheck_signals(&mut self, call: Call) {
         if !self.pending_signals(call.thread).is_empty() {
             self.scheduler.recheck_signals();
         }
     }
 
     /// Ends the waits of the threads that must run a signal handler.
-    pub(super) fn interrupt_threads(&mut self) -> Result<(), Exit> {
+    pub(crate) fn interrupt_threads(&mut self) -> Result<(), Exit> {
         let waiting = self.threads.values().filter_map(|thread| thread.blocked);
         for blocked in waiting.collect::<Vec<_>>() {
             let is_interruptible =

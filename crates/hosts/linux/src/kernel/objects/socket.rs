@@ -7,15 +7,15 @@ use libc::*;
 use squall_posix::net::{Network, Readiness};
 use squall_system::Nanos;
 
-use super::abi::{Time, Timeval, USER, Wire, structs};
 use super::inet::InetSocket;
 use super::interfaces::RouteSocket;
-use super::kernel::{Break, CallResult, Kernel, errno};
 use super::process::ProcessId;
 use super::unix::{InFlight, UnixSocket};
+use crate::abi::{Time, Timeval, USER, Wire, structs};
+use crate::kernel::{Break, CallResult, Kernel, errno};
 
 /// The length of the longest option that is stored.
-pub(super) const MAX_OPTION_BYTES: u64 = 64;
+pub(crate) const MAX_OPTION_BYTES: u64 = 64;
 
 /// The size of a socket's buffers, as it is reported by default.
 const BUFFER_BYTES: i32 = 256 << 10;
@@ -99,13 +99,13 @@ structs! {
 }
 
 impl Credentials {
-    pub(super) fn of(process: ProcessId) -> Self {
+    pub(crate) fn of(process: ProcessId) -> Self {
         Credentials { process, user: USER, group: USER }
     }
 }
 
 #[derive(Clone)]
-pub(super) enum SocketAddress {
+pub(crate) enum SocketAddress {
     Unspecified,
     Inet(SocketAddrV4),
     /// A path, a name that starts with a zero byte, or nothing for an unnamed socket.
@@ -114,7 +114,7 @@ pub(super) enum SocketAddress {
 }
 
 impl SocketAddress {
-    pub(super) fn decode(bytes: &[u8]) -> CallResult<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> CallResult<Self> {
         const MAX_UNIX_BYTES: usize = size_of::<sockaddr_un>();
         match i32::from(u16::decode(bytes).ok_or(Break::Errno(EINVAL))?) {
             AF_UNSPEC => Ok(SocketAddress::Unspecified),
@@ -134,7 +134,7 @@ impl SocketAddress {
         }
     }
 
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
             SocketAddress::Unspecified => Vec::new(),
             SocketAddress::Inet(address) => InetAddress {
@@ -159,7 +159,7 @@ impl SocketAddress {
 
 /// The options that have been set on a socket, by level and name.
 #[derive(Clone, Default)]
-pub(super) struct Options(BTreeMap<(i32, i32), Vec<u8>>);
+pub(crate) struct Options(BTreeMap<(i32, i32), Vec<u8>>);
 
 impl Options {
     fn default_value(level: i32, name: i32) -> CallResult<Vec<u8>> {
@@ -172,11 +172,11 @@ impl Options {
         })
     }
 
-    pub(super) fn get(&self, level: i32, name: i32) -> CallResult<Vec<u8>> {
+    pub(crate) fn get(&self, level: i32, name: i32) -> CallResult<Vec<u8>> {
         self.0.get(&(level, name)).cloned().map_or_else(|| Self::default_value(level, name), Ok)
     }
 
-    pub(super) fn set(&mut self, level: i32, name: i32, mut value: Vec<u8>) -> CallResult<()> {
+    pub(crate) fn set(&mut self, level: i32, name: i32, mut value: Vec<u8>) -> CallResult<()> {
         let len = Self::default_value(level, name)?.len();
         // The options of the IP level may also be given as one byte.
         if value.len() < len && level != IPPROTO_IP {
@@ -198,40 +198,40 @@ impl Options {
         T::decode(self.0.get(&(SOL_SOCKET, name))?)
     }
 
-    pub(super) fn is_enabled(&self, level: i32, name: i32) -> bool {
+    pub(crate) fn is_enabled(&self, level: i32, name: i32) -> bool {
         self.0.get(&(level, name)).is_some_and(|value| value.iter().any(|byte| *byte != 0))
     }
 
     /// Returns the value of `SO_RCVTIMEO` or `SO_SNDTIMEO`.
-    pub(super) fn timeout(&self, name: i32) -> Option<Nanos> {
+    pub(crate) fn timeout(&self, name: i32) -> Option<Nanos> {
         self.value::<Timeval>(name)?.to_nanos().filter(|timeout| *timeout > 0)
     }
 
     /// Returns whether closing the socket resets its connection.
-    pub(super) fn aborts_on_close(&self) -> bool {
+    pub(crate) fn aborts_on_close(&self) -> bool {
         self.value::<Linger>(SO_LINGER).is_some_and(|own| own.is_enabled != 0 && own.seconds == 0)
     }
 }
 
-pub(super) struct Socket {
+pub(crate) struct Socket {
     /// The `SOCK_*` type.
-    pub(super) kind: i32,
-    pub(super) family: Family,
-    pub(super) options: Options,
+    pub(crate) kind: i32,
+    pub(crate) family: Family,
+    pub(crate) options: Options,
 }
 
-pub(super) enum Family {
+pub(crate) enum Family {
     Inet(InetSocket),
     Unix(UnixSocket),
     Netlink(RouteSocket),
 }
 
 impl Socket {
-    pub(super) fn new(kind: i32, family: Family) -> Self {
+    pub(crate) fn new(kind: i32, family: Family) -> Self {
         Socket { kind, family, options: Options::default() }
     }
 
-    pub(super) fn readiness(&self, net: &Network) -> Readiness {
+    pub(crate) fn readiness(&self, net: &Network) -> Readiness {
         match &self.family {
             Family::Inet(socket) => socket.readiness(net),
             Family::Unix(socket) => socket.readiness(),
@@ -241,7 +241,7 @@ impl Socket {
 
     /// Returns at most `len` bytes of a stream, or the next message. Fails with `EAGAIN` if there
     /// is nothing to read yet.
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &mut self,
         kernel: &mut Kernel,
         len: u64,
@@ -263,7 +263,7 @@ impl Socket {
     }
 
     /// Returns the number of bytes that the next read would return.
-    pub(super) fn unread_bytes(&self, net: &Network) -> usize {
+    pub(crate) fn unread_bytes(&self, net: &Network) -> usize {
         match &self.family {
             Family::Inet(socket) => socket.unread_bytes(net),
             Family::Unix(socket) => socket.unread_bytes(),
@@ -282,16 +282,16 @@ impl Drop for Socket {
 
 /// A datagram, or a piece of a stream.
 #[derive(Clone)]
-pub(super) struct Message {
-    pub(super) bytes: Vec<u8>,
-    pub(super) sender: SocketAddress,
-    pub(super) descriptors: Vec<InFlight>,
+pub(crate) struct Message {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) sender: SocketAddress,
+    pub(crate) descriptors: Vec<InFlight>,
     /// The process that has sent the message, if it comes from a Unix socket.
-    pub(super) process: Option<ProcessId>,
+    pub(crate) process: Option<ProcessId>,
 }
 
 impl Message {
-    pub(super) fn new(bytes: Vec<u8>) -> Self {
+    pub(crate) fn new(bytes: Vec<u8>) -> Self {
         Message {
             bytes,
             sender: SocketAddress::Unspecified,

@@ -7,31 +7,32 @@ use squall_posix::net::Readiness;
 use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
 
-use super::kernel::Kernel;
-use super::signal::{SignalInfo, Target};
+use super::signal::Target;
+use crate::abi::signal::SignalInfo;
+use crate::kernel::Kernel;
 
 /// The shortest sleep, and the shortest time between two wake-ups for a periodic timer. Go's monitor
 /// thread sleeps for 20 µs at a time, and waking it that often would dominate the cost of a run.
-pub(super) const MIN_SLEEP: Nanos = MILLISECOND;
+pub(crate) const MIN_SLEEP: Nanos = MILLISECOND;
 
 /// The schedule of a one-shot or periodic timer.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Timer {
+pub(crate) struct Timer {
     /// The time of the next expiration, or `None` if the timer is disarmed.
-    pub(super) expires_at: Option<Nanos>,
+    pub(crate) expires_at: Option<Nanos>,
     /// The period, or 0 for a one-shot timer.
-    pub(super) interval: Nanos,
+    pub(crate) interval: Nanos,
     /// The time before which it is not worth waking up for the next expiration.
     rests_until: Nanos,
 }
 
 impl Timer {
-    pub(super) fn new(expires_at: Option<Nanos>, interval: Nanos) -> Self {
+    pub(crate) fn new(expires_at: Option<Nanos>, interval: Nanos) -> Self {
         Timer { expires_at, interval, rests_until: 0 }
     }
 
     /// Returns the time until the next expiration, or 0 if the timer is disarmed.
-    pub(super) fn remaining(&self, now: Nanos) -> Nanos {
+    pub(crate) fn remaining(&self, now: Nanos) -> Nanos {
         self.expires_at.map_or(0, |at| at.saturating_sub(now).max(1))
     }
 
@@ -55,7 +56,7 @@ impl Timer {
 
 /// Identifies a timer within its process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum TimerId {
+pub(crate) enum TimerId {
     /// One of the three timers of `setitimer`.
     Interval(i32),
     /// A timer from `timer_create`.
@@ -63,35 +64,35 @@ pub(super) enum TimerId {
 }
 
 /// A timer that sends a signal.
-pub(super) struct SignalTimer {
-    pub(super) timer: Timer,
+pub(crate) struct SignalTimer {
+    pub(crate) timer: Timer,
     /// The `CLOCK_*` ID to which absolute times refer.
-    pub(super) clock: i32,
+    pub(crate) clock: i32,
     /// Whether the timer measures the process's CPU time instead of the monotonic time.
-    pub(super) measures_cpu: bool,
-    pub(super) target: Target,
-    pub(super) info: SignalInfo,
+    pub(crate) measures_cpu: bool,
+    pub(crate) target: Target,
+    pub(crate) info: SignalInfo,
     /// The number of expirations that the latest signal stood for, minus one.
-    pub(super) overruns: u32,
+    pub(crate) overruns: u32,
 }
 
 /// A timerfd.
-pub(super) struct TimerDescriptor {
-    pub(super) timer: Timer,
+pub(crate) struct TimerDescriptor {
+    pub(crate) timer: Timer,
     /// The `CLOCK_*` ID to which absolute times refer.
-    pub(super) clock: i32,
+    pub(crate) clock: i32,
     /// The number of expirations that have not been read.
-    pub(super) expirations: u64,
+    pub(crate) expirations: u64,
     edges: u64,
 }
 
 impl TimerDescriptor {
-    pub(super) fn readiness(&self) -> Readiness {
+    pub(crate) fn readiness(&self) -> Readiness {
         Readiness::new(self.expirations > 0, false, self.edges)
     }
 
     /// Counts the expirations up to `now`. Returns whether there were any.
-    pub(super) fn advance(&mut self, now: Nanos) -> bool {
+    pub(crate) fn advance(&mut self, now: Nanos) -> bool {
         let count = self.timer.expire(now);
         self.expirations = self.expirations.saturating_add(count);
         self.edges += u64::from(count > 0);
@@ -101,10 +102,10 @@ impl TimerDescriptor {
 
 /// All timerfds of a machine.
 #[derive(Default)]
-pub(super) struct TimerDescriptors(Vec<Weak<RefCell<TimerDescriptor>>>);
+pub(crate) struct TimerDescriptors(Vec<Weak<RefCell<TimerDescriptor>>>);
 
 impl TimerDescriptors {
-    pub(super) fn create(&mut self, clock: i32) -> Rc<RefCell<TimerDescriptor>> {
+    pub(crate) fn create(&mut self, clock: i32) -> Rc<RefCell<TimerDescriptor>> {
         let descriptor =
             TimerDescriptor { timer: Timer::default(), clock, expirations: 0, edges: 0 };
         let descriptor = Rc::new(RefCell::new(descriptor));
@@ -120,14 +121,14 @@ impl TimerDescriptors {
 
 impl Kernel {
     /// Returns the monotonic time at which [`fire_timers`](Self::fire_timers) must next be called.
-    pub(super) fn next_timer(&self) -> Option<Nanos> {
+    pub(crate) fn next_timer(&self) -> Option<Nanos> {
         let descriptors = self.timer_descriptors.iter().map(|own| own.borrow().timer.deadline());
         let timers = self.processes.values().flat_map(|process| process.timers.values());
         let timers = timers.filter(|own| !own.measures_cpu).map(|own| own.timer.deadline());
         descriptors.chain(timers).flatten().min()
     }
 
-    pub(super) fn fire_timers(&mut self) {
+    pub(crate) fn fire_timers(&mut self) {
         let now = self.now();
         for descriptor in self.timer_descriptors.iter() {
             if descriptor.borrow_mut().advance(now) {

@@ -9,13 +9,13 @@ use squall_posix::fs::InodeId;
 use squall_posix::net::Readiness;
 
 use super::descriptor::Shared;
-use super::kernel::{Break, CallResult, errno};
 use super::process::ProcessId;
 use super::socket::{Message, SocketAddress};
+use crate::kernel::{Break, CallResult, errno};
 
 /// The amount of unread data at which a sender must wait. It is also the size of the largest
 /// datagram.
-pub(super) const BUFFER_BYTES: usize = 208 << 10;
+pub(crate) const BUFFER_BYTES: usize = 208 << 10;
 
 /// The space that a message takes in a buffer, apart from its bytes.
 const MESSAGE_OVERHEAD: usize = 256;
@@ -28,32 +28,32 @@ const MAX_IN_FLIGHT: usize = 1024;
 
 /// A descriptor that is on its way to another process.
 #[derive(Clone)]
-pub(super) struct InFlight {
-    pub(super) description: Shared,
+pub(crate) struct InFlight {
+    pub(crate) description: Shared,
     _token: Rc<()>,
 }
 
 /// The name under which a socket can be found.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum UnixName {
+pub(crate) enum UnixName {
     File(InodeId),
     Abstract(Vec<u8>),
 }
 
 /// The state that the Unix sockets of a machine share.
 #[derive(Default)]
-pub(super) struct UnixNames {
+pub(crate) struct UnixNames {
     sockets: BTreeMap<UnixName, Weak<RefCell<State>>>,
     /// A token that every descriptor in flight holds, to count them.
     in_flight: Rc<()>,
 }
 
 impl UnixNames {
-    pub(super) fn find(&self, name: &UnixName) -> Option<UnixSocket> {
+    pub(crate) fn find(&self, name: &UnixName) -> Option<UnixSocket> {
         self.sockets.get(name)?.upgrade().map(UnixSocket)
     }
 
-    pub(super) fn put_in_flight(&self, description: Shared) -> CallResult<InFlight> {
+    pub(crate) fn put_in_flight(&self, description: Shared) -> CallResult<InFlight> {
         if Rc::strong_count(&self.in_flight) > MAX_IN_FLIGHT {
             return errno(ETOOMANYREFS);
         }
@@ -109,17 +109,17 @@ impl Drop for State {
     }
 }
 
-pub(super) struct UnixSocket(Rc<RefCell<State>>);
+pub(crate) struct UnixSocket(Rc<RefCell<State>>);
 
 impl UnixSocket {
-    pub(super) fn new(kind: i32, process: ProcessId) -> Self {
+    pub(crate) fn new(kind: i32, process: ProcessId) -> Self {
         let mut state = State::default();
         state.kind = kind;
         state.process = process;
         UnixSocket(Rc::new(RefCell::new(state)))
     }
 
-    pub(super) fn pair(kind: i32, process: ProcessId) -> (UnixSocket, UnixSocket) {
+    pub(crate) fn pair(kind: i32, process: ProcessId) -> (UnixSocket, UnixSocket) {
         let first = UnixSocket::new(kind, process);
         let second = UnixSocket::new(kind, process);
         first.set_peer(&second);
@@ -133,24 +133,24 @@ impl UnixSocket {
         self.0.borrow_mut().peer = Some(peer);
     }
 
-    pub(super) fn name(&self) -> Vec<u8> {
+    pub(crate) fn name(&self) -> Vec<u8> {
         self.0.borrow().name.clone()
     }
 
-    pub(super) fn peer_name(&self) -> Option<Vec<u8>> {
+    pub(crate) fn peer_name(&self) -> Option<Vec<u8>> {
         self.0.borrow().peer.as_ref().map(|peer| peer.name.clone())
     }
 
-    pub(super) fn peer_process(&self) -> Option<ProcessId> {
+    pub(crate) fn peer_process(&self) -> Option<ProcessId> {
         self.0.borrow().peer.as_ref().map(|peer| peer.process)
     }
 
-    pub(super) fn is_listening(&self) -> bool {
+    pub(crate) fn is_listening(&self) -> bool {
         self.0.borrow().backlog.is_some()
     }
 
     /// Makes the socket reachable under `key`. `name` is the address that it reports.
-    pub(super) fn bind(
+    pub(crate) fn bind(
         &self,
         names: &mut UnixNames,
         key: UnixName,
@@ -165,7 +165,7 @@ impl UnixSocket {
         Ok(())
     }
 
-    pub(super) fn listen(&self) -> CallResult<()> {
+    pub(crate) fn listen(&self) -> CallResult<()> {
         let mut own = self.0.borrow_mut();
         if own.kind == SOCK_DGRAM {
             return errno(EOPNOTSUPP);
@@ -177,14 +177,14 @@ impl UnixSocket {
     }
 
     /// Returns the next connection. Fails with `EAGAIN` if there is none.
-    pub(super) fn accept(&self) -> CallResult<UnixSocket> {
+    pub(crate) fn accept(&self) -> CallResult<UnixSocket> {
         let mut own = self.0.borrow_mut();
         let error = if own.is_read_closed { EINVAL } else { EAGAIN };
         own.backlog.as_mut().ok_or(Break::Errno(EINVAL))?.pop_front().ok_or(Break::Errno(error))
     }
 
     /// Connects to a socket that has a name. Fails with `EAGAIN` if its backlog is full.
-    pub(super) fn connect(&self, target: &UnixSocket) -> CallResult<()> {
+    pub(crate) fn connect(&self, target: &UnixSocket) -> CallResult<()> {
         let kind = self.0.borrow().kind;
         if target.0.borrow().kind != kind {
             return errno(EPROTOTYPE);
@@ -211,7 +211,7 @@ impl UnixSocket {
         Ok(())
     }
 
-    pub(super) fn shut_down(&self, how: i32) {
+    pub(crate) fn shut_down(&self, how: i32) {
         let close = |state: &RefCell<State>, reading: bool, writing: bool| {
             let mut state = state.borrow_mut();
             state.is_read_closed |= reading;
@@ -226,11 +226,11 @@ impl UnixSocket {
     }
 
     /// Returns the pending error. Each error is returned only once.
-    pub(super) fn take_error(&self) -> Option<i32> {
+    pub(crate) fn take_error(&self) -> Option<i32> {
         std::mem::take(&mut self.0.borrow_mut().was_reset).then_some(ECONNRESET)
     }
 
-    pub(super) fn readiness(&self) -> Readiness {
+    pub(crate) fn readiness(&self) -> Readiness {
         let own = self.0.borrow();
         let has_connection = own.backlog.as_ref().is_some_and(|backlog| !backlog.is_empty());
         let is_readable = has_connection || !own.inbox.is_empty() || own.is_read_closed;
@@ -243,7 +243,7 @@ impl UnixSocket {
     }
 
     /// Returns the socket at the other end of the connection, if it can still be written to.
-    pub(super) fn recipient(&self) -> CallResult<UnixSocket> {
+    pub(crate) fn recipient(&self) -> CallResult<UnixSocket> {
         let own = self.0.borrow();
         match own.peer() {
             _ if own.is_write_closed => errno(EPIPE),
@@ -254,13 +254,13 @@ impl UnixSocket {
     }
 
     /// Returns the number of bytes that this socket accepts now. Fails with `EAGAIN` if it is full.
-    pub(super) fn room(&self) -> CallResult {
+    pub(crate) fn room(&self) -> CallResult {
         let own = self.0.borrow();
         if own.is_full() { errno(EAGAIN) } else { Ok((BUFFER_BYTES - own.buffered) as u64) }
     }
 
     /// Adds a message to the inbox of `recipient`.
-    pub(super) fn send(&self, recipient: &UnixSocket, message: Message) -> CallResult<()> {
+    pub(crate) fn send(&self, recipient: &UnixSocket, message: Message) -> CallResult<()> {
         let kind = self.0.borrow().kind;
         let name = Some(self.name()).filter(|name| !name.is_empty());
         let sender = name.map_or(SocketAddress::Unspecified, SocketAddress::Unix);
@@ -277,7 +277,7 @@ impl UnixSocket {
 
     /// Returns at most `len` bytes of a stream, or the next message. Fails with `EAGAIN` if there
     /// is nothing to read yet.
-    pub(super) fn receive(&self, len: usize, peeks: bool) -> CallResult<Message> {
+    pub(crate) fn receive(&self, len: usize, peeks: bool) -> CallResult<Message> {
         let mut own = self.0.borrow_mut();
         let Some(first) = own.inbox.front() else {
             let was_reset = std::mem::take(&mut own.was_reset);
@@ -318,12 +318,12 @@ impl UnixSocket {
     }
 
     /// Returns the memory that the inbox takes, and those of the connections in the backlog.
-    pub(super) fn footprint(&self) -> usize {
+    pub(crate) fn footprint(&self) -> usize {
         let own = self.0.borrow();
         own.buffered + own.backlog.iter().flatten().map(UnixSocket::footprint).sum::<usize>()
     }
 
-    pub(super) fn unread_bytes(&self) -> usize {
+    pub(crate) fn unread_bytes(&self) -> usize {
         let own = self.0.borrow();
         let count = if own.kind == SOCK_STREAM { own.inbox.len() } else { 1 };
         own.inbox.iter().take(count).map(|message| message.bytes.len()).sum()

@@ -1,0 +1,45 @@
+//! The interface through which a kernel reports what its programs do.
+
+use squall_system::Nanos;
+
+/// The device whose output goes to [`Observer::write_assertions`].
+pub const ASSERTIONS_PATH: &str = "/dev/assertions";
+
+/// The recipient of a machine's output, and of the other facts that its owner may want to know.
+///
+/// All times are on the machine's monotonic clock.
+pub trait Observer {
+    /// Receives bytes that a process has written to its standard output or standard error.
+    fn write(&mut self, bytes: &[u8], now: Nanos);
+
+    /// Receives bytes that a process has written to [`ASSERTIONS_PATH`].
+    fn write_assertions(&mut self, _bytes: &[u8], _now: Nanos) {}
+
+    /// Receives a remark of the kernel, for example on a system call that it doesn't simulate.
+    fn note(&mut self, _remark: &str) {}
+
+    /// Records that the simulated disk has returned an error.
+    fn disk_failed(&mut self, _now: Nanos) {}
+
+    /// Records that a process has used a path outside the machine's own volumes.
+    fn path_used(&mut self, _path: &str, _usage: PathUse) {}
+
+    /// Returns the line of output that most likely explains why the program has just failed. The
+    /// kernel quotes it in its error messages.
+    fn explanation(&mut self, _now: Nanos) -> Option<String> {
+        None
+    }
+}
+
+/// The way in which a process has used a path outside the machine's own volumes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathUse {
+    /// The path was looked up on the host. It may not exist.
+    Probed,
+    /// The host's file was opened for reading.
+    Opened,
+    /// The host's file was started as a program.
+    Executed,
+    /// A change was refused, because the path is read-only.
+    Refused,
+}

@@ -1,0 +1,16 @@
+//! The scenario's `node` options that every server has.
+
+use squall_system::options::OptionKind;
+use squall_system::system_options;
+
+system_options! {
+    /// The settings of the simulated kernel.
+    pub struct KernelOptions {
+        /// Whether a new, renamed or removed name is only certain to survive a power failure once
+        /// its directory has been synced, as POSIX allows. Otherwise, the rules of ext4 apply.
+        pub strict_names: bool = false, OptionKind::Flag;
+        /// The time after which a TCP connection with unacknowledged data is reset, as by a
+        /// firewall that has lost its state. 0 means never.
+        pub reset_after: u64 = 0, OptionKind::Duration(0);
+    }
+}

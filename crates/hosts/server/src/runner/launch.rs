@@ -1,0 +1,50 @@
+//! Turns a command of the description into a program that a kernel can start.
+
+use squall_linux::{ASSERTIONS_PATH, Program, volumes};
+
+use crate::config::Config;
+use crate::description::{CommandLine, Subject};
+use crate::template::{MissingFile, Template, Variables};
+
+/// The environment of every program apart from `PATH`, unless the description overrides it.
+const ENVIRONMENT: [(&str, &str); 3] =
+    [("ANTITHESIS_SDK_LOCAL_OUTPUT", ASSERTIONS_PATH), ("HOME", volumes::DATA), ("TMPDIR", "/tmp")];
+
+/// A program with everything that it needs to start.
+pub(super) struct Launch {
+    pub(super) program: Program,
+    /// The names and contents of the configuration files.
+    pub(super) files: Vec<(String, String)>,
+}
+
+impl Config {
+    /// Fills in a command, with the description's environment and files.
+    pub(super) fn launch(
+        &self,
+        command: &CommandLine,
+        subject: Subject,
+        variables: Variables<'_>,
+    ) -> Result<Launch, MissingFile> {
+        let description = &self.description;
+        let fill = |text: &Template| text.fill(variables, &|own| description.value(subject, own));
+        let fill_all = |table: &[(String, Template)]| {
+            let entries = table.iter().map(|(name, text)| Ok((name.clone(), fill(text)?)));
+            entries.collect::<Result<Vec<_>, MissingFile>>()
+        };
+        let mut arguments = Vec::new();
+        for template in &command.arguments {
+            let argument = fill(template)?;
+            if !argument.is_empty() || template.settings().next().is_none() {
+                arguments.push(argument);
+            }
+        }
+        let path = self.findings.search_path();
+        let path: Vec<_> = path.iter().map(|directory| directory.to_string_lossy()).collect();
+        let mut environment = vec![("PATH".to_owned(), path.join(":"))];
+        environment.extend(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        environment.extend(fill_all(&description.environment)?);
+        let files = fill_all(&description.files)?;
+        let program = Program { path: command.program.clone(), arguments, environment };
+        Ok(Launch { program, files })
+    }
+}
