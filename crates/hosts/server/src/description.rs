@@ -49,8 +49,8 @@ pub(crate) struct Description {
     pub(crate) allows_damage: bool,
     pub(crate) log: LogPatterns,
 
-    /// The port of the HTTP interface, or 0 if there is none.
-    pub(crate) port: u16,
+    /// The port of the HTTP interface, if there is one.
+    pub(crate) port: Option<u16>,
     pub(crate) headers: Vec<(String, Template)>,
     pub(crate) interface: Interface,
     /// Whether reads may be stale, if the description says.

@@ -111,6 +111,9 @@ pub(crate) struct Usage {
     pub(crate) listening: BTreeSet<SocketAddrV4>,
     /// The files that a server left in its temporary directory, with the start of their contents.
     pub(crate) temporary_files: Vec<(String, Vec<u8>)>,
+    /// Whether the latest run has ended while the description's `check` was still due or running, or
+    /// could not be run.
+    pub(crate) is_check_unfinished: bool,
     /// The version that a compare-and-swap has sent for each key and expected value.
     pub(crate) versions: BTreeMap<(Key, Value), String>,
     /// The nodes that a client program has sent packets to.

@@ -149,6 +149,7 @@ impl Trial<'_> {
         let plan = build_plan(scenario, seed);
         let mut events = Vec::new();
         self.survey.borrow_mut().temporary_files.clear();
+        self.survey.borrow_mut().is_check_unfinished = false;
         let survey = Some(Survey::clone(&self.survey));
         let report = server.run_with(&plan, None, survey, &mut |event| events.push(event.clone()));
         let run = TrialRun { plan, events, report };
@@ -211,7 +212,7 @@ impl Trial<'_> {
         }
         let run = self.check_data_directory(run)?;
         if let Some(obstacle) = run.obstacle_before(Phase::Finished) {
-            if matches!(&obstacle, Obstacle::Setup(reason) if reason.contains("`check`")) {
+            if matches!(obstacle, Obstacle::Setup(_)) && self.survey.borrow().is_check_unfinished {
                 return Err(obstacle.explain(self.description, run));
             }
             if let Some(exchange) = run.unrecognized_read() {

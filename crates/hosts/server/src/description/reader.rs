@@ -131,7 +131,7 @@ impl Reader {
             allows_first_start_faults: file.faults.first_start.unwrap_or(true),
             allows_damage: file.faults.damage.unwrap_or(true),
             log: self.log(file),
-            port: file.port.map_or(0, |port| port.get()),
+            port: file.port.map(|port| port.get()),
             headers: self.named(&file.headers, &[], Extras::SettingsAndFiles),
             interface: self.interface(file),
             stale_reads: file.stale_reads,

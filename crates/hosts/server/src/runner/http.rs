@@ -79,7 +79,9 @@ impl<P> HttpClient<P> {
             }
             is_usable
         });
-        let host = SocketAddrV4::new(address_of(node), deployment.config.description.port);
+        let port =
+            deployment.config.description.port.expect("a description with requests has a port");
+        let host = SocketAddrV4::new(address_of(node), port);
         let reused = self.idle.pop_if(|end| net.connection(*end).remote == host);
         let end = reused.or_else(|| net.connect(host)).expect("the node exists");
         let text = format(deployment, request, host);

@@ -486,11 +486,11 @@ impl ServerNode {
         let mut record = self.deployment.node(self.id);
         record.is_listening = record.is_listening
             || match self.deployment.config.description.port {
-                0 => {
+                None => {
                     let mut bound = net.listeners.addresses().chain(net.datagrams.addresses());
                     record.has_logged_ready || bound.next().is_some()
                 }
-                port => net.listeners.route(SocketAddrV4::new(net.address(), port)).is_some(),
+                Some(port) => net.listeners.route(SocketAddrV4::new(net.address(), port)).is_some(),
             };
     }
 }

@@ -595,6 +595,8 @@ impl Operator<Packet> for OperatorMachine {
 
 impl Drop for OperatorMachine {
     fn drop(&mut self) {
+        let is_check_unfinished = self.duties.contains_key(&Purpose::Check);
+        self.deployment.survey(|usage| usage.is_check_unfinished |= is_check_unfinished);
         self.deployment.close();
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use squall_history::{OpId, Outcome};
 use squall_scenario::Plan;
 use squall_simulator::RunReport;
+use squall_simulator::operator::OPERATOR;
 use squall_system::diagnostics::format_truncated;
 use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op};
 use squall_trace::{Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
@@ -129,7 +130,7 @@ impl TrialRun {
     /// Returns the names and messages of the operator's failed checks and assertions.
     pub(super) fn failed_programs(&self) -> Vec<(String, String)> {
         let failures = self.events.iter().filter_map(|event| match &event.kind {
-            EventKind::AssertionFailed { node: 0, name, message } => {
+            EventKind::AssertionFailed { node: OPERATOR, name, message } => {
                 Some((name.to_string(), format_truncated(message, MAX_SHOWN_BYTES)))
             }
             _ => None,
@@ -170,7 +171,7 @@ impl TrialRun {
     pub(super) fn last_digest(&self) -> Option<String> {
         const MAX_BYTES: usize = 200;
         let digest = self.events.iter().rev().find_map(|event| match &event.kind {
-            EventKind::ProgramExit { node: 0, program, succeeded: true, detail, .. } => {
+            EventKind::ProgramExit { node: OPERATOR, program, succeeded: true, detail, .. } => {
                 (&**program == "digest").then(|| detail.to_string())
             }
             _ => None,
@@ -181,7 +182,9 @@ impl TrialRun {
     /// Returns whether the last action of the operator that has failed is `name`.
     fn has_failed_last(&self, name: &str) -> bool {
         let last = self.events.iter().rev().find_map(|event| match &event.kind {
-            EventKind::ProgramExit { node: 0, program, succeeded: false, .. } => Some(program),
+            EventKind::ProgramExit { node: OPERATOR, program, succeeded: false, .. } => {
+                Some(program)
+            }
             _ => None,
         });
         last.is_some_and(|program| program == name)
@@ -286,7 +289,7 @@ impl TrialRun {
     /// Returns the node whose server has exited last, if any.
     fn exited_node(&self) -> Option<NodeId> {
         self.events.iter().rev().find_map(|event| match &event.kind {
-            EventKind::ProgramExit { node: node @ 1.., .. } => Some(*node),
+            EventKind::ProgramExit { node, .. } if *node != OPERATOR => Some(*node),
             _ => None,
         })
     }
@@ -298,7 +301,9 @@ impl Obstacle {
             Obstacle::Exit(node, detail) => {
                 Problem::new(format!("on n{node}, {detail}"), run).with_log_of(node)
             }
-            Obstacle::Setup(reason) => Problem::new(reason, run).with_log_of(0).with_log_of(1),
+            Obstacle::Setup(reason) => {
+                Problem::new(reason, run).with_log_of(OPERATOR).with_log_of(1)
+            }
             Obstacle::Divergence(violation) => {
                 let text = format!(
                     "{}; [digest] must capture only what all replicas share, and the nodes must \
@@ -325,7 +330,7 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
         (Interface::Program(..), Some(_)) => {
             ", and that the client program flushes each result".to_owned()
         }
-        _ if description.port > 0 => " and `port`".to_owned(),
+        _ if description.port.is_some() => " and `port`".to_owned(),
         _ => String::new(),
     };
     let is_unready = violation.kind.starts_with("not-ready");
@@ -405,7 +410,7 @@ impl Problem {
             tail.reverse();
             if !tail.is_empty() {
                 let machine =
-                    if node == 0 { "the operator".to_owned() } else { format!("n{node}") };
+                    if node == OPERATOR { "the operator".to_owned() } else { format!("n{node}") };
                 lines.push(format!("the log of {machine} ends with:"));
             }
             for (_, program, text) in tail {
