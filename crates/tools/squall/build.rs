@@ -24,6 +24,7 @@ fn main() {
     println!("cargo::rerun-if-changed=build");
     revision::set("SQUALL_VERSION", &CRATES);
     toolchain();
+
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     println!("cargo::rerun-if-changed={SCENARIOS}");
     let built_in = built_in(&revision::package().join(SCENARIOS));
@@ -37,11 +38,14 @@ fn toolchain() {
         let value = value.unwrap_or_else(|| "unknown".to_owned());
         println!("cargo::rustc-env=SQUALL_{name}={value}");
     };
+
     set("TARGET", env::var("TARGET").ok());
+
     let rustc = env::var_os("RUSTC").expect("cargo sets RUSTC");
     let stdout = Command::new(rustc).arg("--version").output().ok();
     let stdout = stdout.and_then(|output| String::from_utf8(output.stdout).ok());
     set("RUSTC", stdout.and_then(|stdout| stdout.split(' ').nth(1).map(str::to_owned)));
+
     let package = revision::package();
     // A published package has its own copy of the lock file.
     let locks = [package.join("../../../Cargo.lock"), package.join("Cargo.lock")];
@@ -59,6 +63,7 @@ fn built_in(directory: &Path) -> String {
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     files.sort();
+
     let mut code = String::from("&[\n");
     for file in files {
         let name =

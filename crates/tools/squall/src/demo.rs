@@ -71,12 +71,14 @@ impl System for Node {
 
     fn handle(&mut self, _: Nanos, input: Input<()>, effects: &Effects<()>) {
         let Input::Request { id, request: Request::Op { op, .. } } = input else { return };
+
         let reply = if self.id == PRIMARY {
             let response = Response::Output(self.apply(&op));
             Reply::Ok { response, index: 0, path: ReadPath::Log }
         } else {
             Reply::Failed(Refusal::NotLeader { hint: PRIMARY })
         };
+
         effects.reply(id, reply);
     }
 

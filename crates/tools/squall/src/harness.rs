@@ -6,7 +6,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use squall_scenario::{Case, Evidence, Requirement, SweepExpectation};
+use squall_scenario::{Evidence, Requirement, SweepExpectation};
 use squall_simulator::RunDivergence;
 use squall_trace::text::{format_log_line, shell_quote};
 
@@ -76,34 +76,31 @@ impl Simulation {
             simulation.source = name.as_str().into();
         }
         let (scenario, case) = simulation.load().map_err(|error| error.to_string())?;
-        let (first, count) =
-            case.as_ref().map_or((selection.first, selection.count), |case| (case.seed, 1));
-        let expectations =
-            case.as_ref().map_or_else(|| scenario.expectations(), Case::expectations);
+
+        let (first, count, expectations) = match &case {
+            Some(case) => (case.seed, 1, case.expectations()),
+            None => (selection.first, selection.count, scenario.expectations()),
+        };
+
         let mut evidence = Evidence::default();
         let mut untested = Untested::default();
         for seed in (0..count).map_while(|n| first.checked_add(n)) {
             let report = simulation.run_scenario(&scenario, seed).checked();
             let report = report.map_err(|error| format!("invalid test setup: {error}"))?;
             evidence.merge(report.report.evidence());
+
             // An unexpected violation in an earlier seed would have ended the test.
             let unexpected = expectations.judge(&evidence).unexpected;
-            let new =
-                report.violations().iter().find(|found| unexpected.contains(&found.signature()));
-            if new.is_some() || matches!(report.verdict(), Verdict::Unknown(_)) {
-                let note = new
-                    .filter(|new| **new != report.violations()[0])
-                    .map(|new| format!("{} is not expected: {}\n\n", new.signature(), new.message));
-                let message = self.failure_message(&report, &selection.command(seed));
-                return Err(note.unwrap_or_default() + &message);
-            }
+            self.check_run(&report, &unexpected, selection)?;
             untested.add(&report);
         }
         untested.report(&scenario, self.sut.name())?;
+
         // Skip the requirements when reproducing a single seed.
         if selection.is_reproduction && case.is_none() {
             return Ok(());
         }
+
         let runs = match count {
             1 => format!("seed {first}"),
             _ => format!("any of the {count} seeds"),
@@ -116,27 +113,53 @@ impl Simulation {
             }
             eprintln!("warning: {message}");
         }
+
         Ok(())
+    }
+
+    /// Returns the failure message of a run that is inconclusive, or has one of the `unexpected`
+    /// signatures.
+    fn check_run(
+        &self,
+        report: &SimulationReport,
+        unexpected: &[String],
+        selection: &Selection,
+    ) -> Result<(), String> {
+        let violations = report.violations();
+        let new = violations.iter().find(|found| unexpected.contains(&found.signature()));
+        if new.is_none() && !matches!(report.verdict(), Verdict::Unknown(_)) {
+            return Ok(());
+        }
+
+        // The message is about the first violation, which may be an expected one.
+        let note = match new {
+            Some(new) if *new != violations[0] => {
+                format!("{} is not expected: {}\n\n", new.signature(), new.message)
+            }
+            _ => String::new(),
+        };
+        Err(note + &self.failure_message(report, &selection.command(report.seed())))
     }
 
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
         print_diagnostics(report);
+
         let mut details = String::new();
         if !report.violations().is_empty() {
             details = self.save(report, reproduce).unwrap_or_else(|error| {
-                let unsaved = report.record_failure(|| Ok(io::sink())).ok().flatten();
-                let text = unsaved.map_or_else(
-                    || describe_nondeterminism(report),
-                    |recording| explain(report, &recording),
-                );
+                let explanation = match report.record_failure(|| Ok(io::sink())) {
+                    Ok(Some(recording)) => explain(report, &recording),
+                    Ok(None) | Err(_) => describe_nondeterminism(report),
+                };
                 let directory = self.artifact_dir.display();
-                format!("{text}  cannot save the trace in {directory}: {error}\n")
+                format!("{explanation}  cannot save the trace in {directory}: {error}\n")
             });
         }
         if let keys @ [_, ..] = &report.workarounds()[..] {
             details +=
                 &format!("  avoided    known bugs in the library, with {}\n", keys.join(", "));
         }
+
         format!("{report}\n\n{details}  reproduce  {reproduce}")
     }
 
@@ -147,19 +170,22 @@ impl Simulation {
             std::path::absolute(&self.artifact_dir)?.join(recording::run_id(report.hash()));
         let path = directory.join(TRACE_FILE);
         fs::create_dir_all(&directory)?;
+
         let Some(recording) = report.record_failure(|| File::create(&path))? else {
             fs::remove_file(&path)?;
             return Ok(describe_nondeterminism(report));
         };
+
         let trace = shell_quote(&path.to_string_lossy());
         let inspect = format!("{} inspect {trace}", self.sut.command().unwrap_or("squall"));
         let mut text = explain(report, &recording);
         text += &format!("  trace      {trace}\n");
         text += &save_html(recording, &directory, reproduce, &inspect)?;
         text += &format!("  inspect    {inspect} --why\n");
-        text.extend(
-            self.sut.command().map(|command| format!("  shrink     {command} shrink {trace}\n")),
-        );
+        if let Some(command) = self.sut.command() {
+            text += &format!("  shrink     {command} shrink {trace}\n");
+        }
+
         Ok(text)
     }
 }
@@ -169,6 +195,7 @@ fn explain(report: &SimulationReport, recording: &Recording) -> String {
     if recording.has_diverged {
         return describe_nondeterminism(report);
     }
+
     let indent = |line: &String| format!("  {line}").trim_end().to_owned() + "\n";
     let lines = String::from_iter(recording.explanation().iter().map(indent));
     format!("{lines}\n  notation   {NOTATION}\n")
@@ -187,6 +214,7 @@ fn save_html(
         inspect: inspect.to_owned(),
     };
     let Some(input) = recording.into_report(commands) else { return Ok(String::new()) };
+
     let page = directory.join(recording::REPORT_FILE);
     squall_report::write_report(&input, &mut File::create(&page)?)?;
     Ok(format!("  report     {}\n", shell_quote(&page.to_string_lossy())))
@@ -229,16 +257,19 @@ impl Untested {
                 skipped.join("\n  ")
             ));
         }
+
         if matches!(expect, SweepExpectation::Fail { signatures, .. } if signatures.is_empty()) {
             let message = "this scenario allows violations, but requires none";
             self.skipped.insert(message.to_owned());
         }
+
         if *recovery != recovery.for_single_run() {
             return Err(format!(
                 "only `squall sweep` can check the percentiles in `expect.recovery` of scenario \
                  `{scenario}`; in a test, override `expect.recovery` with only a `max` bound"
             ));
         }
+
         let idle = self.fault_kinds.iter().filter(|(_, had_effect)| !**had_effect);
         let idle = idle.map(|(kind, _)| format!("no `{kind}` fault had an effect"));
         for message in self.skipped.into_iter().chain(idle) {
@@ -269,6 +300,7 @@ fn describe_nondeterminism(report: &SimulationReport) -> String {
                     events.\n  Check for real clocks, unseeded randomness, hash map iteration and \
                     global state.\n"
         .to_owned();
+
     if let Some(RunDivergence { first: Some(first), second: Some(second), .. }) =
         report.divergence()
     {
@@ -298,6 +330,7 @@ impl Selection {
                 "the seed range {seeds:?} is empty; a test needs at least one seed"
             ));
         }
+
         let scenario = variable(SCENARIO_VARIABLE).filter(|name| !name.is_empty());
         let mut first = seeds.start;
         let mut count = seeds.end - seeds.start;
@@ -311,6 +344,7 @@ impl Selection {
                 format!("{SEEDS_VARIABLE}: expected a positive number of seeds, found `{text}`")
             })?;
         }
+
         let is_reproduction = count == 1 && variable(SEED_VARIABLE).is_some();
         Ok(Selection { scenario, first, count, is_reproduction })
     }
@@ -321,6 +355,7 @@ impl Selection {
         if let Some(scenario) = &self.scenario {
             command = format!("{SCENARIO_VARIABLE}={} {command}", shell_quote(scenario));
         }
+
         // The test harness names each thread after its test, unless it runs single-threaded.
         match std::thread::current().name() {
             None | Some("main") => command,

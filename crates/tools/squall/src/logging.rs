@@ -26,9 +26,11 @@ pub(crate) fn session(
     sink: impl Fn(&LogRecord) + Send + Sync + 'static,
 ) -> DiagnosticsContext {
     static INSTALL: Once = Once::new();
+
     let Some(filter) = filter.filter(|filter| filter.max_level().is_some()) else {
         return DiagnosticsContext::current();
     };
+
     INSTALL.call_once(|| {
         if log::set_logger(&Bridge).is_ok() {
             log::set_max_level(log::LevelFilter::Trace);
@@ -100,6 +102,7 @@ impl Subscriber for Bridge {
                 name => write!(fields, " {name}={value:?}"),
             };
         });
+
         let metadata = event.metadata();
         let text = message + &fields;
         let text = text.trim_start();
@@ -139,6 +142,7 @@ fn system_frames(backtrace: &str) -> &str {
         let (number, function) = line.trim().split_once(": ")?;
         number.parse::<u32>().ok().map(|_| (start, function.trim_start_matches('<')))
     });
+
     let mut frames = frames
         .skip_while(|(_, function)| !function.contains("rust_end_short_backtrace"))
         .skip_while(|(_, function)| {
@@ -146,6 +150,7 @@ fn system_frames(backtrace: &str) -> &str {
                 .iter()
                 .any(|prefix| function.starts_with(prefix))
         });
+
     let Some((start, _)) = frames.next() else { return backtrace };
     let end = frames.find(|(_, function)| {
         function.starts_with("squall_simulator::")

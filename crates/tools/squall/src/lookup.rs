@@ -45,6 +45,7 @@ impl ScenarioFile {
                 is_built_in: true,
             });
         }
+
         if Path::new(name).is_dir() {
             return Err(Error::ScenarioIsDirectory { name: name.to_owned() });
         }
@@ -54,6 +55,7 @@ impl ScenarioFile {
         {
             return Err(Error::ScenarioFileNotFound { path: name.into() });
         }
+
         let mut stems: Vec<String> = local_scenario_files().iter().map(|path| stem(path)).collect();
         stems.extend(built_in::ALL.iter().map(|(stem, _)| (*stem).to_owned()));
         let stems: Vec<&str> = stems.iter().map(String::as_str).collect();

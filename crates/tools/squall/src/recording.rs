@@ -78,19 +78,27 @@ impl Recording {
             logs: Vec::new(),
             footer: None,
         };
-        let mut counts = BTreeMap::new();
-        let mut written = Ok(());
+
+        // This writes the pending log records, followed by `event` if there is one.
         let (session, records) = logging::collecting(logs);
         let mut write = |event: Option<&Event>| {
             for record in records.try_iter() {
-                trace
-                    .logs
-                    .extend((record.turn.events <= MAX_BUFFERED_EVENTS).then(|| record.clone()));
+                if record.turn.events <= MAX_BUFFERED_EVENTS {
+                    trace.logs.push(record.clone());
+                }
                 writer.write_log(record)?;
             }
-            trace.events.extend(event.filter(|event| event.seq < MAX_BUFFERED_EVENTS).cloned());
-            event.map_or(Ok(()), |event| writer.write_event(event))
+
+            let Some(event) = event else { return Ok(()) };
+            if event.seq < MAX_BUFFERED_EVENTS {
+                trace.events.push(event.clone());
+            }
+            writer.write_event(event)
         };
+
+        // An observer can't stop the run, so the first error is kept until the run has ended.
+        let mut written = Ok(());
+        let mut counts = BTreeMap::new();
         let report = session.with_message_contents().scope(|| {
             run(&mut |event| {
                 squall_trace::increment_event_count(&mut counts, event);
@@ -99,12 +107,15 @@ impl Recording {
                 }
             })
         });
-        written.and_then(|()| write(None))?;
+        written?;
+        write(None)?;
+
         let reason = match &report.verdict {
             Verdict::Pass => String::new(),
             Verdict::Fail(violations) => violations.first().map_or("", |v| &v.message).to_owned(),
             Verdict::Unknown(why) => why.reason.clone(),
         };
+
         // A run can consist of several simulations. If the system is nondeterministic, the events
         // of the last one differ from those that were written.
         let hash = writer.hash();
@@ -119,6 +130,7 @@ impl Recording {
         };
         writer.finish(&footer)?;
         trace.footer = Some(footer);
+
         Ok(Recording { has_diverged: hash != report.hash, report, trace })
     }
 
@@ -134,9 +146,11 @@ impl Recording {
         run: Simulate<'_>,
     ) -> io::Result<Option<(Recording, W)>> {
         const MAX_ATTEMPTS: usize = 10;
+
         for attempt in 0..MAX_ATTEMPTS {
             let mut out = create()?;
             let recording = Recording::new(header, logs, &mut out, run)?;
+
             let RunReport { hash: found, verdict, .. } = &recording.report;
             if *found == hash || verdict.violations().iter().any(|one| one.signature() == signature)
             {
@@ -164,14 +178,20 @@ impl Recording {
 pub(crate) fn run_and_explain(run: Simulate<'_>) -> (RunReport, Vec<String>) {
     let mut events = Vec::new();
     let report = DiagnosticsContext::current().with_message_contents().scope(|| {
-        run(&mut |event| events.extend((event.seq < MAX_BUFFERED_EVENTS).then(|| event.clone())))
+        run(&mut |event| {
+            if event.seq < MAX_BUFFERED_EVENTS {
+                events.push(event.clone());
+            }
+        })
     });
+
     let lines = explain(&events, &report);
     (report, lines)
 }
 
 fn explain(events: &[Event], report: &RunReport) -> Vec<String> {
     const COLUMNS: usize = 78;
+
     let Some(signature) = report.verdict.signature() else { return Vec::new() };
     match explain_failure(events, &ExplainTarget::Violation(Some(signature))) {
         Ok(why) => why.summary(COLUMNS).lines().map(str::to_owned).collect(),
@@ -183,8 +203,10 @@ fn explain(events: &[Event], report: &RunReport) -> Vec<String> {
 pub(crate) fn differing_parts(lines: [&str; 2]) -> [String; 2] {
     const START: usize = 80;
     const CONTEXT: usize = 60;
+
     let common = lines[0].chars().zip(lines[1].chars()).take_while(|(a, b)| a == b).count();
     let resume = common.saturating_sub(CONTEXT).max(START);
+
     lines.map(|line| {
         let start = line.chars().take(START).chain(if resume > START { ".." } else { "" }.chars());
         let mut rest = line.chars().skip(resume);

@@ -183,6 +183,7 @@ impl SimulationReport {
     #[must_use]
     pub fn explain(&self) -> Option<String> {
         self.violations().first()?;
+
         let (rerun, lines) = self.run.explain();
         let is_same = rerun.hash == self.report.hash;
         Some(if is_same { lines.join("\n") } else { self.nondeterminism_message() })
@@ -236,9 +237,11 @@ impl SimulationReport {
     pub fn write_html(&self, mut out: impl Write) -> io::Result<()> {
         let mut trace = Vec::new();
         self.write_trace(&mut trace)?;
+
         let recording = squall_trace::open_trace(&*trace)
             .and_then(|reader| reader.read_all())
             .map_err(|problem| io::Error::other(problem.to_string()))?;
+
         squall_report::write_report(
             &ReportInput::from_trace(recording, SuggestedCommands::default()),
             &mut out,

@@ -125,6 +125,7 @@ impl ScenarioSource {
                 ScenarioFile { file: name.clone(), bytes: text.clone().into(), is_built_in: false }
             }
         };
+
         let parsed = if squall_scenario::is_case_file(&file, &bytes) {
             squall_scenario::parse_case_bytes(&file, &bytes, overrides)
                 .map(|case| (case.scenario.clone(), Some(case)))
@@ -133,10 +134,15 @@ impl ScenarioSource {
                 .map(|scenario| (scenario, None))
         };
         let (mut scenario, case) = parsed.map_err(Error::invalid_scenario)?;
-        if let Some(expected) = scenario.sut.clone().filter(|name| name != sut.name()) {
-            return Err(Error::WrongSystem { expected, actual: sut.name().to_owned() });
+
+        if let Some(expected) = &scenario.sut
+            && expected != sut.name()
+        {
+            let actual = sut.name().to_owned();
+            return Err(Error::WrongSystem { expected: expected.clone(), actual });
         }
         sut.validate(&scenario)?;
+
         let contract = sut.contract(&scenario);
         let effective = squall_simulator::EffectivePlan::restrict_settings(&scenario, contract);
         squall_scenario::check_settings(
@@ -148,6 +154,7 @@ impl ScenarioSource {
             &built_in::mentions_key,
         )
         .map_err(Error::invalid_scenario)?;
+
         scenario.add_declared_options(&contract.settings);
         if !sut.meets_built_in_expectations() && built_in::is_built_in_source(&bytes) {
             built_in::relax_expectations(&mut scenario);

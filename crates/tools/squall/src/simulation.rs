@@ -128,6 +128,7 @@ impl Simulation {
         if self.assertions.is_empty() {
             return Ok((scenario, case));
         }
+
         // Loading the scenario again validates the added assertions.
         scenario.assertions.extend_from_slice(&self.assertions);
         Ok((ScenarioSource::from(scenario).load(&self.sut)?, case))

@@ -282,6 +282,7 @@ impl Sut {
         if self.workarounds.is_empty() {
             return Vec::new();
         }
+
         let declared = self.contract(scenario).settings;
         let given = scenario.node_settings();
         let is_on = |key: &str| {
@@ -289,6 +290,7 @@ impl Sut {
             declared.option(key).map(|option| value(option.default))
                 == Some(OptionValue::Flag(true))
         };
+
         self.workarounds
             .iter()
             .copied()
@@ -303,6 +305,7 @@ impl Sut {
         if let Some(id) = &scenario.injected_bug {
             self.injected_bug(id)?;
         }
+
         match scenario.workload.model.as_ref().map(ModelRef::name) {
             Some(name) if self.models().all(|model| model.name() != name) => {
                 let known = ["kv"].into_iter().chain(self.models().map(Model::name)).collect();
@@ -331,6 +334,7 @@ impl Sut {
         if self.models.is_empty() {
             return Cow::Borrowed(plan);
         }
+
         let mut plan = plan.clone();
         let calls = self.contract(&plan.scenario).capabilities.calls;
         let workload = &mut plan.scenario.workload;
@@ -353,6 +357,7 @@ impl Sut {
             let found = self.bugs.iter().find(|(bug, _)| bug.id == id);
             &found.expect("the scenario was validated").1
         });
+
         let bound = self.bind_models(plan);
         let mut report = runner(&bound, observer);
         if bound.scenario.workload.model != plan.scenario.workload.model {

@@ -92,16 +92,19 @@ impl Args {
             if !error.use_stderr() {
                 error.exit();
             }
+
             let message = error.render();
             let message = match Color::Auto.on_stderr() {
                 true => message.ansi().to_string(),
                 false => message.to_string(),
             };
             output::eprint_line(message.trim_end());
+
             if !variables.is_empty() {
                 let names = variables.join(", ");
                 output::eprint_line(&format!("note: flags were also set by {names}"));
             }
+
             std::process::exit(exit::BAD_INPUT.into())
         })
     }
@@ -216,6 +219,7 @@ fn help_template() -> String {
     let header = all.get_styles().get_header();
     let literal = all.get_styles().get_literal();
     let mut text = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+
     for (title, names) in GROUPS {
         text.push_str(&format!("\n{header}{title}:{header:#}\n"));
         for name in names {
@@ -224,6 +228,7 @@ fn help_template() -> String {
             text.push_str(&format!("  {literal}{name:<12}{literal:#} {about}\n"));
         }
     }
+
     text + &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}")
 }
 
@@ -239,25 +244,38 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
         }
         _ => interrupt::install_handler().map_err(CommandError::environment)?,
     }
+
     progress::start();
     Ok(())
 }
 
 /// Runs the selected subcommand, prints any error, and returns the exit code.
 pub(crate) fn dispatch(args: Args, systems: Systems) -> ExitCode {
-    let color = args.color;
-    let context = &Context { systems, color, hang_limit: args.hang_limit };
+    let context = &Context { systems, color: args.color, hang_limit: args.hang_limit };
+
+    // A node can hang or abort its process, so a second process has to watch the simulation.
     if args.command.simulates()
         && let Some(code) =
-            supervisor::supervise(context.workers(), args.command.run_format(), color)
+            supervisor::supervise(context.workers(), args.command.run_format(), context.color)
     {
         return code.into();
     }
-    if let Err(stop) = prepare(&args.command) {
-        output::eprint_line(&stop.message);
-        return stop.code.into();
+
+    let result = prepare(&args.command).and_then(|()| perform(args.command, context));
+    let code = result.unwrap_or_else(|error| {
+        output::eprint_line(&error.message);
+        error.code
+    });
+    if code == exit::NONDETERMINISM {
+        context.systems.explain_nondeterminism();
     }
-    let done = match args.command {
+
+    code.into()
+}
+
+/// Calls the implementation of a subcommand, and returns its exit code.
+fn perform(command: Command, context: &Context) -> Result<u8, CommandError> {
+    match command {
         Command::Run(args) => run::run(&args, context),
         Command::Replay(args) => replay::replay(&args, context),
         Command::Shrink(args) => shrink::shrink(&args, context),
@@ -276,20 +294,12 @@ pub(crate) fn dispatch(args: Args, systems: Systems) -> ExitCode {
         Command::Sweep { command, args } => match command {
             None => sweep::sweep(&args, context),
             Some(SweepCommand::Plan(args)) => sweep::plan(&args, context),
-            Some(SweepCommand::Merge(args)) => sweep::merge(&args, color),
+            Some(SweepCommand::Merge(args)) => sweep::merge(&args, context.color),
             Some(SweepCommand::Status(args)) => sweep::status(&args),
         },
         Command::Worker => worker::worker(context),
         Command::Hash(args) => hash::print_hashes(&args, context),
-    };
-    let code = done.unwrap_or_else(|error: CommandError| {
-        output::eprint_line(&error.message);
-        error.code
-    });
-    if code == exit::NONDETERMINISM {
-        context.systems.explain_nondeterminism();
     }
-    code.into()
 }
 
 #[cfg(test)]

@@ -89,10 +89,13 @@ pub(crate) const EXIT_CODES: &[ExitCodeInfo] = &[
 /// Returns the text shown at the end of `squall --help`.
 pub(crate) fn exit_codes_help() -> String {
     let mut text = String::from("Exit codes:\n");
+
     // Omit the codes that only follow the shell's signal convention.
-    for ExitCodeInfo { code, about, .. } in EXIT_CODES.iter().filter(|code| code.code < 126) {
+    let is_own = |info: &&ExitCodeInfo| i32::from(info.code) < SIGNAL_EXIT_BASE;
+    for ExitCodeInfo { code, about, .. } in EXIT_CODES.iter().filter(is_own) {
         text.push_str(&format!("  {code:>3}  {about}\n"));
     }
+
     text + "\nAny flag can also be set in the environment, as in SQUALL_SEED=7.\nFlags, exit \
          codes, JSON and file formats are stable; text output may change."
 }

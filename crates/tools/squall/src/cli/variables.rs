@@ -25,6 +25,7 @@ fn bind(command: Command, given: &ArgMatches, names: &mut Vec<String>) -> Comman
         if is_overridden(&original, &arg, given) {
             return arg;
         }
+
         names.push(name.clone());
         let arg = arg.env(&*name.leak());
         match arg.get_action() {
@@ -32,6 +33,7 @@ fn bind(command: Command, given: &ArgMatches, names: &mut Vec<String>) -> Comman
             _ => arg,
         }
     });
+
     match given.subcommand() {
         Some((name, given)) => command.mut_subcommand(name, |inner| bind(inner, given, names)),
         None => command,
@@ -43,6 +45,7 @@ fn variable_for(command: &Command, arg: &Arg) -> Option<String> {
     let name = format!("SQUALL_{}", arg.get_long()?.replace('-', "_").to_uppercase());
     // CI systems often represent an unset variable as an empty one.
     let value = env::var_os(&name).filter(|value| !value.is_empty())?;
+
     let is_off = matches!(arg.get_action(), ArgAction::SetTrue)
         && matches!(BoolishValueParser::new().parse_ref(command, None, &value), Ok(false));
     (!is_off).then_some(name)
@@ -54,6 +57,7 @@ fn is_overridden(command: &Command, arg: &Arg, given: &ArgMatches) -> bool {
         given.ids().any(|id| id == other.get_id())
             && given.value_source(other.get_id().as_str()) == Some(ValueSource::CommandLine)
     };
+
     let mut given_args = command.get_arguments().filter(is_given);
     given_args.any(|other| {
         other.get_id() == arg.get_id()

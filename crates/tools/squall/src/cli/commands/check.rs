@@ -37,11 +37,13 @@ pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandEr
     let bytes = traces::expand_case(&path, bytes, context)?;
     let found =
         history::parse(&path, &bytes, &hints, args.history.effort.input_limit(), &context.systems)?;
+
     let started = Instant::now();
     if !args.output.quiet {
         output::eprint_line(&banner(&path, &found, context.color.on_stderr()));
     }
     history::print_warnings(&found);
+
     let mut explained = history::check_history(&found, args.history.effort.after_reading(&bytes));
     let mut violations = Vec::new();
     if found.format == formats::HistoryFormat::Trace {
@@ -59,6 +61,7 @@ pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandEr
     {
         violations.insert(0, Violation::from(&**proof));
     }
+
     let result =
         CheckResult { path: &path, input: &found, explained, violations, wall: started.elapsed() };
     let text = match args.output.result.format {
@@ -78,6 +81,7 @@ fn check_trace(
     let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", path.display()));
     let mut reader = squall_trace::open_trace(bytes).map_err(CommandError::bad_input)?;
     let plan = Plan::from_trace_header(reader.header()).map_err(bad)?;
+
     let limits = SearchLimits::new(plan.scenario.limits.check_max);
     let events = &mut reader.by_ref().filter_map(|line| line.ok()?.event);
     let violations = squall_simulator::check_events(&plan, events, history, limits);
@@ -118,10 +122,11 @@ fn banner(path: &Path, found: &ImportedHistory, color: bool) -> String {
         (true, false) => "plain, ",
         (false, _) => "",
     };
+
     let about = format!(
         "{}  {format}, {model}, {keyed}{}",
         path.display(),
         history::describe_history_size(found)
     );
-    format!("{label}  {}", format::wrap_text(&about, 10, 10))
+    format!("{label}  {}", format::wrap_after_label(&about))
 }

@@ -19,7 +19,7 @@ use crate::cli::execution::record::TraceDifference;
 use crate::cli::exit;
 use crate::cli::input::find;
 use crate::cli::input::registry::subprocess::PREFIX;
-use crate::cli::printing::output::{self, CommandError, Style};
+use crate::cli::printing::output::{self, Color, CommandError, Style};
 use crate::cli::printing::{format, invocation};
 use crate::planned_run::PlannedRun;
 
@@ -38,23 +38,19 @@ pub(crate) struct ConformanceArgs {
 pub(crate) fn conformance(args: &ConformanceArgs, context: &Context) -> Result<u8, CommandError> {
     let command = args.command.join(" ");
     let command = command.strip_prefix(PREFIX).unwrap_or(&command);
-    let print = |is_ok: bool, step: &str, text: &str| {
-        let (word, style) = if is_ok { ("ok", Style::Success) } else { ("FAIL", Style::Failure) };
-        let label = output::label(word, style, context.color.on_stdout());
-        // Only the first line is prose. The others quote the protocol and must stay intact.
-        let (summary, details) = text.split_at(text.find('\n').unwrap_or(text.len()));
-        let summary = format::wrap_text(&format!("{step}: {summary}"), 10, 10);
-        output::print_result(&format!("{label}  {summary}{details}\n"))
-    };
+    let print = |is_ok, step: &str, text: &str| print_step(is_ok, step, text, context.color);
+
     let sut = match context.systems.subprocess(command) {
         Ok(sut) => sut,
         Err(error) if error.has_started() => {
-            return print(false, "describe", &error.to_string()).map(|()| exit::FAIL);
+            print(false, "describe", &error.to_string())?;
+            return Ok(exit::FAIL);
         }
         Err(error) => return Err(CommandError::bad_input(error.to_string())),
     };
     let about = format!("{} {}, protocol {PROTOCOL_VERSION}", sut.name(), sut.version());
     print(true, "describe", &about)?;
+
     let contract = sut.contract(&squall_scenario::Scenario::default());
     let mut undeclared = RaftEventKinds::NONE;
     for (name, duration, is_applicable) in [
@@ -66,6 +62,7 @@ pub(crate) fn conformance(args: &ConformanceArgs, context: &Context) -> Result<u
         if !is_applicable {
             continue;
         }
+
         let overrides = [
             ("sut", &*format!("{PREFIX}{command}")),
             ("limits.duration", duration),
@@ -73,25 +70,22 @@ pub(crate) fn conformance(args: &ConformanceArgs, context: &Context) -> Result<u
         ];
         let overrides = overrides.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let run = find::built_in(name, &overrides, context)?.plan(1, &overrides);
-        match check(&run) {
-            Ok(report) => {
-                undeclared = undeclared.union(report.raft_events.difference(contract.raft_events));
-                let operations =
-                    format::format_count(report.counters.ok, "operation", "operations");
-                print(
-                    true,
-                    name,
-                    &format!("{operations} succeeded, and a second run was identical"),
-                )?;
-            }
+
+        let report = match check(&run) {
+            Ok(report) => report,
             Err(problem) => {
                 print(false, name, &problem)?;
                 let reproduce = invocation::reproduce_command(name, run.plan.seed, &overrides);
                 output::print_result(&output::detail("reproduce", &reproduce))?;
                 return Ok(exit::FAIL);
             }
-        }
+        };
+
+        undeclared = undeclared.union(report.raft_events.difference(contract.raft_events));
+        let operations = format::format_count(report.counters.ok, "operation", "operations");
+        print(true, name, &format!("{operations} succeeded, and a second run was identical"))?;
     }
+
     if !undeclared.is_empty() {
         let kinds: Vec<&str> = undeclared.iter().map(|kind| kind.name()).collect();
         output::eprint_line(&format!(
@@ -101,6 +95,17 @@ pub(crate) fn conformance(args: &ConformanceArgs, context: &Context) -> Result<u
         ));
     }
     Ok(exit::PASS)
+}
+
+/// Prints the result of one step of the conformance test.
+fn print_step(is_ok: bool, step: &str, text: &str, color: Color) -> Result<(), CommandError> {
+    let (word, style) = if is_ok { ("ok", Style::Success) } else { ("FAIL", Style::Failure) };
+    let label = output::label(word, style, color.on_stdout());
+
+    // Only the first line is prose. The others quote the protocol and must stay intact.
+    let (summary, details) = text.split_at(text.find('\n').unwrap_or(text.len()));
+    let summary = format::wrap_after_label(&format!("{step}: {summary}"));
+    output::print_result(&format!("{label}  {summary}{details}\n"))
 }
 
 /// Runs a plan twice. Returns an explanation if the program breaks the protocol, crashes, is
@@ -118,8 +123,10 @@ fn check(run: &PlannedRun) -> Result<RunReport, String> {
         }
         lines.push(format::truncate(&record.message, MAX_LINE_CHARS));
     });
+
     let mut events = Vec::new();
     let report = session.scope(|| run.observe(&mut |event| events.push(event.clone())));
+
     if let Verdict::Fail(violations) = &report.verdict
         && let Some(violation) = violations.iter().find(|found| is_adapter_bug(found))
     {
@@ -133,6 +140,7 @@ fn check(run: &PlannedRun) -> Result<RunReport, String> {
         }
         return Err(text);
     }
+
     if let (_, Some(divergence)) = run.compare(&mut events.into_iter()) {
         return Err(format!(
             "the program is nondeterministic; it must use `now` as its only clock and \
@@ -140,6 +148,7 @@ fn check(run: &PlannedRun) -> Result<RunReport, String> {
             TraceDifference::from(divergence).to_text(false)
         ));
     }
+
     if report.counters.ok == 0 {
         return Err(
             "no request succeeded; the program must answer each `request` input with a `reply` \
@@ -147,6 +156,7 @@ fn check(run: &PlannedRun) -> Result<RunReport, String> {
                 .to_owned(),
         );
     }
+
     Ok(report)
 }
 

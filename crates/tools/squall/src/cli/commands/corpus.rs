@@ -28,7 +28,6 @@ use squall_simulator::{RunReport, shrink};
 use squall_trace::Verdict;
 use toml::Spanned;
 
-use crate::Sut;
 use crate::cli::args::OutputArgs;
 use crate::cli::context::Context;
 use crate::cli::execution::case::{self, CaseOutcome};
@@ -39,6 +38,7 @@ use crate::cli::printing::output::{self, CommandError, Format, Style};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::saved_runs;
 use crate::planned_run::PlannedRun;
+use crate::{Sut, recording};
 
 /// The name of the JSON Schema file for cases. If the corpus directory contains this file, new
 /// cases link to it for editor validation.
@@ -105,15 +105,19 @@ fn entries(directory: &Path) -> Result<Vec<PathBuf>, CommandError> {
                 directory.display()
             ))
         })?;
+
         for path in listed.flatten().map(|entry| entry.path()) {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if path.is_dir() {
-                open.extend(Some(path).filter(|folder| !folder.join(CORPUS_MARKER).exists()));
+                if !path.join(CORPUS_MARKER).exists() {
+                    open.push(path);
+                }
             } else if is_case(&path) || name.ends_with(".jsonl") || name.ends_with(".jsonl.zst") {
                 found.push(path);
             }
         }
     }
+
     found.sort();
     Ok(found)
 }
@@ -153,6 +157,7 @@ pub(crate) fn add(
         true => case_from_case(args, &source, context)?,
         false => case_from_trace(args, &source, context)?,
     };
+
     let (outcome, report) = round_trip(&case, context)?;
     if let (ExpectedCaseVerdict::Fail { signature, .. }, CaseOutcome::NotReproduced) =
         (&case.expect, outcome)
@@ -169,17 +174,12 @@ pub(crate) fn add(
             format!("cannot add {name} to the corpus: {}", describe(&case, outcome, &report));
         return Err(CommandError::new(outcome.exit_code(), message));
     }
+
     record_run(&mut case, &sut, outcome, &report);
     let path = directory.join(case_path(&case, &report));
-    if path.exists() {
-        return Err(CommandError::bad_input(format!("{} already exists", path.display())));
-    }
-    // Editors use the `#:schema` directive for validation and completion.
-    let schema = directory.join(SCHEMA).is_file();
-    let head = if schema { format!("#:schema ../{SCHEMA}\n") } else { String::new() };
-    let text = format!("{head}{}", case.to_toml());
-    saved_runs::write_atomically(&path, |out| out.write_all(text.as_bytes()))?;
+    write_new_case(&case, &path, directory)?;
     saved_runs::protect(&source);
+
     let mut text = format!(
         "{}  {}  {}\n",
         output::label("added", Style::Success, context.color.on_stdout()),
@@ -197,8 +197,22 @@ pub(crate) fn add(
         let update = corpus_command("update", directory);
         text.push_str(&format!("          once the bug is fixed, run `{update}`\n"));
     }
+
     output::print_result(&text)?;
     Ok(exit::PASS)
+}
+
+/// Writes a case to `path` in the corpus `directory`. Fails if the file already exists.
+fn write_new_case(case: &Case, path: &Path, directory: &Path) -> Result<(), CommandError> {
+    if path.exists() {
+        return Err(CommandError::bad_input(format!("{} already exists", path.display())));
+    }
+
+    // Editors use the `#:schema` directive for validation and completion.
+    let has_schema = directory.join(SCHEMA).is_file();
+    let head = if has_schema { format!("#:schema ../{SCHEMA}\n") } else { String::new() };
+    let text = format!("{head}{}", case.to_toml());
+    saved_runs::write_atomically(path, |out| out.write_all(text.as_bytes()))
 }
 
 /// Stores a run's trace hash in its case. If the run passed, also stores the coverage points and
@@ -234,18 +248,19 @@ fn case_from_trace(
 ) -> Result<(Case, Sut), CommandError> {
     let RecordedRun { run, footer, .. } = traces::read(path, context)?;
     let plan = &run.plan;
-    let name = &plan.scenario.name;
-    let seed = plan.seed;
     let expect = expectation(args, footer.signature.clone())?;
+
     let reason = case::title(&footer.reason);
     let title = match &args.title {
         Some(title) => title.clone(),
-        None if reason.is_empty() => format!("{name} with seed {seed}"),
+        None if reason.is_empty() => format!("{} with seed {}", plan.scenario.name, plan.seed),
         None => reason,
     };
+
     let report = run.report();
     let recorded = case::origin(&run.sut, report.hash, report.events);
-    let mut case = Case::from_run(title, expect, &plan.scenario, (seed, &plan.faults), recorded);
+    let mut case =
+        Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
     case::list_other_violations(&mut case, &report);
     Ok((case, run.sut))
 }
@@ -257,6 +272,7 @@ fn relax_deadline(case: &mut Case, run: &mut PlannedRun) {
     if !signature.is_some_and(|expected| expected.starts_with("liveness/")) {
         return;
     }
+
     let stalls = |run: &PlannedRun| run.report().verdict.signature().as_deref() == signature;
     let mut patient = run.clone();
     if shrink::reset_short_deadline(&mut patient.plan.scenario)
@@ -275,6 +291,7 @@ fn case_from_case(
 ) -> Result<(Case, Sut), CommandError> {
     let (mut case, mut run) = find::load_case(path, context)?;
     relax_deadline(&mut case, &mut run);
+
     if args.expect.is_some() {
         case.expect = expectation(args, case.expect.signature().map(str::to_owned))?;
     }
@@ -286,6 +303,7 @@ fn case_from_case(
     if let Some(title) = &args.title {
         case.title.clone_from(title);
     }
+
     let report = run.report();
     case::list_other_violations(&mut case, &report);
     case.recorded = Some(case::origin(&run.sut, report.hash, report.events));
@@ -312,6 +330,7 @@ fn expectation(
 fn round_trip(case: &Case, context: &Context) -> Result<(CaseOutcome, RunReport), CommandError> {
     let (read, run) = find::parse_case("the new case", case.to_toml().as_bytes(), &[], context)?;
     let (outcome, report) = case::run(&read, &run, context)?;
+
     let hash = squall_trace::format_hash(report.hash);
     if case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash) {
         return Err(CommandError::bad_input(
@@ -319,6 +338,7 @@ fn round_trip(case: &Case, context: &Context) -> Result<(CaseOutcome, RunReport)
                  different trace",
         ));
     }
+
     Ok((outcome, report))
 }
 
@@ -329,15 +349,17 @@ fn case_path(case: &Case, report: &RunReport) -> PathBuf {
         ExpectedCaseVerdict::Pass { .. } => REGRESSIONS,
         ExpectedCaseVerdict::Fail { .. } => KNOWN_BUGS,
     };
+
     let kind = case.expect.signature().and_then(|signature| signature.split_once('/'));
     let kind = match kind {
         Some((check, "*")) => check,
         Some((_, kind)) => kind.split('#').next().unwrap_or_default(),
         None => "pass",
     };
+
     let name = format::slugify(&case.scenario.name);
-    let hash = squall_trace::format_hash(report.hash);
-    Path::new(folder).join(format!("{name}-{kind}-{}{CASE_SUFFIX}", &hash[..6]))
+    let id = recording::run_id(report.hash);
+    Path::new(folder).join(format!("{name}-{kind}-{id}{CASE_SUFFIX}"))
 }
 
 /// Returns whether the new case supersedes the file at `source`. This happens when the expected
@@ -347,6 +369,7 @@ fn replaces_source(source: &Path, directory: &Path, case: &Case) -> bool {
         ExpectedCaseVerdict::Pass { .. } => KNOWN_BUGS,
         ExpectedCaseVerdict::Fail { .. } => REGRESSIONS,
     };
+
     let real = |path: &Path| path.canonicalize().ok();
     let parent = source.parent().and_then(real);
     parent.is_some() && parent == real(&directory.join(old))
@@ -403,6 +426,7 @@ fn verify(
         let message = format!("no cases or traces found in {}", directory.display());
         return Err(CommandError::new(exit::NOTHING_TO_RUN, message));
     }
+
     let mut outcomes = Vec::new();
     for (done, path) in entries.iter().enumerate() {
         progress::VERIFIED.set(done as u64, entries.len() as u64);
@@ -411,6 +435,7 @@ fn verify(
             false => verify_trace(path, on_drift, context)?,
         };
         outcomes.push(verified.outcome);
+
         let is_routine = verified.outcome == CaseOutcome::AsExpected && !verified.is_updated;
         let text = match args.result.format {
             Format::Human if args.quiet && is_routine => continue,
@@ -419,6 +444,7 @@ fn verify(
         };
         output::print_result(&text)?;
     }
+
     let code = worst_exit_code(&outcomes);
     let passed = outcomes.iter().filter(|outcome| **outcome == CaseOutcome::AsExpected).count();
     let text = match args.result.format {
@@ -445,12 +471,14 @@ fn verify_case(
 ) -> Result<VerifiedFile, CommandError> {
     let (mut case, run) = find::load_case(path, context)?;
     let (mut outcome, report) = case::run(&case, &run, context)?;
+
     let is_valid = outcome == CaseOutcome::AsExpected;
     let is_updated =
         is_valid && on_drift == OnDrift::Record && update_case(path, &mut case, &run.sut, &report)?;
     if is_valid && on_drift == OnDrift::Fail && case::has_drifted(&case, &report) {
         outcome = CaseOutcome::Drifted;
     }
+
     let has_passed = report.verdict == Verdict::Pass;
     let quoted = format::quote_path(path);
     let next = match outcome {
@@ -461,11 +489,13 @@ fn verify_case(
         }
         _ => Some(format!("{} replay {quoted}", invocation::command_name())),
     };
+
     let mut message =
         describe(&case, outcome, &report) + &case::hash_change_note(&case, &run.sut, &report);
     if is_valid && has_passed && !case::has_guard(&case) {
         message.push_str("  (no required coverage or checks)");
     }
+
     Ok(VerifiedFile {
         path: path.display().to_string(),
         expect: case::format_expectation(&case.expect),
@@ -526,6 +556,7 @@ fn update_case(
     } else {
         return Ok(false);
     };
+
     saved_runs::write_atomically(path, |out| out.write_all(updated.as_bytes()))?;
     Ok(true)
 }
@@ -539,10 +570,13 @@ fn replace_origin(text: &str, origin: &CaseOrigin) -> Option<String> {
     }
     let CaseOrigin { squall, system, hash, events } = origin;
     let new = json!({ "squall": squall, "system": system, "hash": hash, "events": events });
+
     if let Ok(mut document) = serde_json::from_str::<serde_json::Value>(text) {
         document["recorded"] = new;
         return Some(format!("{document:#}\n"));
     }
+
+    // Replace the last value first, so that the spans of the others stay valid.
     let mut old: Vec<_> = toml::from_str::<Spans>(text).ok()?.recorded.into_iter().collect();
     old.sort_by_key(|(_, value)| value.span().start);
     let mut text = text.to_owned();
@@ -561,6 +595,7 @@ fn verify_trace(
     let has_changed = matches!(code, exit::NOT_REPRODUCED | exit::NONDETERMINISM);
     let is_updated =
         has_changed && on_drift == OnDrift::Record && traces::record_again(path, context)?;
+
     let expect = "the recorded events".to_owned();
     let (outcome, message) = match code {
         _ if is_updated || !has_changed => (CaseOutcome::AsExpected, expect.clone()),
@@ -572,6 +607,7 @@ fn verify_trace(
             format!("expected {expect}, but the events differ between runs"),
         ),
     };
+
     let replay = format!("{} replay {}", invocation::command_name(), format::quote_path(path));
     Ok(VerifiedFile {
         path: path.display().to_string(),
@@ -602,6 +638,7 @@ fn render_text(verified: &VerifiedFile, color: bool) -> String {
         CaseOutcome::Failed => ("FAIL", Style::Failure),
         CaseOutcome::Nondeterministic => ("NONDET", Style::Failure),
     };
+
     let next = next.as_ref().map_or(String::new(), |command| format!("          {command}\n"));
     let message = format::wrap_lines(&format!("          {message}"));
     format!("{}  {path}\n{message}\n{next}", output::label(label, style, color))

@@ -24,7 +24,6 @@ use crate::cli::printing::output::{self, CommandError, Format, Style, label};
 use crate::cli::printing::{format, invocation, progress};
 use crate::cli::storage::{destination, failures, saved_runs};
 use crate::planned_run::PlannedRun;
-use crate::seed::Seed;
 use crate::{Sut, lookup};
 
 /// Arguments of `squall crash-test`.
@@ -79,15 +78,13 @@ pub(crate) fn crash_test(args: &CrashTestArgs, context: &Context) -> Result<u8, 
         &[lookup::path_of(&args.scenario).as_deref()],
     )?;
     let overrides = args.overrides.to_pairs();
-    let LoadedScenario { sut, scenario, case, .. } =
-        find::load_scenario(&args.scenario, &overrides, context)?;
-    let seed = args
-        .seed
-        .seed
-        .or(case.as_ref().map(|case| Seed::from_case(case.seed)))
-        .unwrap_or_else(Seed::random);
+
+    let loaded = find::load_scenario(&args.scenario, &overrides, context)?;
+    let seed = loaded.choose_seed(args.seed.seed);
+    let LoadedScenario { sut, scenario, .. } = loaded;
     let plan = squall_simulator::build_plan(&scenario, seed.value);
     crate::error::check_setup(&sut.run(&plan, &mut |_| {}))?;
+
     let mut run = |plan: &Plan, observer: &mut dyn FnMut(&Event)| sut.run(plan, observer);
     let plan = squall_simulator::crash_test::limit_plan_operations(
         &plan,
@@ -99,6 +96,7 @@ pub(crate) fn crash_test(args: &CrashTestArgs, context: &Context) -> Result<u8, 
         let label = label("testing", Style::Plain, context.color.on_stderr());
         output::eprint_line(&format!("{label}  {}", banner(&plan)));
     }
+
     let extent = CrashTestOptions {
         max_outcomes: args.disk_states,
         pairs: args.pairs,
@@ -114,15 +112,18 @@ pub(crate) fn crash_test(args: &CrashTestArgs, context: &Context) -> Result<u8, 
     };
     let found = squall_simulator::crash_test::crash_test(&plan, extent, &mut run, &mut keep_going);
     progress::end();
+
     let kept = found
         .failures
         .iter()
         .map(|(signature, (count, plan))| save_failure(signature, *count, &sut, plan));
     let kept = kept.collect::<Result<Vec<SavedFailure>, CommandError>>()?;
+
     let document = to_json(&plan, args, &found, &kept);
     if let Some(path) = &args.out {
         saved_runs::write_atomically(path, |out| writeln!(out, "{document:#}"))?;
     }
+
     output::print_result(&match args.output.result.format {
         Format::Human => render_text(&found, &kept, started.elapsed(), context.color.on_stdout()),
         Format::Json => format!("{document}\n"),
@@ -188,6 +189,7 @@ fn save_failure(
     let saved = failures::save(&run, (run.report().hash, signature), None, None).trace;
     let trace =
         saved.ok_or_else(|| CommandError::environment(format!("cannot save {signature}")))?;
+
     let crashes = plan.faults.iter().filter(|fault| fault.id.starts_with("crash"));
     let crashes: Vec<String> = crashes.map(|crash| describe_crash(&crash.fault)).collect();
     Ok(SavedFailure { signature: signature.to_owned(), count, crash: crashes.join("; "), trace })
@@ -201,6 +203,7 @@ fn describe_crash(fault: &Fault) -> String {
     let CrashPoint::Effect { n, stage, outcome, .. } = point else {
         return format!("n{node} crashes");
     };
+
     let ends = if *how == CrashMode::Power { "loses power" } else { "is killed" };
     let outcome = outcome.map_or(String::new(), |outcome| format!(", disk state {outcome}"));
     format!("n{node} {ends} {} effect {n}{outcome}", stage.name())
@@ -212,63 +215,79 @@ fn render_text(
     wall: Duration,
     color: bool,
 ) -> String {
-    let runs = found.points_covered();
-    let points = format!("{} crash points", format::format_thousands(runs));
-    let mut text = match kept {
-        [] if found.is_cancelled => {
-            format!("{}  {points} passed so far\n", label("stopped", Style::Warning, color))
-        }
-        [] if found.inconclusive.0 > 0 => {
-            let (count, reason) = &found.inconclusive;
-            let label = label("UNKNOWN", Style::Warning, color);
-            format!(
-                "{label}  {} of {points} were inconclusive: {reason}\n",
-                format::format_thousands(*count)
-            )
-        }
-        [] if runs == 0 => format!(
-            "{}  no crash point was tested: the selected shard is empty, or the \
-                 system\n          doesn't support restarts or performs no I/O\n",
-            label("NOTHING", Style::Warning, color)
-        ),
-        [] => format!("{}  all {points} passed\n", label("PASS", Style::Success, color)),
-        _ => String::new(),
+    let points = format!("{} crash points", format::format_thousands(found.points_covered()));
+    let verdict = if kept.is_empty() {
+        format_verdict_without_failures(found, &points, color)
+    } else {
+        kept.iter().map(|failure| format_failure(failure, &points, color)).collect()
     };
-    for SavedFailure { signature, count, crash, trace } in kept {
-        let id = trace.parent().and_then(Path::file_name).unwrap_or_default();
-        let [id, program] = [id.to_string_lossy().into_owned(), invocation::command_name()];
-        let label = label("FAIL", Style::Failure, color);
-        text.push_str(&format!(
-            "{label}  {signature}  at {} of {points}\n          first: {crash}\n          \
-             {program} report {id}\n          {program} shrink {id}\n",
-            format::format_thousands(*count),
-        ));
+
+    verdict + &format_details(found) + &output::detail("wall", &format::format_wall_time(wall))
+}
+
+/// Formats the verdict of a test that found no failure. `points` describes the tested crash points.
+fn format_verdict_without_failures(found: &CrashTestReport, points: &str, color: bool) -> String {
+    let (inconclusive, reason) = &found.inconclusive;
+    if found.is_cancelled {
+        format!("{}  {points} passed so far\n", label("stopped", Style::Warning, color))
+    } else if *inconclusive > 0 {
+        format!(
+            "{}  {} of {points} were inconclusive: {reason}\n",
+            label("UNKNOWN", Style::Warning, color),
+            format::format_thousands(*inconclusive)
+        )
+    } else if found.points_covered() == 0 {
+        format!(
+            "{}  no crash point was tested: the selected shard is empty, or the \
+             system\n          doesn't support restarts or performs no I/O\n",
+            label("NOTHING", Style::Warning, color)
+        )
+    } else {
+        format!("{}  all {points} passed\n", label("PASS", Style::Success, color))
     }
+}
+
+/// Formats a failure and the commands that examine it. `points` describes the tested crash points.
+fn format_failure(failure: &SavedFailure, points: &str, color: bool) -> String {
+    let SavedFailure { signature, count, crash, trace } = failure;
+    let id = trace.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
+    let program = invocation::command_name();
+    let label = label("FAIL", Style::Failure, color);
+    format!(
+        "{label}  {signature}  at {} of {points}\n          first: {crash}\n          \
+         {program} report {id}\n          {program} shrink {id}\n",
+        format::format_thousands(*count),
+    )
+}
+
+/// Formats the numbers of effects and crash points, and lists the parts that were not tested.
+fn format_details(found: &CrashTestReport) -> String {
     let effects: Vec<String> =
         found.effects.iter().map(|(node, effects)| format!("n{node}: {effects}")).collect();
-    text.push_str(&output::detail("effects", &effects.join(", ")));
+    let mut text = output::detail("effects", &effects.join(", "));
+
     let kinds = found
         .points
         .iter()
         .map(|(kind, points)| format!("{kind}: {}", format::format_thousands(*points)));
     let kinds = kinds.collect::<Vec<_>>().join(", ");
-    text.push_str(&output::detail("points", &format::wrap_text(&kinds, 13, 13)));
+    text.push_str(&output::detail("points", &format::wrap_detail(&kinds)));
     if found.pairs > 0 {
         text.push_str(&output::detail("pairs", &format::format_thousands(found.pairs)));
     }
-    let left = format!(
-        "{} disk states; increase --disk-states to test them",
-        format::format_thousands(found.skipped_outcomes)
-    );
+
     if found.skipped_outcomes > 0 {
-        text.push_str(&output::detail("skipped", &left));
+        let count = format::format_thousands(found.skipped_outcomes);
+        let message = format!("{count} disk states; increase --disk-states to test them");
+        text.push_str(&output::detail("skipped", &message));
     }
     for node in found.idle_spares.iter() {
         let message =
             format!("spare node n{node}, because no scripted fault adds it to the cluster");
         text.push_str(&output::detail("skipped", &message));
     }
-    text + &output::detail("wall", &format::format_wall_time(wall))
+
+    text
 }
 
 fn to_json(
@@ -281,6 +300,7 @@ fn to_json(
         json!({ "sig": kept.signature, "points": kept.count, "first": kept.crash, "trace": kept.trace })
     });
     let effects = found.effects.iter().map(|(node, effects)| (format!("n{node}"), *effects));
+
     json!({
         "type": "crash_test",
         "v": "2.0",

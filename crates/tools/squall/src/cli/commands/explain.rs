@@ -24,6 +24,7 @@ fn explanation(word: &str, context: &Context) -> Result<String, CommandError> {
     if let Some(text) = sweep_signature(word) {
         return Ok(text);
     }
+
     match word.split_once('/') {
         Some(("coverage", name)) => return coverage_point(name),
         Some(("bug", id)) => {
@@ -34,57 +35,63 @@ fn explanation(word: &str, context: &Context) -> Result<String, CommandError> {
         }
         _ => {}
     }
-    let text = error_code(word).or_else(|| exit_code(word)).or_else(|| check(word));
-    let text = text.or_else(|| signature(word)).or_else(|| variation(word)).or_else(|| event(word));
-    let text = text
+
+    // The first kind of term that knows the word wins.
+    let fixed_terms = [error_code, exit_code, check, signature, variation, event];
+    fixed_terms
+        .into_iter()
+        .find_map(|explain| explain(word))
         .or_else(|| keys::scenario_key(word, context.systems.declared_options()))
-        .or_else(|| bare_name(word, context));
-    text.ok_or_else(|| unknown_term(word, context))
+        .or_else(|| bare_name(word, context))
+        .ok_or_else(|| unknown_term(word, context))
 }
 
 /// Explains a name that other commands print without its prefix: a coverage point, an injected bug,
 /// a kind of fault or violation, a node setting, a model or a built-in scenario.
 fn bare_name(word: &str, context: &Context) -> Option<String> {
-    let bug = || context.systems.injected_bugs().find(|(bug, _)| bug.id == word);
-    // A sweep names the variants of a fault as in `partition/halves`.
-    let fault = word.split('/').next()?;
-    let fault = || {
-        let kinds = squall_scenario::DiskFaultKind::ALL.iter();
-        let mut disk = kinds.filter(|kind| kind.name() == word.trim_start_matches("disk/"));
-        let disk =
-            disk.next().map(|kind| format!("disk/{}: {}\n", kind.name(), kind.description()));
-        disk.or_else(|| {
-            keys::scenario_key(&format!("fault.{fault}"), context.systems.declared_options())
-        })
-    };
-    let violations = || {
-        let all = signatures::all().into_iter().map(|(known, _)| known);
-        let text: String = all
-            .filter(|known| known.split_once('/').is_some_and(|(_, kind)| kind == word))
-            .filter_map(|known| signature(&known))
-            .collect();
-        (!text.is_empty()).then_some(text)
-    };
-    let model = || {
-        let model = context.systems.models().into_iter().find(|model| model.name() == word)?;
-        Some(format!("{word}: {}\n", model.description()))
-    };
-    let scenario = || {
-        built_in::source_text(word)?;
-        let about = find::built_in(word, &[], context).ok()?.scenario.description;
-        Some(format!("{word}: a built-in scenario. {}\n", format::one_line(&about)))
-    };
+    let bug = context.systems.injected_bugs().find(|(bug, _)| bug.id == word);
+    let model = context.systems.models().into_iter().find(|model| model.name() == word);
     let meanings = [
         coverage_point(word).ok(),
-        bug().map(|(bug, sut_flag)| injected_bug(bug, &sut_flag)),
-        violations(),
-        fault(),
+        bug.map(|(bug, sut_flag)| injected_bug(bug, &sut_flag)),
+        violation_kind(word),
+        fault(word, context),
         keys::scenario_key(&format!("node.{word}"), context.systems.declared_options()),
-        model(),
-        scenario(),
+        model.map(|model| format!("{word}: {}\n", model.description())),
+        built_in_scenario(word, context),
     ];
+
     let meanings: Vec<String> = meanings.into_iter().flatten().collect();
     (!meanings.is_empty()).then(|| meanings.join("\n"))
+}
+
+/// Explains every signature whose part after the slash is `word`.
+fn violation_kind(word: &str) -> Option<String> {
+    let all = signatures::all().into_iter().map(|(known, _)| known);
+    let text: String = all
+        .filter(|known| known.split_once('/').is_some_and(|(_, kind)| kind == word))
+        .filter_map(|known| signature(&known))
+        .collect();
+    (!text.is_empty()).then_some(text)
+}
+
+/// Explains a kind of fault, or of disk fault.
+fn fault(word: &str, context: &Context) -> Option<String> {
+    let name = word.trim_start_matches("disk/");
+    if let Some(kind) = squall_scenario::DiskFaultKind::ALL.iter().find(|kind| kind.name() == name)
+    {
+        return Some(format!("disk/{name}: {}\n", kind.description()));
+    }
+
+    // A sweep names the variants of a fault as in `partition/halves`.
+    let kind = word.split('/').next()?;
+    keys::scenario_key(&format!("fault.{kind}"), context.systems.declared_options())
+}
+
+fn built_in_scenario(word: &str, context: &Context) -> Option<String> {
+    built_in::source_text(word)?;
+    let about = find::built_in(word, &[], context).ok()?.scenario.description;
+    Some(format!("{word}: a built-in scenario. {}\n", format::one_line(&about)))
 }
 
 fn error_code(word: &str) -> Option<String> {
@@ -101,6 +108,7 @@ fn exit_code(word: &str) -> Option<String> {
         code.code.to_string() == number
             || code.verdicts.iter().any(|verdict| verdict.eq_ignore_ascii_case(word))
     })?;
+
     let verdicts = match verdicts.is_empty() {
         true => String::new(),
         false => format!(" ({})", verdicts.join(", ")),
@@ -119,6 +127,7 @@ fn prerequisites_line(check: &str) -> String {
         ),
         _ => squall_checker::exercised::describe_prerequisites(check),
     };
+
     needs.map_or(String::new(), |needs| {
         format!("  needs  {needs}; otherwise the check is reported as `not exercised`\n")
     })
@@ -143,6 +152,7 @@ fn reads_line(events: &[&str]) -> String {
 fn check(word: &str) -> Option<String> {
     let name = word.strip_prefix("check/").unwrap_or(word);
     let (name, about) = squall_simulator::all_checks().find(|(known, _)| *known == name)?;
+
     let mut text =
         format!("check/{name}: {about}\n{}{}", prerequisites_line(name), raft_events(name));
     let prefix = format!("{name}/");
@@ -159,12 +169,14 @@ fn signature(word: &str) -> Option<String> {
     let (signature, about) = signatures::all().into_iter().find(|(known, _)| known == plain)?;
     let check = signature.split('/').next().unwrap_or(&signature);
     let (_, check_about) = squall_simulator::all_checks().find(|(known, _)| *known == check)?;
+
     let required = squall_checker::exercised::required_raft_events(&signature);
     let events: Vec<&str> = squall_system::RaftEventKind::ALL
         .into_iter()
         .filter(|kind| required.is_some_and(|required| required.contains(*kind)))
         .map(|kind| kind.name())
         .collect();
+
     let program = invocation::command_name();
     Some(format!(
         "{signature}: {about}\n  check  {check}: {check_about}\n{}{}{}  next   use `{program} \
@@ -211,6 +223,7 @@ fn sweep_signature(word: &str) -> Option<String> {
             "{signature}: {about}\n  check  applies to a whole sweep, not to a single run\n"
         ));
     }
+
     Some(format!(
         "{signature}: {about}\n  check  `max` applies to every run, and `p50` and `p99` to a whole \
          sweep\n  next   run the command from the sweep's summary, and shrink the failure\nTo set \
@@ -220,26 +233,30 @@ fn sweep_signature(word: &str) -> Option<String> {
 }
 
 fn unknown_term(word: &str, context: &Context) -> CommandError {
+    const MAX_SUGGESTED_KEYS: usize = 3;
+
     let suffix = format!(".{word}");
     let paths =
         keys::all_key_docs(context.systems.declared_options()).into_iter().map(|key| key.path);
-    let keys: Vec<String> = paths.filter(|path| path.ends_with(&suffix)).take(3).collect();
-    let hint = match signatures::hint(word) {
-        _ if !keys.is_empty() => format!("; did you mean a key such as `{}`?", keys.join("` or `")),
-        hint if hint.is_empty() => {
-            "; expected an error code such as S001, check/NAME, CHECK/KIND, exit/CODE, \
-             coverage/NAME, bug/ID, a scenario key such as cluster.nodes, or an event kind such as \
-             raft.commit"
-                .to_owned()
-        }
-        hint => hint,
+    let keys: Vec<String> =
+        paths.filter(|path| path.ends_with(&suffix)).take(MAX_SUGGESTED_KEYS).collect();
+
+    let hint = if !keys.is_empty() {
+        format!("did you mean a key such as `{}`?", keys.join("` or `"))
+    } else if let Some(hint) = signatures::hint(word) {
+        hint
+    } else {
+        "expected an error code such as S001, check/NAME, CHECK/KIND, exit/CODE, coverage/NAME, \
+         bug/ID, a scenario key such as cluster.nodes, or an event kind such as raft.commit"
+            .to_owned()
     };
-    CommandError::bad_input(format!("unknown term `{word}`{hint}"))
+    CommandError::bad_input(format!("unknown term `{word}`; {hint}"))
 }
 
 fn injected_bug(bug: &InjectedBug, sut_flag: &str) -> String {
     let InjectedBug { id, description: about, origin, trigger, scenario, .. } = bug;
     let program = invocation::command_name();
+
     // Print each name in a form that `squall explain` accepts.
     let names = bug.expected.iter().map(|name| match name.contains('/') {
         true => (*name).to_owned(),
@@ -249,6 +266,7 @@ fn injected_bug(bug: &InjectedBug, sut_flag: &str) -> String {
         true => String::new(),
         false => format!("{program} run swarm --inject-bug {id}{sut_flag}\n"),
     };
+
     format!(
         "bug/{id}: {about}\n  origin       {origin}\n  trigger      {trigger}\n  detected by  {}, \
          within {} seeds\nTo inject it:\n\n{run}{program} sweep {scenario} --inject-bug {id}{sut_flag}\n",
@@ -266,6 +284,7 @@ fn coverage_point(name: &str) -> Result<String, CommandError> {
         };
         return Err(CommandError::bad_input(format!("unknown coverage point `{name}`; {help}")));
     };
+
     let mut text = format!("coverage/{name}: {}\n", point.description());
     for need in point.preconditions() {
         text.push_str(&format!("  needs {need}\n"));
@@ -279,9 +298,11 @@ fn coverage_point(name: &str) -> Result<String, CommandError> {
 /// Formats an event kind and its fields, or returns `None` if the kind doesn't exist.
 fn event(kind: &str) -> Option<String> {
     EventKind::all().find(|(name, _)| *name == kind)?;
+
     let schema = squall_trace::trace_schema();
     let lines = schema["oneOf"].as_array()?;
     let line = lines.iter().find(|line| line["properties"]["k"]["const"] == kind)?;
+
     let about = |value: &Value| value["description"].as_str().unwrap_or_default().to_owned();
     let mut text = format!("{kind}: {}\n", about(line));
     let fields = line["properties"].as_object()?;

@@ -50,6 +50,7 @@ pub(crate) fn export(args: &ExportArgs, context: &Context) -> Result<u8, Command
     let input =
         if args.target == "-" { PathBuf::from("-") } else { saved_runs::resolve(&args.target)? };
     destination::prepare_output_path(&[args.out.as_deref()], &[Some(&input)])?;
+
     match args.to {
         ExportFormat::JepsenEdn => export_history(args, formats::write_jepsen_edn, context),
         ExportFormat::Porcupine => export_history(args, formats::write_porcupine_json, context),
@@ -68,6 +69,7 @@ fn export_history(
     let bytes = traces::expand_case(&path, bytes, context)?;
     let hints = FormatHints { format: args.from, ..FormatHints::default() };
     let found = history::parse(&path, &bytes, &hints, u64::MAX, &context.systems)?;
+
     let count =
         format::format_count(found.history.operations.len() as u64, "operation", "operations");
     write_export(args, &count, &|out| write(&found.history, out), context.color)
@@ -88,6 +90,7 @@ fn write_export(
 ) -> Result<u8, CommandError> {
     let file = args.out.as_deref().unwrap_or(Path::new("-"));
     saved_runs::write_atomically(file, |out| write(out))?;
+
     if !destination::is_stdio(file) {
         let label = output::label("export", Style::Plain, color.on_stderr());
         output::eprint_line(&format!("{label}  {count} to {}", file.display()));

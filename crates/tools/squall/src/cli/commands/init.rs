@@ -68,6 +68,34 @@ pub(crate) struct InitArgs {
     squall: Option<String>,
 }
 
+/// The kind of project that `squall init` sets up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Template<'a> {
+    /// A scenario for Squall's reference node.
+    Reference,
+    /// A crate with this name, which contains an adapter.
+    Adapter(&'a str),
+    Openraft,
+    RaftRs,
+    Hashicorp,
+    Server,
+    Histories,
+}
+
+impl InitArgs {
+    fn template(&self) -> Template<'_> {
+        match &self.system {
+            Some(name) => Template::Adapter(name),
+            None if self.openraft => Template::Openraft,
+            None if self.raft_rs => Template::RaftRs,
+            None if self.hashicorp => Template::Hashicorp,
+            None if self.server => Template::Server,
+            None if self.histories => Template::Histories,
+            None => Template::Reference,
+        }
+    }
+}
+
 const SCENARIO: &str = "scenarios/basic.toml";
 
 const WORKFLOW: &str = ".github/workflows/squall.yml";
@@ -113,74 +141,109 @@ const RAFT_RS: Application = application!("raft-rs": "src/server.rs", "src/stora
 /// Runs `squall init`.
 pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError> {
     let args = prompt_if_interactive(args)?;
-    let named = args.system.as_ref().map(PathBuf::from);
-    let directory = args.directory.clone().or(named).unwrap_or_else(|| PathBuf::from("."));
+    let template = args.template();
     let squall = args.squall.as_deref();
-    let options = context.systems.declared_options();
-    let mut files = match &args.system {
-        Some(name) => system_files(name, &dependency_source(squall, "kit")?, options),
-        None if args.openraft => application_files(OPENRAFT, &directory, squall, options)?,
-        None if args.raft_rs => application_files(RAFT_RS, &directory, squall, options)?,
-        None if args.hashicorp => go_files(&directory, squall, options)?,
-        None if args.server => server_files(squall)?,
-        None if args.histories => history_check_files(squall)?,
-        None => {
-            let revision = squall.map(Revision::head_of).transpose()?;
-            repository_files(revision.as_ref().map(workflow::for_reference_node), options)
-        }
+    let directory = match (&args.directory, template) {
+        (Some(directory), _) => directory.as_path(),
+        (None, Template::Adapter(name)) => Path::new(name),
+        (None, _) => Path::new("."),
     };
+
+    let files = template_files(template, directory, squall, context.systems.declared_options())?;
+    let files = missing_files(files, directory)?;
+    let mut text = write_all(directory, &files, context.color)?;
+
+    text.push_str(&next_steps(template, directory, squall));
+    text.extend(ci_hint(template, squall));
+    output::print_result(&text)?;
+    Ok(exit::PASS)
+}
+
+fn template_files(
+    template: Template<'_>,
+    directory: &Path,
+    squall: Option<&str>,
+    options: &[OptionSpec],
+) -> Result<Files, CommandError> {
+    match template {
+        Template::Adapter(name) => {
+            Ok(system_files(name, &dependency_source(squall, "kit")?, options))
+        }
+        Template::Openraft => application_files(OPENRAFT, directory, squall, options),
+        Template::RaftRs => application_files(RAFT_RS, directory, squall, options),
+        Template::Hashicorp => go_files(directory, squall, options),
+        Template::Server => server_files(squall),
+        Template::Histories => history_check_files(squall),
+        Template::Reference => {
+            let revision = squall.map(Revision::head_of).transpose()?;
+            Ok(repository_files(revision.as_ref().map(workflow::for_reference_node), options))
+        }
+    }
+}
+
+/// Returns the `files` that `directory` doesn't have yet. Fails if it has one with other contents.
+fn missing_files(mut files: Files, directory: &Path) -> Result<Files, CommandError> {
     files.retain(|(name, text)| {
-        fs::read(directory.join(name)).map_or(true, |there| there != text.as_bytes())
+        !fs::read(directory.join(name)).is_ok_and(|present| present == text.as_bytes())
     });
-    let there: Vec<&str> = files
+
+    let conflicts: Vec<&str> = files
         .iter()
         .map(|(name, _)| &**name)
         .filter(|name| directory.join(name).exists())
         .collect();
-    if !there.is_empty() {
-        let is = if there.len() == 1 { "is" } else { "are" };
-        let names = there.join(", ");
+    if !conflicts.is_empty() {
+        let is = if conflicts.len() == 1 { "is" } else { "are" };
+        let names = conflicts.join(", ");
         return Err(CommandError::bad_input(format!(
             "{names} {is} already present with different contents; nothing was written"
         )));
     }
-    let mut text = write_all(&directory, &files, context.color)?;
+
+    Ok(files)
+}
+
+/// Returns the lines that tell the user how to try out the new project.
+fn next_steps(template: Template<'_>, directory: &Path, squall: Option<&str>) -> String {
     let here = match directory == Path::new(".") {
         true => String::new(),
-        false => format!("cd {} && ", format::quote_path(&directory)),
+        false => format!("cd {} && ", format::quote_path(directory)),
     };
-    text.push_str(&match args.system {
-        Some(_) => {
-            format!(
-                "    next  {here}cargo test\n          then follow the numbered comments in \
-                 src/lib.rs\n"
-            )
-        }
-        None if args.openraft || args.raft_rs => {
+
+    match template {
+        Template::Adapter(_) => format!(
+            "    next  {here}cargo test\n          then follow the numbered comments in \
+             src/lib.rs\n"
+        ),
+        Template::Openraft | Template::RaftRs => {
             format!("    next  {here}cargo test\n          then read tests/simulation/sut.rs\n")
         }
-        None if args.hashicorp => {
+        Template::Hashicorp => {
             format!("    next  {here}go mod tidy && go test\n          then read main.go\n")
         }
-        None if args.server => format!(
+        Template::Server => format!(
             "    next  replace etcd with your server in server.toml, then run\n          \
              {here}squall sweep --sut server:server.toml --seeds 20\n"
         ),
-        None if args.histories => format!("    next  {here}squall check {EXAMPLE}\n"),
-        None if squall.is_some() => format!(
+        Template::Histories => format!("    next  {here}squall check {EXAMPLE}\n"),
+        Template::Reference if squall.is_some() => format!(
             "    note  the workflow tests Squall's reference node, not your own code\n    \
              next  {here}squall run basic\n"
         ),
-        None => format!("    next  {here}squall run basic\n"),
-    });
-    let is_crate = args.system.is_some() || args.openraft || args.raft_rs;
-    if !is_crate && !squall.is_some_and(workflow::is_url) {
-        text.push_str("      CI  add `--squall GIT_URL` to get a GitHub workflow\n");
-    } else if is_crate && squall.is_none_or(|source| find_package(source).is_some()) {
-        text.push_str("      CI  Cargo.toml has local paths; CI needs `--squall GIT_URL`\n");
+        Template::Reference => format!("    next  {here}squall run basic\n"),
     }
-    output::print_result(&text)?;
-    Ok(exit::PASS)
+}
+
+/// Returns a line of advice, if the new project can't run in CI without a git URL of Squall.
+fn ci_hint(template: Template<'_>, squall: Option<&str>) -> Option<&'static str> {
+    let is_crate = matches!(template, Template::Adapter(_) | Template::Openraft | Template::RaftRs);
+    if !is_crate && !squall.is_some_and(workflow::is_url) {
+        Some("      CI  add `--squall GIT_URL` to get a GitHub workflow\n")
+    } else if is_crate && squall.is_none_or(|source| find_package(source).is_some()) {
+        Some("      CI  Cargo.toml has local paths; CI needs `--squall GIT_URL`\n")
+    } else {
+        None
+    }
 }
 
 /// Writes the files and updates `.gitignore`. Returns the text to print, with one line per file.
@@ -188,16 +251,20 @@ fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, Co
     // Omit the `./` prefix for the current directory.
     let shown = if directory == Path::new(".") { Path::new("") } else { directory };
     let label = output::label("wrote", Style::Success, color.on_stdout());
+
     let mut text = String::new();
     for (name, content) in files {
         let path = directory.join(name);
         saved_runs::write_atomically(&path, |out| out.write_all(content.as_bytes()))?;
+
+        // The files of the Go SDK share one line.
         let name = if name.starts_with(GO_SDK) { GO_SDK } else { name };
         let line = format!("{label}  {}\n", shown.join(name).display());
         if !text.ends_with(&line) {
             text.push_str(&line);
         }
     }
+
     let build_output = files.iter().find_map(|(name, _)| match &**name {
         "Cargo.toml" => Some("/target"),
         "go.mod" => Some("/node"),
@@ -210,6 +277,7 @@ fn write_all(directory: &Path, files: &Files, color: Color) -> Result<String, Co
     if is_changed {
         text.push_str(&format!("{label}  {}\n", shown.join(".gitignore").display()));
     }
+
     Ok(text)
 }
 
@@ -252,9 +320,11 @@ fn system_files(name: &str, [squall, kit]: &[String; 2], options: &[OptionSpec])
     let manifest = named(include_str!("init/system/manifest.toml"))
         .replace("SDK_SOURCE", kit)
         .replace("SOURCE", squall);
+
     let mut files = repository_files(Some(workflow::for_adapter_crate()), options);
     let one = "# Change this to 3 once your library can elect a leader.\nnodes = 1\n";
     files[0].1 = files[0].1.replace("nodes = 3\n", one);
+
     files.extend([
         file("Cargo.toml", manifest),
         file("src/lib.rs", named(include_str!("init/system/lib.rs"))),
@@ -272,12 +342,14 @@ fn application_files(
     options: &[OptionSpec],
 ) -> Result<Files, CommandError> {
     let [squall, assert] = dependency_source(squall.or(own_checkout()), "assert")?;
+
     let mut files = repository_files(Some(workflow::for_application_crate()), options);
     files.push(file(
         "Cargo.toml",
         manifest.replace("SDK_SOURCE", &assert).replace("SOURCE", &squall),
     ));
     files.extend(sources.iter().map(|(path, text)| file(path, *text)));
+
     // Like `cargo init`, name the package after its directory, unless a dependency has that name.
     let is_free = |name: &String| !manifest.contains(&format!("\n{name} = "));
     let name = package_name(directory).filter(is_free).unwrap_or_else(|| example.to_owned());
@@ -304,6 +376,7 @@ fn go_files(
             read_go_sdk(Path::new(&sdk_path(&package, "go")))?
         }
     };
+
     let name = package_name(directory).unwrap_or_else(|| "hashicorp-kv".to_owned());
     let manifest =
         include_str!("init/hashicorp/manifest.txt").replace("SDK_SOURCE", &format!("./{GO_SDK}"));
@@ -317,6 +390,7 @@ fn go_files(
         let text = text.trim_start_matches("//go:build go1.26\n\n");
         text.replace("hashicorp-kv", &name).replace("seeds = 1\n", "seeds = 5\n")
     };
+
     let mut files = repository_files(revision.as_ref().map(workflow::for_go_module), options);
     files.extend(sources.map(|(path, text)| file(path, adapt(text))));
     files.extend(sdk);
@@ -328,6 +402,7 @@ fn fetch_go_sdk(revision: &Revision) -> Result<Files, CommandError> {
     fs::create_dir(&clone).map_err(|error| {
         CommandError::environment(format!("cannot create {}: {error}", clone.display()))
     })?;
+
     let files = revision.check_out(&clone).and_then(|()| read_go_sdk(&clone.join("crates/sdk/go")));
     let _ = fs::remove_dir_all(clone);
     files
@@ -345,6 +420,7 @@ fn read_go_sdk(root: &Path) -> Result<Files, CommandError> {
             {
                 continue;
             }
+
             let target = format!("{target}/{name}");
             match path.is_dir() {
                 true => collect(&path, &target, files)?,
@@ -353,12 +429,14 @@ fn read_go_sdk(root: &Path) -> Result<Files, CommandError> {
         }
         Ok(())
     }
+
     let mut files = Vec::new();
     collect(root, GO_SDK, &mut files).map_err(|error| {
         CommandError::bad_input(format!(
             "cannot read the Go SDK in crates/sdk/go of --squall: {error}"
         ))
     })?;
+
     files.sort();
     Ok(files)
 }
@@ -407,12 +485,14 @@ fn dependency_source(text: Option<&str>, sdk_crate: &str) -> Result<[String; 2],
     let text = text.ok_or_else(|| {
         CommandError::bad_input("missing --squall <SOURCE>: a local path, a git URL or a version")
     })?;
+
     if text.contains("://") {
         return Ok([(); 2].map(|()| format!("git = {text:?}")));
     }
     if text.starts_with(|c: char| c.is_ascii_digit() || "^=~".contains(c)) {
         return Ok([(); 2].map(|()| format!("version = {text:?}")));
     }
+
     let package = find_package(text).ok_or_else(|| {
         CommandError::bad_input(format!(
             "cannot find the squall crate in `{text}`; --squall expects a local path, a git URL \
@@ -451,9 +531,11 @@ fn add_to_gitignore(path: &Path, entry: &str) -> Result<bool, CommandError> {
             )));
         }
     };
+
     if old.lines().any(|line| line.trim_matches('/') == entry.trim_matches('/')) {
         return Ok(false);
     }
+
     let gap = if old.is_empty() || old.ends_with('\n') { "" } else { "\n" };
     let new = format!("{old}{gap}{entry}\n");
     saved_runs::write_atomically(path, |out| out.write_all(new.as_bytes()))?;
@@ -463,11 +545,11 @@ fn add_to_gitignore(path: &Path, entry: &str) -> Result<bool, CommandError> {
 /// Prompts for the arguments if none were given and the terminal is interactive. Otherwise, returns
 /// `args` unchanged.
 fn prompt_if_interactive(args: InitArgs) -> Result<InitArgs, CommandError> {
-    let has_template = args.openraft || args.raft_rs || args.system.is_some() || args.histories;
-    let has_flags = has_template || args.hashicorp || args.server || args.squall.is_some();
+    let has_flags = args.template() != Template::Reference || args.squall.is_some();
     if has_flags || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(args);
     }
+
     let args = prompt(args, &mut io::stdin().lock(), &mut io::stderr())?;
     output::eprint_line(&format!(
         "\nEquivalent command: {} init{}\n",
@@ -489,11 +571,13 @@ fn prompt(
         if input.read_line(&mut line).unwrap_or_default() == 0 {
             return Err(CommandError::bad_input("unexpected end of input; nothing was written"));
         }
+
         match check(line.trim()) {
             Ok(()) => return Ok(line.trim().to_owned()),
             Err(reason) => _ = writeln!(output, "{}", format::wrap_text(&reason, 0, 2)),
         }
     };
+
     let message_of = |error: CommandError| error.message;
     let is_subject = |text: &str| match ["1", "2", "3", "4", "5", "6", "7"].contains(&text) {
         true => Ok(()),
@@ -502,6 +586,7 @@ fn prompt(
     let is_repository = |text: &str| Revision::head_of(text).map(drop).map_err(message_of);
     let is_source = |text: &str| dependency_source(Some(text), "kit").map(drop).map_err(message_of);
     let source_question = "Source of the squall dependency (local path, git URL or version)";
+
     match &*ask(&format!("{FIRST_PROMPT}\n1 to 7"), &is_subject)? {
         "2" => {
             let is_name = |text: &str| match text {
@@ -519,9 +604,10 @@ fn prompt(
         }
         "6" => {
             args.hashicorp = true;
-            let is_checkout = |text: &str| go_files(Path::new("."), Some(text), &[]).map(drop);
-            let check = |text: &str| is_checkout(text).map_err(message_of);
-            args.squall = Some(ask("Source of the Go SDK (git URL or local path)", &check)?);
+            let is_checkout = |text: &str| {
+                go_files(Path::new("."), Some(text), &[]).map(drop).map_err(message_of)
+            };
+            args.squall = Some(ask("Source of the Go SDK (git URL or local path)", &is_checkout)?);
         }
         "3" => {
             args.histories = true;
@@ -537,29 +623,30 @@ fn prompt(
             args.squall = Some(address).filter(|address| !address.is_empty());
         }
     }
+
     Ok(args)
 }
 
 /// Returns the command-line flags that are equivalent to `args`.
 fn flags(args: &InitArgs) -> String {
-    let named = |flag: &str, value: &Option<String>| {
-        value
-            .as_ref()
-            .map_or(String::new(), |value| format!(" --{flag} {}", format::shell_quote(value)))
+    let mut flags = match args.template() {
+        Template::Reference => String::new(),
+        Template::Adapter(name) => format!(" --system {}", format::shell_quote(name)),
+        Template::Openraft => " --openraft".to_owned(),
+        Template::RaftRs => " --raft-rs".to_owned(),
+        Template::Hashicorp => " --hashicorp".to_owned(),
+        Template::Server => " --server".to_owned(),
+        Template::Histories => " --histories".to_owned(),
     };
-    let switches = [
-        (args.openraft, " --openraft"),
-        (args.raft_rs, " --raft-rs"),
-        (args.hashicorp, " --hashicorp"),
-        (args.server, " --server"),
-        (args.histories, " --histories"),
-    ];
-    let switch = switches.into_iter().find(|(is_set, _)| *is_set).map_or("", |(_, flag)| flag);
-    let directory = args
-        .directory
-        .as_ref()
-        .map_or(String::new(), |directory| format!(" {}", format::quote_path(directory)));
-    named("system", &args.system) + switch + &named("squall", &args.squall) + &directory
+
+    if let Some(source) = &args.squall {
+        flags += &format!(" --squall {}", format::shell_quote(source));
+    }
+    if let Some(directory) = &args.directory {
+        flags += &format!(" {}", format::quote_path(directory));
+    }
+
+    flags
 }
 
 #[cfg(test)]

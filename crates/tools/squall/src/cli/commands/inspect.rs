@@ -83,6 +83,7 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
         query.check_satisfiable().map_err(CommandError::bad_input)?;
     }
     let at = args.at.as_deref().map(parse_time).transpose()?;
+
     let (run, why) = match (args.target.as_deref(), args.why.as_deref()) {
         (Some(run), why) => (run, why),
         // In `inspect --why TARGET`, the flag has taken the target as its value.
@@ -92,9 +93,11 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
         }
     };
     let target = why.map(ExplainTarget::parse).transpose().map_err(CommandError::bad_input)?;
+
     let path = saved_runs::resolve(run)?;
     let (events, records) = traces::read_with_logs(&path, args.log.as_ref(), context)?;
     let limit = args.limit.unwrap_or(usize::MAX);
+
     match (at, target) {
         (Some(at), _) => output::print_result(&format_state(&events, at, args.format))?,
         (None, Some(target)) => {
@@ -127,6 +130,7 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
             list(wanted, args)?;
         }
     }
+
     Ok(exit::PASS)
 }
 
@@ -138,6 +142,7 @@ fn list<'a>(
 ) -> Result<(), CommandError> {
     let mut text = String::new();
     let is_paged = output::can_page();
+
     for line in lines {
         match (line, args.format) {
             (EventOrLog::Event(event), Format::Human) => {
@@ -153,11 +158,14 @@ fn list<'a>(
             }
         }
         text.push('\n');
+
+        // A pager needs the whole text at once.
         if text.len() >= CHUNK_BYTES && !is_paged {
             output::print_result(&text)?;
             text.clear();
         }
     }
+
     output::print_listing(&text)
 }
 

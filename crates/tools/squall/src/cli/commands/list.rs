@@ -82,7 +82,11 @@ pub(crate) fn list(what: ListTopic, context: &Context) -> Result<u8, CommandErro
 
 /// Formats names and their descriptions in two columns.
 fn rows(items: impl IntoIterator<Item = (impl Display, impl Display)>) -> String {
-    items.into_iter().map(|(name, about)| format!("{name:<32} {about}\n")).collect()
+    items.into_iter().map(|(name, about)| row(name, about)).collect()
+}
+
+fn row(name: impl Display, about: impl Display) -> String {
+    format!("{name:<NAME_WIDTH$} {about}\n")
 }
 
 fn faults() -> String {
@@ -97,6 +101,7 @@ fn faults() -> String {
             );
         }
     }
+
     rows(items)
 }
 
@@ -112,8 +117,12 @@ fn bugs(systems: &Systems) -> String {
             items.push(("", format!("requires{sut_flag}")));
         }
     }
+
     rows(items)
 }
+
+/// The width of the first column of a listing.
+const NAME_WIDTH: usize = 32;
 
 /// Formats the output of `squall list raft-events`.
 ///
@@ -122,25 +131,26 @@ fn bugs(systems: &Systems) -> String {
 fn raft_events() -> String {
     let about: BTreeMap<&str, String> = EventKind::all().collect();
     let exercised: Vec<(&str, Vec<&str>)> = squall_checker::checks_by_raft_event().collect();
+
     let mut text = String::new();
     for (name, checks) in &exercised {
+        text.push_str(&row(name, &about[name]));
+
         let checks = if checks.is_empty() { "no check".to_owned() } else { checks.join(", ") };
-        text.push_str(&format!("{name:<32} {}\n", about[name]));
-        text.push_str(&format!("{:<32} used by {}\n", "", format::wrap_text(&checks, 39, 39)));
+        let column = NAME_WIDTH + "used by".len();
+        text.push_str(&row("", format!("used by {}", format::wrap_text(&checks, column, column))));
     }
+
     let is_free = |check: &&str| !exercised.iter().any(|(_, checks)| checks.contains(check));
     let free: Vec<&str> =
         squall_simulator::all_checks().map(|(name, _)| name).filter(is_free).collect();
-    let free = format::wrap_text(&free.join(", "), 33, 33);
-    text.push_str(&format!("{:<32} {free}\n", "(checks that need no events)"));
+    let wrap = |text: &str| format::wrap_text(text, NAME_WIDTH + 1, NAME_WIDTH + 1);
+    text.push_str(&row("(checks that need no events)", wrap(&free.join(", "))));
+
     let order =
         squall_checker::RAFT_EVENT_ORDER.iter().map(|(first, then)| format!("{first} < {then}"));
-    let order = format::wrap_text(&order.collect::<Vec<_>>().join(", "), 33, 33);
-    text.push_str(&format!(
-        "{:<32} Recovered < all others, {order}\n",
-        "(required order within a step)"
-    ));
-    text
+    let order = wrap(&order.collect::<Vec<_>>().join(", "));
+    text + &row("(required order within a step)", format!("Recovered < all others, {order}"))
 }
 
 /// The built-in scenarios by topic. Any that are missing here are listed under "Other".
@@ -169,6 +179,7 @@ fn scenarios(context: &Context) -> String {
         let built_in = built_in::source_text(&lookup::stem(file)).map(str::as_bytes);
         built_in.is_none() || lookup::read(file).ok().as_deref() != built_in
     });
+
     let row = |name: &str, about: &str| format!("  {name:<21} {}\n", format::one_line(about));
     let built_in_row = |name: &str| {
         let about = match local.iter().find(|file| lookup::stem(file) == name) {
@@ -180,14 +191,18 @@ fn scenarios(context: &Context) -> String {
         };
         row(name, &about)
     };
+
     let mut sections: Vec<(&str, String)> = SCENARIO_TOPICS
         .iter()
         .map(|(title, names)| (*title, names.split(' ').map(built_in_row).collect()))
         .collect();
-    let has_topic =
-        |name: &&str| SCENARIO_TOPICS.iter().any(|t| t.1.split(' ').any(|n| n == *name));
+
+    let has_topic = |name: &str| {
+        SCENARIO_TOPICS.iter().any(|(_, names)| names.split(' ').any(|listed| listed == name))
+    };
     let others = built_in::ALL.iter().map(|(name, _)| *name).filter(|name| !has_topic(name));
     sections.push(("Other", others.map(built_in_row).collect()));
+
     let local_rows = local.iter().map(|file| {
         let about = match find::load_scenario(&file.display().to_string(), &[], context) {
             Ok(loaded) => loaded.scenario.description,
@@ -196,6 +211,7 @@ fn scenarios(context: &Context) -> String {
         row(&lookup::stem(file), &about)
     });
     sections.push(("In this directory", local_rows.collect()));
+
     sections.retain(|(_, rows)| !rows.is_empty());
     sections.iter().map(|(title, rows)| format!("{title}:\n{rows}")).collect::<Vec<_>>().join("\n")
 }
@@ -211,6 +227,7 @@ pub(crate) fn schema(what: SchemaFormat, context: &Context) -> Result<u8, Comman
         SchemaFormat::Protocol => squall_subprocess::protocol_schema(),
         SchemaFormat::Server => squall_server::description_schema(),
     };
+
     let text = serde_json::to_string_pretty(&schema).expect("a JSON value is serializable");
     output::print_listing(&format!("{text}\n"))?;
     Ok(exit::PASS)

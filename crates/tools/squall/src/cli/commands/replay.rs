@@ -72,23 +72,16 @@ impl ReplayArgs {
         replay: impl FnOnce() -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         self.log.activate()?;
-        if let Some(seq) = self.break_at
-            && let Some(server) = context.systems.server(&run.plan.scenario, context.color)?
-        {
+        let Some(seq) = self.break_at else { return logs::printing(replay) };
+
+        if let Some(server) = context.systems.server(&run.plan.scenario, context.color)? {
             breakpoint::write_cores(&server, &run.plan, seq)?;
             return logs::printing(replay);
         }
-        match self.break_at {
-            Some(seq) => {
-                let found: Result<Breakpoint, String> =
-                    rerun::ask_child(run, Job::Locate(seq), context)?;
-                found
-                    .map_err(CommandError::bad_input)?
-                    .session(seq)?
-                    .scope(|| logs::printing(replay))
-            }
-            None => logs::printing(replay),
-        }
+
+        let located: Result<Breakpoint, String> = rerun::ask_child(run, Job::Locate(seq), context)?;
+        let session = located.map_err(CommandError::bad_input)?.session(seq)?;
+        session.scope(|| logs::printing(replay))
     }
 
     /// Prints the opening status line, unless `--quiet` was given.
@@ -106,12 +99,15 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     if find::is_case(&path)? {
         return replay_case(args, &path, context);
     }
+
     let mut recorded = traces::read(&path, context)?;
     let events = format::format_count(recorded.footer.events, "event", "events");
     args.announce(&recorded.run.plan.scenario.name, recorded.run.plan.seed, &events, context.color);
+
     args.keep_data(&mut recorded.run, context)?;
     let result = args.debug(&recorded.run, context, || traces::compare(&recorded, context))?;
     logs::print_backtrace(&result.report);
+
     output::print_result(&match args.output.result.format {
         Format::Human => result.to_text(context.color.on_stdout()),
         Format::Json => result.to_json(&path),
@@ -123,6 +119,7 @@ impl ReplayResult<'_> {
     fn to_text(&self, color: bool) -> String {
         let ReplayResult { code, recorded, report, difference } = self;
         let was = recorded.footer.signature.as_deref().unwrap_or(&recorded.footer.verdict);
+
         let Some(difference) = difference else {
             let name = match &report.verdict {
                 Verdict::Pass => String::new(),
@@ -133,10 +130,12 @@ impl ReplayResult<'_> {
             let hash = squall_trace::format_hash(report.hash);
             return format!("{label}  {name}same events, same hash {hash}\n");
         };
+
         let now = case::verdict_label(report);
         let built = describe_build_change(recorded);
         let TraceHeader { name, seed, overrides, .. } = &recorded.header;
         let again = detail("reproduce", &invocation::reproduce_command(name, *seed, overrides));
+
         if *code == exit::FAIL {
             let label = output::verdict(&report.verdict, color);
             return format!(
@@ -144,6 +143,7 @@ impl ReplayResult<'_> {
                  recorded as {was}\n"
             );
         }
+
         if *code == exit::NOT_REPRODUCED {
             return format::wrap_lines(&format!(
                 "{}  does not reproduce: expected {was}, but the verdict is now \
@@ -153,6 +153,7 @@ impl ReplayResult<'_> {
                 squall_trace::text::format_time(difference.at),
             ));
         }
+
         let head = difference.to_text(color);
         format!("{head}          the verdict was {was} and is now {now}; {built}\n{again}")
     }
@@ -211,6 +212,7 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
             format!("Cargo.lock {lock}"),
         ]
     };
+
     let pairs = parts(then).into_iter().zip(parts(&now));
     let (then, now): (Vec<_>, Vec<_>) = pairs.filter(|(then, now)| then != now).unzip();
     match then.is_empty() {
@@ -223,19 +225,23 @@ fn describe_build_change(recorded: &RecordedRun) -> String {
 fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, CommandError> {
     let (case, mut run) = find::load_case(path, context)?;
     args.announce(&case.scenario.name, case.seed, &case.title, context.color);
+
     args.keep_data(&mut run, context)?;
     let (mut outcome, report) = args.debug(&run, context, || case::run(&case, &run, context))?;
     logs::print_backtrace(&report);
+
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
     if outcome == CaseOutcome::NotReproduced
         && traces::has_panic_moved(case.expect.signature(), events, &report)
     {
         outcome = CaseOutcome::AsExpected;
     }
+
     let code = match (outcome, &report.verdict) {
         (CaseOutcome::AsExpected, Verdict::Fail(_)) => exit::FAIL,
         _ => outcome.exit_code(),
     };
+
     output::print_result(&match args.output.result.format {
         Format::Human => render_text(&case, &run.sut, outcome, &report, context.color.on_stdout()),
         Format::Json => json_line(&case, (code, outcome), &report, path),
@@ -258,6 +264,7 @@ fn render_text(
         (Some(_), true) => format!("same hash {hash}"),
         _ => format!("hash {hash}{moved}"),
     };
+
     let (word, style, text) = match (outcome, &case.expect) {
         (CaseOutcome::AsExpected | CaseOutcome::Drifted, ExpectedCaseVerdict::Pass { .. }) => {
             ("PASS", Style::Success, format!("as expected, {same}"))

@@ -40,11 +40,13 @@ pub(crate) struct ReportArgs {
 pub(crate) fn report(args: &ReportArgs, context: &Context) -> Result<u8, CommandError> {
     let hints = args.history.hints(&context.systems)?;
     let (path, bytes) = history::read_within(&args.target, &args.history)?;
+
     let name = path.display().to_string();
     let is_case = squall_scenario::is_case_file(&name, &bytes);
     // With history options, a trace is shown as the history that `squall check` would see.
     let is_plain = matches!(hints, FormatHints { model: None, initial: None, keyed: None, .. });
     let format = hints.format.or_else(|| detect_format(&bytes).ok());
+
     let subject = if is_case && hints == FormatHints::default() {
         record::set_log_filter(args.log.as_ref());
         html::from_case(&path, &bytes, context)?
@@ -53,6 +55,7 @@ pub(crate) fn report(args: &ReportArgs, context: &Context) -> Result<u8, Command
     } else {
         from_history(&path, &bytes, &args.history, &context.systems)?
     };
+
     let sibling = match path.starts_with(saved_runs::DIRECTORY) {
         true if is_case => html::page_of_case(&path),
         true => path.with_file_name(html::PAGE),
@@ -60,6 +63,7 @@ pub(crate) fn report(args: &ReportArgs, context: &Context) -> Result<u8, Command
     };
     let file = args.out.as_ref().unwrap_or(&sibling);
     destination::prepare_output_path(&[Some(file)], &[Some(&path)])?;
+
     saved_runs::write_atomically(file, |out| squall_report::write_report(&subject, out))?;
     if !destination::is_stdio(file) {
         output::print_result(&format!("{}\n", file.display()))?;
@@ -77,11 +81,14 @@ fn from_history(
     /// The time limit for finding linearization points. It is short because the points are only an
     /// illustration.
     const MAX_ORDER_TIME: Duration = Duration::from_secs(10);
+
     let found =
         history::parse(path, bytes, &args.hints(systems)?, args.effort.input_limit(), systems)?;
     history::print_warnings(&found);
+
     let effort = args.effort.after_reading(bytes);
     let verdict = history::check_history(&found, effort);
+
     let started = Instant::now();
     let orders = match verdict {
         HistoryVerdict::Unknown(_) => Vec::new(),

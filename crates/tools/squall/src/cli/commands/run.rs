@@ -21,9 +21,8 @@ use crate::cli::execution::logs::{self, LogArgs};
 use crate::cli::execution::{record, rerun, shrinking};
 use crate::cli::exit;
 use crate::cli::input::{find, traces};
-use crate::cli::printing::format::{self, TEXT_COLUMN};
 use crate::cli::printing::output::{self, Color, CommandError, Format, Style};
-use crate::cli::printing::{dry_run, invocation};
+use crate::cli::printing::{dry_run, format, invocation};
 use crate::cli::storage::failures::{self, SavedFailure};
 use crate::cli::storage::{destination, saved_runs};
 use crate::lookup;
@@ -74,10 +73,30 @@ impl RunArgs {
         self.overrides.to_pairs().into_iter().chain(stop).collect()
     }
 
+    fn trace_output(&self) -> TraceOutput<'_> {
+        match self.trace.as_deref() {
+            None => TraceOutput::SavedRuns,
+            Some("none") => TraceOutput::Nowhere,
+            Some(path) => TraceOutput::Path(Path::new(path)),
+        }
+    }
+
     /// Returns the path that `--trace` specifies, if any.
     fn trace_path(&self) -> Option<&Path> {
-        self.trace.as_deref().filter(|path| *path != "none").map(Path::new)
+        match self.trace_output() {
+            TraceOutput::Path(path) => Some(path),
+            TraceOutput::SavedRuns | TraceOutput::Nowhere => None,
+        }
     }
+}
+
+/// The destination of a run's trace.
+enum TraceOutput<'a> {
+    /// The directory of saved runs, which only gets the trace of a failure.
+    SavedRuns,
+    Nowhere,
+    /// A file, or `-` for stdout.
+    Path(&'a Path),
 }
 
 /// Runs `squall run` and returns its exit code.
@@ -85,80 +104,128 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     args.log.activate()?;
     let overrides = args.overrides();
     let loaded = find::load_scenario(&args.scenario, &overrides, context)?;
-    let saved_seed = loaded.case.as_ref().map(|case| Seed::from_case(case.seed));
-    let seed = args.seed.seed.or(saved_seed).unwrap_or_else(Seed::random);
+    let seed = loaded.choose_seed(args.seed.seed);
     let run = loaded.plan(seed.value, &overrides);
-    let format = args.output.result.format;
     if args.dry_run {
-        return dry_run::print_dry_run(format, &run);
+        return dry_run::print_dry_run(args.output.result.format, &run);
     }
-    destination::prepare_output_path(
-        &[args.trace_path()],
-        &[lookup::path_of(&args.scenario).as_deref()],
-    )?;
+
+    let input = lookup::path_of(&args.scenario);
+    destination::prepare_output_path(&[args.trace_path()], &[input.as_deref()])?;
     if !args.output.quiet {
-        output::eprint_line(&banner(
-            &run,
-            seed,
-            loaded.is_built_in,
-            args.detail.verbose,
-            context.color,
-        ));
+        let text = banner(&run, seed, loaded.is_built_in, args.detail.verbose, context.color);
+        output::eprint_line(&text);
     }
+
+    // A case's expectations only apply to its own run, without overrides or another seed.
+    let case = loaded.case.filter(|case| overrides.is_empty() && case.seed == seed.value);
+    let result = run_and_verify(args, &run, case.as_ref(), context)?;
+    output::print_result(&match args.output.result.format {
+        Format::Human => result.to_text(context.color.on_stdout()),
+        Format::Json => format!("{}\n", result.to_json()),
+    })?;
+
+    let code = result.exit_code();
+    if args.shrink
+        && code == exit::FAIL
+        && let Some(trace) = &result.trace
+    {
+        shrink(trace, args.output, context)?;
+    }
+
+    Ok(code)
+}
+
+/// Simulates `run`, and reruns a failure to record and verify it. `case` is the case that the run
+/// repeats without changes, if any.
+fn run_and_verify<'a>(
+    args: &RunArgs,
+    run: &'a PlannedRun,
+    case: Option<&Case>,
+    context: &Context,
+) -> Result<RunResult<'a>, CommandError> {
     let started = Instant::now();
-    let (report, explanation) = execute(&run, args.trace_path())?;
+    let (report, explanation) = execute(run, args.trace_path())?;
     saved_runs::mark_unsaved();
     crate::error::check_setup(&report)?;
     let wall = started.elapsed();
     logs::print_backtrace(&report);
-    let reproduce = invocation::reproduce_command(&args.scenario, seed.value, &overrides);
-    let trace = args.trace_path().filter(|path| !destination::is_stdio(path)).map(Path::to_owned);
-    let mut failure = SavedFailure { is_same: true, explanation, trace, page: None };
-    let mut verified = Verification::Skipped;
-    if let Some(signature) = report.verdict.signature() {
-        if args.trace.is_none() {
-            let found = (report.hash, &*signature);
-            failure = failures::save(&run, found, None, Some(&reproduce));
-        } else if args.trace_path().is_none() {
-            let (rerun, explanation) = run.explain();
-            failure.is_same = rerun.hash == report.hash;
-            failure.explanation = explanation;
-        }
-        if !failure.is_same
-            || !args.no_verify && rerun::hash_in_child(&run, context)? != report.hash
-        {
-            let difference = rerun::first_difference_from_child(&run, context)?;
-            verified = Verification::Diverged(difference.unwrap_or_default());
-        } else if !args.no_verify {
-            verified = Verification::FreshProcess;
-        }
-    }
-    let saved = loaded.case.filter(|case| overrides.is_empty() && case.seed == seed.value);
-    let result = RunResult {
-        run: &run,
+
+    let reproduce = invocation::reproduce_command(&args.scenario, run.plan.seed, &run.overrides);
+    let saved = gather_evidence(args.trace_output(), run, &report, explanation, &reproduce);
+    let verified = match report.verdict {
+        Verdict::Fail(_) if !saved.is_same => divergence(run, context)?,
+        Verdict::Fail(_) if !args.no_verify => verify(run, report.hash, context)?,
+        _ => Verification::Skipped,
+    };
+
+    Ok(RunResult {
+        run,
         reproduce,
-        report: &report,
-        unreproduced: saved.as_ref().and_then(|case| unreproduced_signature(case, &report)),
-        unmet: unmet_expectation(&run.plan, saved.as_ref(), &report),
-        explanation: failure.explanation,
+        unreproduced: case.and_then(|case| unreproduced_signature(case, &report)),
+        unmet: unmet_expectation(&run.plan, case, &report),
+        report,
+        explanation: saved.explanation,
         verified,
-        trace: failure.trace,
-        html_report: failure.page,
+        trace: saved.trace,
+        html_report: saved.page,
         wall,
         is_verbose: args.detail.verbose,
-    };
-    output::print_result(&match format {
-        Format::Human => result.to_text(context.color.on_stdout()),
-        Format::Json => format!("{}\n", result.to_json()),
-    })?;
-    if let (true, exit::FAIL, Some(trace)) = (args.shrink, result.exit_code(), &result.trace) {
-        let small = shrinking::shrink_saved_trace(trace, args.output.quiet, context)?;
-        match format {
-            Format::Human => output::print_result(&small)?,
-            Format::Json => output::eprint_line(small.trim_end()),
+    })
+}
+
+/// Returns the saved files of a run and the explanation of its failure, if any.
+///
+/// If the run has written its trace to a path, it has also produced the `explanation`. Any other
+/// failure is rerun.
+fn gather_evidence(
+    destination: TraceOutput<'_>,
+    run: &PlannedRun,
+    report: &RunReport,
+    explanation: Vec<String>,
+    reproduce: &str,
+) -> SavedFailure {
+    match (destination, report.verdict.signature()) {
+        (TraceOutput::Path(path), _) => {
+            let trace = (!destination::is_stdio(path)).then(|| path.to_owned());
+            SavedFailure { is_same: true, explanation, trace, page: None }
+        }
+        (_, None) => SavedFailure { is_same: true, ..SavedFailure::default() },
+        (TraceOutput::SavedRuns, Some(signature)) => {
+            failures::save(run, (report.hash, &signature), None, Some(reproduce))
+        }
+        (TraceOutput::Nowhere, Some(_)) => {
+            let (rerun, explanation) = run.explain();
+            let is_same = rerun.hash == report.hash;
+            SavedFailure { is_same, explanation, trace: None, page: None }
         }
     }
-    Ok(result.exit_code())
+}
+
+/// Checks that `run` has the same `hash` in a fresh process.
+fn verify(run: &PlannedRun, hash: u64, context: &Context) -> Result<Verification, CommandError> {
+    if rerun::hash_in_child(run, context)? == hash {
+        Ok(Verification::FreshProcess)
+    } else {
+        divergence(run, context)
+    }
+}
+
+/// Looks for the first event at which two executions of a nondeterministic `run` differ.
+fn divergence(run: &PlannedRun, context: &Context) -> Result<Verification, CommandError> {
+    let difference = rerun::first_difference_from_child(run, context)?;
+    Ok(Verification::Diverged(difference.unwrap_or_default()))
+}
+
+/// Shrinks the failure in `trace`, and prints the result.
+fn shrink(trace: &Path, args: OutputArgs, context: &Context) -> Result<(), CommandError> {
+    let text = shrinking::shrink_saved_trace(trace, args.quiet, context)?;
+    match args.result.format {
+        Format::Human => output::print_result(&text)?,
+        // The text would make the JSON on stdout invalid.
+        Format::Json => output::eprint_line(text.trim_end()),
+    }
+    Ok(())
 }
 
 /// Executes the run, and returns its report. With a `trace` to write, it also returns the lines that
@@ -170,6 +237,7 @@ fn execute(
     let Some(path) = trace else {
         return Ok((logs::printing(|| run.report()), Vec::new()));
     };
+
     let recording = logs::printing(|| record::run_traced_to_file(path, run))?;
     Ok((recording.report.clone(), recording.explanation()))
 }
@@ -179,23 +247,28 @@ fn unreproduced_signature(case: &Case, report: &RunReport) -> Option<String> {
     let events = case.recorded.as_ref().map_or(report.events, |recorded| recorded.events);
     let is_gone = case::outcome(case, report) == CaseOutcome::NotReproduced
         && !traces::has_panic_moved(case.expect.signature(), events, report);
-    case.expect.signature().filter(|_| is_gone).map(str::to_owned)
+    if is_gone { case.expect.signature().map(str::to_owned) } else { None }
 }
 
 /// Returns a message if a passing run missed, or couldn't evaluate, an expectation that applies to a
 /// single run. `case` is the case that the run repeats without changes, if any.
 fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Option<String> {
-    let unreached = case.map(|case| case::unreached_guards(case, report)).unwrap_or_default();
     if report.verdict != Verdict::Pass {
-        None
-    } else if !unreached.is_empty() {
-        Some(format!("the case no longer reaches {}", unreached.join(", ")))
-    } else {
-        let judgement = plan.scenario.expectations().judge(&report.evidence());
-        judgement.unmet.contains(&Requirement::TimedRecovery).then(|| {
-            "`expect.recovery.max` was not checked, because a recovery was not timed".to_owned()
-        })
+        return None;
     }
+
+    let unreached = case.map(|case| case::unreached_guards(case, report)).unwrap_or_default();
+    if !unreached.is_empty() {
+        return Some(format!("the case no longer reaches {}", unreached.join(", ")));
+    }
+
+    let judgement = plan.scenario.expectations().judge(&report.evidence());
+    if judgement.unmet.contains(&Requirement::TimedRecovery) {
+        let message = "`expect.recovery.max` was not checked, because a recovery was not timed";
+        return Some(message.to_owned());
+    }
+
+    None
 }
 
 fn banner(
@@ -209,10 +282,12 @@ fn banner(
     let line = |label, text: &str| {
         format!("{}  {text}", output::label(label, Style::Plain, color.on_stderr()))
     };
+
     let origin = if is_built_in { " (built in)" } else { "" };
     let system = format!("{} {}", run.sut.name(), run.sut.version());
     let about = format!("{}{origin}  seed {seed}  {system}", scenario.name);
-    let mut lines = vec![line("run", &format::wrap_text(&about, TEXT_COLUMN, TEXT_COLUMN))];
+    let mut lines = vec![line("run", &format::wrap_after_label(&about))];
+
     if is_verbose {
         let size = format!(
             "{}, {}, duration {}",
@@ -221,8 +296,12 @@ fn banner(
             squall_trace::text::format_time(scenario.limits.duration),
         );
         lines.push(line("cluster", &size));
+
         let sampled = format::format_sampled_settings(&run.plan).join("\n          ");
-        lines.extend((!sampled.is_empty()).then(|| line("sampled", &sampled)));
+        if !sampled.is_empty() {
+            lines.push(line("sampled", &sampled));
+        }
     }
+
     lines.join("\n")
 }

@@ -36,6 +36,7 @@ pub(crate) fn shrink(args: &ShrinkArgs, context: &Context) -> Result<u8, Command
     let source = saved_runs::resolve_unshrunk(&args.target)?;
     let path = args.out.clone().unwrap_or_else(|| default_output_path(&source));
     destination::prepare_output_path(&[Some(&path)], &[Some(&source)])?;
+
     let quiet = args.output.quiet;
     let result = shrinking::shrink_and_save(
         &source,
@@ -45,6 +46,7 @@ pub(crate) fn shrink(args: &ShrinkArgs, context: &Context) -> Result<u8, Command
         quiet,
         context,
     )?;
+
     let text = match args.output.result.format {
         Format::Human => shrinking::render_text(&result, context.color.on_stdout()),
         Format::Json => format!("{}\n", shrinking::to_json(&result)),

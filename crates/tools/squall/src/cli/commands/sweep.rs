@@ -16,7 +16,7 @@ mod result;
 mod store;
 mod traces;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
@@ -50,20 +50,7 @@ const TICK: Duration = Duration::from_millis(100);
 /// Runs `squall sweep` and returns its exit code.
 pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
-    let (plan, words) = match &args.plan {
-        Some(path) => {
-            let plan = store::read_plan_file(path)?;
-            check_same_build(&plan, context)?;
-            plan::check_same_programs(&plan)?;
-            let words = format!("plan {}, {} runs", plan.plan, plan.run_count());
-            (plan, words)
-        }
-        None => {
-            let new = plan::plan(&args.what, context)?;
-            let words = new.describe();
-            (new.plan, words)
-        }
-    };
+    let (plan, description) = load_plan(args, context)?;
     args.reports.check()?;
     let shard = shard(args)?;
     if shard.count() > 1 && args.plan.is_none() && args.what.has_random_seed() {
@@ -72,26 +59,76 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
              --plan",
         ));
     }
-    let mut inputs = args.what.input_files();
-    inputs.extend(args.plan.clone());
-    inputs.extend(args.out.iter().map(|directory| directory.join(store::PLAN_FILE)));
-    args.reports.prepare_outputs(args.out.as_deref(), &inputs)?;
+    args.reports.prepare_outputs(args.out.as_deref(), &input_files(args))?;
+
     let jobs = jobs(args);
     if args.result.format == Format::Json {
         output::print_result(&result::start_json_line(&plan, shard, jobs))?;
     }
-    output::eprint_line(&banner(
-        &plan,
-        &words,
-        shard,
-        args.detail.verbose.then_some(jobs),
-        context.color,
-    ));
+    let shown_jobs = args.detail.verbose.then_some(jobs);
+    output::eprint_line(&banner(&plan, &description, shard, shown_jobs, context.color));
+
     let sink = RecordSink::open(args, &plan)?;
-    let mut set = RecordSet::new(&plan);
+    let mut set = load_earlier_results(args, &sink, &plan, shard)?;
+    let mut stop = StopCondition::new(args.signatures_max(), shard.chunks(&plan), &set);
+
+    let pool = WorkerPool::start(
+        context.workers(),
+        &plan,
+        sink.crash_record(shard),
+        stop.missing_chunks(&set),
+        set.partial_runs().clone(),
+        jobs,
+        args.budget,
+    );
+    run(args, context.color, &sink, pool, &mut set, &mut stop, &signals)?;
+
+    // If a program changed during the sweep, the results may come from either version.
+    if let Err(changed) = plan::check_same_programs(&plan) {
+        sink.discard(&shard.chunks(&plan))?;
+        return Err(changed);
+    }
+
+    result::finish_sweep(args, context, &sink, &set, &stop, &signals)
+}
+
+/// Reads the `--plan` file, or else creates a plan. Also returns a one-line description.
+fn load_plan(args: &SweepArgs, context: &Context) -> Result<(SweepPlan, String), CommandError> {
+    let Some(path) = &args.plan else {
+        let new = plan::plan(&args.what, context)?;
+        let description = new.describe();
+        return Ok((new.plan, description));
+    };
+
+    let plan = store::read_plan_file(path)?;
+    check_same_build(&plan, context)?;
+    plan::check_same_programs(&plan)?;
+
+    let description = format!("plan {}, {} runs", plan.plan, plan.run_count());
+    Ok((plan, description))
+}
+
+/// Returns the files that a report must not overwrite.
+fn input_files(args: &SweepArgs) -> Vec<PathBuf> {
+    let mut inputs = args.what.input_files();
+    inputs.extend(args.plan.clone());
+    inputs.extend(args.out.iter().map(|directory| directory.join(store::PLAN_FILE)));
+    inputs
+}
+
+/// Returns the saved results that the sweep resumes from, with the baseline applied.
+fn load_earlier_results<'a>(
+    args: &SweepArgs,
+    sink: &RecordSink,
+    plan: &'a SweepPlan,
+    shard: Shard,
+) -> Result<RecordSet<'a>, CommandError> {
+    let mut set = RecordSet::new(plan);
     args.reports.apply_baseline(&mut set)?;
+
+    // The plan identifies a separate program, but not the files that the program loads.
     if plan.tests_external_program() && !args.resume {
-        let discarded = sink.discard(&shard.chunks(&plan))?;
+        let discarded = sink.discard(&shard.chunks(plan))?;
         if discarded > 0 {
             let chunks = format::format_count(discarded, "saved chunk", "saved chunks");
             output::eprint_line(&format!(
@@ -99,40 +136,27 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
             ));
         }
     }
+
     sink.load(&mut set)?;
-    let mut stop = StopCondition::new(args.signatures_max(), shard.chunks(&plan), &set);
-    let journal = sink.crash_record(shard);
-    let pool = WorkerPool::start(
-        context.workers(),
-        &plan,
-        journal,
-        stop.missing_chunks(&set),
-        set.partial_runs().clone(),
-        jobs,
-        args.budget,
-    );
-    run(args, context.color, &sink, pool, &mut set, &mut stop, &signals)?;
-    if let Err(changed) = plan::check_same_programs(&plan) {
-        sink.discard(&shard.chunks(&plan))?;
-        return Err(changed);
-    }
-    result::finish_sweep(args, context, &sink, &set, &stop, &signals)
+    Ok(set)
 }
 
 /// Checks that a sweep plan was created by this build of Squall, with the same options for the
 /// system under test. Otherwise, the same seeds could produce different runs.
 fn check_same_build(plan: &SweepPlan, context: &Context) -> Result<(), CommandError> {
     let build = plan::build_id()?;
-    if plan.build == build {
-        return plan.scenarios.iter().try_for_each(|planned| {
-            chunks::check_same_options(planned, &find::planned_scenario(planned, context)?)
-        });
+    if plan.build != build {
+        return Err(CommandError::bad_input(format!(
+            "the plan was created by build {} of squall {}, but this binary is build {build}; use \
+             the same binary for planning and for every shard",
+            plan.build, plan.squall
+        )));
     }
-    Err(CommandError::bad_input(format!(
-        "the plan was created by build {} of squall {}, but this binary is build {build}; use the \
-             same binary for planning and for every shard",
-        plan.build, plan.squall
-    )))
+
+    for planned in &plan.scenarios {
+        chunks::check_same_options(planned, &find::planned_scenario(planned, context)?)?;
+    }
+    Ok(())
 }
 
 /// Determines which shard (share of the sweep's seeds) this process runs, based on the flags or
@@ -140,6 +164,7 @@ fn check_same_build(plan: &SweepPlan, context: &Context) -> Result<(), CommandEr
 fn shard(args: &SweepArgs) -> Result<Shard, CommandError> {
     let env = |name: &str| std::env::var(name).ok();
     let detect = |shards| squall_sweep::environment::detect_shard(&env, shards);
+
     match args.shard {
         Some(ShardArg::Auto(shards)) => match detect(shards) {
             Ok(Some(detected)) => {
@@ -193,8 +218,9 @@ fn banner(
         let jobs = format::format_count(jobs as u64, "job", "jobs");
         about += &format!("  {jobs}  squall {}", plan.squall);
     }
+
     let label = output::label("sweep", Style::Plain, color.on_stderr());
-    format!("{label}  {}", format::wrap_text(&about, 10, 10))
+    format!("{label}  {}", format::wrap_after_label(&about))
 }
 
 /// The destination for the results of each completed chunk (batch of seeds).
@@ -215,6 +241,7 @@ impl RecordSink {
             }
             return Ok(RecordSink::Stdout);
         }
+
         let directory = args.out.clone().unwrap_or_else(|| ResultsDir::default_directory(plan));
         ResultsDir::open(&directory, plan).map(RecordSink::Store)
     }
@@ -223,6 +250,7 @@ impl RecordSink {
     fn load(&self, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
         let RecordSink::Store(store) = self else { return Ok(()) };
         store::load(store.directory(), set)?;
+
         for refused in set.rejected_records() {
             if let squall_sweep::record_set::RecordError::OtherPlan(_) = refused.reason {
                 return Err(CommandError::bad_input(format!(
@@ -278,6 +306,7 @@ fn run(
         progress.println(&format!(" resumed  {found} of {total} runs were already complete"));
     }
     stop.completed_chunks(set).for_each(|record| progress.count_resumed_failures(&record));
+
     let mut signaled = None;
     let mut broken = None;
     loop {
@@ -304,11 +333,12 @@ fn run(
             Ok(PoolEvent::Error(error)) => {
                 let is_invalid = error.kind() == std::io::ErrorKind::InvalidInput;
                 let code = if is_invalid { exit::BAD_INPUT } else { exit::ENVIRONMENT };
-                broken = broken.or(Some(CommandError::new(code, error)));
+                broken.get_or_insert(CommandError::new(code, error));
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => break,
         }
+
         progress.tick(&pool.activity());
         if stop.failure_limit_reached(set) || broken.is_some() {
             pool.kill();
@@ -320,14 +350,17 @@ fn run(
             }
         }
     }
+
     if pool.is_out_of_time() {
         stop.request_stop(StopReason::Budget);
     }
+
     let used = pool.join();
     let (runs, wall) = progress.end();
     if args.detail.verbose {
         result::print_speed(runs, wall, &used);
     }
+
     broken.map_or(Ok(()), Err)
 }
 

@@ -29,6 +29,7 @@ pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
     prefer_for_oom_kill();
     supervisor::start_watchdog(context.hang_limit);
     std::panic::set_hook(Box::new(chunks::record_panic));
+
     let mut sweep = Err(CommandError::bad_input("the worker has not received a sweep plan"));
     for (line, received) in read_lines() {
         match serde_json::from_str(&line).map_err(CommandError::bad_input)? {
@@ -42,6 +43,7 @@ pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
             Request::Rerun { header, job } => send_result(rerun(&header, job, context)),
         }
     }
+
     Ok(exit::PASS)
 }
 
@@ -60,6 +62,7 @@ fn read_lines() -> Receiver<(String, Instant)> {
         for line in io::stdin().lock().lines().map_while(Result::ok) {
             let _ = sender.send((line, Instant::now()));
         }
+
         drop(sender);
         thread::sleep(EXIT_GRACE);
         signal_hook::low_level::exit(exit::ENVIRONMENT.into());

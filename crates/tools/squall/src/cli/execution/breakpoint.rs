@@ -55,6 +55,7 @@ impl Breakpoint {
         let session = DiagnosticsContext::current().with_turn_hook(move |turn| {
             let _ = sender.send(*turn);
         });
+
         let mut found = None;
         let report = session.scope(|| {
             run.observe(&mut |event| {
@@ -63,12 +64,15 @@ impl Breakpoint {
                 }
             })
         });
-        let last = report.events.saturating_sub(1);
-        let event = found
-            .ok_or(format!("there is no event {seq}; the last event in this run is {last}"))?;
+        let Some(event) = found else {
+            let last = report.events.saturating_sub(1);
+            return Err(format!("there is no event {seq}; the last event in this run is {last}"));
+        };
+
         let node = event.kind.subject().node;
         let mut own = (0..).zip(turns.try_iter()).filter(|(_, turn)| Some(turn.node) == node);
         let turn = match event.kind {
+            // These inputs are recorded before the call that handles them.
             EventKind::Start { .. } | EventKind::Receive { .. } | EventKind::Request { .. } => {
                 own.find(|(_, turn)| turn.events > seq)
             }
@@ -81,12 +85,13 @@ impl Breakpoint {
             | EventKind::Panic { .. } => own.take_while(|(_, turn)| turn.events <= seq).last(),
             _ => None,
         };
+
         let event = format_event_line(&event);
         match turn {
             Some((turn, _)) => Ok(Breakpoint { turn, event }),
             None => Err(format!(
-                "cannot set a breakpoint: no node handles or produces event {seq} \
-                     ({event}); choose a message, timer, request, disk operation or Raft event"
+                "cannot set a breakpoint: no node handles or produces event {seq} ({event}); \
+                 choose a message, timer, request, disk operation or Raft event"
             )),
         }
     }
@@ -105,6 +110,7 @@ impl Breakpoint {
                 arguments.join(" ")
             )));
         }
+
         let turns = AtomicU64::new(0);
         Ok(DiagnosticsContext::current().with_turn_hook(move |_| {
             if turns.fetch_add(1, Ordering::Relaxed) == turn {

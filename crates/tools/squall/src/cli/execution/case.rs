@@ -72,6 +72,7 @@ pub(crate) fn run(
 ) -> Result<(CaseOutcome, RunReport), CommandError> {
     let report = run.report();
     crate::error::check_setup(&report)?;
+
     let outcome = match rerun::hash_in_child(run, context)? == report.hash {
         true => outcome(case, &report),
         false => CaseOutcome::Nondeterministic,
@@ -121,6 +122,7 @@ pub(crate) fn add_guard(case: &mut Case, report: &RunReport) {
     if has_guard(case) {
         return;
     }
+
     case.scenario.required_coverage = report.coverage.iter().map(|hit| hit.point).collect();
     let check = case.expect.signature().and_then(|signature| signature.split('/').next());
     case.required_checks
@@ -166,7 +168,8 @@ pub(crate) fn origin(sut: &Sut, hash: u64, events: u64) -> CaseOrigin {
 
 /// Shortens a violation message to a one-line case title.
 pub(crate) fn title(message: &str) -> String {
-    format::truncate(&format::one_line(message), 160)
+    const MAX_CHARS: usize = 160;
+    format::truncate(&format::one_line(message), MAX_CHARS)
 }
 
 /// Formats an expected verdict, such as `pass` or `fail linearizable/stale-read`.

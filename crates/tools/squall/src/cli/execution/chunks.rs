@@ -22,6 +22,7 @@ use crate::cli::execution::rerun;
 use crate::cli::input::find::{self, LoadedScenario};
 use crate::cli::printing::format;
 use crate::cli::printing::output::CommandError;
+use crate::planned_run::PlannedRun;
 
 /// Checks that the configuration of the system under test for a scenario hasn't changed since the
 /// sweep plan was created.
@@ -33,6 +34,7 @@ pub(crate) fn check_same_options(
     if now == planned.options {
         return Ok(());
     }
+
     Err(CommandError::bad_input(format!(
         "the system's options have changed since the plan was created: they were {} and are \
              now {now}; create a new plan, and make sure that the `Debug` output of the options \
@@ -51,6 +53,7 @@ pub(crate) fn record_panic(panic: &std::panic::PanicHookInfo<'_>) {
     let payload = panic.payload();
     let message = payload.downcast_ref::<&str>().map(ToString::to_string);
     let message = message.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_default();
+
     let location = panic.location().map(|at| format!("{}:{}", at.file(), at.line()));
     PANIC.set(format!("{} at {}", format::one_line(&message), location.unwrap_or_default()));
 }
@@ -72,6 +75,7 @@ impl<'a> ChunkRunner<'a> {
             let loaded = find::planned_scenario(planned, context)?;
             check_same_options(planned, &loaded).map(|()| loaded)
         };
+
         Ok(ChunkRunner {
             context,
             scenarios: plan.scenarios.iter().map(load).collect::<Result<_, _>>()?,
@@ -95,6 +99,7 @@ impl<'a> ChunkRunner<'a> {
         let work = self.plan.chunk_spec(chunk).ok_or_else(|| {
             CommandError::bad_input("the requested chunk of seeds is not part of the sweep plan")
         })?;
+
         let mut record = self.plan.empty_record(chunk, from);
         for index in from..to {
             let seed = self.plan.seed_at(work, index);
@@ -102,16 +107,19 @@ impl<'a> ChunkRunner<'a> {
                 ChunkSpec::Seeds { scenario, .. } => &self.scenarios[scenario],
                 ChunkSpec::Canary => &self.canary,
             };
+
             on_start(RunName { scenario: loaded.scenario.name.clone(), seed });
             record.push_run(match work {
                 ChunkSpec::Seeds { .. } => self.run(chunk, loaded, index, seed)?,
                 ChunkSpec::Canary => self.run_canary(chunk, seed),
             });
+
             let is_caught = work == ChunkSpec::Canary && record.first_failure().is_some();
             if is_caught || time_left.is_some_and(|limit| received.elapsed() >= limit) {
                 break;
             }
         }
+
         Ok(record)
     }
 
@@ -127,6 +135,7 @@ impl<'a> ChunkRunner<'a> {
         let scenario = &loaded.scenario;
         let planned = loaded.plan(seed, &self.plan.set);
         let mut run = RunRecord::new(seed, squall_sweep::enabled_knobs(&planned.plan));
+
         let done = catch_unwind(AssertUnwindSafe(|| {
             self.fault.trigger(seed);
             planned.report()
@@ -140,6 +149,7 @@ impl<'a> ChunkRunner<'a> {
             return Ok(run);
         };
         crate::error::check_setup(&report)?;
+
         let hash = self.fault.hash(seed, report.hash);
         run.finding = finding(chunk, scenario, seed, &report);
         run.repeated = match &run.finding {
@@ -147,32 +157,9 @@ impl<'a> ChunkRunner<'a> {
             Some(found) => found.verdict == FindingVerdict::Fail,
         };
         if run.repeated {
-            let again: rerun::Rerun = rerun::ask_child(&planned, Job::Explain, self.context)?;
-            let is_same = again.hash == hash;
-            // A violation counts even if only one of the two runs has it.
-            let second = failure(chunk, scenario, seed, &again.violations);
-            let message = "a fresh process produced different events";
-            let neither = || {
-                SeedFinding::new(
-                    chunk,
-                    &scenario.name,
-                    seed,
-                    FindingVerdict::Nondeterministic,
-                    message,
-                )
-            };
-            run.finding = run.finding.take().or(second).or_else(|| (!is_same).then(neither));
-            if let Some(found) = &mut run.finding {
-                found.verified = Some(is_same);
-                if is_same {
-                    found.t = Some(again.at);
-                    found.explanation = again.explanation;
-                } else {
-                    found.diverged =
-                        rerun::first_difference_from_child(&planned, self.context)?.map(divergence);
-                }
-            }
+            run.finding = self.verify(chunk, scenario, &planned, hash, run.finding.take())?;
         }
+
         if let Some(found) = &mut run.finding {
             found.hash = format!("{hash:016x}");
             found.knobs.clone_from(&run.knobs);
@@ -180,7 +167,46 @@ impl<'a> ChunkRunner<'a> {
         copy_report(&mut run, hash, &report);
         let workarounds = planned.sut.active_workarounds(&planned.plan.scenario);
         run.skipped.extend(workarounds.into_iter().map(|key| (key.into(), WORKAROUNDS)));
+
         Ok(run)
+    }
+
+    /// Repeats a run in a fresh process, and returns the finding for both executions. The first
+    /// had the given `hash` and the finding `first`.
+    fn verify(
+        &self,
+        chunk: u64,
+        scenario: &Scenario,
+        planned: &PlannedRun,
+        hash: u64,
+        first: Option<SeedFinding>,
+    ) -> Result<Option<SeedFinding>, CommandError> {
+        let seed = planned.plan.seed;
+        let again: rerun::Rerun = rerun::ask_child(planned, Job::Explain, self.context)?;
+        let is_same = again.hash == hash;
+
+        // A violation counts even if only one of the two runs has it.
+        let second = failure(chunk, scenario, seed, &again.violations);
+        let mut found = match first.or(second) {
+            Some(found) => found,
+            None if is_same => return Ok(None),
+            None => {
+                let message = "a fresh process produced different events";
+                let verdict = FindingVerdict::Nondeterministic;
+                SeedFinding::new(chunk, &scenario.name, seed, verdict, message)
+            }
+        };
+
+        found.verified = Some(is_same);
+        if is_same {
+            found.t = Some(again.at);
+            found.explanation = again.explanation;
+        } else {
+            let difference = rerun::first_difference_from_child(planned, self.context)?;
+            found.diverged = difference.map(divergence);
+        }
+
+        Ok(Some(found))
     }
 
     /// Runs one seed of the canary, a scenario that must fail if the checks work.
@@ -215,6 +241,7 @@ fn failure(
     let (sig, message) = violations.first()?;
     let others = violations.iter().map(|(other, _)| other).filter(|other| *other != sig);
     let also = others.cloned().collect::<BTreeSet<_>>().into_iter().collect();
+
     let message = format::one_line(message);
     let found = SeedFinding::new(chunk, &scenario.name, seed, FindingVerdict::Fail, &message);
     Some(SeedFinding { sig: sig.clone(), also, ..found })
@@ -226,24 +253,24 @@ fn copy_report(run: &mut RunRecord, hash: u64, report: &RunReport) {
     run.exercised.clone_from(&report.exercised);
     run.faults.clone_from(&report.fault_kinds);
     run.skipped = report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
-    run.coverage = report
-        .coverage
-        .iter()
-        .map(|reached| CoverageHits {
-            name: reached.point.name().to_owned(),
-            hits: u64::from(reached.hits),
-            faults: reached.faults.iter().map(|fault| fault.to_string()).collect(),
-        })
-        .chain(report.application_coverage.iter().map(|(name, hits)| CoverageHits {
-            name: name.clone(),
-            hits: u64::from(*hits),
-            faults: Default::default(),
-        }))
-        .collect();
+
+    let built_in = report.coverage.iter().map(|reached| CoverageHits {
+        name: reached.point.name().to_owned(),
+        hits: u64::from(reached.hits),
+        faults: reached.faults.iter().map(|fault| fault.to_string()).collect(),
+    });
+    let application = report.application_coverage.iter().map(|(name, hits)| CoverageHits {
+        name: name.clone(),
+        hits: u64::from(*hits),
+        faults: Default::default(),
+    });
+    run.coverage = built_in.chain(application).collect();
+
     let unreported = squall_system::RaftEventKinds::ALL.difference(report.raft_events);
     run.unreported = unreported.iter().map(|kind| kind.name()).collect();
     run.counters = report.counters.entries();
     run.counters.push(("events", report.events));
+
     let availability = &report.availability;
     run.recoveries = availability.recoveries.clone();
     run.longest_read_outage = availability.longest_read_outage.map(|outage| outage.duration);
@@ -289,6 +316,7 @@ impl WorkerFault {
                  hang, panic or differ"
             )
         };
+
         let (how, seed) = text.split_once(':').ok_or_else(expected)?;
         let how = match how {
             "abort" => WorkerFaultKind::Abort,
@@ -298,18 +326,19 @@ impl WorkerFault {
             "differ" => WorkerFaultKind::Differ,
             _ => return Err(expected()),
         };
+
         Ok(WorkerFault(Some((how, seed.parse().map_err(|_| expected())?))))
     }
 
     /// Injects the `--worker-fault` malfunction (abort, kill, hang or panic) if `seed` is the seed
     /// that triggers it.
     pub(crate) fn trigger(&self, seed: u64) {
-        match self.0 {
-            Some((WorkerFaultKind::Abort, at)) if at == seed => abort(),
-            Some((WorkerFaultKind::Kill, at)) if at == seed => {
+        match self.at(seed) {
+            Some(WorkerFaultKind::Abort) => abort(),
+            Some(WorkerFaultKind::Kill) => {
                 let _ = Command::new("sh").args(["-c", "kill -KILL $PPID"]).status();
             }
-            Some((WorkerFaultKind::Hang, at)) if at == seed => {
+            Some(WorkerFaultKind::Hang) => {
                 // The watchdog only times calls into nodes.
                 let _ = squall_system::panics::catch_panic(|| {
                     loop {
@@ -317,19 +346,20 @@ impl WorkerFault {
                     }
                 });
             }
-            Some((WorkerFaultKind::Panic, at)) if at == seed => {
-                panic!("injected panic at seed {seed}")
-            }
-            _ => {}
+            Some(WorkerFaultKind::Panic) => panic!("injected panic at seed {seed}"),
+            Some(WorkerFaultKind::Differ) | None => {}
         }
     }
 
     /// Returns the trace hash to report for a run. This is `hash`, unless
     /// `--worker-fault differ:SEED` names this seed, in which case it is deliberately altered.
     pub(crate) fn hash(&self, seed: u64, hash: u64) -> u64 {
-        match self.0 {
-            Some((WorkerFaultKind::Differ, at)) if at == seed => !hash,
-            _ => hash,
-        }
+        if self.at(seed) == Some(WorkerFaultKind::Differ) { !hash } else { hash }
+    }
+
+    /// Returns the malfunction that `seed` triggers, if any.
+    fn at(&self, seed: u64) -> Option<WorkerFaultKind> {
+        let (kind, trigger) = self.0?;
+        (trigger == seed).then_some(kind)
     }
 }

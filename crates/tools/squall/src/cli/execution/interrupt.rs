@@ -49,12 +49,13 @@ pub(crate) fn install_handler() -> io::Result<()> {
 }
 
 fn exit_on_signal(signal: i32) {
-    let name = if signal == SIGINT { "SIGINT" } else { "SIGTERM" };
     // Hold the lock until the process exits, so that no new file can be created.
     let files = PARTIAL.lock().unwrap_or_else(PoisonError::into_inner);
     for path in files.iter() {
         let _ = fs::remove_file(path);
     }
+
+    let name = if signal == SIGINT { "SIGINT" } else { "SIGTERM" };
     output::eprint_line(&format!(
         " stopped  by {name}{}; partial files were removed",
         progress::describe()

@@ -21,13 +21,21 @@ thread_local! {
 pub(crate) fn parse_filter(text: &str) -> Result<LogFilter, String> {
     let word = text.to_ascii_lowercase();
     let levels = ["off", "error", "warn", "info", "debug", "trace"];
-    let level = squall_trace::closest_match(&word, &levels).filter(|level| *level != word);
-    match level.or((word == "warning").then_some("warn")) {
-        Some(level) if !text.contains([',', '=']) => Err(format!(
+    let intended = match squall_trace::closest_match(&word, &levels) {
+        Some(level) if level != word => Some(level),
+        _ if word == "warning" => Some("warn"),
+        _ => None,
+    };
+
+    if let Some(level) = intended
+        && !text.contains([',', '='])
+    {
+        return Err(format!(
             "unknown log level; use `{level}`, or `{text}=trace` to select a target with that name"
-        )),
-        _ => text.parse::<LogFilter>().map_err(|error| error.to_string()),
+        ));
     }
+
+    text.parse::<LogFilter>().map_err(|error| error.to_string())
 }
 
 /// The `--log` flag of commands that run a simulation.
@@ -59,6 +67,7 @@ pub(crate) fn printing<T>(run: impl FnOnce() -> T) -> T {
     let session = logging::session(record::log_filter(), |record| {
         output::eprint_unwrapped(&format_log_line(record))
     });
+
     IS_PRINTING.set(true);
     let result = session.scope(run);
     IS_PRINTING.set(false);

@@ -42,6 +42,7 @@ pub(crate) fn run_traced_to_file(path: &Path, run: &PlannedRun) -> Result<Record
         if path.extension().is_none_or(|extension| extension != "zst") {
             return run_traced(run, out);
         }
+
         let mut encoder = squall_trace::zstd_encoder(out)?;
         let recording = run_traced(run, &mut encoder)?;
         encoder.finish().map(|_| recording)
@@ -88,6 +89,7 @@ impl TraceDifference {
                      reproduce the difference\n"
             );
         }
+
         let [recorded, now] = self.excerpts();
         format!(
             "{label}  diverged at event {} (sim {})\n          recorded  {}\n          now       \

@@ -40,8 +40,10 @@ pub(crate) fn violations(report: &RunReport) -> Vec<(String, String)> {
 
 /// Returns the virtual time of the first violation, or of the end of the run if that is unknown.
 pub(crate) fn failure_time(report: &RunReport) -> Nanos {
-    let first = report.verdict.violations().first();
-    first.map(|found| found.at).filter(|at| *at > 0).unwrap_or(report.end_time)
+    match report.verdict.violations().first() {
+        Some(first) if first.at > 0 => first.at,
+        _ => report.end_time,
+    }
 }
 
 /// Performs `job` in this process, which is the worker, and returns the answer. Earlier replies are

@@ -52,12 +52,14 @@ pub(crate) fn parse_budget(text: &str) -> Result<Budget, String> {
     let scaled = |(suffix, scale): (&str, u64)| {
         text.strip_suffix(suffix)?.parse::<u64>().ok()?.checked_mul(scale)
     };
-    match [("", 1), ("k", 1_000), ("M", 1_000_000)].into_iter().find_map(scaled) {
-        Some(events) => Ok(Budget { events, wall: Duration::MAX }),
-        None => parse_duration(text).map(|wall| Budget { events: u64::MAX, wall }).map_err(|_| {
-            "expected a number of events, such as 500k or 100M, or a duration, such as 30s".into()
-        }),
+    if let Some(events) = [("", 1), ("k", 1_000), ("M", 1_000_000)].into_iter().find_map(scaled) {
+        return Ok(Budget { events, wall: Duration::MAX });
     }
+
+    let wall = parse_duration(text).map_err(
+        |_| "expected a number of events, such as 500k or 100M, or a duration, such as 30s",
+    )?;
+    Ok(Budget { events: u64::MAX, wall })
 }
 
 /// Minimum time between saves of the best case so far.
@@ -98,11 +100,14 @@ pub(crate) fn shrink_saved_trace(
     context: &Context,
 ) -> Result<String, CommandError> {
     let signals = Signals::listen().map_err(CommandError::environment)?;
+
+    // The name of a compressed trace has two extensions.
     let name = lookup::stem(Path::new(&lookup::stem(trace)));
     let path = trace.with_file_name(match saved_runs::TRACE.starts_with(&name) {
         true => SHRUNK_CASE_FILE.to_owned(),
         false => format!("{name}-{SHRUNK_CASE_FILE}"),
     });
+
     let found = shrink_and_save(trace, path, Budget::default(), &signals, quiet, context)?;
     Ok(render_text(&found, context.color.on_stdout()))
 }
@@ -118,65 +123,38 @@ pub(crate) fn shrink_and_save(
     context: &Context,
 ) -> Result<ShrinkOutput, CommandError> {
     let mut failure = load_failure(source, context)?;
+
     // Only a file can be replaced by a better case later.
     let is_file =
         !destination::is_stdio(&path) && !path.metadata().is_ok_and(|found| !found.is_file());
     let started = Instant::now();
-    let mut written = started;
-    let mut write_error = None;
     if !quiet {
         let label = output::label("shrink", Style::Plain, context.color.on_stderr());
         let name = &failure.plan.scenario.name;
         let seed = failure.plan.seed;
         output::eprint_line(&format!("{label}  {name}  seed {seed}  {}", failure.signature));
     }
-    let mut shown = started;
-    // Reserve a tenth of the time for verification and the HTML report.
-    let search = budget.wall / 10 * 9;
-    let mut keep_going = |progress: &ShrinkProgress<'_>| {
-        if !quiet {
-            let left = Budget {
-                events: budget.events.saturating_sub(progress.events),
-                wall: search.saturating_sub(started.elapsed()),
-            };
-            show_progress(progress_line(progress.size, progress.runs, left, budget), &mut shown);
-        }
-        if is_file && progress.is_new_best && written.elapsed() > SAVE_INTERVAL {
-            written = Instant::now();
-            let case =
-                candidate_case(&failure.sut, &failure.title, progress.signature, progress.best);
-            write_error = write(&path, &case, &[]).err();
-        }
-        write_error.is_none() && !signals.received() && started.elapsed() < search
-    };
-    let shrunk = squall_simulator::shrink::shrink(
-        &failure.plan,
-        &failure.signature,
-        budget.events,
-        &mut |plan, observer| run_shrink_candidate(&failure, plan, observer),
-        &mut keep_going,
-    );
-    progress::end();
-    if let Some(stop) = write_error {
-        return Err(stop);
-    }
-    let mut shrunk =
-        shrunk.map_err(|now| not_reproduced_error(&failure.signature, &now.to_string()))?;
+
+    let mut shrunk = search(&failure, is_file.then_some(&path), budget, signals, quiet)?;
     let is_subprocess =
         failure.plan.scenario.sut.as_ref().is_some_and(|name| name.starts_with(subprocess::PREFIX));
     if is_subprocess && signals.received() {
         // The signal also reaches the nodes, which then appear to have crashed.
         shrunk.other_failures.retain(|(signature, _)| !signature.starts_with("sut/"));
     }
+
     failure.signature.clone_from(&shrunk.signature);
     let case = verified_case(&failure, &shrunk, context)?;
     let text = write(&path, &case, &shrunk.timing_notes)?;
-    let page = is_file.then(|| html::save_for_case(&path, &text, source, context)).flatten();
+
+    let mut page = None;
     if is_file {
+        page = html::save_for_case(&path, &text, source, context);
         saved_runs::mark_shrunk(&path);
     }
     let sibling = if is_file { &path } else { source };
     let other_failures = save_other_failures(&failure, &shrunk, sibling, source)?;
+
     Ok(ShrinkOutput {
         failure,
         shrunk,
@@ -186,6 +164,59 @@ pub(crate) fn shrink_and_save(
         other_failures,
         wall: started.elapsed(),
     })
+}
+
+/// Searches for the smallest run that has the failure. If a `checkpoint` file is given, the best
+/// case so far is saved there periodically.
+fn search(
+    failure: &FailingRun,
+    checkpoint: Option<&Path>,
+    budget: Budget,
+    signals: &Signals,
+    quiet: bool,
+) -> Result<ShrinkResult, CommandError> {
+    // Reserve a tenth of the time for verification and the HTML report.
+    let time_limit = budget.wall / 10 * 9;
+    let started = Instant::now();
+
+    let mut shown = started;
+    let mut written = started;
+    let mut write_error = None;
+    let mut keep_going = |progress: &ShrinkProgress<'_>| {
+        if !quiet {
+            let left = Budget {
+                events: budget.events.saturating_sub(progress.events),
+                wall: time_limit.saturating_sub(started.elapsed()),
+            };
+            show_progress(progress_line(progress.size, progress.runs, left, budget), &mut shown);
+        }
+
+        if let Some(path) = checkpoint
+            && progress.is_new_best
+            && written.elapsed() > SAVE_INTERVAL
+        {
+            written = Instant::now();
+            let case =
+                candidate_case(&failure.sut, &failure.title, progress.signature, progress.best);
+            write_error = write(path, &case, &[]).err();
+        }
+
+        write_error.is_none() && !signals.received() && started.elapsed() < time_limit
+    };
+
+    let shrunk = squall_simulator::shrink::shrink(
+        &failure.plan,
+        &failure.signature,
+        budget.events,
+        &mut |plan, observer| run_shrink_candidate(failure, plan, observer),
+        &mut keep_going,
+    );
+    progress::end();
+
+    if let Some(error) = write_error {
+        return Err(error);
+    }
+    shrunk.map_err(|now| not_reproduced_error(&failure.signature, &now.to_string()))
 }
 
 /// Runs a candidate plan during shrinking.
@@ -199,12 +230,14 @@ fn run_shrink_candidate(
     observer: &mut dyn FnMut(&squall_trace::Event),
 ) -> squall_simulator::RunReport {
     let mut report = failure.sut.run(plan, observer);
+
     if plan.scenario.cluster.nodes < failure.sut.contract(&plan.scenario).min_voters {
         report.verdict = Verdict::unknown(
             UnknownCause::UnsuitableScenario,
             "the cluster has fewer voters than the system requires",
         );
     }
+
     let [old, new] = [&failure.plan, plan].map(|plan| &plan.scenario.system_options);
     if let Some(key) = failure.overridden_keys.iter().find(|key| old.get(key) != new.get(key)) {
         report.verdict = Verdict::unknown(
@@ -212,6 +245,7 @@ fn run_shrink_candidate(
             format!("`node.{key}` must be kept"),
         );
     }
+
     report
 }
 
@@ -226,37 +260,42 @@ fn not_reproduced_error(signature: &str, now: &str) -> CommandError {
 
 /// Loads the failing plan and its signature from a trace or case.
 fn load_failure(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
-    let name = source.display().to_string();
     if find::is_case(source)? {
-        let (Case { title, expect, .. }, run) = find::load_case(source, context)?;
-        let ExpectedCaseVerdict::Fail { signature, .. } = expect else {
-            return Err(CommandError::bad_input(format!(
-                "cannot use {name}: this command needs a failing run, but the case is \
-                     expected to pass"
-            )));
-        };
-        let report = run.report();
-        let plan = run.sut.with_minimum_voters(&run.plan).into_owned();
-        let now = report
-            .verdict
-            .signature()
-            .filter(|now| squall_scenario::signature_matches(&signature, now));
-        let signature = now.unwrap_or(signature);
-        return Ok(FailingRun {
-            title,
-            signature,
-            sut: run.sut,
-            plan,
-            overridden_keys: Vec::new(),
-        });
+        failure_of_case(source, context)
+    } else {
+        failure_of_trace(source, context)
     }
+}
+
+fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
+    let (Case { title, expect, .. }, run) = find::load_case(source, context)?;
+    let ExpectedCaseVerdict::Fail { signature: expected, .. } = expect else {
+        return Err(CommandError::bad_input(format!(
+            "cannot use {}: this command needs a failing run, but the case is expected to pass",
+            source.display()
+        )));
+    };
+
+    // A case can expect a pattern, such as `linearizable/*`, so prefer the run's own signature.
+    let signature = match run.report().verdict.signature() {
+        Some(actual) if squall_scenario::signature_matches(&expected, &actual) => actual,
+        _ => expected,
+    };
+
+    let plan = run.sut.with_minimum_voters(&run.plan).into_owned();
+    Ok(FailingRun { title, signature, sut: run.sut, plan, overridden_keys: Vec::new() })
+}
+
+fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
     let RecordedRun { run, footer, .. } = traces::read(source, context)?;
     let PlannedRun { sut, plan, overrides } = run;
     let Some(signature) = footer.signature else {
         return Err(CommandError::bad_input(format!(
-            "cannot use {name}: the run did not fail, and this command needs a failure"
+            "cannot use {}: the run did not fail, and this command needs a failure",
+            source.display()
         )));
     };
+
     let title = case::title(&footer.reason);
     let keys = overrides.iter();
     let keys = keys.filter_map(|(key, _)| Some(key.strip_prefix("node.")?.to_owned()));
@@ -284,6 +323,7 @@ fn verified_case(
     let case = candidate_case(&failure.sut, &failure.title, &failure.signature, &shrunk.best);
     let (mut case, run) =
         find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], context)?;
+
     let (outcome, report) = case::run(&case, &run, context)?;
     case::list_other_violations(&mut case, &report);
     if !matches!(outcome, CaseOutcome::AsExpected | CaseOutcome::Failed) {
@@ -294,6 +334,7 @@ fn verified_case(
         );
         return Err(CommandError::new(code, message));
     }
+
     // Use the shrunk run's message as the title, because node names and times may have changed.
     if let squall_trace::Verdict::Fail(found) = &report.verdict
         && let Some(first) = found.iter().find(|found| found.signature() == failure.signature)
@@ -301,6 +342,7 @@ fn verified_case(
         case.title = case::title(&first.message);
         case.scenario.description.clone_from(&case.title);
     }
+
     case.recorded = Some(case::origin(&run.sut, report.hash, report.events));
     Ok(case)
 }
@@ -308,6 +350,7 @@ fn verified_case(
 fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandError> {
     let mut case = case.clone();
     anchor_description(&mut case.scenario, path);
+
     let mut text = case.to_toml();
     if !ranges.is_empty() {
         text.push_str(
@@ -315,6 +358,7 @@ fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandE
         );
         text.extend(ranges.iter().map(|range| format!("#   {range}\n")));
     }
+
     saved_runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;
     Ok(text)
 }
@@ -336,21 +380,26 @@ fn save_other_failures(
         if destination::is_same_file(&to, source) {
             continue;
         }
+
         let title = format!("{signature}, found while shrinking {}", failure.signature);
         let mut case = candidate_case(&failure.sut, &title, signature, candidate);
         let run = PlannedRun::new(&failure.sut, &case.scenario, case.seed, &[]);
         case::list_other_violations(&mut case, &run.report());
+
         write(&to, &case, &[])?;
         written.push((signature.clone(), to));
     }
+
     Ok(written)
 }
 
 /// Shows shrinking progress on stderr: a status line on a terminal, or a line every 10 s otherwise.
 fn show_progress(line: String, shown: &mut Instant) {
+    const LINE_INTERVAL: Duration = Duration::from_secs(10);
+
     if std::io::stderr().is_terminal() {
         progress::show(line);
-    } else if shown.elapsed() >= Duration::from_secs(10) {
+    } else if shown.elapsed() >= LINE_INTERVAL {
         *shown = Instant::now();
         output::eprint_line(&format!("          {line}"));
     }
@@ -368,6 +417,7 @@ fn progress_line(size: RunSize, runs: u64, left: Budget, total: Budget) -> Strin
         true => format!("{}s", left.wall.as_secs()),
         false => format!("{events_left}% of budget"),
     };
+
     let faults = format::format_count(size.faults, "fault", "faults");
     let operations = format::format_count(size.operations, "op", "ops");
     let runs = format::format_count(runs, "run", "runs");
@@ -387,49 +437,26 @@ fn format_run_size(size: &RunSize) -> String {
 /// Formats the result as human-readable text.
 pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
     let label = |word| output::label(word, Style::Plain, color);
-    let [before, after] = &result.shrunk.size;
-    let (word, style, end) = match result.shrunk.is_minimal {
-        true => ("done", Style::Success, "nothing more can be removed"),
-        false => ("stopped", Style::Plain, "a larger --budget may remove more"),
-    };
-    let runs = format::format_count(result.shrunk.runs, "run", "runs");
-    let mut text = format!(
-        "{}  {}\n          from {}\n          {}\n",
-        output::label(word, style, color),
-        format_run_size(after),
-        format_run_size(before),
-        format::wrap_text(
-            &format!("{runs} in {}; {end}", format::format_wall_time(result.wall)),
-            10,
-            10
-        ),
-    );
-    let scenario = &result.case.scenario;
-    let faults =
-        scenario.faults.iter().map(fault_to_json).map(|fault| format::fault_or_operation(&fault));
-    let document = scenario.to_json_document();
-    let ops = document["op"].as_array().into_iter().flatten().map(format::fault_or_operation);
-    for list in [faults.collect::<Vec<_>>(), ops.collect()] {
-        text.extend(list.iter().take(MAX_LISTED).map(|line| format!("          {line}\n")));
-        if let Some(more) = list.len().checked_sub(MAX_LISTED).filter(|more| *more > 0) {
-            text.push_str(&format!("          and {more} more\n"));
-        }
-    }
+    let mut text = format_summary(result, color);
+    text.push_str(&format_steps(&result.case));
     text.push_str(&format!("\n  {}\n\n", format::wrap_text(&result.case.title, 2, 2)));
+
     text.push_str(&format!("{}  {}\n", label("fails"), result.shrunk.signature));
     for (position, range) in result.shrunk.timing_notes.iter().enumerate() {
         let word = if position == 0 { "timing" } else { "" };
         text.push_str(&format!("{}  {range}\n", label(word)));
     }
     if let Some(restriction) = result.shrunk.restriction {
-        text.push_str(&format!("{}  {}\n", label("note"), format::wrap_text(restriction, 10, 10)));
+        text.push_str(&format!("{}  {}\n", label("note"), format::wrap_after_label(restriction)));
     }
     for (signature, path) in &result.other_failures {
         text.push_str(&format!("{}  {signature}  {}\n", label("also"), path.display()));
     }
+
     if destination::is_stdio(&result.path) {
         return text;
     }
+
     let path = result.path.display().to_string();
     let quoted = format::shell_quote(&path);
     let program = invocation::command_name();
@@ -440,6 +467,43 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
     text.push_str(&format!("{}  {program} inspect {quoted} --why\n", label("inspect")));
     text.push_str(&format!("{}  {program} corpus add {quoted}\n", label("keep")));
     text.push_str(&format!("{}  {program} replay {quoted}\n", label("reproduce")));
+    text
+}
+
+/// Formats the size of the run after and before shrinking, and the effort of the search.
+fn format_summary(result: &ShrinkOutput, color: bool) -> String {
+    let [before, after] = &result.shrunk.size;
+    let (word, style, end) = match result.shrunk.is_minimal {
+        true => ("done", Style::Success, "nothing more can be removed"),
+        false => ("stopped", Style::Plain, "a larger --budget may remove more"),
+    };
+    let runs = format::format_count(result.shrunk.runs, "run", "runs");
+    let effort = format!("{runs} in {}; {end}", format::format_wall_time(result.wall));
+
+    format!(
+        "{}  {}\n          from {}\n          {}\n",
+        output::label(word, style, color),
+        format_run_size(after),
+        format_run_size(before),
+        format::wrap_after_label(&effort),
+    )
+}
+
+/// Lists the first faults and operations of a case.
+fn format_steps(case: &Case) -> String {
+    let scenario = &case.scenario;
+    let faults =
+        scenario.faults.iter().map(fault_to_json).map(|fault| format::fault_or_operation(&fault));
+    let document = scenario.to_json_document();
+    let ops = document["op"].as_array().into_iter().flatten().map(format::fault_or_operation);
+
+    let mut text = String::new();
+    for list in [faults.collect::<Vec<_>>(), ops.collect()] {
+        text.extend(list.iter().take(MAX_LISTED).map(|line| format!("          {line}\n")));
+        if list.len() > MAX_LISTED {
+            text.push_str(&format!("          and {} more\n", list.len() - MAX_LISTED));
+        }
+    }
     text
 }
 
@@ -457,6 +521,7 @@ pub(crate) fn to_json(result: &ShrinkOutput) -> Value {
         .other_failures
         .iter()
         .map(|(signature, path)| json!({ "sig": signature, "case": path.display().to_string() }));
+
     json!({
         "type": "shrink",
         "v": "2.0",

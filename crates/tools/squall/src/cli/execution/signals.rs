@@ -33,6 +33,7 @@ impl Signals {
             flag::register_usize(signal, signals.number.clone(), signal as usize)?;
             flag::register(signal, signals.received.clone())?;
         }
+
         ignore_sigxfsz()?;
         Ok(signals)
     }

@@ -75,13 +75,16 @@ pub(crate) fn supervise(
         start_watchdog(workers.hang_limit);
         return None;
     }
+
     if is_being_debugged() {
         return None;
     }
+
     // If no second process can be started, a run in this one is still useful.
     let signals = Signals::new([Signal::SIGINT as i32, Signal::SIGTERM as i32]).ok()?;
     let mut worker = WorkerHandle::for_command(workers, std::env::args_os()).ok()?;
     forward_signals(signals, Pid::from_raw(worker.process_id().cast_signed()));
+
     let mut run = None;
     let death = loop {
         match worker.receive() {
@@ -94,11 +97,13 @@ pub(crate) fn supervise(
             }
         }
     };
+
     // A hang can also occur outside of a run, for example while a server is being tried out.
     let is_blamed = run.is_some() || death == Death::Hung;
     let Some(signature) = death.signature().filter(|_| is_blamed) else {
         return Some(u8::try_from(death.exit_code()).unwrap_or(exit::ENVIRONMENT));
     };
+
     let cause = death.describe(workers.hang_limit);
     let text = describe_failure(signature, &cause, run.as_ref(), format, color);
     match format {
@@ -141,6 +146,7 @@ fn describe_failure(
         });
         return format!("{result}\n");
     }
+
     let is_colored = if format.is_some() { color.on_stdout() } else { color.on_stderr() };
     let label = output::label("FAIL", Style::Failure, is_colored);
     let advice = "No trace was saved. To find the cause, run the same command in a debugger.";
@@ -159,19 +165,25 @@ pub(crate) fn start_watchdog(hang_limit: Duration) {
     static CALLS: AtomicU64 = AtomicU64::new(0);
     squall_system::panics::set_call_counter(&CALLS);
     let parent = parent_id();
+
     thread::spawn(move || {
         // Counting intervals instead of reading the clock ignores time spent suspended.
         let mut previous = 0;
         let mut stuck_for = Duration::ZERO;
         while parent_id() == parent {
             thread::sleep(POLL_INTERVAL);
+
             let calls = CALLS.load(Ordering::Relaxed);
-            let is_stuck = calls == std::mem::replace(&mut previous, calls) && calls % 2 == 1;
+            // The counter is odd during a call into a node.
+            let is_stuck = calls == previous && calls % 2 == 1;
+            previous = calls;
+
             stuck_for = if is_stuck { stuck_for + POLL_INTERVAL } else { Duration::ZERO };
             if stuck_for > hang_limit.saturating_add(WATCHDOG_DELAY) && !is_being_debugged() {
                 signal_hook::low_level::exit(HUNG_EXIT_CODE);
             }
         }
+
         signal_hook::low_level::exit(exit::ENVIRONMENT.into());
     });
 }

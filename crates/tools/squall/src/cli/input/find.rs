@@ -13,6 +13,7 @@ use crate::cli::printing::invocation;
 use crate::cli::printing::output::{self, CommandError};
 use crate::lookup::{self, ScenarioFile};
 use crate::planned_run::PlannedRun;
+use crate::seed::Seed;
 use crate::{Sut, built_in};
 
 /// Parses a `--set` argument of the form `key=value`.
@@ -38,6 +39,15 @@ pub(crate) struct LoadedScenario {
 }
 
 impl LoadedScenario {
+    /// Returns the seed to run: the `requested` one, or else that of the case, or a random one.
+    pub(crate) fn choose_seed(&self, requested: Option<Seed>) -> Seed {
+        match (requested, &self.case) {
+            (Some(seed), _) => seed,
+            (None, Some(case)) => Seed::from_case(case.seed),
+            (None, None) => Seed::random(),
+        }
+    }
+
     /// Plans one seed. `overrides` are those that the scenario was loaded with.
     pub(crate) fn plan(&self, seed: u64, overrides: &[(String, String)]) -> PlannedRun {
         PlannedRun::new(&self.sut, &self.scenario, seed, overrides)
@@ -51,11 +61,13 @@ pub(crate) fn load_scenario(
     context: &Context,
 ) -> Result<LoadedScenario, CommandError> {
     let ScenarioFile { file, bytes, is_built_in } = ScenarioFile::find(name)?;
+
     if squall_scenario::is_case_file(&file, &bytes) {
         let (case, run) = parse_case(&file, &bytes, overrides, context)?;
         let scenario = case.scenario.clone();
         return Ok(LoadedScenario { sut: run.sut, scenario, case: Some(case), is_built_in });
     }
+
     if squall_server::is_description(&bytes) {
         let program = invocation::command_name();
         return Err(CommandError::bad_input(format!(
@@ -63,14 +75,16 @@ pub(crate) fn load_scenario(
              server:{file}`"
         )));
     }
-    let is_built_in_source = built_in::is_built_in_source(&bytes);
-    let adapted = is_built_in_source
-        .then(|| adapt_to_server(&file, &bytes, overrides, context))
-        .transpose()?
-        .flatten();
-    let mut loaded =
-        parse(&file, adapted.as_ref().map_or(&bytes, |text| text.as_bytes()), overrides, context)?;
-    if !loaded.sut.meets_built_in_expectations() && is_built_in_source {
+
+    // The contents decide, so that an unmodified local copy is treated like the built-in scenario.
+    if !built_in::is_built_in_source(&bytes) {
+        return Ok(LoadedScenario { is_built_in, ..parse(&file, &bytes, overrides, context)? });
+    }
+
+    let adapted = adapt_to_server(&file, &bytes, overrides, context)?;
+    let bytes = adapted.map_or(bytes, String::into_bytes);
+    let mut loaded = parse(&file, &bytes, overrides, context)?;
+    if !loaded.sut.meets_built_in_expectations() {
         built_in::relax_expectations(&mut loaded.scenario);
     }
     Ok(LoadedScenario { is_built_in, ..loaded })
@@ -88,9 +102,11 @@ fn adapt_to_server(
     if sut.is_empty() {
         return Ok(None);
     }
+
     let scenario = squall_scenario::parse_scenario_bytes(file, bytes, &sut)
         .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
     let Some(server) = context.systems.server(&scenario, context.color)? else { return Ok(None) };
+
     let text = String::from_utf8_lossy(bytes);
     Ok(Some(server.adapt_scenario(&scenario.name, &text)))
 }
@@ -121,12 +137,14 @@ pub(crate) fn parse(
         .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
     let server = context.systems.server(&scenario, context.color)?;
     let sut = context.systems.select(&scenario, context.color)?;
+
     check_settings(file, bytes, overrides, &scenario, &sut, context)?;
     validate_check_names(file, bytes, &scenario)?;
     if let Some(server) = server {
         server.check_scenario(&scenario).map_err(CommandError::bad_input)?;
         server.notes().for_each(|note| output::eprint_line(&format!("note: {note}")));
     }
+
     scenario.add_declared_options(&sut.contract(&scenario).settings);
     Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false })
 }
@@ -149,6 +167,9 @@ pub(crate) fn parse_case(
 ) -> Result<(Case, PlannedRun), CommandError> {
     let case = squall_scenario::parse_case_bytes(file, bytes, overrides);
     let mut case = case.map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
+
+    // A path in the file is relative to where the case was saved, but one from `--sut` is relative
+    // to the current directory.
     if !overrides.iter().any(|(key, _)| key == "sut") {
         locate_description(&mut case.scenario, Path::new(file));
     }
@@ -158,9 +179,11 @@ pub(crate) fn parse_case(
             .name_recorded_system(&mut case.scenario, system)
             .map_err(|error| CommandError::bad_input(format!("{file}: {error}")))?;
     }
+
     let sut = context.systems.select(&case.scenario, context.color)?;
     check_settings(file, bytes, overrides, &case.scenario, &sut, context)?;
     case.scenario.add_declared_options(&sut.contract(&case.scenario).settings);
+
     let is_check = |name: &&String| squall_simulator::all_checks().any(|(check, _)| check == *name);
     if let Some(name) = case.required_checks.iter().find(|name| !is_check(name)) {
         let program = invocation::command_name();
@@ -168,6 +191,7 @@ pub(crate) fn parse_case(
             "{file}: unknown check `{name}` in `expect.checks`; see `{program} list checks`"
         )));
     }
+
     let run = PlannedRun::new(&sut, &case.scenario, case.seed, overrides);
     Ok((case, run))
 }
@@ -182,6 +206,7 @@ pub(crate) fn recorded_run(
 ) -> Result<PlannedRun, CommandError> {
     let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", file.display()));
     let mut plan = Plan::from_trace_header(header).map_err(bad)?;
+
     locate_description(&mut plan.scenario, file);
     context.systems.name_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;
     let sut = context.systems.select(&plan.scenario, context.color)?;
@@ -229,14 +254,16 @@ fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result
         SweepExpectation::Pass => &[],
     };
     let expected = expected.concat();
+
     let is_check = |name: &str| squall_simulator::all_checks().any(|(check, _)| check == name);
     let mut wrong = expected.iter().filter(|signature| !signatures::is_signature(signature));
     let wrong = wrong.next().or_else(|| scenario.exempt.keys().find(|name| !is_check(name)));
     let Some(wrong) = wrong else { return Ok(()) };
+
     let text = String::from_utf8_lossy(bytes);
     let line = text.lines().position(|line| line.contains(wrong));
     let place = line.map_or(String::new(), |line| format!(":{}", line + 1));
-    let hint = signatures::hint(wrong);
+    let hint = signatures::hint(wrong).map_or(String::new(), |hint| format!("; {hint}"));
     let message = "is not a known check or signature";
     Err(CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}")))
 }

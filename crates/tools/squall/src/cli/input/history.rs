@@ -30,6 +30,9 @@ use crate::cli::storage::saved_runs;
 /// The baseline memory usage of the process, in bytes, independent of the size of the history.
 const PROCESS_BYTES: u64 = 24 << 20;
 
+/// The smallest memory limit that applies to reading a history, in bytes.
+const MIN_READING_BYTES: u64 = 32 << 20;
+
 /// Prints the reasons why the verdict on a history may be misleading.
 pub(crate) fn print_warnings(found: &ImportedHistory) {
     found.warnings().iter().for_each(|text| output::eprint_line(&format!("warning: {text}")));
@@ -48,6 +51,7 @@ pub(crate) fn read_within(
 ) -> Result<(PathBuf, Vec<u8>), CommandError> {
     let limit = args.effort.input_limit();
     let (path, bytes) = read_at_most(target, (limit / 2).min(MAX_HISTORY_BYTES))?;
+
     let format = args.from.or_else(|| formats::detect_format(&bytes).ok());
     match format.is_some_and(|format| formats::estimate_memory(&bytes, format) > limit) {
         true => Err(exceeds_memory_limit(&path)),
@@ -66,6 +70,7 @@ fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), Comm
     let path = if target == "-" { PathBuf::from("-") } else { saved_runs::resolve(target)? };
     let unreadable =
         |error| CommandError::bad_input(format!("cannot read {}: {error}", path.display()));
+
     let limit = bytes_max + 1;
     if target == "-" {
         // Untouched pages cost nothing, but growing the buffer would copy it. If the address space
@@ -77,6 +82,7 @@ fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), Comm
         bytes.reserve(file.metadata().map_or(0, |file| file.len()).min(limit) as usize + 1);
         file.take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
     }
+
     if bytes.len() as u64 > MAX_HISTORY_BYTES {
         let max = MAX_HISTORY_BYTES >> 20;
         return Err(CommandError::bad_input(format!(
@@ -87,6 +93,7 @@ fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), Comm
     if bytes.len() as u64 > bytes_max {
         return Err(exceeds_memory_limit(&path));
     }
+
     let mark = bytes.len() - formats::strip_bom(&bytes).len();
     bytes.drain(..mark);
     Ok((path, bytes))
@@ -104,18 +111,24 @@ pub(crate) fn parse(
     let available = memory_max.saturating_sub(bytes.len() as u64);
     let read =
         |hints: &FormatHints| squall_trace::client_history::read_history(bytes, hints, available);
-    read(hints)
-        .or_else(|problem| {
-            // Detection only knows the built-in models, so try the custom ones in turn.
-            let custom =
-                systems.models().into_iter().skip(squall_system::model::built_in_models().count());
-            let mut custom =
-                custom.filter(|_| hints.model.is_none()).map(formats::HistoryModel::Object);
-            let read_as = |model| read(&FormatHints { model: Some(model), ..hints.clone() }).ok();
-            custom.find_map(read_as).ok_or(problem)
-        })
-        .map_err(|problem| CommandError::bad_input(format!("{}: {problem}", path.display())))?
-        .ok_or_else(|| exceeds_memory_limit(path))
+
+    let parsed = read(hints).or_else(|problem| {
+        if hints.model.is_some() {
+            return Err(problem);
+        }
+
+        // Detection only knows the built-in models, so try the custom ones in turn.
+        let built_in_count = squall_system::model::built_in_models().count();
+        let custom = systems.models().into_iter().skip(built_in_count);
+        let read_as = |model| read(&FormatHints { model: Some(model), ..hints.clone() }).ok();
+        custom.map(HistoryModel::Object).find_map(read_as).ok_or(problem)
+    });
+
+    match parsed {
+        Ok(Some(history)) => Ok(history),
+        Ok(None) => Err(exceeds_memory_limit(path)),
+        Err(problem) => Err(CommandError::bad_input(format!("{}: {problem}", path.display()))),
+    }
 }
 
 /// The verdict on a history. Unlike the verdict of the search, it can be unknown for other reasons
@@ -153,11 +166,13 @@ pub(crate) fn check_history_until(
         let reason = "no operation succeeded, so there is nothing to check";
         return HistoryVerdict::Unknown(Inconclusive::new(UnknownCause::NothingTested, reason));
     }
+
     let started = Instant::now();
     let searched = explain(history, effort.search_limits(history), &mut |done, all| {
         progress::CHECKED.set(done, all);
         started.elapsed() < effort.check_limit && !stop.load(Ordering::Relaxed)
     });
+
     match searched {
         DetailedVerdict::Yes => HistoryVerdict::Linearizable,
         DetailedVerdict::No(proof) => HistoryVerdict::NotLinearizable(proof),
@@ -191,7 +206,7 @@ pub(crate) struct CheckLimits {
 impl CheckLimits {
     /// Returns the memory that the input file and its parsed history may use, in bytes.
     pub(crate) fn input_limit(self) -> u64 {
-        self.check_memory.max(32 << 20) - PROCESS_BYTES
+        self.check_memory.max(MIN_READING_BYTES) - PROCESS_BYTES
     }
 
     /// Accounts for an input file that stays in memory during the check.
@@ -204,6 +219,7 @@ impl CheckLimits {
     pub(crate) fn search_limits(self, history: &History) -> SearchLimits {
         let operations = history.operations.len() as u64 * OPERATION_BYTES;
         let used = PROCESS_BYTES + 2 * self.input_bytes + operations;
+
         // Even a tiny limit leaves enough for easy histories, within a tolerance of 10%.
         let bytes_reserved = used.min(self.check_memory - self.check_memory / 16);
         SearchLimits { bytes_max: self.check_memory, bytes_reserved, ..SearchLimits::new(u64::MAX) }
@@ -250,7 +266,12 @@ impl HistoryArgs {
                 ))
             })
         });
-        let keyed = (self.keyed || self.plain).then_some(self.keyed);
+        let keyed = match (self.keyed, self.plain) {
+            (true, _) => Some(true),
+            (false, true) => Some(false),
+            (false, false) => None,
+        };
+
         Ok(FormatHints {
             format: self.from,
             model: model.transpose()?,
@@ -269,6 +290,7 @@ fn parse_model(text: &str, systems: &Systems) -> Result<HistoryModel, String> {
     let text = if text == "fifo-queue" { "queue" } else { text };
     let custom = systems.models().into_iter().map(HistoryModel::Object);
     let custom = custom.filter(|model| HistoryModel::all().all(|built_in| built_in != *model));
+
     parse_named(text, &HistoryModel::all().chain(custom).collect::<Vec<_>>(), HistoryModel::name)
         .map_err(|expected| match HistoryModel::unsupported_message(text) {
             Some(others) => format!("{others}; {expected}"),
@@ -285,17 +307,18 @@ fn parse_named<T: Copy>(text: &str, all: &[T], name: fn(T) -> &'static str) -> R
 
 /// Parses a size such as `64KiB`, `512MiB` or `2GiB` into bytes.
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
+    let invalid = || "expected a whole number and a unit, such as 64KiB, 512MiB or 2GiB".to_owned();
+
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit: u64 = match &text[digits.len()..] {
         "KiB" => 1 << 10,
         "MiB" => 1 << 20,
         "GiB" => 1 << 30,
-        _ => 0,
+        _ => return Err(invalid()),
     };
-    let number = digits.parse::<u64>().ok().filter(|_| unit > 0);
-    number.and_then(|number| number.checked_mul(unit)).ok_or_else(|| {
-        "expected a whole number and a unit, such as 64KiB, 512MiB or 2GiB".to_owned()
-    })
+
+    let number: u64 = digits.parse().map_err(|_| invalid())?;
+    number.checked_mul(unit).ok_or_else(invalid)
 }
 
 /// The result of checking one history.
@@ -353,11 +376,12 @@ impl CheckResult<'_> {
                     true => detail("hint", "raise --check-limit or --check-memory"),
                     false => String::new(),
                 };
-                let reason = format::wrap_text(&format!("{reason}   wall {wall}"), 10, 10);
+                let reason = format::wrap_after_label(&format!("{reason}   wall {wall}"));
                 format!("{label}  {reason}\n{hint}")
             }
             HistoryVerdict::NotLinearizable(proof) => self.format_failure(proof, color),
         };
+
         let has_proof = matches!(self.explained, HistoryVerdict::NotLinearizable(_));
         for violation in
             self.violations.iter().filter(|found| !has_proof || found.check != "linearizable")
@@ -366,6 +390,7 @@ impl CheckResult<'_> {
             let message = format::wrap_text(&violation.message, 2, 2);
             out += &format!("{label}  {}\n\n  {message}\n\n", violation.signature());
         }
+
         out
     }
 
@@ -378,6 +403,7 @@ impl CheckResult<'_> {
             format::format_wall_time(self.wall),
             format::wrap_text(&format!("{}.", violation.message), 2, 2)
         );
+
         for operation in &proof.cited {
             out += &format!(
                 "    {}\n",
@@ -390,6 +416,7 @@ impl CheckResult<'_> {
             out += &format!("    and {} more\n", format::format_thousands(more));
         }
         out.push('\n');
+
         let is_object = matches!(self.input.model, HistoryModel::Object(_));
         if self.input.history.initial.is_none()
             && !is_object
@@ -410,6 +437,7 @@ impl CheckResult<'_> {
             HistoryVerdict::Linearizable => ("pass", None),
             HistoryVerdict::Unknown(why) => ("unknown", Some(&why.reason)),
         };
+
         let violations: Vec<_> = self
             .violations
             .iter()
@@ -423,6 +451,7 @@ impl CheckResult<'_> {
                 })
             })
             .collect();
+
         let proof = match &self.explained {
             HistoryVerdict::NotLinearizable(proof) => {
                 json!({
@@ -432,11 +461,11 @@ impl CheckResult<'_> {
                     "next": proof.failing_op.to_string(),
                     "witnesses": witnesses(proof).map(|id| id.to_string()).collect::<Vec<_>>(),
                     "part": proof.operations.iter().map(|id| id.to_string()).collect::<Vec<_>>(),
-
                 })
             }
             _ => serde_json::Value::Null,
         };
+
         let line = json!({
             "type": "check",
             "v": "1.0",
@@ -471,30 +500,33 @@ fn format_operation_line(operation: &Operation, vocabulary: OperationTerminology
         at if at & UNTIMED_FLAG != 0 => format!("#{}", at & !UNTIMED_FLAG),
         at => text::format_time(at),
     };
+
     let invoked = at(operation.invoked_at);
     let end = match &operation.outcome {
         Outcome::Ok { output, .. } => {
-            let response = match output {
-                squall_system::Output::Value(Some(value)) if value.len() > 64 => {
-                    format!(" -> {}", squall_history::display::display_bytes(value))
-                }
-                squall_system::Output::Value(value) => {
-                    format!(" -> {}", format::format_optional(value.as_deref()))
-                }
-                squall_system::Output::Swapped(true)
-                    if vocabulary == OperationTerminology::Lock =>
-                {
-                    String::new()
-                }
-                squall_system::Output::Swapped(swapped) => format!(" -> {swapped}"),
-                squall_system::Output::Done => String::new(),
-            };
-            format!("ok {}{response}", at(operation.returned_at))
+            format!("ok {}{}", at(operation.returned_at), format_response(output, vocabulary))
         }
         Outcome::Failed(_) => "failed".to_owned(),
         Outcome::Unknown(_) => "unknown".to_owned(),
     };
     format!("{:<6} {request:<20} invoked {invoked}  {end}", operation.id.to_string())
+}
+
+/// Formats the output of an operation as a suffix, such as ` -> 7`. The suffix is empty if success
+/// is all there is to report.
+fn format_response(output: &squall_system::Output, vocabulary: OperationTerminology) -> String {
+    use squall_system::Output;
+    const LONG_VALUE_BYTES: usize = 64;
+
+    match output {
+        Output::Value(Some(value)) if value.len() > LONG_VALUE_BYTES => {
+            format!(" -> {}", squall_history::display::display_bytes(value))
+        }
+        Output::Value(value) => format!(" -> {}", format::format_optional(value.as_deref())),
+        Output::Swapped(true) if vocabulary == OperationTerminology::Lock => String::new(),
+        Output::Swapped(swapped) => format!(" -> {swapped}"),
+        Output::Done => String::new(),
+    }
 }
 
 #[cfg(test)]

@@ -43,6 +43,7 @@ impl Systems {
             let is_new = included[..index].iter().all(|other| other.name() != sut.name());
             assert!(is_new, "two systems have the name `{}`", sut.name());
         }
+
         Systems {
             included: included.into_iter().map(supervised).collect(),
             demo: supervised(demo::sut()),
@@ -99,24 +100,25 @@ impl Systems {
 
     /// Returns the system that a scenario selects, after checking that the scenario is valid for it.
     pub(crate) fn select(&self, scenario: &Scenario, color: Color) -> Result<Sut, CommandError> {
-        let sut = match &scenario.sut {
-            None => self.default_sut().clone(),
-            Some(name) => {
-                match (self.server(scenario, color)?, name.strip_prefix(subprocess::PREFIX)) {
-                    (Some(server), _) => server::sut(&server, None),
-                    (None, Some(command)) if command.trim().is_empty() => {
-                        let message = "missing path after `exec:`; expected exec:PATH [ARGUMENTS]";
-                        return Err(CommandError::bad_input(message));
-                    }
-                    (None, Some(command)) => {
-                        self.subprocess(command).map_err(CommandError::bad_input)?
-                    }
-                    (None, None) => self.find(name).map_err(CommandError::bad_input)?.clone(),
-                }
-            }
-        };
+        let sut = self.resolve(scenario, color)?;
         sut.validate(scenario)?;
         Ok(sut)
+    }
+
+    /// Returns the system that a scenario's `sut` key names, or else the default system.
+    fn resolve(&self, scenario: &Scenario, color: Color) -> Result<Sut, CommandError> {
+        let Some(name) = &scenario.sut else { return Ok(self.default_sut().clone()) };
+        if let Some(server) = self.server(scenario, color)? {
+            return Ok(server::sut(&server, None));
+        }
+
+        match name.strip_prefix(subprocess::PREFIX) {
+            Some(command) if command.trim().is_empty() => Err(CommandError::bad_input(
+                "missing path after `exec:`; expected exec:PATH [ARGUMENTS]",
+            )),
+            Some(command) => self.subprocess(command).map_err(CommandError::bad_input),
+            None => self.find(name).cloned().map_err(CommandError::bad_input),
+        }
     }
 
     /// Returns the included system with this name, or an error with a suggestion.

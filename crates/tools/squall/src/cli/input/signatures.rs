@@ -20,35 +20,39 @@ pub(crate) fn is_signature(text: &str) -> bool {
     })
 }
 
-/// Returns a suggestion for an unknown signature, formatted as a suffix for an error message. The
-/// result is empty if nothing is similar.
-pub(crate) fn hint(word: &str) -> String {
+/// Returns a suggestion for an unknown signature, to append to an error message, or `None` if
+/// nothing is similar.
+pub(crate) fn hint(word: &str) -> Option<String> {
     if squall_sweep::WORKER_FAILURE_SIGNATURES.iter().any(|(known, _)| *known == word) {
-        return "; this signature applies to a whole sweep, not to a single run".to_owned();
+        return Some("this signature applies to a whole sweep, not to a single run".to_owned());
     }
+
     let known: Vec<String> = all().into_iter().map(|(signature, _)| signature).collect();
     let known: Vec<&str> = known.iter().map(String::as_str).collect();
+
+    // The word may be a kind of violation without its check.
     let has_kind =
         |signature: &&str| signature.split_once('/').is_some_and(|(_, kind)| kind == word);
     let with_kind: Vec<&str> = known.iter().copied().filter(has_kind).collect();
     if !with_kind.is_empty() {
-        return format!("; did you mean `{}`?", with_kind.join("` or `"));
+        return Some(format!("did you mean `{}`?", with_kind.join("` or `")));
     }
-    if let Some(near) =
-        squall_trace::closest_match(squall_checker::strip_signature_location(word), &known)
-    {
-        return format!("; did you mean `{near}`?");
+
+    let plain = squall_checker::strip_signature_location(word);
+    if let Some(near) = squall_trace::closest_match(plain, &known) {
+        return Some(format!("did you mean `{near}`?"));
     }
+
     let check = word.split('/').next().unwrap_or(word);
     let checks: Vec<&str> = squall_simulator::all_checks().map(|(name, _)| name).collect();
-    if let Some(near) = squall_trace::closest_match(check, &checks).filter(|near| *near != check) {
-        return format!("; did you mean the check `{near}`?");
+    if let Some(near) = squall_trace::closest_match(check, &checks)
+        && near != check
+    {
+        return Some(format!("did you mean the check `{near}`?"));
     }
+
     let prefix = format!("{check}/");
     let kinds: Vec<&str> =
         known.into_iter().filter(|signature| signature.starts_with(&prefix)).collect();
-    match kinds.is_empty() {
-        true => String::new(),
-        false => format!("; expected one of {}", kinds.join(", ")),
-    }
+    (!kinds.is_empty()).then(|| format!("expected one of {}", kinds.join(", ")))
 }

@@ -54,6 +54,7 @@ pub(crate) fn record_again(path: &Path, context: &Context) -> Result<bool, Comma
     let is_equivalent = footer.verdict == report.verdict.name()
         && footer.signature == report.verdict.signature()
         && rerun::hash_in_child(&run, context)? == report.hash;
+
     if is_equivalent {
         record::run_traced_to_file(path, &run)?;
     }
@@ -64,6 +65,7 @@ pub(crate) fn record_again(path: &Path, context: &Context) -> Result<bool, Comma
 pub(crate) fn read(path: &Path, context: &Context) -> Result<RecordedRun, CommandError> {
     let (LoadedTrace { header, events, footer, .. }, lines) = load(open(path)?, path)?;
     let run = find::recorded_run(path, &header, context)?;
+
     let footer = footer.ok_or_else(|| {
         let name = path.display();
         let line = lines + 1;
@@ -87,6 +89,8 @@ pub(crate) fn load(
     let read = squall_trace::open_trace(input).and_then(|reader| reader.read_all());
     let trace =
         read.map_err(|error| CommandError::bad_input(format!("{}: {error}", path.display())))?;
+
+    // The first line is the header, and checkpoints and log records have lines of their own.
     let events = trace.events.len() as u64;
     let logs = trace.logs.len() as u64;
     Ok((trace, 1 + events + events / squall_trace::CHECKPOINT_INTERVAL + logs))
@@ -101,6 +105,7 @@ pub(crate) fn compare<'a>(
     let (report, difference) = recorded.run.compare(&mut lines);
     let difference = difference.map(TraceDifference::from);
     crate::error::check_setup(&report)?;
+
     let code = match difference {
         None => exit::for_verdict(&report.verdict),
         Some(_)
@@ -131,6 +136,7 @@ pub(crate) fn has_panic_moved(recorded: Option<&str>, events: u64, report: &RunR
     fn file(signature: &str) -> Option<&str> {
         Some(signature.strip_prefix("sut/panic#")?.rsplit_once(':')?.0)
     }
+
     let now = report.verdict.signature();
     let was = recorded.unwrap_or_default();
     let now = now.as_deref().unwrap_or_default();
@@ -159,6 +165,7 @@ pub(crate) fn read_with_logs(
         session.scope(|| run.observe(&mut |event| events.push(event.clone())));
         return Ok((events, records.try_iter().collect()));
     }
+
     let (mut trace, lines) = load(open(path)?, path)?;
     if trace.footer.is_none() {
         output::eprint_line(&format!("warning: {name} is truncated after line {lines}"));
@@ -176,6 +183,7 @@ pub(crate) fn record_case(
     context: &Context,
 ) -> Result<Vec<u8>, CommandError> {
     let (_, run) = find::parse_case(name, bytes, &[], context)?;
+
     let mut trace = Vec::new();
     record::run_traced(&run, &mut trace)
         .map_err(|error| CommandError::environment(format!("cannot record the trace: {error}")))?;
@@ -211,9 +219,11 @@ pub(crate) fn select_logs(
     if filter.max_level().is_none() {
         return;
     }
+
     let (session, records) = logging::collecting(Some(filter));
     let run = find::recorded_run(path, &trace.header, context).ok();
     let hash = run.map(|run| session.scope(|| run.report()).hash);
+
     if hash.is_some() && hash == trace.footer.as_ref().map(|footer| footer.hash) {
         trace.logs = records.try_iter().collect();
     } else {

@@ -2,6 +2,7 @@
 //! without running the simulation.
 
 use serde_json::Value;
+use squall_scenario::ScriptedFault;
 use squall_simulator::{EffectivePlan, PlannedOp};
 use squall_sweep::caveats::Caveat;
 
@@ -34,6 +35,7 @@ fn render_text(PlannedRun { sut, plan, .. }: &PlannedRun) -> String {
     let name = &plan.scenario.name;
     let seed = plan.seed;
     let mut text = format!("    plan  {name}  seed {seed}  {faults} (dry run)");
+
     for line in format::format_sampled_settings(plan) {
         text.push_str(&format!("\n  {line}"));
     }
@@ -41,18 +43,12 @@ fn render_text(PlannedRun { sut, plan, .. }: &PlannedRun) -> String {
     for caveat in Caveat::skipped(skipped, true) {
         text.push_str(&format!("\n  {}", caveat.full()));
     }
+
     for (fault, number) in plan.faults.iter().zip(1..) {
-        let from = squall_trace::text::format_time(fault.at);
-        let to = squall_trace::text::format_time(fault.at + fault.duration);
-        let mut entry = squall_scenario::fault_to_json(fault);
-        let tables = entry.as_object_mut().into_iter().flat_map(|entry| entry.values_mut());
-        for table in tables.filter_map(Value::as_object_mut) {
-            table.retain(|key, _| key != "at" && key != "for");
-        }
-        let what = format::fault_or_operation(&entry);
         let skipped = scope.skip_reason(number).map_or("", |_| "  (unsupported)");
-        text.push_str(&format!("\n  {from}-{to}  {what}{skipped}"));
+        text.push_str(&format!("\n  {}{skipped}", format_fault(fault)));
     }
+
     for client in 1..=plan.scenario.cluster.clients {
         for operation in
             squall_simulator::planned_operations(&sut.bind_models(plan), client, OPERATIONS_SHOWN)
@@ -60,13 +56,30 @@ fn render_text(PlannedRun { sut, plan, .. }: &PlannedRun) -> String {
             text.push_str(&format!("\n  {}", format_operation(&operation)));
         }
     }
+
     text
+}
+
+/// Formats a fault after its time span, such as `1.000s-1.600s`.
+fn format_fault(fault: &ScriptedFault) -> String {
+    let from = squall_trace::text::format_time(fault.at);
+    let to = squall_trace::text::format_time(fault.at + fault.duration);
+
+    // The time span replaces these two keys.
+    let mut entry = squall_scenario::fault_to_json(fault);
+    let tables = entry.as_object_mut().into_iter().flat_map(|entry| entry.values_mut());
+    for table in tables.filter_map(Value::as_object_mut) {
+        table.retain(|key, _| key != "at" && key != "for");
+    }
+
+    format!("{from}-{to}  {}", format::fault_or_operation(&entry))
 }
 
 fn format_operation(planned: &PlannedOp) -> String {
     let name = planned.id.to_string();
     let when = squall_trace::text::format_time(planned.at);
     let when = if planned.scripted { format!("at {when}") } else { format!("after {when}") };
+
     let op = match &planned.op {
         squall_system::Op::Cas { key, value, .. } if !planned.scripted => {
             let key = squall_trace::text::format_bytes(key);

@@ -12,6 +12,19 @@ pub(crate) use squall_trace::text::shell_quote;
 /// Maximum number of characters shown of a key or value.
 const MAX_VALUE_SHOWN: usize = 16;
 
+/// The column where text starts in a [detail line](super::output::detail).
+const DETAIL_COLUMN: usize = 13;
+
+/// Wraps text that follows a status label.
+pub(crate) fn wrap_after_label(text: &str) -> String {
+    wrap_text(text, TEXT_COLUMN, TEXT_COLUMN)
+}
+
+/// Wraps the text of a [detail line](super::output::detail).
+pub(crate) fn wrap_detail(text: &str) -> String {
+    wrap_text(text, DETAIL_COLUMN, DETAIL_COLUMN)
+}
+
 /// Formats wall-clock time, such as `0.09s`.
 pub(crate) fn format_wall_time(elapsed: std::time::Duration) -> String {
     format!("{}.{:02}s", elapsed.as_secs(), elapsed.subsec_millis() / 10)
@@ -24,6 +37,10 @@ pub(crate) fn format_rate(rate: f64) -> String {
 
 /// Formats a key or value, eliding the middle of a long one.
 pub(crate) fn format_bytes(bytes: &[u8]) -> String {
+    const ELLIPSIS: &str = "..";
+    const TAIL_CHARS: usize = 4;
+    const HEAD_CHARS: usize = MAX_VALUE_SHOWN - ELLIPSIS.len() - TAIL_CHARS;
+
     if bytes.is_empty() {
         return "\"\"".to_owned();
     }
@@ -31,8 +48,10 @@ pub(crate) fn format_bytes(bytes: &[u8]) -> String {
     if text.len() <= MAX_VALUE_SHOWN {
         return text.into_iter().collect();
     }
-    let (first, last) = (&text[..MAX_VALUE_SHOWN - 6], &text[text.len() - 4..]);
-    first.iter().chain(&['.', '.']).chain(last).collect()
+
+    let head = String::from_iter(&text[..HEAD_CHARS]);
+    let tail = String::from_iter(&text[text.len() - TAIL_CHARS..]);
+    format!("{head}{ELLIPSIS}{tail}")
 }
 
 /// Formats an optional value, with `absent` for `None`.
@@ -61,24 +80,34 @@ pub(crate) fn wrap_lines(text: &str) -> String {
 }
 
 fn wrap_line(line: &str) -> String {
+    const HANGING_INDENT: usize = 4;
+
     // A label's color escape code precedes its padding.
-    let code = line.find('m').filter(|_| line.starts_with('\x1b')).map_or(0, |end| end + 1);
-    let (head, words) = line.split_at(line.len() - line[code..].trim_start().len());
-    let text = words.split_once("  ").map_or(words, |(_, text)| text.trim_start());
+    let code_length = match line.find('m') {
+        Some(end) if line.starts_with('\x1b') => end + 1,
+        _ => 0,
+    };
+    let words = line[code_length..].trim_start();
+    let head = &line[..line.len() - words.len()];
     let from = width(head);
+
+    // Two spaces separate a label from its text.
+    let text = words.split_once("  ").map_or(words, |(_, text)| text.trim_start());
     let column = width(line) - width(text);
     let is_named =
         words.split(' ').next().is_some_and(|word| width(word) > 1 && word.ends_with(':'));
-    let (text, indent) = match column {
-        column if column > MAX_NAME || column == from && is_named => (words, from + 4),
-        column => (text, column),
+    let (text, indent) = if column > MAX_NAME || (column == from && is_named) {
+        (words, from + HANGING_INDENT)
+    } else {
+        (text, column)
     };
-    let is_command = [&*super::invocation::executable_name(), "cargo"]
-        .contains(&text.split(' ').next().unwrap_or(""));
-    match width(line) <= COLUMNS || is_command {
-        true => line.to_owned(),
-        false => format!("{head}{}", wrap_text(words, from, indent)),
+
+    let program = text.split(' ').next().unwrap_or_default();
+    let is_command = program == super::invocation::executable_name() || program == "cargo";
+    if width(line) <= COLUMNS || is_command {
+        return line.to_owned();
     }
+    format!("{head}{}", wrap_text(words, from, indent))
 }
 
 /// Collapses all whitespace, including newlines, into single spaces.
@@ -103,6 +132,7 @@ pub(crate) fn fault_or_operation(entry: &Value) -> String {
             _ => drop(fields.insert(key.clone(), value.clone())),
         }
     }
+
     format!("{} {}", names.join(" "), format_fields(&fields))
 }
 
@@ -112,6 +142,7 @@ fn format_fields(fields: &serde_json::Map<String, Value>) -> String {
     let mut fields: Vec<(&String, &Value)> = fields.iter().collect();
     fields.retain(|(key, value)| *key != "draw" && **value != Value::Bool(false));
     fields.sort_by_key(|(key, _)| (*key != "at", *key != "for"));
+
     let field = |(key, value): (&String, &Value)| match value {
         Value::Bool(_) => key.clone(),
         _ => format!("{key} {}", unquoted_value(value)),

@@ -74,6 +74,7 @@ fn collect_keys(schema: &Value, table: &Value, path: &str, keys: &mut Vec<KeyDoc
             default: value.get("default").map(to_toml),
             about: about.unwrap_or_default().to_owned(),
         });
+
         collect_keys(schema, value, &path, keys);
         collect_keys(schema, &value["items"], &path, keys);
     }
@@ -91,6 +92,7 @@ fn describe_values(schema: &Value, value: &Value) -> String {
     if let Some((name, _)) = definition(schema, value) {
         return name.to_owned();
     }
+
     if let Some(choices) = value["enum"].as_array() {
         let names: Vec<&str> = choices.iter().filter_map(Value::as_str).collect();
         return match names.len() {
@@ -98,6 +100,7 @@ fn describe_values(schema: &Value, value: &Value) -> String {
             number => format!("one of {number} names"),
         };
     }
+
     let min = value["minimum"].as_u64().unwrap_or_default();
     match value["type"].as_str() {
         Some("integer") => {

@@ -181,10 +181,15 @@ pub(crate) fn can_page() -> bool {
 /// Writes a result to stdout, through `$PAGER` or `less` if it is long and stdout is a terminal.
 pub(crate) fn print_listing(text: &str) -> Result<(), CommandError> {
     const SHORT_LINES: usize = 24;
+
     let is_paged = can_page() && text.lines().nth(SHORT_LINES).is_some();
-    let Some(mut pager) = is_paged.then(start_pager).flatten() else { return print_result(text) };
-    // Writing fails if the user quits the pager early.
-    let _ = pager.stdin.take().map(|mut input| input.write_all(wrap_result(text).as_bytes()));
+    let pager = if is_paged { start_pager() } else { None };
+    let Some(mut pager) = pager else { return print_result(text) };
+
+    if let Some(mut input) = pager.stdin.take() {
+        // Writing fails if the user quits the pager early.
+        let _ = input.write_all(wrap_result(text).as_bytes());
+    }
     let _ = pager.wait();
     Ok(())
 }
@@ -192,8 +197,10 @@ pub(crate) fn print_listing(text: &str) -> Result<(), CommandError> {
 /// Starts the pager. Returns `None` if `$PAGER` is empty or the program is missing.
 fn start_pager() -> Option<Child> {
     progress::end();
+
     let line = std::env::var("PAGER").unwrap_or_else(|_| "less".to_owned());
     let mut words = line.split_whitespace();
+
     // Quit if the text fits or on Ctrl-C, keep colors, and leave the text on the screen.
     let options = std::env::var_os("LESS").unwrap_or_else(|| "FKRX".into());
     Command::new(words.next()?).args(words).env("LESS", options).stdin(Stdio::piped()).spawn().ok()
@@ -207,6 +214,7 @@ pub(crate) fn print_raw(text: &str) -> Result<(), CommandError> {
         let _ = io::stderr().write_all(text.as_bytes());
         return Ok(());
     }
+
     write_stdout(|out| out.write_all(text.as_bytes()))
         .map_err(|error| CommandError::environment(format!("cannot write to stdout: {error}")))
 }
@@ -216,6 +224,7 @@ pub(crate) fn write_stdout<T>(
     write: impl FnOnce(&mut dyn Write) -> io::Result<T>,
 ) -> io::Result<T> {
     progress::end();
+
     let mut stdout = io::BufWriter::new(IgnoreClosedPipe(io::stdout().lock()));
     let value = write(&mut stdout)?;
     stdout.flush()?;

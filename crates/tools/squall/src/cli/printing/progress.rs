@@ -12,7 +12,10 @@ use std::time::{Duration, Instant};
 
 use squall_trace::Event;
 
-use crate::cli::printing::format;
+use crate::cli::printing::format::{self, TEXT_COLUMN};
+
+/// The width of the status line's text, in columns.
+const STATUS_WIDTH: usize = 68;
 
 const SHOWN_AFTER: Duration = Duration::from_secs(2);
 
@@ -77,6 +80,7 @@ pub(crate) fn describe() -> String {
     if let Some(words) = [&VERIFIED, &CHECKED].into_iter().find_map(|part| part.describe()) {
         return words;
     }
+
     match EVENTS.load(Ordering::Relaxed) {
         0 => String::new(),
         events => {
@@ -109,6 +113,7 @@ pub(crate) fn start() {
     if !io::stderr().is_terminal() {
         return;
     }
+
     let started = Instant::now();
     thread::spawn(move || {
         thread::sleep(SHOWN_AFTER);
@@ -118,10 +123,12 @@ pub(crate) fn start() {
                 let text = TEXT.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let seconds = started.elapsed().as_secs();
                 let line = text.unwrap_or_else(|| format!("{seconds}s{}", describe()));
-                let _ = write!(io::stderr(), "\r          {:<68}", format::truncate(&line, 66));
+                let line = format::truncate(&line, STATUS_WIDTH - 2);
+                let _ = write!(io::stderr(), "\r{:TEXT_COLUMN$}{line:<STATUS_WIDTH$}", "");
                 *is_drawn = true;
             }
             drop(is_drawn);
+
             thread::sleep(REDRAW_INTERVAL);
         }
     });
@@ -131,7 +138,7 @@ pub(crate) fn start() {
 pub(crate) fn suspend() -> MutexGuard<'static, bool> {
     let mut is_drawn = IS_DRAWN.lock().unwrap_or_else(PoisonError::into_inner);
     if std::mem::take(&mut *is_drawn) {
-        let _ = write!(io::stderr(), "\r{:78}\r", "");
+        let _ = write!(io::stderr(), "\r{:1$}\r", "", TEXT_COLUMN + STATUS_WIDTH);
     }
     is_drawn
 }

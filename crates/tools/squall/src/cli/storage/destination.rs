@@ -25,6 +25,7 @@ pub(crate) fn prepare_output_path(
     if stdout.len() > 1 {
         return Err(CommandError::bad_input("only one output can be written to stdout"));
     }
+
     for (position, file) in files.iter().enumerate() {
         let name = file.display();
         for &input in inputs.iter().flatten() {
@@ -38,12 +39,14 @@ pub(crate) fn prepare_output_path(
                 )));
             }
         }
+
         if files[..position].iter().any(|other| is_same_file(file, other)) {
             return Err(CommandError::bad_input(format!(
                 "two outputs would be written to {name}; choose another path for one of them"
             )));
         }
     }
+
     if !stdout.is_empty() {
         output::reserve_stdout();
     }

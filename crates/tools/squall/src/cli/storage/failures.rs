@@ -29,11 +29,13 @@ pub(crate) fn save(
     let Ok(Some((recording, encoder))) = recorded else { return SavedFailure::default() };
     let is_same = !recording.has_diverged;
     let explanation = recording.explanation();
+
     let directory = saved_runs::directory(hash);
     let is_run = paths.is_none();
     let default =
         || (directory.join(format!("{}.zst", saved_runs::TRACE)), directory.join(html::PAGE));
     let (trace, page) = paths.unwrap_or_else(default);
+
     let written = saved_runs::write_atomically(&trace, |out| out.write_all(&encoder.finish()?));
     if let Err(error) = written {
         error.warn();
@@ -42,11 +44,8 @@ pub(crate) fn save(
     if is_run {
         saved_runs::remove_old();
     }
+
     let input = recording.into_report(html::commands(&trace, reproduce));
-    SavedFailure {
-        is_same,
-        explanation,
-        page: input.and_then(|input| html::save(&input, page)),
-        trace: Some(trace),
-    }
+    let page = input.and_then(|input| html::save(&input, page));
+    SavedFailure { is_same, explanation, trace: Some(trace), page }
 }

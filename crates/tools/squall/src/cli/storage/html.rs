@@ -31,7 +31,9 @@ pub(crate) fn save_for_case(
     if destination::is_same_file(&file, source) {
         return None;
     }
-    save(&from_case(path, text.as_bytes(), context).inspect_err(CommandError::warn).ok()?, file)
+
+    let input = from_case(path, text.as_bytes(), context).inspect_err(CommandError::warn).ok()?;
+    save(&input, file)
 }
 
 /// Returns the default path of a case's report.
@@ -43,9 +45,13 @@ pub(crate) fn page_of_case(path: &Path) -> PathBuf {
 
 /// Writes a report to `file`. Prints a warning and returns `None` if that fails.
 pub(crate) fn save(input: &ReportInput, file: PathBuf) -> Option<PathBuf> {
-    let written =
-        saved_runs::write_atomically(&file, |out| squall_report::write_report(input, out));
-    written.inspect_err(CommandError::warn).ok().map(|()| file)
+    match saved_runs::write_atomically(&file, |out| squall_report::write_report(input, out)) {
+        Ok(()) => Some(file),
+        Err(error) => {
+            error.warn();
+            None
+        }
+    }
 }
 
 /// Returns the commands that the report on a `trace` suggests. By default, the run is reproduced
@@ -65,6 +71,7 @@ pub(crate) fn from_trace(
     if let Some(filter) = log {
         traces::select_logs(&mut recording, filter, path, context);
     }
+
     let TraceHeader { name, seed, overrides, .. } = &recording.header;
     // The name in the header doesn't identify the scenario if the run came from a case or a file.
     let named = find::load_scenario(name, overrides, context).ok();
@@ -72,6 +79,7 @@ pub(crate) fn from_trace(
     let plan = named.map(|named| squall_simulator::build_plan(&named.scenario, *seed));
     let reproduce = (plan.is_some() && plan == recorded)
         .then(|| invocation::reproduce_command(name, *seed, overrides));
+
     Ok(ReportInput::from_trace(recording, commands(path, reproduce.as_deref())))
 }
 

@@ -44,10 +44,12 @@ pub(crate) fn try_write_atomically<T>(
     if destination::is_stdio(path) {
         return output::write_stdout(write);
     }
+
     let path = &*resolve_symlink(path);
     if path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
         return write_through(path, write);
     }
+
     if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         fs::create_dir_all(parent)?;
     }
@@ -70,6 +72,7 @@ pub(crate) fn replace<T>(
         fs::rename(partial, path)?;
         Ok(value)
     })();
+
     written.inspect_err(|_| {
         let _ = fs::remove_file(partial);
     })
@@ -114,33 +117,42 @@ pub(crate) fn resolve(target: &str) -> Result<PathBuf, CommandError> {
         });
     }
     if target == LATEST {
-        let trace = latest_trace()?;
-        let is_current = modified(Path::new(SHRUNK_FILE)) >= modified(&trace);
-        let case = fs::read_to_string(SHRUNK_FILE).ok().map(PathBuf::from);
-        let latest = case.filter(|case| is_current && case.is_file()).unwrap_or(trace);
-        if modified(Path::new(UNSAVED_FILE)) > modified(&latest) {
-            output::eprint_line(&format!(
-                "warning: the last run saved no failure, so `latest` is an earlier run: {}",
-                latest.display()
-            ));
-        }
-        return Ok(latest);
+        return resolve_latest();
     }
+
     // A shorter prefix is easily mistaken for a seed, and a longer one is the displayed run hash.
-    let found = all_saved_runs().into_iter().find(|(id, _)| target.starts_with(id));
-    found
-        .filter(|_| target.bytes().all(|byte| byte.is_ascii_hexdigit()))
-        .map(|(_, path)| path)
-        .ok_or_else(|| {
-            let hint = match target.parse::<u64>() {
-                Ok(seed) => format!("; to rerun a seed, use `run SCENARIO --seed {seed}`"),
-                Err(_) => String::new(),
-            };
-            CommandError::bad_input(format!(
-                "cannot find `{target}`: it is not a file, a run directory or a run ID in \
-             {DIRECTORY}{hint}"
-            ))
-        })
+    if target.bytes().all(|byte| byte.is_ascii_hexdigit())
+        && let Some((_, path)) = all_saved_runs().into_iter().find(|(id, _)| target.starts_with(id))
+    {
+        return Ok(path);
+    }
+
+    let hint = match target.parse::<u64>() {
+        Ok(seed) => format!("; to rerun a seed, use `run SCENARIO --seed {seed}`"),
+        Err(_) => String::new(),
+    };
+    Err(CommandError::bad_input(format!(
+        "cannot find `{target}`: it is not a file, a run directory or a run ID in {DIRECTORY}{hint}"
+    )))
+}
+
+/// Returns the most recently saved trace, or the case that it has since been shrunk to.
+fn resolve_latest() -> Result<PathBuf, CommandError> {
+    let trace = latest_trace()?;
+    let is_shrunk = modified(Path::new(SHRUNK_FILE)) >= modified(&trace);
+    let latest = match fs::read_to_string(SHRUNK_FILE).map(PathBuf::from) {
+        Ok(case) if is_shrunk && case.is_file() => case,
+        _ => trace,
+    };
+
+    if modified(Path::new(UNSAVED_FILE)) > modified(&latest) {
+        output::eprint_line(&format!(
+            "warning: the last run saved no failure, so `latest` is an earlier run: {}",
+            latest.display()
+        ));
+    }
+
+    Ok(latest)
 }
 
 /// Like [`resolve`], except that `latest` is always the original run and not its shrunk case.
@@ -187,6 +199,7 @@ pub(crate) fn remove_old() {
     let mut old: Vec<PathBuf> = all_saved_runs().into_iter().map(|(_, path)| path).collect();
     old.retain(|path| !is_marked(path));
     old.sort_by_key(|path| std::cmp::Reverse(modified(path)));
+
     let directories = old.iter().skip(MAX_RUNS).filter_map(|path| path.parent());
     let removed = directories.filter(|path| fs::remove_dir_all(path).is_ok()).count();
     if removed > 0 {

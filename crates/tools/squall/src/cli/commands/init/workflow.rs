@@ -25,16 +25,21 @@ impl Revision {
                 "invalid --squall value `{url}`: {reason}; expected the URL of a git repository"
             ))
         };
+
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~:/@+%".contains(c);
         if !is_url(url) || !url.chars().all(is_plain) {
             return Err(bad("not a URL"));
         }
+
         let output = git().args(["ls-remote", "--exit-code", "--", url, "HEAD"]).output();
         let output = output.map_err(|error| bad(&format!("cannot run git: {error}")))?;
         let stdout = String::from_utf8_lossy(&output.stdout);
-        let commit = stdout.split_whitespace().next().filter(|_| output.status.success());
-        let commit = commit.ok_or_else(|| bad("`git ls-remote` failed"))?;
-        Ok(Revision { url: url.to_owned(), commit: commit.to_owned() })
+        match stdout.split_whitespace().next() {
+            Some(commit) if output.status.success() => {
+                Ok(Revision { url: url.to_owned(), commit: commit.to_owned() })
+            }
+            _ => Err(bad("`git ls-remote` failed")),
+        }
     }
 
     /// Copies the files of this commit to a new directory.

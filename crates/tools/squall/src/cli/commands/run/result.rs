@@ -21,7 +21,9 @@ use crate::cli::execution::case;
 use crate::cli::execution::record::TraceDifference;
 use crate::cli::execution::rerun::failure_time;
 use crate::cli::exit;
-use crate::cli::printing::format::{self, TEXT_COLUMN, format_count, format_thousands, wrap_text};
+use crate::cli::printing::format::{
+    self, TEXT_COLUMN, format_count, format_thousands, wrap_after_label, wrap_text,
+};
 use crate::cli::printing::invocation;
 use crate::cli::printing::output::{self, detail};
 use crate::planned_run::PlannedRun;
@@ -38,9 +40,6 @@ const MAX_MISSED_STEPS: usize = 3;
 /// Maximum number of lines of a failure without `--verbose`. The banner takes another one.
 const MAX_FAILURE_LINES: usize = 24;
 
-/// The column where text starts in a detail line.
-const DETAIL_COLUMN: usize = 13;
-
 /// The result of rerunning a failure to check that it is deterministic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verification {
@@ -55,7 +54,7 @@ pub(crate) enum Verification {
 /// The result of a run, with everything needed to print it.
 pub(crate) struct RunResult<'a> {
     pub(crate) run: &'a PlannedRun,
-    pub(crate) report: &'a RunReport,
+    pub(crate) report: RunReport,
     /// The signature that the case expects, if its run no longer has that failure.
     pub(crate) unreproduced: Option<String>,
     /// The expectation that a passing run missed, if any.
@@ -99,26 +98,28 @@ impl RunResult<'_> {
     /// Formats the result as human-readable text.
     pub(crate) fn to_text(&self, color: bool) -> String {
         let Some(reason) = self.describe_unreproduced() else { return self.format_verdict(color) };
+
         let label = output::label("NO-REPRO", output::Style::Warning, color);
         let rest = match self.report.verdict {
             Verdict::Pass => self.format_next_steps(),
             _ => self.format_verdict(color),
         };
-        format!("{label}  {}\n{rest}", wrap_text(&reason, TEXT_COLUMN, TEXT_COLUMN))
+        format!("{label}  {}\n{rest}", wrap_after_label(&reason))
     }
 
     fn describe_unreproduced(&self) -> Option<String> {
         let expected = self.unreproduced.as_ref()?;
-        let now = case::verdict_label(self.report);
+        let now = case::verdict_label(&self.report);
         Some(format!("the case is expected to fail with {expected}, but the verdict is now {now}"))
     }
 
     fn format_verdict(&self, color: bool) -> String {
         if let Some(unmet) = &self.unmet {
             let label = output::label("VACUOUS", output::Style::Warning, color);
-            let text = wrap_text(&format!("the run passed, but {unmet}"), TEXT_COLUMN, TEXT_COLUMN);
+            let text = wrap_after_label(&format!("the run passed, but {unmet}"));
             return format!("{label}  {text}\n{}", self.format_next_steps());
         }
+
         let label = output::verdict(&self.report.verdict, color);
         let rest = self.format_statistics() + &self.format_caveats();
         match &self.report.verdict {
@@ -131,7 +132,7 @@ impl RunResult<'_> {
             ),
             Verdict::Unknown(why) => format!(
                 "{label}  {}\n          {}\n{rest}{}{}",
-                wrap_text(&why.reason, TEXT_COLUMN, TEXT_COLUMN),
+                wrap_after_label(&why.reason),
                 self.format_times(),
                 self.format_missed_faults(),
                 self.format_next_steps()
@@ -143,7 +144,7 @@ impl RunResult<'_> {
     /// Formats the simulated time of the failure (or of the end of the run) and the elapsed
     /// wall-clock time.
     fn format_times(&self) -> String {
-        let at = failure_time(self.report);
+        let at = failure_time(&self.report);
         format!(
             "sim {}   wall {}",
             squall_trace::text::format_time(at),
@@ -156,14 +157,38 @@ impl RunResult<'_> {
         if !self.is_verbose {
             return String::new();
         }
+
+        let mut lines = vec![self.describe_operations(), self.describe_incidents()];
+        if let Some(outages) = longest_outages(&self.report.availability) {
+            lines.push(format!("longest outage: {outages}"));
+        }
+
+        let own = self.report.application_coverage.iter().filter(|(_, hits)| **hits > 0);
+        let mut reached: Vec<&str> = own.map(|(name, _)| name.as_str()).collect();
+        reached.extend(self.report.coverage.iter().map(|reached| -> &str { reached.point.name() }));
+        if !reached.is_empty() {
+            lines.push(format!("coverage: {}", reached.join(", ")));
+        }
+
+        let indent = |line: &String| format!("          {}\n", wrap_after_label(line));
+        lines.iter().map(indent).collect()
+    }
+
+    fn describe_operations(&self) -> String {
         let counters = &self.report.counters;
-        let operations = format!(
+        format!(
             "{} ok, {} failed and {} unknown ops in {}",
             format_thousands(counters.ok),
             format_thousands(counters.failed),
             format_thousands(counters.unknown),
             format_count(self.report.events, "event", "events"),
-        );
+        )
+    }
+
+    /// Counts the elections, crashes and other incidents, except those that the system doesn't
+    /// report.
+    fn describe_incidents(&self) -> String {
+        let counters = &self.report.counters;
         let dropped = counters.lost + counters.cut + counters.undelivered;
         let counts = [
             (counters.elections, "election", "elections"),
@@ -173,18 +198,10 @@ impl RunResult<'_> {
             (Some(counters.duplicated), "duplicated", "duplicated"),
             (counters.snapshots_installed, "snapshot installed", "snapshots installed"),
         ];
+
         let counts =
             counts.iter().filter_map(|(n, one, many)| Some(format_count((*n)?, one, many)));
-        let mut lines = vec![operations, counts.collect::<Vec<_>>().join(", ")];
-        let outages = longest_outages(&self.report.availability);
-        lines.extend(outages.map(|text| format!("longest outage: {text}")));
-        let own = self.report.application_coverage.iter().filter(|(_, hits)| **hits > 0);
-        let mut reached: Vec<&str> = own.map(|(name, _)| name.as_str()).collect();
-        reached.extend(self.report.coverage.iter().map(|reached| -> &str { reached.point.name() }));
-        lines.extend((!reached.is_empty()).then(|| format!("coverage: {}", reached.join(", "))));
-        let line =
-            |line: &String| format!("          {}\n", wrap_text(line, TEXT_COLUMN, TEXT_COLUMN));
-        lines.iter().map(line).collect()
+        counts.collect::<Vec<_>>().join(", ")
     }
 
     /// Formats the workarounds and skipped faults, followed by the other violations of a failed run,
@@ -194,6 +211,7 @@ impl RunResult<'_> {
         let avoided =
             self.workarounds().into_iter().map(|key| -> (&str, &str) { (WORKAROUNDS, key) });
         let mut caveats = Caveat::skipped(skipped.chain(avoided), self.is_verbose);
+
         if let [first, rest @ ..] = self.report.verdict.violations() {
             let mut others: BTreeSet<String> = rest.iter().map(Violation::signature).collect();
             others.remove(&first.signature());
@@ -203,10 +221,12 @@ impl RunResult<'_> {
             let undetected = bug.map(|bug| format!("the injected bug `{bug}` was not detected"));
             let notes = self.report.availability.notes.iter().map(ToString::to_string);
             caveats.splice(..0, undetected.chain(notes).map(Caveat::sentence));
+
             caveats.extend(self.unreported_events());
             caveats.extend(self.unexercised_checks());
             caveats.extend(Caveat::list("evaluated only by a sweep", self.unevaluated_keys()));
         }
+
         render_caveats(&caveats, self.is_verbose)
     }
 
@@ -219,6 +239,7 @@ impl RunResult<'_> {
             // This one applies to every run.
             Requirement::TimedRecovery => None,
         });
+
         let has_percentiles = scenario.recovery != scenario.recovery.for_single_run();
         keys.chain(has_percentiles.then_some("expect.recovery")).collect()
     }
@@ -226,14 +247,20 @@ impl RunResult<'_> {
     /// Returns a note about the violations that could not be detected because the system doesn't
     /// report the necessary Raft events.
     fn unreported_events(&self) -> Option<Caveat> {
-        let RunReport { raft_events, undetectable, .. } = self.report;
-        let count = Some(undetectable.len() as u64).filter(|count| *count > 0)?;
-        let lost = format_count(count, "kind of violation", "kinds of violation");
+        let RunReport { raft_events, undetectable, .. } = &self.report;
+        if undetectable.is_empty() {
+            return None;
+        }
+
+        let lost =
+            format_count(undetectable.len() as u64, "kind of violation", "kinds of violation");
         let names: Vec<&str> = raft_events.iter().map(RaftEventKind::name).collect();
-        let reason = match names.join(", ") {
-            _ if !self.is_verbose => "for lack of Raft events".to_owned(),
-            names if names.is_empty() => "because the system reports no Raft events".to_owned(),
-            names => format!("because the system reports only {names}"),
+        let reason = if !self.is_verbose {
+            "for lack of Raft events".to_owned()
+        } else if names.is_empty() {
+            "because the system reports no Raft events".to_owned()
+        } else {
+            format!("because the system reports only {}", names.join(", "))
         };
         Some(Caveat::sentence(format!("not checked: {lost}, {reason}")))
     }
@@ -245,10 +272,14 @@ impl RunResult<'_> {
         let idle = self.report.exercised.iter().filter(|(_, exercised)| !exercised);
         let (exempted, unexpected): (Vec<&str>, Vec<&str>) =
             idle.map(|(check, _)| *check).partition(|check| exempt.contains_key(*check));
-        let exempted = exempted.into_iter().filter(|_| self.is_verbose);
-        let reasons = exempted.map(|check| format!("exempt: {check}: {}", exempt[check]));
-        let list = Caveat::list("not exercised", unexpected);
-        list.into_iter().chain(reasons.map(Caveat::sentence)).collect()
+
+        let mut caveats = Vec::from_iter(Caveat::list("not exercised", unexpected));
+        if self.is_verbose {
+            let reasons =
+                exempted.iter().map(|check| format!("exempt: {check}: {}", exempt[*check]));
+            caveats.extend(reasons.map(Caveat::sentence));
+        }
+        caveats
     }
 
     fn workarounds(&self) -> Vec<&'static str> {
@@ -264,13 +295,15 @@ impl RunResult<'_> {
             .map(MissedFault::message)
             .chain(operations.map(MissedOperation::message))
             .collect();
+
         // Don't repeat the first step if the verdict already names it.
         let is_named = self.report.verdict.unknown_cause() == Some(UnknownCause::MissedStep);
         let others = sentences.iter().skip(usize::from(is_named));
         let mut text: String = others
             .take(if self.is_verbose { usize::MAX } else { MAX_MISSED_STEPS })
-            .map(|message| detail("missed", &wrap_text(message, DETAIL_COLUMN, DETAIL_COLUMN)))
+            .map(|message| detail("missed", &format::wrap_detail(message)))
             .collect();
+
         if !sentences.is_empty() {
             text += &detail("hint", "set `optional = true` on a step that may have no effect");
         }
@@ -323,6 +356,7 @@ impl RunResult<'_> {
             Verification::Skipped => "no (--no-verify)".to_owned(),
             Verification::Diverged(_) => "no, the system is nondeterministic".to_owned(),
         };
+
         let mut text = detail("verified", &verified);
         if self.is_verbose {
             text += &self.format_missed_faults();
@@ -358,34 +392,21 @@ impl RunResult<'_> {
 
     /// Returns the result as a JSON object.
     pub(crate) fn to_json(&self) -> Value {
-        let report = self.report;
+        let report = &self.report;
         let scenario = &self.run.plan.scenario;
         let violations = report.verdict.violations();
-        let reason = if let Verdict::Unknown(why) = &report.verdict {
-            Some(why.reason.clone())
-        } else {
-            self.describe_unreproduced().or(self.unmet.clone())
+        let set = self.run.overrides.iter().map(|(key, value)| format!("{key}={value}"));
+
+        let reason = match &report.verdict {
+            Verdict::Unknown(why) => Some(why.reason.clone()),
+            _ => self.describe_unreproduced().or(self.unmet.clone()),
         };
         let (verified, diverged) = match &self.verified {
             Verification::Skipped => (None, None),
             Verification::FreshProcess => (Some(true), None),
             Verification::Diverged(difference) => (Some(false), Some(difference)),
         };
-        let check = |(check, exercised): &(&'static str, bool)| match scenario.exempt.get(*check) {
-            _ if *exercised => (*check, "exercised".to_owned()),
-            Some(reason) => (*check, format!("exempt: {reason}")),
-            None => (*check, "not exercised".to_owned()),
-        };
-        let coverage = report.coverage.iter().map(|reached| {
-            let seen = json!({ "hits": reached.hits, "faults": reached.faults });
-            (reached.point.name().to_owned(), seen)
-        });
-        let own = report.application_coverage.iter();
-        let coverage = coverage
-            .chain(own.map(|(name, hits)| (name.clone(), json!({ "hits": hits, "faults": [] }))));
-        let known = report.counters.entries().into_iter().map(|(name, count)| (name, Some(count)));
-        let counters = known.chain(report.counters.unreported().map(|name| (name, None)));
-        let set = self.run.overrides.iter().map(|(key, value)| format!("{key}={value}"));
+
         json!({
             "type": "run",
             "v": "2.0",
@@ -404,15 +425,15 @@ impl RunResult<'_> {
             "missed_operations": report.missed_operations.iter().map(missed_operation_json).collect::<Vec<_>>(),
             "skipped": report.unsupported.iter().map(skipped_json).collect::<Vec<_>>(),
             "workarounds": self.workarounds(),
-            "checks": report.exercised.iter().map(check).collect::<BTreeMap<_, _>>(),
+            "checks": self.check_states(),
             "raft_events": report.raft_events.iter().map(RaftEventKind::name).collect::<Vec<_>>(),
             "undetectable": report.undetectable,
             "availability": availability_json(&report.availability),
             "t": report.end_time,
             "events": report.events,
             "hash": format!("{:016x}", report.hash),
-            "counters": counters.collect::<BTreeMap<_, _>>(),
-            "coverage": coverage.collect::<BTreeMap<_, _>>(),
+            "counters": counters_json(report),
+            "coverage": coverage_json(report),
             "verified": verified,
             "diverged": diverged,
             "trace": self.trace.as_ref().map(|path| path.display().to_string()),
@@ -421,6 +442,39 @@ impl RunResult<'_> {
             "wall_ms": u64::try_from(self.wall.as_millis()).unwrap_or(u64::MAX),
         })
     }
+
+    /// Returns whether each check was exercised, exempt or neither.
+    fn check_states(&self) -> BTreeMap<&'static str, String> {
+        let exempt = &self.run.plan.scenario.exempt;
+        let state = |check: &str, is_exercised: bool| match exempt.get(check) {
+            _ if is_exercised => "exercised".to_owned(),
+            Some(reason) => format!("exempt: {reason}"),
+            None => "not exercised".to_owned(),
+        };
+
+        let checks = self.report.exercised.iter();
+        checks.map(|&(check, is_exercised)| (check, state(check, is_exercised))).collect()
+    }
+}
+
+/// Converts the counters to JSON, with `null` for those that the system doesn't report.
+fn counters_json(report: &RunReport) -> Value {
+    let known = report.counters.entries().into_iter().map(|(name, count)| (name, Some(count)));
+    let unreported = report.counters.unreported().map(|name| (name, None));
+    json!(known.chain(unreported).collect::<BTreeMap<_, _>>())
+}
+
+/// Converts Squall's and the application's coverage points to JSON.
+fn coverage_json(report: &RunReport) -> Value {
+    let mut points = BTreeMap::<&str, Value>::new();
+    for reached in &report.coverage {
+        let seen = json!({ "hits": reached.hits, "faults": reached.faults });
+        points.insert(reached.point.name(), seen);
+    }
+    for (name, hits) in &report.application_coverage {
+        points.insert(name, json!({ "hits": hits, "faults": [] }));
+    }
+    json!(points)
 }
 
 /// Formats the longest read and write outages, or returns `None` if neither was measured.
@@ -432,6 +486,7 @@ fn longest_outages(availability: &Availability) -> Option<String> {
     let describe = |(name, outage): (&str, Option<Outage>)| {
         Some(format!("{} for {name}", squall_trace::text::format_time(outage?.duration)))
     };
+
     let parts: Vec<String> = outages.into_iter().filter_map(describe).collect();
     (!parts.is_empty()).then(|| parts.join(", "))
 }
@@ -460,6 +515,7 @@ fn evidence(violation: &Violation) -> String {
             parts.push(format!("{name} {}{more}", shown.join(", ")));
         }
     }
+
     if parts.is_empty() { String::new() } else { detail("evidence", &parts.join("   ")) }
 }
 

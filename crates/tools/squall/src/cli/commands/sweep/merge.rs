@@ -19,11 +19,13 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
     args.reports.check()?;
     super::plan::check_same_programs(&plan)?;
     args.reports.prepare_outputs(None, &[&args.from[..], std::slice::from_ref(&path)].concat())?;
+
     let mut set = read(&plan, &args.from)?;
     args.reports.apply_baseline(&mut set)?;
     for refused in set.rejected_records() {
         output::eprint_line(&format!("warning: {refused}; ignoring it"));
     }
+
     let order = Shard::UNSHARDED.chunks(&plan);
     let all = order.len();
     let complete = order.iter().filter(|chunk| set.is_complete(**chunk)).count();
@@ -38,10 +40,12 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
             Some(format!("only {complete} of {all} chunks are complete (--allow-partial)"));
     }
     args.reports.apply_requirements(&mut summary);
+
     if args.from[0].is_dir() {
         result::write_html(&args.from[0], &summary, &BTreeMap::new(), args.detail);
     }
     args.reports.write(&summary, true);
+
     let format = args.result.format;
     let color = color.on_stdout();
     output::print_result(&result::format_sweep_summary(&summary, format, args.detail, color))?;
@@ -55,12 +59,14 @@ pub(crate) fn status(args: &SweepStatusArgs) -> Result<u8, CommandError> {
     if sweeps.is_empty() {
         return Err(CommandError::bad_input(format!("no sweeps found in {}", store::DIRECTORY)));
     }
+
     let mut code = exit::PASS;
     for from in &sweeps {
         let (plan, path) = plan(args.plan.as_deref(), from)?;
         let set = read(&plan, from)?;
         let resume = result::resume_command(&plan, &path, &from[0]);
         let summary = squall_sweep::merge_records(&set, &Shard::UNSHARDED.chunks(&plan), &resume);
+
         let chunks = &summary.chunks;
         let mut text = format!(
             "  status  plan {}  {} of {} chunks, {} of {} runs, {} in {}\n",
@@ -99,12 +105,14 @@ fn plan(named: Option<&Path>, from: &[PathBuf]) -> Result<(SweepPlan, PathBuf), 
         Some(path) => path.to_owned(),
         None => from[0].join(store::PLAN_FILE),
     };
+
     if named.is_none() && !path.is_file() {
         return Err(CommandError::bad_input(format!(
             "cannot find {}; specify the plan with --plan",
             path.display()
         )));
     }
+
     Ok((store::read_plan_file(&path)?, path))
 }
 
@@ -123,6 +131,7 @@ fn read<'a>(plan: &'a SweepPlan, from: &[PathBuf]) -> Result<RecordSet<'a>, Comm
             store::load(path, &mut set)?;
         }
     }
+
     let other = |refused: &&squall_sweep::RejectedRecord| {
         matches!(refused.reason, squall_sweep::record_set::RecordError::OtherPlan(_))
     };

@@ -50,12 +50,14 @@ pub(crate) struct NewPlan {
 pub(crate) fn write(args: &PlanArgs, context: &Context) -> Result<u8, CommandError> {
     let asked = plan(&args.what, context)?;
     let text = asked.plan.to_json();
+
     let file = args.out.as_deref().filter(|path| !destination::is_stdio(path));
     let inputs = args.what.input_files();
     destination::prepare_output_path(
         &[file],
         &inputs.iter().map(|path| Some(&**path)).collect::<Vec<_>>(),
     )?;
+
     match file {
         None => output::print_result(&text)?,
         Some(path) => {
@@ -87,18 +89,22 @@ impl NewPlan {
 /// Loads the scenarios and creates a plan for this build.
 pub(crate) fn plan(what: &PlanContentArgs, context: &Context) -> Result<NewPlan, CommandError> {
     let set = what.overrides.to_pairs();
+
+    // The plan records the build information of the first scenario's system.
     let mut version = None;
-    let planned = what.scenarios.iter().map(|argument| {
+    let mut planned = Vec::new();
+    for argument in &what.scenarios {
         let LoadedScenario { sut, scenario, .. } = find::load_scenario(argument, &set, context)?;
         version.get_or_insert_with(|| recording::build_info(&sut));
-        let options = sut.config_text(&scenario);
-        let planned = PlannedScenario::new(argument, &scenario).with_options(options);
-        Ok(PlannedScenario { program: program_hashes(&scenario), ..planned })
-    });
-    let planned = planned.collect::<Result<Vec<PlannedScenario>, CommandError>>()?;
+        let entry =
+            PlannedScenario::new(argument, &scenario).with_options(sut.config_text(&scenario));
+        planned.push(PlannedScenario { program: program_hashes(&scenario), ..entry });
+    }
+
     let (seeds, description) = seeds(what)?;
     let canary = canary(what, context)?;
     WorkerFault::parse(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
+
     let version = version.expect("there is at least one scenario");
     let program = BinaryInfo { command: invocation::command_name(), version, build: build_id()? };
     let verify = what.verify.into();
@@ -120,43 +126,57 @@ fn canary(what: &PlanContentArgs, context: &Context) -> Result<PlannedScenario, 
 
 /// Returns the seeds that the command-line flags select, along with a human-readable description.
 fn seeds(what: &PlanContentArgs) -> Result<(Seeds, String), CommandError> {
-    let count = |number| format::format_count(number, "seed", "seeds");
     let text = what.seeds.as_deref().unwrap_or_default();
-    let number: Option<u64> = text.parse().ok();
-    if text.is_empty() || number.is_some() {
-        let base = what.seed.unwrap_or_else(Seed::random);
-        let number = number.unwrap_or(DEFAULT_SEED_COUNT);
-        let end = base.value.checked_add(number).ok_or_else(|| {
-            CommandError::bad_input(format!(
-                "{number} seeds starting at {} would exceed the largest seed, 2^64 - 1",
-                base.value
-            ))
-        })?;
-        let description = format!("{} starting at {base}", count(number));
-        return Ok((Seeds::Range { first: base.value, end }, description));
+    if text.is_empty() {
+        return consecutive_seeds(what.seed, DEFAULT_SEED_COUNT);
     }
+    if let Ok(count) = text.parse() {
+        return consecutive_seeds(what.seed, count);
+    }
+
     if let Some(seed) = what.seed {
         return Err(CommandError::bad_input(format!(
-            "--seeds {text} conflicts with --seed {seed}; --seed can only be combined with \
-                 a count"
+            "--seeds {text} conflicts with --seed {seed}; --seed can only be combined with a count"
         )));
     }
+
     if let Some(path) = text.strip_prefix('@') {
         let list = read_seed_file(Path::new(path))?;
-        let description = format!("{} from {path}", count(list.len() as u64));
+        let description = format!("{} from {path}", format_seed_count(list.len() as u64));
         return Ok((Seeds::List(list), description));
     }
-    let refusal = || {
-        CommandError::bad_input(format!(
+
+    let Some((first, end)) = parse_range(text) else {
+        return Err(CommandError::bad_input(format!(
             "invalid --seeds value `{text}`: expected a count, a range such as 0..1000, or @FILE"
-        ))
+        )));
     };
-    let (first, end) = text.split_once("..").ok_or_else(refusal)?;
-    let number = |text: &str| text.trim().parse::<u64>().map_err(|_| refusal());
-    let first = number(first)?;
-    let end = number(end)?;
-    let description = format!("{} starting at {first}", count(end.saturating_sub(first)));
-    Ok((Seeds::Range { first, end }, description))
+    let count = format_seed_count(end.saturating_sub(first));
+    Ok((Seeds::Range { first, end }, format!("{count} starting at {first}")))
+}
+
+/// Returns `count` seeds that start at `first` or at a random seed, and their description.
+fn consecutive_seeds(first: Option<Seed>, count: u64) -> Result<(Seeds, String), CommandError> {
+    let first = first.unwrap_or_else(Seed::random);
+    let Some(end) = first.value.checked_add(count) else {
+        return Err(CommandError::bad_input(format!(
+            "{count} seeds starting at {} would exceed the largest seed, 2^64 - 1",
+            first.value
+        )));
+    };
+
+    let description = format!("{} starting at {first}", format_seed_count(count));
+    Ok((Seeds::Range { first: first.value, end }, description))
+}
+
+/// Parses the two bounds of `A..B`.
+fn parse_range(text: &str) -> Option<(u64, u64)> {
+    let (first, end) = text.split_once("..")?;
+    Some((first.trim().parse().ok()?, end.trim().parse().ok()?))
+}
+
+fn format_seed_count(count: u64) -> String {
+    format::format_count(count, "seed", "seeds")
 }
 
 /// Reads a seed file: one seed per line, with `#` starting a comment.
@@ -164,6 +184,7 @@ fn read_seed_file(path: &Path) -> Result<Vec<u64>, CommandError> {
     let at = path.display();
     let text = std::fs::read_to_string(path)
         .map_err(|error| CommandError::bad_input(format!("cannot read seed file {at}: {error}")))?;
+
     let mut seeds = Vec::new();
     for (number, line) in text.lines().enumerate() {
         let line = line.split('#').next().unwrap_or_default().trim();
@@ -175,6 +196,7 @@ fn read_seed_file(path: &Path) -> Result<Vec<u64>, CommandError> {
         })?;
         seeds.push(seed);
     }
+
     Ok(seeds)
 }
 
@@ -193,9 +215,13 @@ pub(crate) fn build_id() -> Result<String, CommandError> {
 fn program_hashes(scenario: &Scenario) -> Option<BTreeMap<String, String>> {
     let (_, command) = scenario.sut.as_ref()?.split_once(':')?;
     let hashed = |path: PathBuf| {
-        let hash = path.is_file().then(|| hash_file(&path).ok())??;
+        if !path.is_file() {
+            return None;
+        }
+        let hash = hash_file(&path).ok()?;
         Some((path.display().to_string(), hash))
     };
+
     let mut words = command.split_whitespace().map(PathBuf::from);
     let mut files: BTreeMap<String, String> = words.clone().filter_map(hashed).collect();
     if files.is_empty() {
@@ -203,6 +229,7 @@ fn program_hashes(scenario: &Scenario) -> Option<BTreeMap<String, String>> {
         let search = std::env::var_os("PATH").unwrap_or_default();
         files.extend(std::env::split_paths(&search).find_map(|path| hashed(path.join(&name))));
     }
+
     Some(files)
 }
 
@@ -211,16 +238,16 @@ fn program_hashes(scenario: &Scenario) -> Option<BTreeMap<String, String>> {
 pub(super) fn check_same_programs(plan: &SweepPlan) -> Result<(), CommandError> {
     let programs = plan.scenarios.iter().filter_map(|planned| planned.program.as_ref());
     let files: BTreeMap<&String, &String> = programs.flatten().collect();
-    match files
-        .iter()
-        .find(|(path, hash)| hash_file(Path::new(path)).is_ok_and(|now| now != ***hash))
-    {
-        None => Ok(()),
-        Some((path, _)) => Err(CommandError::bad_input(format!(
-            "{path} has changed since the sweep was planned, so the results would not describe it; \
-             start a new sweep"
-        ))),
+
+    for (path, hash) in files {
+        if hash_file(Path::new(path)).is_ok_and(|now| now != *hash) {
+            return Err(CommandError::bad_input(format!(
+                "{path} has changed since the sweep was planned, so the results would not \
+                 describe it; start a new sweep"
+            )));
+        }
     }
+    Ok(())
 }
 
 fn hash_file(path: &Path) -> io::Result<String> {

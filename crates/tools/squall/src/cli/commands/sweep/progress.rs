@@ -19,6 +19,9 @@ use crate::cli::printing::output::{self, Color, Style};
 /// Minimum time between plain progress lines.
 const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(30);
 
+/// Maximum time between plain progress lines.
+const STALLED_LINE_INTERVAL: Duration = Duration::from_secs(300);
+
 /// How long a seed must run before it is listed as slow below the progress bar.
 const SLOW: Duration = Duration::from_secs(3);
 
@@ -67,6 +70,7 @@ impl SweepProgress {
             ProgressArg::Auto if !terminal => plain,
             ProgressArg::Auto | ProgressArg::Bar => ProgressDisplay::Bar(seed_progress_bar(total)),
         };
+
         SweepProgress {
             display: shown,
             color: color.on_stderr(),
@@ -86,6 +90,7 @@ impl SweepProgress {
         if canary {
             return;
         }
+
         self.done += record.footer.run;
         for finding in &record.findings {
             self.report_finding(&self.expectations.lead_with_unexpected(finding.clone()));
@@ -110,6 +115,7 @@ impl SweepProgress {
             }
             FindingVerdict::Unknown => return,
         };
+
         self.failing += 1;
         if self.signatures.insert(what.to_owned()) && self.signatures.len() <= MAX_ANNOUNCED {
             let label = output::label(word, style, self.color);
@@ -127,30 +133,35 @@ impl SweepProgress {
 
     /// Refreshes the display. Called several times per second.
     pub(crate) fn tick(&mut self, busy: &[WorkerActivity]) {
+        // Chunks that are still running count too, without the seed that each has just started.
         let begun: u64 = busy.iter().map(|worker| worker.seeds_started.saturating_sub(1)).sum();
         let now = self.total.min(self.done + begun);
         let elapsed = self.started.elapsed();
         let rate = (now - self.resumed) as f64 / elapsed.as_secs_f64().max(0.001);
         let failing = self.describe_failures();
+
         match &mut self.display {
             ProgressDisplay::None => {}
             ProgressDisplay::Bar(bar) => {
                 bar.set_position(now);
                 let left = Duration::try_from_secs_f64((self.total - now) as f64 / rate);
                 let eta = left.map_or("?".to_owned(), |left| FormattedDuration(left).to_string());
+
                 let slow = format_slow_seeds(busy);
                 let rate = format::format_rate(rate);
                 bar.set_message(format!("{rate} seeds/s  eta {eta}   {failing}{slow}"));
             }
             ProgressDisplay::Plain { at, share } => {
+                // Lines become rare while the sweep stays within the same tenth of its runs.
                 let tenth = (now * 10).checked_div(self.total).unwrap_or(10);
-                if at.elapsed() < PLAIN_LINE_INTERVAL
-                    || (tenth <= *share && at.elapsed() < PLAIN_LINE_INTERVAL * 10)
-                {
+                let interval =
+                    if tenth > *share { PLAIN_LINE_INTERVAL } else { STALLED_LINE_INTERVAL };
+                if at.elapsed() < interval {
                     return;
                 }
                 *at = Instant::now();
                 *share = tenth;
+
                 let total = self.total;
                 let elapsed = FormattedDuration(elapsed);
                 let rate = format::format_rate(rate);

@@ -60,6 +60,7 @@ impl SweepReportArgs {
         let bad = |reason: String| {
             CommandError::bad_input(format!("--baseline {}: {reason}", path.display()))
         };
+
         let text = std::fs::read_to_string(path).map_err(|error| bad(error.to_string()))?;
         let line = text.lines().next_back().unwrap_or_default();
         let summary = serde_json::from_str(line);
@@ -110,6 +111,7 @@ impl SweepReportArgs {
         if let Some(path) = &self.summary_md {
             write_report(path, &squall_sweep::render_markdown(summary));
         }
+
         if github && self.is_github() {
             for line in squall_sweep::github::render_annotations(summary, &file_of) {
                 output::eprint_line(&line);

@@ -49,6 +49,7 @@ pub(crate) fn print_findings_json(
     if args.result.format == Format::Human || canary {
         return Ok(());
     }
+
     for finding in &record.findings {
         let line = serde_json::to_string(finding).expect("a finding is serializable");
         output::print_result(&format!("{line}\n"))?;
@@ -61,11 +62,13 @@ pub(crate) fn print_speed(runs: u64, wall: Duration, used: &[WorkerUsage]) {
     if runs == 0 {
         return;
     }
+
     let seconds = wall.as_secs_f64().max(0.001);
     let rate = format::format_rate(runs as f64 / seconds);
     let runs = format::format_count(runs, "run", "runs");
     let wall = format::format_wall_time(wall);
     let mut text = format!("   speed  {runs} in {wall} ({rate} per second)");
+
     let largest = |of: fn(&WorkerUsage) -> u64| used.iter().map(of).max();
     if let (Some(first), Some(last)) = (largest(|u| u.first_kib), largest(|u| u.last_kib)) {
         let cpu: Duration = used.iter().map(|used| used.cpu).sum();
@@ -78,6 +81,7 @@ pub(crate) fn print_speed(runs: u64, wall: Duration, used: &[WorkerUsage]) {
             last as f64 / 1024.0,
         ));
     }
+
     output::eprint_line(&format::wrap_text(&text, 0, 10));
 }
 
@@ -99,6 +103,7 @@ pub(crate) fn finish_sweep(
         }
         RecordSink::Stdout => "run the same command again".to_owned(),
     };
+
     let mut summary = if stop.is_out_of_time() {
         squall_sweep::merge_available_records(set, &counted)
     } else {
@@ -106,9 +111,11 @@ pub(crate) fn finish_sweep(
     };
     summary.stopped = stopped;
     args.reports.apply_requirements(&mut summary);
+
     if stop.was_interrupted() && !summary.chunks.missing.is_empty() {
         output::eprint_line(" stopped  by a signal; completed chunks have been saved");
     }
+
     if let (RecordSink::Store(store), false) = (sink, args.worker) {
         let saved = traces::save(store, set, &summary, args, context, signals);
         if saved.hash_mismatches > 0 {
@@ -118,6 +125,7 @@ pub(crate) fn finish_sweep(
         }
         write_html(store.directory(), &summary, &saved.html_report_paths, args.detail);
     }
+
     // In a distributed sweep, only the merge step reports to GitHub.
     args.reports.write(&summary, !args.worker);
     let render = |color| format_sweep_summary(&summary, args.result.format, args.detail, color);
@@ -166,6 +174,7 @@ pub(crate) fn format_sweep_summary(
         _ => Style::Warning,
     };
     let label = output::label(summary.conclusion.word(), style, color);
+
     match format {
         Format::Human => squall_sweep::text::render_summary(summary, &label, detail.verbose),
         Format::Json => format!("{}\n", serde_json::to_string(summary).expect("plain data")),

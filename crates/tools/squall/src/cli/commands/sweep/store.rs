@@ -50,6 +50,7 @@ impl ResultsDir {
         let store = ResultsDir { directory: directory.to_owned() };
         let path = directory.join(PLAN_FILE);
         fs::create_dir_all(directory).map_err(|error| write_error(&path, &error))?;
+
         match fs::read_to_string(&path) {
             Ok(text) if text == plan.to_json() => {}
             Ok(text) => {
@@ -66,6 +67,7 @@ impl ResultsDir {
             }
             Err(error) => return Err(write_error(&path, &error)),
         }
+
         store.remove_stale_temp_files();
         Ok(store)
     }
@@ -90,6 +92,7 @@ impl ResultsDir {
     /// Atomically saves the results of one chunk (batch of seeds).
     pub(crate) fn put(&self, record: &ChunkRecord, plan: &SweepPlan) -> Result<(), CommandError> {
         let chunk = record.footer.chunk;
+
         if plan.is_partial(record) {
             return self.write_atomically(&partial_file_name(chunk), &record.to_json_lines());
         }
@@ -125,6 +128,7 @@ impl ResultsDir {
         let partial = format!("{PARTIAL}{name}-{}-{nonce:016x}", std::process::id());
         let partial = self.directory.join(partial);
         let path = self.directory.join(name);
+
         let written = saved_runs::replace(&path, &partial, |out| out.write_all(text.as_bytes()));
         // Fsync the directory to make the rename durable. Not every platform supports this, so
         // ignore errors other than a full disk.
@@ -192,6 +196,7 @@ fn chunk_file_paths(directory: &Path) -> Result<BTreeSet<PathBuf>, CommandError>
     let unreadable =
         |error| CommandError::bad_input(format!("cannot read {}: {error}", directory.display()));
     let mut found = BTreeSet::new();
+
     for entry in fs::read_dir(directory).map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();

@@ -50,13 +50,8 @@ pub(crate) fn save(
     // A signal to the process group also kills the nodes of a subprocess system. That changes the
     // events of the rerun, which says nothing about determinism.
     let had_signal = signals.received();
-    let report_signal = || {
-        let is_stopped = signals.received() && !had_signal;
-        if is_stopped {
-            output::eprint_line(" stopped  by a signal; the remaining traces were not saved");
-        }
-        is_stopped
-    };
+
+    // The first failure becomes `latest`. If its trace is among those below, that one is copied.
     saved_runs::mark_unsaved();
     let first = summary.failures().min_by_key(|signature| &signature.first);
     let first = first.filter(|_| summary.nondeterminism.is_empty());
@@ -68,6 +63,7 @@ pub(crate) fn save(
     {
         record_failure(set.plan(), scenario, *seed, (hash, sig), None, context);
     }
+
     let mut saved = SavedTraces::default();
     for signature in summary.failures().take(MAX_TRACES) {
         let name = &signature.earliest.scenario;
@@ -75,17 +71,23 @@ pub(crate) fn save(
         let Some(hash) = hash(set, name, seed) else { continue };
         let path = path(store, name, seed);
         let page = format!("{name}-{seed}.html");
+
+        // A separate program may have changed since an earlier sweep saved the trace.
         if !path.is_file() || set.plan().tests_external_program() {
             let paths = Some((path.clone(), path.with_file_name(&page)));
             let failure =
                 record_failure(set.plan(), name, seed, (hash, &signature.sig), paths, context);
-            if !failure.is_same && report_signal() {
-                // The signal may have killed the system under test.
-                let _ = [failure.trace, failure.page].map(|file| file.map(std::fs::remove_file));
+            if !failure.is_same && signals.received() && !had_signal {
+                output::eprint_line(" stopped  by a signal; the remaining traces were not saved");
+                for file in [failure.trace, failure.page].into_iter().flatten() {
+                    let _ = std::fs::remove_file(file);
+                }
                 return saved;
             }
-            let mut known = summary.nondeterminism.iter();
-            if !failure.is_same && known.all(|known| known.run != signature.earliest) {
+
+            let is_reported =
+                summary.nondeterminism.iter().any(|known| known.run == signature.earliest);
+            if !failure.is_same && !is_reported {
                 output::eprint_line(&format!(
                     "  NONDET  {name} seed {seed} produced a different hash when it was rerun \
                      to record its trace"
@@ -96,25 +98,32 @@ pub(crate) fn save(
                 continue;
             }
         }
+
         if first.is_some_and(|first| first.first == signature.earliest) {
             copy_to_saved_runs(&path, hash);
         }
         if path.with_file_name(&page).is_file() {
             saved.html_report_paths.insert(signature.sig.clone(), format!("{TRACES}/{page}"));
         }
-        if args.detail.verbose || args.shrink {
-            let name = format::quote_path(&path);
-            output::eprint_line(&format!("   trace  {name}  {}", signature.sig));
-        }
-        if args.shrink {
-            // An error while shrinking doesn't change the sweep's verdict.
-            match shrinking::shrink_saved_trace(&path, true, context) {
-                Ok(small) => output::eprint_line(small.trim_end()),
-                Err(error) => error.warn(),
-            }
+        announce_and_shrink(&path, &signature.sig, args, context);
+    }
+
+    saved
+}
+
+/// Prints the path of a saved trace and shrinks it, if the flags ask for that.
+fn announce_and_shrink(trace: &Path, signature: &str, args: &SweepArgs, context: &Context) {
+    if args.detail.verbose || args.shrink {
+        output::eprint_line(&format!("   trace  {}  {signature}", format::quote_path(trace)));
+    }
+
+    if args.shrink {
+        // An error while shrinking doesn't change the sweep's verdict.
+        match shrinking::shrink_saved_trace(trace, true, context) {
+            Ok(small) => output::eprint_line(small.trim_end()),
+            Err(error) => error.warn(),
         }
     }
-    saved
 }
 
 /// Makes a trace the `latest` run, without recording it again.
@@ -150,6 +159,7 @@ fn record_failure(
     let planned = sweep.scenarios.iter().find(|planned| planned.name == scenario);
     let planned = planned.expect("the scenario of a finding is in the plan");
     let loaded = find::planned_scenario(planned, context).expect("the plan was validated");
+
     let reproduce = squall_sweep::text::format_reproduce_command(sweep, scenario, seed);
     failures::save(&loaded.plan(seed, &sweep.set), expected, paths, Some(&reproduce))
 }

@@ -32,6 +32,7 @@ impl Systems {
         if let Some(known) = self.servers.borrow().get(path) {
             return Ok(Some(known.clone()));
         }
+
         let server = try_out(Path::new(path), color)?;
         self.servers.borrow_mut().insert(path.to_owned(), server.clone());
         Ok(Some(server))
@@ -49,12 +50,14 @@ impl Systems {
                 "--keep-data needs a run of a server binary (--sut server:FILE)",
             ));
         };
+
         if directory.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
             let path = directory.display();
             return Err(CommandError::bad_input(format!(
                 "cannot keep the data in {path}: the directory is not empty"
             )));
         }
+
         Ok(sut(&server, Some(directory)))
     }
 
@@ -92,22 +95,23 @@ fn try_out(path: &Path, color: Color) -> Result<Server, CommandError> {
         Error::Invalid(diagnostics) => CommandError::diagnostics(&diagnostics, color),
         other => CommandError::bad_input(other),
     })?;
-    let cache = Some(Path::new(TRIALS_DIRECTORY));
-    let result = described.try_out(cache);
-    result.map_err(|error| match &error {
-        Error::Trial { run, .. } => {
-            logs::print_output(&run.events);
-            match save_trace(&described, run) {
-                Ok(trace) => CommandError::bad_input(format!(
-                    "{error}\nsee all events with: {} inspect {}",
-                    invocation::command_name(),
-                    trace.display()
-                )),
-                Err(_) => CommandError::bad_input(error),
-            }
+
+    let error = match described.try_out(Some(Path::new(TRIALS_DIRECTORY))) {
+        Ok(server) => return Ok(server),
+        Err(error) => error,
+    };
+
+    if let Error::Trial { run, .. } = &error {
+        logs::print_output(&run.events);
+        if let Ok(trace) = save_trace(&described, run) {
+            return Err(CommandError::bad_input(format!(
+                "{error}\nsee all events with: {} inspect {}",
+                invocation::command_name(),
+                trace.display()
+            )));
         }
-        _ => CommandError::bad_input(error),
-    })
+    }
+    Err(CommandError::bad_input(error))
 }
 
 fn save_trace(server: &Server, run: &TrialRun) -> Result<PathBuf, CommandError> {
@@ -140,6 +144,7 @@ pub(crate) fn locate_description(scenario: &mut Scenario, saved: &Path) {
 pub(crate) fn anchor_description(scenario: &mut Scenario, destination: &Path) {
     let Some(path) = relative_description(scenario) else { return };
     let Ok(absolute) = path.canonicalize() else { return };
+
     let found = find_near(path, destination).and_then(|found| found.canonicalize().ok());
     if found.as_ref() != Some(&absolute) {
         scenario.sut = Some(format!("{PREFIX}{}", absolute.display()));

@@ -37,6 +37,7 @@ fn describe(command: &str, hang_limit: Duration) -> Result<Sut, DescribeError> {
     program.timeout = hang_limit;
     let description = Arc::new(SystemDescription::query(program)?);
     let SystemDescription { name, version, bugs, models, workarounds, .. } = (*description).clone();
+
     let config = move |bug, scenario: &Scenario| SubprocessConfig {
         description: Arc::clone(&description),
         settings: scenario.node_settings(),
@@ -50,6 +51,7 @@ fn describe(command: &str, hang_limit: Duration) -> Result<Sut, DescribeError> {
         .with_injected_bugs::<SubprocessNode, _>(bugs, move |id, scenario| {
             with_bug(Some(*id), scenario)
         });
+
     Ok(sut.around_runs(move |plan, observer, run| {
         let mut report = run(plan, observer);
         // The verdict is invalid if the subprocess that implements the run's model has failed.
