@@ -17,9 +17,8 @@ use squall_system::{
     DiskFault, EntryFingerprint, HaltReason, MessageKind, MessageSummary, NodeId, NodeSet,
     RaftEvent, RaftEventKinds, RaftStatus, RaftVariation,
 };
-use squall_trace::violation::ViolationKind as _;
 use squall_trace::{
-    Event, EventKind, FaultKind, Phase, SystemContract, UnknownCause, Verdict, Violation,
+    CheckId, Event, EventKind, FaultKind, Phase, SystemContract, UnknownCause, Verdict, Violation,
 };
 
 use crate::committed::Committed;
@@ -36,7 +35,7 @@ use crate::invariants::event_order::EventOrder;
 use crate::invariants::leader_completeness::LeaderCompleteness;
 use crate::invariants::log_durability::LogKept;
 use crate::invariants::log_matching::LogMatching;
-use crate::invariants::spec::{self, Specification};
+use crate::invariants::spec::Specification;
 use crate::invariants::stale_reads::StaleReads;
 use crate::invariants::sut::HaltCheck;
 use crate::invariants::term_monotonic::TermMonotonic;
@@ -299,7 +298,7 @@ impl Checker {
         CHECKS.iter().flat_map(move |(check, _, inputs)| {
             let kinds = check.kinds.iter().zip(*inputs);
             let disabled = kinds.filter(move |(_, inputs)| !available.contains_all(**inputs));
-            disabled.map(|((kind, _), _)| format!("{}/{kind}", check.name))
+            disabled.map(|((kind, _), _)| format!("{}/{kind}", check.name()))
         })
     }
 
@@ -320,15 +319,15 @@ impl Checker {
     }
 
     fn is_enabled(&self, name: &str) -> bool {
-        if name == spec::Kind::CHECK.name && self.spec.is_disabled_by_contract() {
+        if name == CheckId::Spec.name() && self.spec.is_disabled_by_contract() {
             return false;
         }
         let available = self.violation_log.available();
         let is_available = |inputs: &RaftEventKinds| available.contains_all(*inputs);
         // Lost writes are also detected from the client history alone.
-        name == durability::Kind::CHECK.name
+        name == CheckId::Durability.name()
             || CHECKS.iter().any(|(check, _, inputs)| {
-                check.name == name && (inputs.is_empty() || inputs.iter().any(is_available))
+                check.name() == name && (inputs.is_empty() || inputs.iter().any(is_available))
             })
     }
 

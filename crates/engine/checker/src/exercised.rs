@@ -26,7 +26,7 @@ use crate::prerequisite::mask;
 /// Returns `None` if `check` is not the name of one of [`crate::checks`].
 #[must_use]
 pub fn describe_prerequisites(check: &str) -> Option<String> {
-    let (_, needs, _) = CHECKS.iter().find(|(known, ..)| known.name == check)?;
+    let (_, needs, _) = CHECKS.iter().find(|(known, ..)| known.name() == check)?;
     Some(needs.iter().map(|need| need.name()).collect::<Vec<_>>().join(" and "))
 }
 
@@ -36,7 +36,7 @@ pub fn describe_prerequisites(check: &str) -> Option<String> {
 #[must_use]
 pub fn required_raft_events(signature: &str) -> Option<RaftEventKinds> {
     let (name, kind) = signature.split_once('/')?;
-    let (check, _, inputs) = CHECKS.iter().find(|(known, ..)| known.name == name)?;
+    let (check, _, inputs) = CHECKS.iter().find(|(known, ..)| known.name() == name)?;
     inputs.get(check.kinds.iter().position(|(known, _)| *known == kind)?).copied()
 }
 
@@ -77,7 +77,7 @@ pub fn checks_by_raft_event() -> impl Iterator<Item = (&'static str, Vec<&'stati
             satisfiable_by(kind) & mask(needs) != 0
                 || inputs.iter().any(|inputs| inputs.contains(kind))
         });
-        (kind.name(), fed.map(|(check, ..)| check.name).collect())
+        (kind.name(), fed.map(|(check, ..)| check.name()).collect())
     })
 }
 
@@ -146,7 +146,7 @@ impl ExercisedChecks {
 
     /// Returns the name of every check and whether it was exercised.
     pub fn iter(self) -> impl Iterator<Item = (&'static str, bool)> {
-        CHECKS.iter().map(move |(check, needs, _)| (check.name, mask(needs) & !self.seen == 0))
+        CHECKS.iter().map(move |(check, needs, _)| (check.name(), mask(needs) & !self.seen == 0))
     }
 
     /// Returns `true` if nothing happened in the run that could have violated a guarantee. In such

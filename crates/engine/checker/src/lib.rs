@@ -71,7 +71,7 @@ pub use exercised::{ExercisedChecks, checks_by_raft_event};
 pub use formation::Formation;
 pub use invariants::convergence::diverged;
 pub use invariants::event_order::RAFT_EVENT_ORDER;
-pub use invariants::spec::rules_turned_off_by;
+pub use invariants::spec::{is_ignored_request, rules_turned_off_by};
 pub use membership::Membership;
 pub use replica::{LastChanged, LogView, Replica};
 pub use squall_trace::violation::strip_signature_location;

@@ -36,7 +36,7 @@ use crate::membership::Membership;
 
 check! {
     /// a healthy quorum makes progress under ideal conditions
-    pub enum Liveness: "liveness" {
+    pub enum Liveness: Liveness {
         /// neither reads nor writes succeeded
         NoProgress = "no-progress",
         /// a read never succeeded
@@ -72,7 +72,7 @@ check! {
 
 check! {
     /// the cluster recovers within the bounds in `[expect] recovery`
-    pub enum Recovery: "recovery" {
+    pub enum Recovery: Recovery {
         /// a recovery took longer than `[expect] recovery` allows
         Slow = "slow",
     }

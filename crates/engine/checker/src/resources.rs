@@ -29,7 +29,7 @@ use transfers::SnapshotTransfers;
 
 check! {
     /// nodes don't waste the network or the disk
-    pub enum Resources: "resources" {
+    pub enum Resources: Resources {
         /// an idle node kept sending the same entries or snapshot to a peer
         Resent = "resent",
         /// an idle node kept sending a peer 200 messages or 64 KiB per election timeout

@@ -31,6 +31,8 @@ use std::fmt::Write as _;
 
 use serde_json::{Map, Value};
 
+use squall_trace::CheckId;
+
 use crate::expect::SweepExpectation;
 use crate::faults::{ScriptedFault, fault_to_json};
 use crate::parse::quantity::{format_duration, write_seed};
@@ -43,7 +45,8 @@ pub const CASE_VERSION: &str = "1.1";
 /// The `[exempt]` entry that is implied for every case with a failure signature. Shrinking removes
 /// all client operations that the failure doesn't need, so once the bug is fixed, the case may have
 /// no successful operations to check.
-const IMPLIED_EXEMPTION: (&str, &str) = ("linearizable", "the case's failure may need no writes");
+const IMPLIED_EXEMPTION: (&str, &str) =
+    (CheckId::Linearizable.name(), "the case's failure may need no writes");
 
 /// A saved run: a scenario, a seed and the expected verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]

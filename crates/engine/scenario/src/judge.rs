@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use squall_trace::CoveragePoint;
+use squall_trace::{CheckId, CoveragePoint};
 
 use crate::case::{Case, ExpectedCaseVerdict};
 use crate::expect::{SweepExpectation, signature_matches};
@@ -70,7 +70,9 @@ impl Requirement {
             }
             Requirement::Coverage(point) => evidence.coverage.contains(point),
             Requirement::Check(name) => evidence.checks.get(name) == Some(&true),
-            Requirement::TimedRecovery => evidence.checks.get("recovery") != Some(&false),
+            Requirement::TimedRecovery => {
+                evidence.checks.get(CheckId::Recovery.name()) != Some(&false)
+            }
         }
     }
 }

@@ -12,7 +12,7 @@ use squall_trace::{Event, EventKind, Phase, Violation, check};
 
 check! {
     /// the events of a run satisfy the scenario's `[[assert]]` entries
-    pub(crate) enum AssertionFailure: "assertion" {
+    pub(crate) enum AssertionFailure: Assertion {
         /// an event matched `never`, or more events matched `count` than `at-most` allows
         TooMany = "too-many",
         /// no event matched `eventually`, or fewer events matched `count` than `at-least` requires

@@ -7,7 +7,7 @@ use squall_history::History;
 use squall_history::linearizability::SearchLimits;
 use squall_scenario::Plan;
 use squall_trace::violation::{Check, ViolationKind};
-use squall_trace::{Event, Verdict, Violation};
+use squall_trace::{CheckCategory, CheckId, Event, Verdict, Violation};
 
 use crate::assertions::{AssertionFailure, AssertionMonitor};
 use crate::world::initial_members;
@@ -15,7 +15,7 @@ use crate::world::initial_members;
 /// The determinism check. It compares two runs instead of inspecting one, so it has no violation
 /// kinds.
 const DETERMINISM: Check = Check {
-    name: "determinism",
+    id: CheckId::Determinism,
     about: "a failure reproduces identically in a new process",
     kinds: &[],
 };
@@ -32,14 +32,14 @@ fn all() -> impl Iterator<Item = Check> {
 
 /// Returns the name and description of every check that is applied to a run.
 pub fn all_checks() -> impl Iterator<Item = (&'static str, &'static str)> {
-    all().map(|check| (check.name, check.about))
+    all().map(|check| (check.name(), check.about))
 }
 
 /// Returns every failure signature (`check/kind`) with its description.
 pub fn all_signatures() -> impl Iterator<Item = (String, &'static str)> {
     all().flat_map(|check| {
         let kinds = check.kinds.iter();
-        kinds.map(move |(kind, about)| (format!("{}/{kind}", check.name), *about))
+        kinds.map(move |(kind, about)| (format!("{}/{kind}", check.name()), *about))
     })
 }
 
@@ -64,7 +64,7 @@ pub fn check_events(
 
     for event in events {
         if let Some(found) = event.kind.violation() {
-            if ![Liveness::CHECK.name, Recovery::CHECK.name].contains(&&*found.check) {
+            if found.category() != Some(CheckCategory::Liveness) {
                 continue;
             }
             outcomes.push(found.clone());
@@ -73,7 +73,7 @@ pub fn check_events(
         assertions.observe(&event);
     }
 
-    outcomes.sort_by_key(|found| found.check != Liveness::CHECK.name);
+    outcomes.sort_by_key(|found| !found.is_from(CheckId::Liveness));
     let found = match checker.finish(history, limits) {
         Verdict::Fail(found) => found,
         Verdict::Pass | Verdict::Unknown(_) => Vec::new(),

@@ -50,7 +50,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_history::OpId;
 use squall_scenario::{Fault, Plan, RecoveryBounds, Scenario};
 use squall_system::{Digest, Nanos};
-use squall_trace::Event;
+use squall_trace::{CheckCategory, CheckId, Event};
 
 use crate::RunReport;
 use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
@@ -180,6 +180,7 @@ pub fn shrink(
 /// Returns `plan` without the requirements that the failure `signature` doesn't depend on.
 fn relaxed(plan: &Plan, signature: &str) -> Plan {
     let mut plan = plan.clone();
+    let check = CheckId::of_signature(signature);
     if signature != RecoveryBounds::FAILURE_SIGNATURE {
         // A slow recovery would stop candidates before they reach the failure.
         plan.scenario.recovery = RecoveryBounds::default();
@@ -187,14 +188,14 @@ fn relaxed(plan: &Plan, signature: &str) -> Plan {
 
     // The shrunk run has to be conclusive once the bug is fixed, even if some of its faults then
     // have no effect. An assertion presupposes its scripted faults, so they remain required.
-    if !signature.starts_with("assertion/") {
+    if check != Some(CheckId::Assertion) {
         for fault in plan.faults.iter_mut().chain(&mut plan.scenario.faults) {
             // Only a required request is probed when it times out.
             let is_request = matches!(
                 fault.fault,
                 Fault::Reconfigure(_) | Fault::Membership(_) | Fault::Transfer(_)
             );
-            fault.optional |= !(is_request && signature.starts_with("liveness/"));
+            fault.optional |= !(is_request && check == Some(CheckId::Liveness));
         }
         plan.scenario.links.iter_mut().for_each(|link| link.optional = true);
         plan.scenario.workload.script.iter_mut().for_each(|op| op.optional = true);
@@ -380,7 +381,9 @@ fn with_tolerance(weight: u64) -> u64 {
 /// Returns `true` if the signature `found` counts as the failure `target`. A generic
 /// linearizability failure also matches any named anomaly.
 fn is_same_failure(target: &str, found: &str) -> bool {
-    found == target || (target == GENERIC_SIGNATURE && found.starts_with("linearizable/"))
+    found == target
+        || (target == GENERIC_SIGNATURE
+            && CheckId::of_signature(found) == Some(CheckId::Linearizable))
 }
 
 struct Search<'a> {
@@ -583,8 +586,8 @@ impl<'a> Search<'a> {
         limits.steps_max = limits.steps_max.min(2 * self.best.steps + EXTRA_STEPS);
 
         // In a long run, the linearizability search can take longer than the simulation.
-        let skips_search =
-            events > LONG_RUN_EVENTS && !self.best.signature.starts_with("linearizable/");
+        let skips_search = events > LONG_RUN_EVENTS
+            && CheckId::of_signature(&self.best.signature) != Some(CheckId::Linearizable);
         if skips_search {
             limits.check_max = 1;
         }
@@ -610,7 +613,7 @@ impl<'a> Search<'a> {
         let patient = patient.filter(|_| is_stall(&found));
 
         let is_data_loss = |signature: &str| {
-            signature.starts_with("linearizable/") || signature.starts_with("durability/")
+            CheckCategory::of_signature(signature) == Some(CheckCategory::DataSafety)
         };
         let is_same_loss = self.keeps_history
             && is_data_loss(&self.best.signature)

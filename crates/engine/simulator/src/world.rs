@@ -26,8 +26,8 @@ use squall_system::{
 };
 use squall_trace::text::format_time;
 use squall_trace::{
-    DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind, Inconclusive, MessageId,
-    PanicInfo, ReplyKind, SystemContract, UnknownCause, Violation,
+    CheckId, DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind, Inconclusive,
+    MessageId, PanicInfo, ReplyKind, SystemContract, UnknownCause, Violation,
 };
 
 use crate::assertions::AssertionMonitor;
@@ -147,7 +147,7 @@ impl<'a> World<'a> {
         );
         let mut recorder = Recorder::new(members, contract.files, meter, observer);
 
-        if plan.scenario.exempt.contains_key("linearizable") {
+        if plan.scenario.exempt.contains_key(CheckId::Linearizable.name()) {
             recorder.checker.allow_zero_successful_ops();
         }
         recorder.misses = MissTracker::new(effective_plan);

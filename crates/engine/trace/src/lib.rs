@@ -14,7 +14,8 @@
 //! * **Inspection.** [`text`] formats events for display, a [`Query`] filters them, and
 //!   [`client_history`] extracts the client operations.
 //! * **Results.** A run ends with a [`Verdict`], which lists any [`Violation`]s, and the set of
-//!   [`CoveragePoint`]s that it reached. A [`Histogram`] aggregates durations across runs.
+//!   [`CoveragePoint`]s that it reached. [`CheckId`] names the checks and gives each a
+//!   [`CheckCategory`]. A [`Histogram`] aggregates durations across runs.
 //!
 //! The output of this crate is a pure function of its input: it uses no clocks, threads or floating
 //! point, and does I/O only through `Read` and `Write`. It treats the scenario in a header as
@@ -40,6 +41,7 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod check_id;
 pub mod checkpoint;
 pub mod client_history;
 mod codec;
@@ -66,6 +68,7 @@ pub mod verdict;
 pub mod violation;
 pub mod write;
 
+pub use check_id::{CheckCategory, CheckId};
 pub use checkpoint::{Checkpoint, TraceFooter, increment_event_count};
 pub use coverage::{CoveragePoint, Precondition};
 pub use event::{

@@ -4,15 +4,25 @@ use squall_history::linearizability::{AnomalyKind, Counterexample};
 use squall_history::{CowStr, OpId, Operation, Outcome};
 use squall_system::{Nanos, NodeId};
 
+use crate::check_id::{CheckCategory, CheckId};
+
 /// The description of a check, as declared with [`check!`](crate::check!).
 #[derive(Clone, Copy, Debug)]
 pub struct Check {
-    /// The check's name, such as `election-safety`.
-    pub name: &'static str,
+    /// The check's ID, which gives its name and category.
+    pub id: CheckId,
     /// The property that the check verifies and its source, as a sentence without a final period.
     pub about: &'static str,
     /// The name and description of each kind of violation.
     pub kinds: &'static [(&'static str, &'static str)],
+}
+
+impl Check {
+    /// Returns the check's name, such as `election-safety`.
+    #[must_use]
+    pub const fn name(&self) -> &'static str {
+        self.id.name()
+    }
 }
 
 /// An enum that lists the ways in which a check can fail. Implemented by [`check!`](crate::check!).
@@ -24,7 +34,8 @@ pub trait ViolationKind: Copy {
     fn name(self) -> &'static str;
 }
 
-/// Declares a check as an enum with one variant per kind of violation.
+/// Declares a check as an enum with one variant per kind of violation. The enum's name is followed
+/// by the check's [`CheckId`].
 ///
 /// The doc comments, which must be single lines, are shown to users as the descriptions of the
 /// check and its kinds. Because a [`Violation`] is created from a variant, the dead-code lint flags
@@ -33,7 +44,7 @@ pub trait ViolationKind: Copy {
 /// ```
 /// squall_trace::check! {
 ///     /// at most one leader is elected per term (Raft §5.2)
-///     enum Election: "election-safety" {
+///     enum Election: ElectionSafety {
 ///         /// two nodes became leader in the same term
 ///         TwoLeaders = "two-leaders",
 ///     }
@@ -46,17 +57,17 @@ pub trait ViolationKind: Copy {
 macro_rules! check {
     (
         #[doc = $about:literal]
-        $vis:vis enum $Kind:ident: $name:literal {
+        $vis:vis enum $Kind:ident: $Id:ident {
             $(#[doc = $meaning:literal] $Value:ident = $kind:literal,)+
         }
     ) => {
-        #[doc = concat!("Violations of the `", $name, "` check, which verifies that", $about, ".")]
+        #[doc = concat!("Violations of the check that", $about, ".")]
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         $vis enum $Kind { $(#[doc = $meaning] $Value,)+ }
 
         impl $crate::violation::ViolationKind for $Kind {
             const CHECK: $crate::violation::Check = $crate::violation::Check {
-                name: $name,
+                id: $crate::CheckId::$Id,
                 about: $about.trim_ascii(),
                 kinds: &[$(($kind, $meaning.trim_ascii()),)+],
             };
@@ -70,7 +81,7 @@ macro_rules! check {
 
 impl ViolationKind for AnomalyKind {
     const CHECK: Check = Check {
-        name: "linearizable",
+        id: CheckId::Linearizable,
         about: "each operation appears to take effect atomically while in flight (Herlihy and Wing 1990)",
         kinds: AnomalyKind::DESCRIPTIONS,
     };
@@ -83,7 +94,8 @@ impl ViolationKind for AnomalyKind {
 /// A failed check, with references to the events that prove the failure.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Violation {
-    /// The name of the check, such as `election-safety`.
+    /// The name of the check, such as `election-safety`. A trace may name a check that this version
+    /// doesn't have, so this is text. [`check_id`](Self::check_id) returns the typed form.
     pub check: CowStr,
     /// The kind of violation, such as `two-leaders-one-term`. It may be followed by `#` and a
     /// source location, as in `panic#log.rs:12`.
@@ -106,7 +118,7 @@ impl Violation {
     /// Creates a violation that has no evidence attached yet.
     pub fn new<K: ViolationKind>(kind: K, message: impl Into<String>) -> Violation {
         Violation {
-            check: K::CHECK.name.into(),
+            check: K::CHECK.name().into(),
             kind: kind.name().to_owned(),
             message: message.into(),
             ..Violation::default()
@@ -153,6 +165,30 @@ impl Violation {
             list.dedup();
         }
         self
+    }
+
+    /// Returns the check that failed, or `None` if it is unknown.
+    #[must_use]
+    pub fn check_id(&self) -> Option<CheckId> {
+        CheckId::named(&self.check)
+    }
+
+    /// Returns the category of the check that failed, or `None` if the check is unknown.
+    #[must_use]
+    pub fn category(&self) -> Option<CheckCategory> {
+        self.check_id().map(CheckId::category)
+    }
+
+    /// Returns `true` if `check` reported this violation.
+    #[must_use]
+    pub fn is_from(&self, check: CheckId) -> bool {
+        self.check == check.name()
+    }
+
+    /// Returns `true` if this is a violation of the given kind, whatever follows its `#`.
+    #[must_use]
+    pub fn is<K: ViolationKind>(&self, kind: K) -> bool {
+        self.is_from(K::CHECK.id) && strip_signature_location(&self.kind) == kind.name()
     }
 
     /// Returns `check/kind`, the string by which failures are grouped.

@@ -11,7 +11,7 @@ use squall_system::{
     Contract, CrashModel, LinkContract, Nanos, NodeSet, PortableSettings, RestartContract,
     SettingsSupport, Support,
 };
-use squall_trace::{Event, EventKind, UnknownCause, Verdict};
+use squall_trace::{CheckId, Event, EventKind, UnknownCause, Verdict};
 
 use crate::Error;
 use crate::config::Config;
@@ -21,8 +21,14 @@ use crate::findings::{Findings, Survey};
 use crate::options::KernelOptions;
 
 /// The checks that need no Raft events, and thus apply to a server.
-const CHECKS: [&str; 6] =
-    ["linearizable", "durability", "sut", "liveness", "recovery", "assertion"];
+const CHECKS: [CheckId; 6] = [
+    CheckId::Linearizable,
+    CheckId::Durability,
+    CheckId::Sut,
+    CheckId::Liveness,
+    CheckId::Recovery,
+    CheckId::Assertion,
+];
 
 /// A server binary with its description. It is cheap to clone.
 #[derive(Clone)]
@@ -185,7 +191,9 @@ impl Server {
             why.cause = UnknownCause::RunLimit;
         }
         report.undetectable.clear();
-        report.exercised.retain(|(check, was_exercised)| *was_exercised || CHECKS.contains(check));
+        report.exercised.retain(|(check, was_exercised)| {
+            *was_exercised || CHECKS.map(CheckId::name).contains(check)
+        });
         if plan.scenario.node == PortableSettings::default() {
             report.unsupported.retain(|feature, _| feature.item != "node.election-ticks");
         }

@@ -21,7 +21,7 @@ use squall_scenario::{Scenario, format_duration, parse_scenario};
 use squall_simulator::build_plan;
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
 use squall_system::{Nanos, Op, Role};
-use squall_trace::{EventKind, Phase, UnknownCause};
+use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
 
 use crate::description::Description;
 use crate::findings::{Cache, Findings, Survey};
@@ -351,7 +351,7 @@ impl Trial<'_> {
             return Err(Problem::new(text, run));
         }
         let run = self.check_data_directory(run)?;
-        if run.violations().iter().any(|violation| violation.check == "durability") {
+        if run.violations().iter().any(|violation| violation.is_from(CheckId::Durability)) {
             self.note(
                 "the server loses acknowledged writes in a restart even if its files stay intact; \
                  check that its configuration makes it store them"

@@ -14,7 +14,7 @@ use squall_history::linearizability::{
 use squall_history::{History, HistoryBuilder, OpId};
 use squall_system::{EntryKind, MessageKind, Nanos, NodeId, NodeSet, Role};
 use squall_trace::logs::{EventOrLog, interleave};
-use squall_trace::{Event, EventKind, Violation, format_hash, text, write_line};
+use squall_trace::{CheckId, Event, EventKind, Violation, format_hash, text, write_line};
 
 use crate::elide::{MAX_REPORT_EVENTS, elide_events};
 use crate::input::ReportInput;
@@ -179,9 +179,9 @@ fn clients(events: &[Event]) -> Vec<String> {
 fn focus_index(violation: &Violation) -> Option<u64> {
     // A linearizability violation lists the indexes of all its operations, and the last one failed.
     let indexes = &violation.indexes;
-    match &*violation.check {
-        "linearizable" => indexes.last().copied(),
-        "liveness" => indexes.first().copied(),
+    match violation.check_id() {
+        Some(CheckId::Linearizable) => indexes.last().copied(),
+        Some(CheckId::Liveness) => indexes.first().copied(),
         // The event that triggers a check, such as an election, may have no index of its own.
         _ => indexes.first().copied().or_else(|| index_in_message(&violation.message)),
     }
@@ -202,7 +202,8 @@ fn linearizability(input: &ReportInput) -> Value {
     if let Some(history) = &input.history {
         return orders_to_json(&history.linearizations, history.counterexample.as_deref());
     }
-    let Some(violation) = input.violations.first().filter(|found| found.check == "linearizable")
+    let Some(violation) =
+        input.violations.first().filter(|found| found.is_from(CheckId::Linearizable))
     else {
         return Value::Null;
     };

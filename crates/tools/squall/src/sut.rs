@@ -8,7 +8,7 @@ use squall_scenario::{ModelRef, Plan, Scenario};
 use squall_simulator::{RunReport, UnsupportedFeature};
 use squall_system::options::OptionValue;
 use squall_system::{Contract, Model, ModelSupport, System, model};
-use squall_trace::Event;
+use squall_trace::{CheckId, Event};
 
 use crate::{Error, InjectedBug};
 
@@ -388,7 +388,7 @@ impl From<Sut> for Vec<Sut> {
 
 fn validate_disabled_rules(rules: &[&str]) -> Result<(), Error> {
     let exists = |rule: &str| {
-        rule.starts_with("spec/")
+        CheckId::of_signature(rule) == Some(CheckId::Spec)
             && (rule == "spec/*"
                 || squall_simulator::all_signatures().any(|(name, _)| name == rule))
     };

@@ -5,6 +5,7 @@
 
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 use squall_scenario::RecoveryBounds;
+use squall_trace::CheckId;
 
 use crate::format::format_count;
 use crate::summary::{self, FailureGroup, ScenarioSummary, SweepSummary};
@@ -127,7 +128,8 @@ fn check_names<'a>(
     failures: &[&'a FailureGroup],
 ) -> Vec<&'a str> {
     // Only scenarios with `[[assert]]` entries have the assertion check.
-    let applies = |name: &&str| *name != "assertion" || scenario.checks.contains_key(*name);
+    let applies =
+        |name: &&str| *name != CheckId::Assertion.name() || scenario.checks.contains_key(*name);
     let mut names: Vec<&str> =
         checks.iter().copied().filter(|name| *name != DETERMINISM).filter(applies).collect();
     for signature in failures {
@@ -150,9 +152,9 @@ fn recovery(scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> Option<Ve
     scenario.bounded.then(|| found.chain(runs).collect())
 }
 
-const RECOVERY: &str = "recovery";
+const RECOVERY: &str = CheckId::Recovery.name();
 
-const DETERMINISM: &str = "determinism";
+const DETERMINISM: &str = CheckId::Determinism.name();
 
 /// Builds the JUnit suite for the sweep itself. It reports whether all planned seeds ran, and
 /// whether the known bug in the self-test (canary) scenario was detected.

@@ -20,7 +20,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// successful membership changes and transfers took effect (thesis §3.10, §4.3)
-    "admin-responses" needs AdminDone {
+    AdminResponses needs AdminDone {
         /// a leadership transfer reported success, but the target did not become leader
         NotMoved = "not-moved" from [ROLE, TRANSFER],
         /// a membership change reported success, but it never took effect

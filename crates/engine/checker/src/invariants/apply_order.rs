@@ -8,7 +8,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// entries are applied in order, without gaps, and only once committed (Raft §5.3)
-    "apply-order" needs Apply {
+    ApplyOrder needs Apply {
         /// a node applied the same index twice
         Again = "again" from [APPLY],
         /// a node skipped an index when applying entries

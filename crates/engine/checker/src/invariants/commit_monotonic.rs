@@ -9,7 +9,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a commit index never decreases, and committed entries stay in the log (Raft §5.3)
-    "commit-monotonic" needs Commit {
+    CommitMonotonic needs Commit {
         /// a node's commit index decreased without a restart
         Decreased = "decreased" from [COMMIT],
         /// a node's commit index exceeded its last log index

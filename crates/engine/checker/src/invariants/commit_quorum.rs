@@ -23,7 +23,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// an entry is committed only once it is durable on a quorum (Raft §5.3)
-    "commit-quorum" needs Commit, Append, Durable, Members {
+    CommitQuorum needs Commit, Append, Durable, Members {
         /// an entry was committed before a quorum had persisted it
         NotDurable = "not-durable" from [LOG, COMMIT, PERSISTED, CONF],
         /// a leader committed an entry from an earlier term by counting replicas

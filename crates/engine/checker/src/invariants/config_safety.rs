@@ -18,7 +18,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// membership changes happen one at a time and keep quorums overlapping (thesis §4)
-    "config-safety" needs Change {
+    ConfigSafety needs Change {
         /// two nodes have different configurations at the same index
         Diverged = "diverged" from [CONF],
         /// a new configuration appeared at a lower index than the latest one

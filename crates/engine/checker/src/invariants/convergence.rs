@@ -9,7 +9,7 @@ use crate::violation_log::ViolationLog;
 
 invariant! {
     /// all replicas reach the same state after faults are healed
-    "convergence" needs Apply, End, ReplicasCompared {
+    Convergence needs Apply, End, ReplicasCompared {
         /// two replicas had different states at the same index after healing
         Diverged = "diverged" from [APPLY],
     }

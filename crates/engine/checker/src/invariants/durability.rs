@@ -30,7 +30,7 @@ use crate::violation_log::ViolationLog;
 
 invariant! {
     /// acknowledged writes survive a power failure at the end of the run
-    "durability" needs Write, ReadBack {
+    Durability needs Write, ReadBack {
         /// an acknowledged write is missing at the end of the run
         AckedWriteLost = "acked-write-lost" from [LOG, COMMIT, CONF, SNAPSHOT_TAKEN],
         /// a write was acknowledged at an index that was never committed

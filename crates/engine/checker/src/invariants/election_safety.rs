@@ -20,7 +20,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// each term has at most one leader, which is elected only once (Raft §5.2)
-    "election-safety" needs Leader {
+    ElectionSafety needs Leader {
         /// two nodes became leader in the same term
         TwoLeaders = "two-leaders-one-term" from [ROLE],
         /// a node became leader twice in the same term

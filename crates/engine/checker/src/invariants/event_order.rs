@@ -20,7 +20,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// Raft events are reported in causal order (this checks the adapter, not Raft)
-    "adapter" needs AnyRaftEvent {
+    Adapter needs AnyRaftEvent {
         /// a node reported Raft events out of order, so other checks can't rely on them
         EventOrder = "event-order" from [],
     }
@@ -175,7 +175,7 @@ impl EventOrder {
         }
         if self.disordered.contains(node) {
             return findings.remove_matching(|found| {
-                found.check != Kind::CHECK.name && found.core.contains(&seq)
+                !found.is_from(Kind::CHECK.id) && found.core.contains(&seq)
             });
         }
         match (raft_event, self.led[node]) {

@@ -24,7 +24,7 @@ use crate::violation_log::ViolationLog;
 
 invariant! {
     /// a request takes effect at most once, however often it is retried (thesis §6.3)
-    "exactly-once" needs Retry, Write, Observation {
+    ExactlyOnce needs Retry, Write, Observation {
         /// a value contains the same append twice
         AppendedTwice = "appended-twice" from [],
         /// a read saw a write that was acknowledged at a later log index

@@ -7,7 +7,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a leader never overwrites or deletes entries in its own log (Raft §5.3)
-    "leader-append-only" needs Leader, Append {
+    LeaderAppendOnly needs Leader, Append {
         /// a leader truncated its own log
         Truncated = "truncated" from [LOG, ROLE],
     }

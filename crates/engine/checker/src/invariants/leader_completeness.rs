@@ -20,7 +20,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// every new leader has all entries committed in earlier terms (Raft §5.4)
-    "leader-completeness" needs Leader, Commit, Append {
+    LeaderCompleteness needs Leader, Commit, Append {
         /// a node became leader without an entry that was committed in an earlier term
         MissingCommitted = "missing-committed" from [LOG, COMMIT, ROLE],
     }

@@ -12,7 +12,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a leader serves lease reads only while no newer leader exists (thesis §6.4.1)
-    "lease" needs LeaseRead {
+    Lease needs LeaseRead {
         /// a node served a lease read after a leader was elected in a later term
         Deposed = "deposed" from [READ, ROLE],
     }

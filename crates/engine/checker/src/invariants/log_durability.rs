@@ -15,7 +15,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// persisted log entries survive a restart (Raft figure 2)
-    "log-persistence" needs Append, Durable, Restart {
+    LogPersistence needs Append, Durable, Restart {
         /// a node restarted without entries that it had persisted
         Forgotten = "forgotten" from [LOG, PERSISTED],
         /// a node restarted with a different entry in place of one that it had persisted

@@ -18,7 +18,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// logs that share an entry are identical up to that entry (Raft §5.3)
-    "log-matching" needs Append {
+    LogMatching needs Append {
         /// two entries with the same index and term differ in content or predecessor
         Diverged = "diverged" from [LOG],
         /// a node appended an entry that left a gap in its log

@@ -1,9 +1,9 @@
 //! The invariants, one per module.
 //!
-//! To add an invariant, create a module that declares it with `invariant!`, list it in [`CHECKS`],
-//! and call it from [`Checker`](crate::Checker).
+//! To add an invariant, give it a [`CheckId`](squall_trace::CheckId), create a module that declares
+//! it with `invariant!`, list it in [`CHECKS`], and call it from [`Checker`](crate::Checker).
 
-/// Declares an invariant: its description, its name, its
+/// Declares an invariant: its description, its [ID](squall_trace::CheckId), its
 /// [prerequisites](crate::prerequisite::Prerequisite) and its kinds of violation.
 ///
 /// Each kind of violation lists the [`inputs`] from which it is inferred. It is reported only if
@@ -13,12 +13,12 @@
 /// The doc comments in the declaration are shown by `squall explain`, and each must fit on one
 /// line.
 macro_rules! invariant {
-    (#[doc = $about:literal] $name:literal needs $($seen:ident),+ {
+    (#[doc = $about:literal] $Id:ident needs $($seen:ident),+ {
         $(#[doc = $meaning:literal] $Value:ident = $kind:literal from [$($input:ident),*],)+
     }) => {
         squall_trace::check! {
             #[doc = $about]
-            pub(crate) enum Kind: $name { $(#[doc = $meaning] $Value = $kind,)+ }
+            pub(crate) enum Kind: $Id { $(#[doc = $meaning] $Value = $kind,)+ }
         }
 
         pub(crate) const PREREQUISITES: &[crate::prerequisite::Prerequisite] = &[$(crate::prerequisite::Prerequisite::$seen),+];

@@ -14,7 +14,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a read reflects all entries committed before it was received (thesis §6.4)
-    "read-freshness" needs Read, Commit {
+    ReadFreshness needs Read, Commit {
         /// a node served a read from a state that lacked earlier commits
         Stale = "stale" from [READ, COMMIT],
     }

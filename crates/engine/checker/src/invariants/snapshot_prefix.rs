@@ -11,7 +11,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a snapshot is equivalent to the log prefix that it replaces (Raft §7)
-    "snapshot-prefix" needs Snapshot, SnapshotCompared {
+    SnapshotPrefix needs Snapshot, SnapshotCompared {
         /// a snapshot differs from another report of the state at the same index
         Differs = "differs" from [],
         /// a node took a snapshot at an index that it had not applied

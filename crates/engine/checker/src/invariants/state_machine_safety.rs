@@ -8,7 +8,7 @@ use crate::violation_log::ViolationLog;
 
 invariant! {
     /// all nodes apply the same entry at each index (Raft §5.4.3)
-    "state-machine-safety" needs Apply, StatesCompared {
+    StateMachineSafety needs Apply, StatesCompared {
         /// two nodes applied different entries, or reached different states, at one index
         ApplyMismatch = "apply-mismatch" from [APPLY],
     }

@@ -10,7 +10,7 @@ use crate::violation_log::ViolationLog;
 
 invariant! {
     /// no node panics, fails an assertion, halts unexpectedly or refuses to start
-    "sut" needs Start {
+    Sut needs Start {
         /// a node panicked; the signature ends in `#` and the source location
         Panic = "panic" from [],
         /// a node halted or refused to start; the signature ends in `#` and the reason, or a server's fatal message

@@ -8,7 +8,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a node's term never decreases, except to its persisted term on restart (Raft §5.1)
-    "term-monotonic" needs Term {
+    TermMonotonic needs Term {
         /// a node's term decreased, or it recovered a lower term than it had persisted
         Decreased = "decreased" from [],
     }

@@ -10,7 +10,7 @@ use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
     /// a node votes at most once per term, even across restarts (Raft §5.2)
-    "vote-persistence" needs Vote {
+    VotePersistence needs Vote {
         /// a node voted for two different candidates in the same term
         Changed = "changed" from [],
         /// a node restarted without a vote that it had already persisted or sent

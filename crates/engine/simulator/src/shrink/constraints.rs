@@ -15,6 +15,7 @@
 
 use squall_scenario::{Plan, RecoveryBounds, Scenario, ScriptedFault};
 use squall_system::options::Delay;
+use squall_trace::CheckCategory;
 
 use super::ShrinkCandidate;
 use crate::assertions::{AssertionFailure, violation};
@@ -103,7 +104,7 @@ impl ShrinkConstraints {
 
 /// Returns `true` if the signature means that the system was too slow, as opposed to wrong.
 pub(super) fn is_stall(signature: &str) -> bool {
-    signature.starts_with("liveness/") || signature == RecoveryBounds::FAILURE_SIGNATURE
+    CheckCategory::of_signature(signature) == Some(CheckCategory::Liveness)
 }
 
 /// Returns `true` if the changes from `original` to `scenario` could make even a correct system fail

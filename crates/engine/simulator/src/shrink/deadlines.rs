@@ -6,13 +6,14 @@
 //! shortened deadline therefore counts as failing only if it also fails with the original one.
 
 use squall_scenario::Scenario;
+use squall_trace::CheckId;
 
 use super::Search;
 use crate::ideal::{SUSPICIOUS_TIMEOUTS, default_patience};
 
 /// Shortens `limits.settle` if that makes the best run end sooner.
 pub(super) fn shorten(search: &mut Search<'_>) {
-    if !search.best.signature.starts_with("liveness/") {
+    if CheckId::of_signature(&search.best.signature) != Some(CheckId::Liveness) {
         return;
     }
 

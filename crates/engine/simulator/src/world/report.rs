@@ -11,7 +11,7 @@ use squall_history::History;
 use squall_history::linearizability::SearchLimits;
 use squall_scenario::Evidence;
 use squall_system::{EffectKind, Nanos, RaftEventKinds};
-use squall_trace::{Inconclusive, UnknownCause, Verdict, Violation};
+use squall_trace::{CheckId, Inconclusive, UnknownCause, Verdict, Violation};
 
 use super::World;
 use crate::contract::UnsupportedFeature;
@@ -54,7 +54,7 @@ impl World<'_> {
         };
         let assertions = std::mem::take(&mut self.recorder.assertions).finish();
         if !self.plan.scenario.assertions.is_empty() {
-            checks.push(("assertion", assertions.undecided.is_none()));
+            checks.push((CheckId::Assertion.name(), assertions.undecided.is_none()));
         }
 
         // Liveness violations and slow recoveries were added to the trace when they were found.
@@ -122,8 +122,8 @@ impl World<'_> {
     /// Returns the reason for an inconclusive verdict if the run has exercised no check, although it
     /// was meant to.
     fn assess_coverage(&self, exercised: ExercisedChecks) -> Option<String> {
-        let may_test_nothing =
-            self.scenario().exempt.contains_key("linearizable") || self.tests_only_the_operator();
+        let may_test_nothing = self.scenario().exempt.contains_key(CheckId::Linearizable.name())
+            || self.tests_only_the_operator();
         if may_test_nothing || !exercised.is_nothing_exercised() {
             return None;
         }
@@ -150,15 +150,19 @@ impl World<'_> {
     ) -> Vec<(&'static str, bool)> {
         let mut checks = self.recorder.checker.exercise_status_by_check(seen);
         for (check, was_exercised) in &mut checks {
-            *was_exercised &= !(self.is_durability_unverified && *check == "durability");
+            *was_exercised &=
+                !(self.is_durability_unverified && *check == CheckId::Durability.name());
         }
 
-        checks.push(("liveness", self.phases.recovery.is_some() || self.liveness.is_some()));
+        checks.push((
+            CheckId::Liveness.name(),
+            self.phases.recovery.is_some() || self.liveness.is_some(),
+        ));
         if self.scenario().recovery.iter().next().is_some() {
-            checks.push(("recovery", availability.recoveries.count() > 0));
+            checks.push((CheckId::Recovery.name(), availability.recoveries.count() > 0));
         }
         if self.scenario().limits.idle {
-            checks.push(("resources", self.phases.idle_until.is_some()));
+            checks.push((CheckId::Resources.name(), self.phases.idle_until.is_some()));
         }
         checks
     }

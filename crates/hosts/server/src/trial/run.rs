@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use squall_history::{OpId, Outcome};
 use squall_scenario::Plan;
-use squall_simulator::RunReport;
 use squall_simulator::operator::OPERATOR;
+use squall_simulator::{Liveness, RunReport};
 use squall_system::diagnostics::format_truncated;
 use squall_system::{HaltReason, Nanos, NodeId, NodeSet, Op};
-use squall_trace::{Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
+use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, UnknownCause, Verdict, Violation};
 
 use crate::description::{Description, Interface};
 use crate::findings::Survey;
@@ -104,10 +104,10 @@ impl TrialRun {
         };
         let mut violations = self.violations().iter().filter(|violation| violation.at < limit);
         exit.or(setup).or_else(|| {
-            violations.find_map(|violation| match &*violation.check {
-                "liveness" => Some(Obstacle::Stall(violation.clone())),
+            violations.find_map(|violation| match violation.check_id()? {
+                CheckId::Liveness => Some(Obstacle::Stall(violation.clone())),
                 // After a restart, replicas may differ because of a lost write.
-                "convergence" if phase != Phase::Finished => {
+                CheckId::Convergence if phase != Phase::Finished => {
                     Some(Obstacle::Divergence(violation.clone()))
                 }
                 _ => None,
@@ -333,7 +333,7 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
         _ if description.port.is_some() => " and `port`".to_owned(),
         _ => String::new(),
     };
-    let is_unready = violation.kind.starts_with("not-ready");
+    let is_unready = violation.is(Liveness::NotReady);
     let readiness = match is_unready && description.defines_readiness() {
         true => ", and `log.ready` or [ready], which must hold in every start",
         false => "",

@@ -31,7 +31,9 @@ use squall_checker::resources::Resources;
 use squall_history::OpId;
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent};
 use squall_trace::violation::{ViolationKind, strip_signature_location};
-use squall_trace::{Event, EventKind, FaultKind, Phase, ReplyKind, Violation, text};
+use squall_trace::{
+    CheckCategory, CheckId, Event, EventKind, FaultKind, Phase, ReplyKind, Violation, text,
+};
 
 pub use explanation::{Explanation, ExplanationSection};
 pub use fact::{Claim, DisplayTime, Fact};
@@ -96,7 +98,7 @@ fn find_violation<'a>(
 
 /// Returns `true` if `violation` is a liveness failure.
 fn is_stall(violation: &Violation) -> bool {
-    ["liveness", "availability", "recovery"].contains(&&*violation.check)
+    violation.category() == Some(CheckCategory::Liveness)
 }
 
 /// Assembles an [`Explanation`] section by section.
@@ -111,10 +113,10 @@ impl<'a> Builder<'a> {
         let trace = self.trace;
         let others = [Liveness::CHECK, Resources::CHECK];
         let check =
-            squall_checker::checks().chain(others).find(|check| check.name == violation.check);
+            squall_checker::checks().chain(others).find(|check| violation.is_from(check.id));
         self.explanation.about = text::describe_event(&event.kind);
         self.explanation.needs_cause =
-            !["spec", Resources::CHECK.name].contains(&&*violation.check);
+            !matches!(violation.check_id(), Some(CheckId::Spec | CheckId::Resources));
         self.explanation.property = check.map(|check| check.about);
         let cited: Vec<&Event> =
             violation.core.iter().filter_map(|seq| trace.event(*seq)).collect();
@@ -124,7 +126,7 @@ impl<'a> Builder<'a> {
         // event, because the check was then waiting for something to happen.
         let is_overdue = check.is_none() && cited.last().is_none_or(|last| last.at < violation.at);
         let mut findings = Vec::from_iter(earlier_violation(trace, violation, &cited));
-        if violation.signature() == "liveness/backlog" {
+        if violation.is(Liveness::Backlog) {
             // The trace doesn't record a node's internal queues and tables, so no event can explain
             // why one of them exceeded its limit.
             self.conclude(findings, Vec::new(), nodes, event);
@@ -132,7 +134,7 @@ impl<'a> Builder<'a> {
             let reached = trace.between(0..event.seq).iter().find(|later| later.at > violation.at);
             let start = cited.first().map_or(0, |event| event.at);
             let end = reached.unwrap_or(event);
-            if violation.kind.starts_with("not-ready") {
+            if violation.is(Liveness::NotReady) {
                 findings.extend(server::damage(trace, nodes, end.seq));
                 // The message is about the first node. The others may only be waiting for it.
                 let first = violation.nodes.first();
@@ -294,9 +296,11 @@ impl<'a> Builder<'a> {
     fn explain_recovery(&mut self, cited: &[&'a Event], violation: &Violation) -> Vec<Fact> {
         let trace = self.trace;
         let last = cited.last().map_or(0, |last| last.seq);
-        let is_about_loss = ["durability", "linearizable", "term-monotonic"]
-            .contains(&&*violation.check)
-            || violation.check.ends_with("-persistence");
+        let is_about_loss = violation.category() == Some(CheckCategory::DataSafety)
+            || matches!(
+                violation.check_id(),
+                Some(CheckId::TermMonotonic | CheckId::VotePersistence | CheckId::LogPersistence)
+            );
         let recovery = cited.iter().rev().copied().find_map(|event| {
             let node = actor_of(event)?;
             let mut earlier = trace.at(node, 0..event.seq);
@@ -461,13 +465,13 @@ impl<'a> Builder<'a> {
 /// Returns the cited event at which a violation happened.
 fn last_step<'a>(cited: &[&'a Event], violation: &Violation) -> Option<&'a Event> {
     let mut events = cited.iter().copied();
-    let found = match &*violation.check {
+    let found = match violation.check_id() {
         // Later events only reveal that the operation at fault was wrong.
-        "linearizable" => {
+        Some(CheckId::Linearizable) => {
             events.rfind(|event| event.kind.subject().op.as_ref() == violation.ops.last())
         }
         // A missing response is noticed only in a later step, which is not at fault.
-        "spec" if violation.kind == "request-ignored" => {
+        _ if squall_checker::is_ignored_request(violation) => {
             events.find(|event| event.kind.name() == "msg.recv")
         }
         _ => events.rfind(|event| actor_of(event).is_some()),

@@ -24,7 +24,9 @@ use squall_system::{
     RaftVariation, Role,
 };
 use squall_trace::violation::ViolationKind as _;
-use squall_trace::{Event, EventKind, FaultDetail, FaultId, FaultKind, MessageId, SystemContract};
+use squall_trace::{
+    Event, EventKind, FaultDetail, FaultId, FaultKind, MessageId, SystemContract, Violation,
+};
 
 use self::knowledge::{Knowledge, Message, Moment, TurnsWithoutDiskIo};
 use self::rules::Step;
@@ -35,7 +37,7 @@ use crate::violation_log::ViolationLog;
 
 invariant! {
     /// every message and state change follows the Raft protocol (Raft figure 2)
-    "spec" needs Leader, AppendMessage {
+    Spec needs Leader, AppendMessage {
         /// a follower moved to a term that no message had told it about (Raft §5.1, thesis §9.6)
         TermUnjustified = "term-unjustified" from [ROLE, RECOVERED],
         /// a node acted as leader or accepted an append before its term was durable (Raft figure 2)
@@ -134,6 +136,12 @@ invariant! {
 /// Returns the names of the `spec` rules that `variation` turns off, such as `vote-refused`.
 pub fn rules_turned_off_by(variation: RaftVariation) -> impl Iterator<Item = &'static str> {
     rules_relaxed_by(variation).iter().map(|rule| Kind::CHECK.kinds[*rule as usize].0)
+}
+
+/// Returns `true` if `violation` reports that a node failed to respond to a peer's request.
+#[must_use]
+pub fn is_ignored_request(violation: &Violation) -> bool {
+    violation.is(Kind::RequestIgnored)
 }
 
 const fn rules_relaxed_by(variation: RaftVariation) -> &'static [Kind] {

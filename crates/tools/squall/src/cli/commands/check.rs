@@ -9,7 +9,7 @@ use squall_history::History;
 use squall_history::formats::{self, FormatHints, ImportedHistory};
 use squall_history::linearizability::SearchLimits;
 use squall_scenario::Plan;
-use squall_trace::{Inconclusive, TraceFooter, UnknownCause, Violation};
+use squall_trace::{CheckId, Inconclusive, TraceFooter, UnknownCause, Violation};
 
 use crate::cli::args::OutputArgs;
 use crate::cli::context::Context;
@@ -53,11 +53,11 @@ pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandEr
             explained = with_run_verdict(explained, &violations, &footer, &found.history);
         } else {
             // The flags change the meaning of the history.
-            violations.retain(|found| found.check != "linearizable");
+            violations.retain(|found| !found.is_from(CheckId::Linearizable));
         }
     }
     if let HistoryVerdict::NotLinearizable(proof) = &explained
-        && violations.iter().all(|found| found.check != "linearizable")
+        && violations.iter().all(|found| !found.is_from(CheckId::Linearizable))
     {
         violations.insert(0, Violation::from(&**proof));
     }
@@ -96,7 +96,7 @@ fn with_run_verdict(
     run: &TraceFooter,
     history: &History,
 ) -> HistoryVerdict {
-    let is_linearizable = violations.iter().all(|found| found.check != "linearizable");
+    let is_linearizable = violations.iter().all(|found| !found.is_from(CheckId::Linearizable));
     match (explained, run.cause) {
         (HistoryVerdict::NotLinearizable(_), None) if is_linearizable => {
             HistoryVerdict::Linearizable

@@ -12,7 +12,7 @@ use squall_simulator::RunReport;
 use squall_subprocess::{PROTOCOL_LOG_TARGET, PROTOCOL_VERSION};
 use squall_system::diagnostics::DiagnosticsContext;
 use squall_system::{NodeId, RaftEventKinds, RestartContract};
-use squall_trace::{Verdict, Violation};
+use squall_trace::{CheckId, Verdict, Violation};
 
 use crate::cli::context::Context;
 use crate::cli::execution::record::TraceDifference;
@@ -134,7 +134,7 @@ fn check(run: &PlannedRun) -> Result<RunReport, String> {
         let mut text = format!("{}\n\n  {message}\n", violation.signature());
         let exchanges = exchanges.lock().unwrap_or_else(PoisonError::into_inner);
         // A node keeps running after misordered events, so its last exchange is not relevant.
-        let stopped = violation.nodes.first().filter(|_| violation.check == "sut");
+        let stopped = violation.nodes.first().filter(|_| violation.is_from(CheckId::Sut));
         if let Some((node, lines)) = stopped.and_then(|node| exchanges.get_key_value(node)) {
             text += &format!("\n  The last exchange with n{node}:\n  {}\n", lines.join("\n  "));
         }
@@ -161,5 +161,5 @@ fn check(run: &PlannedRun) -> Result<RunReport, String> {
 }
 
 fn is_adapter_bug(violation: &Violation) -> bool {
-    matches!(&*violation.check, "sut" | "adapter")
+    matches!(violation.check_id(), Some(CheckId::Sut | CheckId::Adapter))
 }

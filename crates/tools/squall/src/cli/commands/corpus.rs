@@ -25,7 +25,7 @@ use serde::Deserialize;
 use serde_json::json;
 use squall_scenario::{Case, CaseOrigin, ExpectedCaseVerdict};
 use squall_simulator::{RunReport, shrink};
-use squall_trace::Verdict;
+use squall_trace::{CheckId, Verdict};
 use toml::Spanned;
 
 use crate::cli::args::OutputArgs;
@@ -269,7 +269,7 @@ fn case_from_trace(
 /// then goes unnoticed.
 fn relax_deadline(case: &mut Case, run: &mut PlannedRun) {
     let signature = case.expect.signature();
-    if !signature.is_some_and(|expected| expected.starts_with("liveness/")) {
+    if signature.and_then(CheckId::of_signature) != Some(CheckId::Liveness) {
         return;
     }
 

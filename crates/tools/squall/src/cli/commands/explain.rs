@@ -5,7 +5,7 @@
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
 use squall_system::RaftVariation;
-use squall_trace::{CoveragePoint, EventKind};
+use squall_trace::{CheckId, CoveragePoint, EventKind};
 
 use crate::cli::context::Context;
 use crate::cli::exit;
@@ -119,9 +119,9 @@ fn exit_code(word: &str) -> Option<String> {
 /// Returns a line that describes what must happen in a run for `check` to be exercised. Returns an
 /// empty string if the check applies to every run.
 fn prerequisites_line(check: &str) -> String {
-    let needs = match check {
-        "liveness" => Some("a quorum that survives the faults".to_owned()),
-        "recovery" => Some(
+    let needs = match CheckId::named(check) {
+        Some(CheckId::Liveness) => Some("a quorum that survives the faults".to_owned()),
+        Some(CheckId::Recovery) => Some(
             "a scenario with `[expect] recovery` bounds, and a run that recovers from a fault"
                 .to_owned(),
         ),

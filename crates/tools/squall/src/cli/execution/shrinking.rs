@@ -13,7 +13,7 @@ use squall_scenario::{Case, ExpectedCaseVerdict, Plan, fault_to_json};
 use squall_simulator::shrink::{
     DEFAULT_BUDGET, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult,
 };
-use squall_trace::{UnknownCause, Verdict};
+use squall_trace::{CheckId, UnknownCause, Verdict};
 
 use crate::cli::args::parse_duration;
 use crate::cli::context::Context;
@@ -140,7 +140,9 @@ pub(crate) fn shrink_and_save(
         failure.plan.scenario.sut.as_ref().is_some_and(|name| name.starts_with(subprocess::PREFIX));
     if is_subprocess && signals.received() {
         // The signal also reaches the nodes, which then appear to have crashed.
-        shrunk.other_failures.retain(|(signature, _)| !signature.starts_with("sut/"));
+        shrunk
+            .other_failures
+            .retain(|(signature, _)| CheckId::of_signature(signature) != Some(CheckId::Sut));
     }
 
     failure.signature.clone_from(&shrunk.signature);

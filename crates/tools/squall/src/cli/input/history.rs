@@ -15,10 +15,10 @@ use squall_history::formats::{
     OPERATION_BYTES,
 };
 use squall_history::linearizability::{
-    Counterexample, DetailedVerdict, OperationTerminology, SearchLimits, explain,
+    AnomalyKind, Counterexample, DetailedVerdict, OperationTerminology, SearchLimits, explain,
 };
 use squall_history::{History, OpId, Operation, Outcome, UNTIMED_FLAG, formats};
-use squall_trace::{Inconclusive, UnknownCause, Violation, text};
+use squall_trace::{CheckId, Inconclusive, UnknownCause, Violation, text};
 
 use crate::cli::args::parse_duration;
 use crate::cli::exit;
@@ -383,8 +383,10 @@ impl CheckResult<'_> {
         };
 
         let has_proof = matches!(self.explained, HistoryVerdict::NotLinearizable(_));
-        for violation in
-            self.violations.iter().filter(|found| !has_proof || found.check != "linearizable")
+        for violation in self
+            .violations
+            .iter()
+            .filter(|found| !has_proof || !found.is_from(CheckId::Linearizable))
         {
             let label = output::label("FAIL", Style::Failure, color);
             let message = format::wrap_text(&violation.message, 2, 2);
@@ -420,7 +422,7 @@ impl CheckResult<'_> {
         let is_object = matches!(self.input.model, HistoryModel::Object(_));
         if self.input.history.initial.is_none()
             && !is_object
-            && violation.kind == "value-never-written"
+            && violation.kind == AnomalyKind::ValueNeverWritten.name()
         {
             out += &detail("hint", "if keys have an initial value, pass it with --initial VALUE");
         }

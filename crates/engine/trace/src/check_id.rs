@@ -1,0 +1,112 @@
+//! The name and category of every check.
+//!
+//! Traces, scenarios and sweep results refer to a check by its name. [`CheckId`] is the typed form
+//! of that name, so that programs can tell failures apart without depending on the crate that
+//! implements the check.
+
+/// The kind of problem that a check finds. Categories are ordered from most to least serious.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CheckCategory {
+    /// A client saw wrong data, or an acknowledged write was lost.
+    DataSafety,
+    /// The state machines of the replicas disagree.
+    Divergence,
+    /// A node broke a rule of Raft, whether or not a client noticed.
+    Protocol,
+    /// A node panicked, halted or hung.
+    Crash,
+    /// The cluster stalled or recovered too slowly.
+    Liveness,
+    /// One of the scenario's own assertions failed.
+    Assertion,
+    /// The nodes wasted the network or the disk.
+    Efficiency,
+    /// The run can't be trusted, because it is not reproducible or was reported wrongly.
+    Harness,
+}
+
+impl CheckCategory {
+    /// Returns the category of a failure signature such as `liveness/no-leader`, or `None` if it
+    /// doesn't belong to a known check.
+    #[must_use]
+    pub fn of_signature(signature: &str) -> Option<CheckCategory> {
+        CheckId::of_signature(signature).map(CheckId::category)
+    }
+}
+
+/// Declares [`CheckId`] from a table of names and categories.
+macro_rules! check_ids {
+    ($($Id:ident = $name:literal in $Category:ident,)+) => {
+        squall_system::named! {
+            /// Identifies a check. Its description and its kinds of violation are declared next to
+            /// its implementation, with [`check!`](crate::check!).
+            pub enum CheckId {
+                $(#[doc = concat!("The `", $name, "` check.")] $Id = $name,)+
+            }
+        }
+
+        impl CheckId {
+            /// Returns the kind of problem that the check finds.
+            #[must_use]
+            pub const fn category(self) -> CheckCategory {
+                match self { $(CheckId::$Id => CheckCategory::$Category,)+ }
+            }
+        }
+    };
+}
+
+check_ids! {
+    Linearizable = "linearizable" in DataSafety,
+    Durability = "durability" in DataSafety,
+
+    StateMachineSafety = "state-machine-safety" in Divergence,
+    SnapshotPrefix = "snapshot-prefix" in Divergence,
+    Convergence = "convergence" in Divergence,
+
+    Spec = "spec" in Protocol,
+    ElectionSafety = "election-safety" in Protocol,
+    LeaderAppendOnly = "leader-append-only" in Protocol,
+    LogMatching = "log-matching" in Protocol,
+    LeaderCompleteness = "leader-completeness" in Protocol,
+    ApplyOrder = "apply-order" in Protocol,
+    CommitQuorum = "commit-quorum" in Protocol,
+    CommitMonotonic = "commit-monotonic" in Protocol,
+    TermMonotonic = "term-monotonic" in Protocol,
+    ConfigSafety = "config-safety" in Protocol,
+    VotePersistence = "vote-persistence" in Protocol,
+    LogPersistence = "log-persistence" in Protocol,
+    ReadFreshness = "read-freshness" in Protocol,
+    Lease = "lease" in Protocol,
+    ExactlyOnce = "exactly-once" in Protocol,
+    AdminResponses = "admin-responses" in Protocol,
+
+    Sut = "sut" in Crash,
+
+    Liveness = "liveness" in Liveness,
+    Recovery = "recovery" in Liveness,
+
+    Assertion = "assertion" in Assertion,
+
+    Resources = "resources" in Efficiency,
+
+    Adapter = "adapter" in Harness,
+    Determinism = "determinism" in Harness,
+}
+
+impl CheckId {
+    /// Returns the check that a failure signature belongs to, or `None` if the check is unknown.
+    ///
+    /// ```
+    /// use squall_trace::{CheckCategory, CheckId};
+    ///
+    /// let check = CheckId::of_signature("sut/panic#src/log.rs:12");
+    /// assert_eq!(check, Some(CheckId::Sut));
+    /// assert_eq!(CheckId::Sut.category(), CheckCategory::Crash);
+    /// assert_eq!(CheckId::of_signature("spelling/typo"), None);
+    /// ```
+    #[must_use]
+    pub fn of_signature(signature: &str) -> Option<CheckId> {
+        let (name, _kind) = signature.split_once('/')?;
+        CheckId::named(name)
+    }
+}
