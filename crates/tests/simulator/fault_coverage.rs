@@ -29,7 +29,8 @@ fn names(kind: &str, variants: Vec<&str>) -> Vec<String> {
 
 /// Returns the planned fault that took effect in this event, if any.
 fn fired<'a>(plan: &'a Plan, event: &EventKind) -> Option<&'a Fault> {
-    let (EventKind::FaultStart { fault, .. } | EventKind::Crash { fault, .. }) = event else {
+    let (EventKind::FaultStart { fault, .. } | EventKind::Crash { fault: Some(fault), .. }) = event
+    else {
         return None;
     };
     let fault = &plan.faults.get((*fault as usize).checked_sub(1)?)?.fault;

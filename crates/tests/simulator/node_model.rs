@@ -267,7 +267,7 @@ fn snapshot_clears_pending_conf_change() {
 fn check_displayed_faults(table: &StateTable, event: &Event, started: &BTreeMap<u32, Event>) {
     let is_up = |node| table.node(node).is_some_and(|state| state.up);
     match &event.kind {
-        EventKind::Crash { fault: fault @ 1.., node, .. }
+        EventKind::Crash { fault: Some(fault), node, .. }
         | EventKind::DiskFault { fault: fault @ 1.., node, what: DiskFault::Wipe, .. } => {
             assert!(table.faults().any(|active| active == *fault) && !is_up(*node), "{event:?}");
         }

@@ -213,7 +213,7 @@ impl Checker {
             EventKind::Start { node, .. } => self.start(seq, *node),
             EventKind::Crash { node, fault, .. } => {
                 self.replicas[*node].stop();
-                if *fault == 0 {
+                if fault.is_none() {
                     self.final_power_failure = Some(seq);
                 }
             }

@@ -118,7 +118,7 @@ impl ExercisedChecks {
                 self.mark(Prerequisite::ReadBack);
             }
             // The power failure of the final durability check is the only crash without a fault.
-            EventKind::Crash { fault: 0, .. } => self.final_power_failure = Some(event.seq),
+            EventKind::Crash { fault: None, .. } => self.final_power_failure = Some(event.seq),
             _ => {}
         }
     }

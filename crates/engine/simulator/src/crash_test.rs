@@ -377,7 +377,7 @@ impl Search<'_, '_> {
         let report = (self.run)(&plan, &mut |event| {
             // The injected crashes come first in the plan. Crashes with other fault numbers belong
             // to the scenario or to the second node.
-            if let EventKind::Crash { during, fault: 1, .. } = event.kind {
+            if let EventKind::Crash { during, fault: Some(1), .. } = event.kind {
                 site = during;
             }
         });

@@ -347,7 +347,9 @@ impl MissTracker {
 
     #[inline]
     pub(crate) fn observe(&mut self, event: &Event) {
-        if let EventKind::Crash { fault, .. } | EventKind::DiskFault { fault, .. } = &event.kind {
+        if let EventKind::Crash { fault: Some(fault), .. } | EventKind::DiskFault { fault, .. } =
+            &event.kind
+        {
             self.confirm(*fault);
         }
     }

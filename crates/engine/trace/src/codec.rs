@@ -239,6 +239,9 @@ pub(crate) struct Maybe<F>(PhantomData<F>);
 /// Omits a field that has its default value.
 pub(crate) struct NonDefault<F>(PhantomData<F>);
 
+/// Stores an optional fault ID. Fault IDs start at 1, so the run hash represents `None` as 0.
+pub(crate) struct MaybeFault;
+
 /// Keeps a field out of the run hash. Error texts may contain addresses or process IDs, and other
 /// fields are only recorded on request.
 pub(crate) struct Unhashed<F>(PhantomData<F>);
@@ -288,6 +291,31 @@ impl<T, F: Codec<T>> Codec<Option<T>> for Maybe<F> {
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
         F::add_schema(key, about, schema);
         schema.required.retain(|required| required != key);
+    }
+}
+
+impl Codec<Option<FaultId>> for MaybeFault {
+    fn write(value: &Option<FaultId>, key: &str, line: &mut Line) {
+        Fault::write(&value.unwrap_or(0), key, line);
+    }
+
+    fn parse(key: &str, line: &Value) -> Result<Option<FaultId>, String> {
+        let id = Fault::parse(key, line)?;
+        Ok(if id == 0 { None } else { Some(id) })
+    }
+
+    #[inline(always)]
+    fn hash(value: &Option<FaultId>, hash: &mut RunHash) {
+        Fault::hash(&value.unwrap_or(0), hash);
+    }
+
+    fn add_subject(value: &Option<FaultId>, subject: &mut EventSubject) {
+        Fault::add_subject(&value.unwrap_or(0), subject);
+    }
+
+    #[cfg(feature = "schema")]
+    fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
+        Fault::add_schema(key, about, schema);
     }
 }
 

@@ -17,11 +17,11 @@ use squall_system::{
 
 use crate::codec::{
     AdminFields, Annotation, ClientOp, Codec, DeclaredFlag, DeclaredKinds, ErrorText, Fault, Flag,
-    Flatten, HostTexts, KindTable, LogEntries, MaybeErrorText, MaybeFlag, MaybeName, MaybeNode,
-    MaybeNumber, MaybePeer, MaybeText, MessageType, Name, NativeName, Nested, Node, NonEmptyNodes,
-    NonEmptyText, Number, OpAnnotations, OpFields, OpRef, Peer, Received, ReportedHex,
-    ReportedTerm, Request, Sent, SentTo, StableName, SummaryFields, Text, Texts, Variations,
-    ViolationFields, fields, first,
+    Flatten, HostTexts, KindTable, LogEntries, MaybeErrorText, MaybeFault, MaybeFlag, MaybeName,
+    MaybeNode, MaybeNumber, MaybePeer, MaybeText, MessageType, Name, NativeName, Nested, Node,
+    NonEmptyNodes, NonEmptyText, Number, OpAnnotations, OpFields, OpRef, Peer, Received,
+    ReportedHex, ReportedTerm, Request, Sent, SentTo, StableName, SummaryFields, Text, Texts,
+    Variations, ViolationFields, fields, first,
 };
 use crate::fault::{FaultDetail, FaultKind};
 use crate::kinds::events;
@@ -155,7 +155,7 @@ events! {
             /// Whether the crash is a power failure or a process kill.
             how: CrashKind = Name,
             /// The fault that caused the crash.
-            fault: FaultId = Fault,
+            fault: Option<FaultId> = MaybeFault,
             /// The I/O operation that the crash interrupted, if any.
             during: Option<EffectKind> = MaybeName,
             /// The number of unsynced bytes that were partly or completely lost.

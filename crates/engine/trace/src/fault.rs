@@ -130,6 +130,9 @@ codecs! {
 type Settings = NonDefault<SettingList>;
 
 impl FaultDetail {
+    /// The value of [`how`](Self::how) for a fault that stops its nodes gracefully.
+    pub const GRACEFUL_STOP: &'static str = "stop";
+
     /// Creates a description of a fault that targets no particular node. `how` names the variant of
     /// the fault.
     #[must_use]
@@ -155,6 +158,12 @@ impl FaultDetail {
                 })
             }
         })
+    }
+
+    /// Returns `true` if the fault asks its nodes to stop, instead of crashing them.
+    #[must_use]
+    pub fn is_graceful_stop(&self) -> bool {
+        self.how == FaultDetail::GRACEFUL_STOP
     }
 
     /// Returns the voter set that a `restart` fault forces its target nodes to adopt, or `None` if

@@ -313,7 +313,7 @@ fn drop_reason(reason: DropReason) -> &'static str {
 
 fn crash(
     how: CrashKind,
-    fault: FaultId,
+    fault: Option<FaultId>,
     during: Option<EffectKind>,
     lost_bytes: u64,
     torn_writes: u32,
@@ -322,7 +322,7 @@ fn crash(
         CrashKind::Power => "power failure",
         CrashKind::Kill => "killed",
     };
-    let mut text = format!("crashes: {how}{}", fault_suffix(fault));
+    let mut text = format!("crashes: {how}{}", fault.map(fault_suffix).unwrap_or_default());
     if let Some(effect) = during {
         text += &format!(" during {}", effect.name());
     }

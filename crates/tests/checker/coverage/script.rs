@@ -122,7 +122,7 @@ impl Script {
     ) -> Script {
         let how = CrashKind::Power;
         let during = EffectKind::named(during);
-        self.event(EventKind::Crash { node, how, fault: 1, during, lost_bytes, torn_writes })
+        self.event(EventKind::Crash { node, how, fault: Some(1), during, lost_bytes, torn_writes })
     }
 
     pub(crate) fn halt(self, node: NodeId, reason: HaltReason) -> Script {

@@ -81,7 +81,7 @@ impl Run {
         self.event(EventKind::Crash {
             node,
             how,
-            fault: 0,
+            fault: None,
             during: None,
             lost_bytes: 0,
             torn_writes: 0,

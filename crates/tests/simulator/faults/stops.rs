@@ -99,7 +99,9 @@ fn stop_events_form_a_causal_chain() {
     let fault = find(&|kind| matches!(kind, EventKind::FaultStart { kind: FaultKind::Crash, .. }));
     let halt = find(&|kind| matches!(kind, EventKind::Halt { .. }));
     let start = find(&|kind| matches!(kind, EventKind::Start { incarnation: 1, .. }));
-    assert!(matches!(&fault.kind, EventKind::FaultStart { detail, .. } if detail.how == "stop"));
+    assert!(
+        matches!(&fault.kind, EventKind::FaultStart { detail, .. } if detail.is_graceful_stop())
+    );
     assert_eq!((halt.cause, start.cause), (fault.seq, halt.seq));
 }
 

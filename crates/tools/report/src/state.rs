@@ -116,8 +116,10 @@ impl StateTable {
                     ..Node::default()
                 };
             }
-            EventKind::Crash { fault: 0, .. } => node.down = "crashed".to_owned(),
-            EventKind::Crash { fault, .. } => node.down = format!("crashed (f{fault})"),
+            EventKind::Crash { fault: None, .. } => node.down = "crashed".to_owned(),
+            EventKind::Crash { fault: Some(fault), .. } => {
+                node.down = format!("crashed (f{fault})")
+            }
             EventKind::Halt { reason, .. } => node.down = format!("halted: {}", reason.name()),
             EventKind::Panic { .. } => node.down = "panicked".to_owned(),
             EventKind::Disk { error, .. } => node.disk_error = *error,
@@ -320,7 +322,7 @@ mod tests {
             EventKind::Crash {
                 node: 3,
                 how: CrashKind::Power,
-                fault: 2,
+                fault: Some(2),
                 during: Some(EffectKind::Sync),
                 lost_bytes: 9,
                 torn_writes: 1,

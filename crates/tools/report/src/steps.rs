@@ -137,7 +137,7 @@ mod tests {
         kinds.push(EventKind::Crash {
             node: 1,
             how,
-            fault: 1,
+            fault: Some(1),
             during: None,
             lost_bytes: 0,
             torn_writes: 0,

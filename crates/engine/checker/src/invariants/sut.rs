@@ -99,7 +99,7 @@ impl HaltCheck {
     fn on_fault_start(&mut self, kind: FaultKind, detail: &FaultDetail) {
         if kind == FaultKind::Disk {
             self.allow_disk_errors(detail.nodes);
-        } else if kind == FaultKind::CrashLoop || detail.how == "stop" {
+        } else if kind == FaultKind::CrashLoop || detail.is_graceful_stop() {
             self.asked_to_stop = self.asked_to_stop.union(detail.nodes);
         }
         if let Some(forced) = detail.forced_members() {

@@ -295,7 +295,7 @@ impl SimNode {
             ScheduledNodeEvent::CrashAgain => self.crash_loop_expired(world),
             ScheduledNodeEvent::CrashDue => {
                 if let Some(armed) = self.crashes.armed().filter(|armed| armed.remaining == 0) {
-                    self.crash(world, armed.how, armed.fault, armed.downtime);
+                    self.crash(world, armed.how, Some(armed.fault), armed.downtime);
                 }
             }
             ScheduledNodeEvent::StopOverdue => self.stop_overdue(world),

@@ -168,7 +168,7 @@ impl Injector<'_, '_> {
     /// Cuts the node's power if it is running, and replaces its disk with an empty one.
     fn replace_disk(&mut self, number: FaultId, id: NodeId, unnoticed: bool, downtime: u64) {
         if self.cluster[id].is_up() {
-            self.cluster[id].crash(self.world, CrashMode::Power, number, downtime);
+            self.cluster[id].crash(self.world, CrashMode::Power, Some(number), downtime);
         }
         self.cluster[id].wipe(unnoticed);
         self.cluster[id].record_disk_faults(self.world, number);
@@ -251,7 +251,7 @@ impl Injector<'_, '_> {
         downtime: Nanos,
     ) {
         if self.cluster[id].is_up() {
-            self.cluster[id].crash(self.world, CrashMode::Kill, number, downtime);
+            self.cluster[id].crash(self.world, CrashMode::Kill, Some(number), downtime);
         }
 
         let from = fault.from.unwrap_or(id);

@@ -222,7 +222,7 @@ fn crash_label(how: CrashMode) -> &'static str {
     match how {
         CrashMode::Power => "power failure",
         CrashMode::Kill => "kill",
-        CrashMode::Stop => "stop",
+        CrashMode::Stop => FaultDetail::GRACEFUL_STOP,
     }
 }
 

@@ -528,7 +528,7 @@ impl Simulator<'_> {
     fn read_back(&mut self) {
         for id in self.world.phases.healed.difference(self.world.protected_nodes()).iter() {
             if self.cluster[id].is_up() {
-                self.cluster[id].crash(&mut self.world, CrashMode::Power, 0, BLACKOUT);
+                self.cluster[id].crash(&mut self.world, CrashMode::Power, None, BLACKOUT);
             }
         }
 

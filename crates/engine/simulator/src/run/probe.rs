@@ -214,7 +214,7 @@ impl Simulator<'_> {
         for id in self.world.phases.healed.iter() {
             let node = &mut self.cluster[id];
             if node.is_up() && node.may_stop_on_disk_error(&self.world) {
-                node.crash(&mut self.world, CrashMode::Kill, UNHEALED, 0);
+                node.crash(&mut self.world, CrashMode::Kill, None, 0);
                 restarted.insert(id);
             }
         }

@@ -246,7 +246,7 @@ fn fixed_vocabulary_examples() -> Vec<EventKind> {
         all.extend(EffectKind::ALL.map(Some).map(|during| EventKind::Crash {
             node,
             how,
-            fault: 1,
+            fault: Some(1),
             during,
             lost_bytes: 2,
             torn_writes: 2,

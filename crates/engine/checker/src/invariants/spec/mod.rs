@@ -548,7 +548,7 @@ impl Specification {
     fn start_fault(&mut self, now: Nanos, fault: FaultId, kind: FaultKind, detail: &FaultDetail) {
         for node in detail.nodes.iter() {
             // A leader may hand over before it stops.
-            if detail.how == "stop" {
+            if detail.is_graceful_stop() {
                 self.knowledge[node].transfer_requested = Some(now);
             }
             match kind {

@@ -42,7 +42,7 @@ impl SimNode {
         cause: u64,
     ) {
         match how {
-            CrashMode::Power | CrashMode::Kill => self.crash(world, how, number, downtime),
+            CrashMode::Power | CrashMode::Kill => self.crash(world, how, Some(number), downtime),
             CrashMode::Stop => {
                 self.request_stop(world, Stopping { fault: number, downtime }, cause)
             }
@@ -55,7 +55,7 @@ impl SimNode {
         &mut self,
         world: &mut World<'_>,
         how: CrashMode,
-        fault: FaultId,
+        fault: Option<FaultId>,
         downtime: Nanos,
     ) {
         assert!(self.is_up(), "n{} is not up", self.id);
@@ -154,14 +154,14 @@ impl SimNode {
             world.set_next_effect(next.map(|next| next.kind()));
         }
 
-        self.terminate(world, armed.how, armed.fault, Some(effect.kind()), armed.outcome);
+        self.terminate(world, armed.how, Some(armed.fault), Some(effect.kind()), armed.outcome);
         self.restart_after(world, armed.downtime);
     }
 
     /// Kills the node if it is running, and prevents it from ever starting again.
     pub(crate) fn destroy(&mut self, world: &mut World<'_>, fault: FaultId) {
         if self.is_up() {
-            self.terminate(world, CrashMode::Kill, fault, None, None);
+            self.terminate(world, CrashMode::Kill, Some(fault), None, None);
         }
         self.lifecycle = NodeLifecycle::Halted;
         self.is_destroyed = true;
@@ -173,7 +173,7 @@ impl SimNode {
         &mut self,
         world: &mut World<'_>,
         how: CrashMode,
-        fault: u32,
+        fault: Option<FaultId>,
         during: Option<EffectKind>,
         outcome: Option<u64>,
     ) {
@@ -255,7 +255,7 @@ impl SimNode {
     /// Kills the node if its graceful stop is still in progress.
     pub(super) fn stop_overdue(&mut self, world: &mut World<'_>) {
         if let Some(Stopping { fault, downtime }) = self.crashes.stopping() {
-            self.crash(world, CrashMode::Kill, fault, downtime);
+            self.crash(world, CrashMode::Kill, Some(fault), downtime);
         }
     }
 

@@ -142,7 +142,7 @@ impl TraceBuilder {
         self.add(EventKind::Crash {
             node,
             how,
-            fault: 0,
+            fault: None,
             during: None,
             lost_bytes: 40,
             torn_writes: 0,
