@@ -73,6 +73,7 @@ impl CommandFactory {
             Request::OpenSession => (None, CommandAction::OpenSession),
             Request::Admin(_) => return Err(Refusal::Unsupported),
         };
+
         self.0.counter += 1;
         Ok(Command { id: self.0, session, action })
     }
@@ -102,19 +103,24 @@ pub enum CommandAction {
 const OPEN_SESSION: u8 = 6;
 const WITH_SESSION: u8 = 0x80;
 
+/// The space to reserve for a command's opcode, proposal ID, session and length prefixes.
+const ESTIMATED_OVERHEAD_BYTES: usize = 40;
+
 impl Command {
     /// Encodes the command as the payload of a log entry.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(40 + self.action.len());
         let flag = if self.session.is_some() { WITH_SESSION } else { 0 };
         let code = self.action.code();
         assert!(code & WITH_SESSION == 0, "opcode {code} collides with the session flag");
+
+        let mut out = Vec::with_capacity(ESTIMATED_OVERHEAD_BYTES + self.action.len());
         out.push(code | flag);
         self.id.encode(&mut out);
         if let Some(SessionSeq { session, seq }) = self.session {
             encode_into(&mut out, &(session, seq));
         }
+
         if let CommandAction::Op(op) = &self.action {
             let arguments = [Some(op.key()), op.expected_value().flatten(), op.value()];
             arguments.into_iter().flatten().for_each(|bytes| put_bytes(&mut out, bytes));
@@ -133,20 +139,30 @@ impl Command {
             0 => None,
             _ => Some(SessionSeq { session: reader.read_u64()?, seq: reader.read_u64()? }),
         };
+
         let action = match kind & !WITH_SESSION {
             OPEN_SESSION => CommandAction::OpenSession,
             kind => CommandAction::Op(decode_op(kind, &mut reader)?),
         };
+
         reader.is_empty().then_some(Command { id, session, action })
     }
 }
 
 fn decode_op(code: u8, reader: &mut Reader) -> Option<Op> {
-    let kind = |code| OpKind::ALL.into_iter().find(|kind| *kind as u8 == code);
-    let (kind, expects_absent) = match kind(code) {
+    let find_kind = |code| OpKind::ALL.into_iter().find(|kind| *kind as u8 == code);
+    let (kind, expects_absent) = match find_kind(code) {
         Some(kind) => (kind, false),
-        None => (kind(code.wrapping_sub(1)).filter(|kind| kind.takes_expected_value())?, true),
+        // A compare-and-swap that expects an absent key uses the opcode after the regular one.
+        None => {
+            let kind = find_kind(code.wrapping_sub(1))?;
+            if !kind.takes_expected_value() {
+                return None;
+            }
+            (kind, true)
+        }
     };
+
     let key = reader.read_bytes()?;
     let has_expect = kind.takes_expected_value() && !expects_absent;
     let expect = if has_expect { Some(reader.read_bytes()?) } else { None };

@@ -49,27 +49,28 @@ impl CowMap {
         if self.pages.is_empty() {
             self.pages.push(Arc::default());
         }
+
         let page = Arc::make_mut(&mut self.pages[index]);
-        match found {
-            Ok(pair) => Some(std::mem::replace(&mut page[pair].1, value)),
-            Err(pair) => {
-                page.insert(pair, (Key::copy_from_slice(key), value));
-                self.len += 1;
-                if page.len() > PAGE_CAPACITY {
-                    // If the key went at the end, split there, so that sequential inserts leave
-                    // full pages.
-                    let at = if pair == PAGE_CAPACITY { pair } else { PAGE_CAPACITY / 2 };
-                    let rest = page.split_off(at);
-                    self.pages.insert(index + 1, Arc::new(rest));
-                }
-                None
-            }
+        let pair = match found {
+            Ok(pair) => return Some(std::mem::replace(&mut page[pair].1, value)),
+            Err(pair) => pair,
+        };
+        page.insert(pair, (Key::copy_from_slice(key), value));
+        self.len += 1;
+
+        if page.len() > PAGE_CAPACITY {
+            // If the key went at the end, split there, so that sequential inserts leave full pages.
+            let at = if pair == PAGE_CAPACITY { pair } else { PAGE_CAPACITY / 2 };
+            let rest = page.split_off(at);
+            self.pages.insert(index + 1, Arc::new(rest));
         }
+        None
     }
 
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Value> {
         let (index, found) = self.find(key);
         let pair = found.ok()?;
+
         let page = Arc::make_mut(&mut self.pages[index]);
         let (_, value) = page.remove(pair);
         if page.is_empty() {
@@ -106,6 +107,7 @@ impl Iterator for CowIter {
     fn next(&mut self) -> Option<(Key, Value)> {
         let page = self.pages.front()?;
         let pair = page[self.position].clone();
+
         self.position += 1;
         if self.position == page.len() {
             self.pages.pop_front();

@@ -105,17 +105,21 @@ pub fn finish_frame(frame: &mut Vec<u8>, at: FramePosition) -> u32 {
     );
     assert!(offset % ALIGNMENT as u64 == 0, "frame offset {offset} is misaligned");
     assert!(watermark <= offset, "watermark {watermark} is past the frame offset {offset}");
+
     let length = u32::try_from(frame.len() - HEADER_BYTES).expect("records are smaller than 4 GiB");
     frame[0..4].copy_from_slice(&MAGIC.to_le_bytes());
     frame[4..8].copy_from_slice(&length.to_le_bytes());
     frame[8..16].copy_from_slice(&at.watermark.to_le_bytes());
     frame[16..20].copy_from_slice(&at.chain.to_le_bytes());
+
     let mut hasher = hasher(at.sequence, at.offset);
     hasher.update(&frame[..20]);
     frame[20..24].copy_from_slice(&hasher.clone().finalize().to_le_bytes());
+
     hasher.update(&frame[HEADER_BYTES..]);
     let crc = hasher.finalize();
     frame[24..28].copy_from_slice(&crc.to_le_bytes());
+
     frame.resize(frame.len().next_multiple_of(ALIGNMENT), 0);
     crc
 }
@@ -130,10 +134,14 @@ pub fn read_frame(segment: &[u8], sequence: u64, offset: usize) -> Option<Frame>
     if end > segment.len() {
         return None;
     }
+
     head.hasher.update(&segment[payload.clone()]);
-    let intact = head.hasher.finalize() == head.crc;
+    if head.hasher.finalize() != head.crc {
+        return None;
+    }
+
     let FrameHeader { watermark, chain, crc, .. } = head;
-    intact.then_some(Frame { payload, end, watermark, chain, crc })
+    Some(Frame { payload, end, watermark, chain, crc })
 }
 
 /// Searches for evidence that the invalid frame at offset `bad` had already been synced, which
@@ -165,6 +173,8 @@ pub fn find_later_synced_frame(segment: &[u8], sequence: u64, bad: usize) -> Opt
 /// Panics if `bad` is misaligned.
 pub fn is_torn_write(segment: &[u8], sequence: u64, bad: usize) -> bool {
     assert!(bad.is_multiple_of(ALIGNMENT), "frame offset {bad} is misaligned");
+
+    // If the header itself is invalid, the payload's length is unknown, so examine only the header.
     let length = read_header(segment, sequence, bad).map_or(0, |head| head.length);
     let Some(end) = bad.checked_add(HEADER_BYTES).and_then(|start| start.checked_add(length))
     else {
@@ -173,6 +183,7 @@ pub fn is_torn_write(segment: &[u8], sequence: u64, bad: usize) -> bool {
     if end.next_multiple_of(ALIGNMENT) > segment.len() {
         return true;
     }
+
     let mut start = bad;
     while start < end {
         let sector_end = (start / SECTOR_BYTES + 1) * SECTOR_BYTES;
@@ -192,11 +203,13 @@ fn read_header(segment: &[u8], sequence: u64, offset: usize) -> Option<FrameHead
     if word(0) != MAGIC {
         return None;
     }
+
     let mut hasher = hasher(sequence, offset as u64);
     hasher.update(&head[..20]);
     if hasher.clone().finalize() != word(20) {
         return None;
     }
+
     Some(FrameHeader {
         length: word(4) as usize,
         watermark: u64::from_le_bytes(head[8..16].try_into().expect("slice is 8 bytes long")),
@@ -210,6 +223,7 @@ fn hasher(sequence: u64, offset: u64) -> crc32fast::Hasher {
     let mut index = [0; 16];
     index[..8].copy_from_slice(&sequence.to_le_bytes());
     index[8..].copy_from_slice(&offset.to_le_bytes());
+
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&index);
     hasher

@@ -32,10 +32,12 @@ impl StateMachine for KvStore {
         let (after, output) = op.apply(current);
         let is_unchanged = after.as_ref() == current;
         assert!(is_unchanged || !op.is_read(), "a read modified key {:?}", op.key());
-        match after {
-            _ if is_unchanged => {}
-            Some(value) => self.set(op.key(), value),
-            None => self.remove(op.key()),
+
+        if !is_unchanged {
+            match after {
+                Some(value) => self.set(op.key(), value),
+                None => self.remove(op.key()),
+            }
         }
         output
     }
@@ -81,6 +83,7 @@ impl KvStore {
             self.digest = self.digest.wrapping_sub(pair_digest(key, &old));
             self.bytes -= (key.len() + old.len()) as u64;
         }
+
         let is_consistent = self.pairs.len() > 0 || (self.digest, self.bytes) == (0, 0);
         assert!(
             is_consistent,

@@ -148,6 +148,7 @@ impl Replica {
         let (mut replica, recovered) = Self::load(boot, effects)?;
         let mut durable = recovered.unwrap_or_default();
         let members = replica.membership();
+
         // A power failure during the first start can leave a log without the snapshot.
         if durable == DurableState::default() && !members.voters.is_empty() {
             let context = context(members);
@@ -158,6 +159,7 @@ impl Replica {
             replica.applied = 1;
             replica.commit = 1;
         }
+
         replica.report_recovery(effects);
         Ok((replica, durable))
     }
@@ -174,6 +176,7 @@ impl Replica {
                     .to_owned();
             return Err(Halt { reason: HaltReason::Inconsistent, detail });
         }
+
         let DurableState { term, vote, snapshot, log, .. } = recovered.clone().unwrap_or_default();
         let mut machine = ReplicatedState::new(MAX_SESSIONS);
         let mut cluster = AdminState::default();
@@ -182,6 +185,7 @@ impl Replica {
         } else if let StartMode::Bootstrap { voters, learners } = boot.start {
             cluster.members = ClusterConfig { voters, learners, ..ClusterConfig::default() };
         }
+
         let replica = Replica {
             id: boot.id,
             proposals: CommandFactory::new(boot.id, boot.random.next_u64()),
@@ -212,6 +216,7 @@ impl Replica {
             snapshot_index: self.snapshot.index,
             snapshot_digest: (self.commit > 0).then(|| self.machine.digest()),
         });
+
         for (index, entry) in (self.snapshot.index + 1..).zip(&self.log) {
             effects.emit(appended(index, entry));
         }
@@ -237,8 +242,10 @@ impl Replica {
         if last >= self.last_index() {
             return;
         }
+
         effects.emit(RaftEvent::Truncate { from: last + 1 });
         self.log.truncate((last - self.snapshot.index) as usize);
+
         let gone = self.waiting.split_off(&(last + 1));
         for (_, request) in gone.into_values() {
             effects.reply(request, Reply::Unknown("another leader replaced the entry"));
@@ -265,37 +272,22 @@ impl Replica {
                 effects.emit(RaftEvent::Vote { term: now.term, candidate: now.vote });
             }
         }
-        let role_state =
-            |raft_state: RaftState| (raft_state.role, raft_state.term, raft_state.leader);
-        let mut role = Some(RaftEvent::Role { role: now.role, term: now.term, leader: now.leader })
-            .filter(|_| role_state(now) != role_state(before));
-        // Report a step-down before truncating, because a leader must never truncate its log.
-        // Report a new leader after appending the entries from earlier terms.
-        if now.role != Role::Leader {
-            role.take().into_iter().for_each(|event| effects.emit(event));
-        }
-        self.truncate(kept, effects);
-        if !entries.is_empty() {
-            self.wal.write_entries(kept + 1, &entries, effects);
-        }
-        for (index, entry) in (kept + 1..).zip(&entries) {
-            if entry.term == now.term {
-                role.take().into_iter().for_each(|event| effects.emit(event));
-            }
-            effects.emit(appended(index, entry));
-        }
-        role.into_iter().for_each(|event| effects.emit(event));
-        self.log.extend(entries);
+
+        let role_changed =
+            (now.role, now.term, now.leader) != (before.role, before.term, before.leader);
+        self.update_log(kept, entries, role_changed, effects);
         if let Some(index) = self.unsaved_commit.take() {
             self.wal.write_commit(index, effects);
         }
+
         if self.wal.sync(effects) {
             let RaftState { term, vote, .. } = now;
             // Report commit index 0, because `open` doesn't recover one beyond the snapshot.
             let last_index = self.last_index();
             effects.emit(RaftEvent::Persisted { term, vote, commit: 0, last_index });
         }
-        if role_state(now) != role_state(before) {
+
+        if role_changed {
             self.resolve_admin_requests(now, effects);
             // Check both roles: a node can be elected, accept requests and step down between two
             // saves.
@@ -303,6 +295,45 @@ impl Replica {
                 self.abandon_requests(effects);
             }
         }
+    }
+
+    /// Replaces the entries after index `kept` with `entries`. If `role_changed` is set, also reports
+    /// the new role, term and leader, at the right point among the changes to the log.
+    fn update_log<M>(
+        &mut self,
+        kept: u64,
+        entries: Vec<WalEntry>,
+        role_changed: bool,
+        effects: &Effects<M>,
+    ) {
+        let RaftState { role, term, leader, .. } = self.raft_state;
+        let mut is_unreported = role_changed;
+        let mut report_role_once = || {
+            if std::mem::take(&mut is_unreported) {
+                effects.emit(RaftEvent::Role { role, term, leader });
+            }
+        };
+
+        // Report a step-down before truncating, because a leader must never truncate its log.
+        if role != Role::Leader {
+            report_role_once();
+        }
+        self.truncate(kept, effects);
+
+        if !entries.is_empty() {
+            self.wal.write_entries(kept + 1, &entries, effects);
+        }
+
+        // Report a new leader after appending the entries from earlier terms.
+        for (index, entry) in (kept + 1..).zip(&entries) {
+            if entry.term == term {
+                report_role_once();
+            }
+            effects.emit(appended(index, entry));
+        }
+        report_role_once();
+
+        self.log.extend(entries);
     }
 
     /// Schedules the commit index to be persisted, for Raft libraries that expect to find it in
@@ -366,7 +397,8 @@ impl Replica {
     }
 
     fn get(&self, index: u64) -> Option<&WalEntry> {
-        self.log.get(usize::try_from(index.checked_sub(self.snapshot.index + 1)?).ok()?)
+        let offset = index.checked_sub(self.snapshot.index + 1)?;
+        self.log.get(usize::try_from(offset).ok()?)
     }
 
     /// Returns the cluster membership that the Raft library is currently using.
@@ -380,8 +412,10 @@ impl Replica {
     #[must_use]
     pub fn last_conf_index(&self, last: u64) -> u64 {
         let log = &self.log[..(last - self.snapshot.index) as usize];
-        let index = log.iter().rposition(|entry| entry.kind == EntryKind::Conf);
-        index.map_or(self.admin.snapshot_conf_index, |index| self.snapshot.index + 1 + index as u64)
+        match log.iter().rposition(|entry| entry.kind == EntryKind::Conf) {
+            Some(offset) => self.snapshot.index + 1 + offset as u64,
+            None => self.admin.snapshot_conf_index,
+        }
     }
 
     /// Records that the library switched to the configuration introduced by the entry at `index`.
@@ -437,6 +471,7 @@ impl Replica {
             effects.reply(request, Reply::Failed(Refusal::ChangePending));
             return false;
         }
+
         effects.emit(RaftEvent::Transfer { to });
         effects.set_timer(TRANSFER, TRANSFER_TIMEOUT, false);
         self.admin.transfer = Some((to, self.raft_state.term, request));
@@ -458,6 +493,7 @@ impl Replica {
         if let Some((_, request)) = self.admin.change.take() {
             effects.reply(request, Reply::Unknown("the node is no longer the leader"));
         }
+
         if let Some((to, term, _)) = self.admin.transfer
             && now.term > term
             && now.leader != 0
@@ -505,35 +541,41 @@ impl Replica {
             return;
         }
         self.advance_commit(index, effects);
+
         let first = std::mem::replace(&mut self.applied, index) + 1;
         for index in first..=index {
             let Some(entry) = self.get(index).cloned() else {
                 let detail = format!("entry {index} is committed but is not in the log");
                 return effects.halt(Halt::library_error(&detail));
             };
-            let command = Command::decode(&entry.data).filter(|_| entry.kind == EntryKind::Command);
-            let reply = command.map(|command| self.machine.apply(index, &command));
-            effects.emit(RaftEvent::Apply {
-                index,
-                term: Some(entry.term),
-                digest: Some(self.machine.digest()),
-            });
-            match (self.waiting.remove(&index), reply) {
-                (Some((term, request)), Some(reply)) if term == entry.term => {
-                    effects.reply(request, reply);
-                }
-                (Some((term, request)), None) if term == entry.term => {
-                    self.on_change_committed(index, request)
-                }
-                (Some((_, request)), _) => {
-                    effects
-                        .reply(request, Reply::Unknown("another entry was committed at its index"));
-                }
-                _ => {}
-            }
+            self.apply_entry(index, &entry, effects);
         }
+
         self.reply_to_change(effects);
         self.serve_reads(effects);
+    }
+
+    /// Applies a committed entry, and resolves the request that was proposed at its index, if any.
+    fn apply_entry<M>(&mut self, index: u64, entry: &WalEntry, effects: &Effects<M>) {
+        let command =
+            if entry.kind == EntryKind::Command { Command::decode(&entry.data) } else { None };
+        let reply = command.map(|command| self.machine.apply(index, &command));
+        effects.emit(RaftEvent::Apply {
+            index,
+            term: Some(entry.term),
+            digest: Some(self.machine.digest()),
+        });
+
+        // An index and a term identify an entry (Raft §5.3), so the terms show whether this is the
+        // entry that was proposed.
+        let Some((term, request)) = self.waiting.remove(&index) else { return };
+        if term != entry.term {
+            effects.reply(request, Reply::Unknown("another entry was committed at its index"));
+        } else if let Some(reply) = reply {
+            effects.reply(request, reply);
+        } else {
+            self.on_change_committed(index, request);
+        }
     }
 
     /// Registers a read of `key`. Call [`Replica::confirm_read`] when the library provides its read
@@ -575,10 +617,13 @@ impl Replica {
         let index = self.applied;
         let term = self.entry_fingerprint(index).map_or(self.snapshot.term, |mark| mark.term);
         let data = self.snapshot_data();
+
+        // Look for the configuration entry while the log still has it.
         self.admin.snapshot_conf_index = self.last_conf_index(self.applied);
         self.log.drain(..(index - self.snapshot.index) as usize);
         self.snapshot = Snapshot { index, term, context, data };
         self.rewrite_wal(effects);
+
         effects.emit(RaftEvent::SnapshotTaken {
             index,
             term: Some(term),
@@ -606,6 +651,7 @@ impl Replica {
             // The log already has every entry that the snapshot covers (Raft figure 13, rule 6).
             return self.commit(index, effects);
         }
+
         match restore(&mut self.machine, &snapshot) {
             Ok(members_index) => self.admin.snapshot_conf_index = members_index,
             Err(halt) => return effects.halt(halt),
@@ -614,6 +660,7 @@ impl Replica {
         self.log = log;
         self.applied = index;
         self.commit = index;
+
         effects.emit(RaftEvent::SnapshotInstalled {
             index,
             term: Some(term),
@@ -623,6 +670,7 @@ impl Replica {
             effects.emit(appended(index, entry));
         }
         self.rewrite_wal(effects);
+
         for (_, request) in std::mem::take(&mut self.waiting).into_values() {
             effects.reply(request, Reply::Unknown("a snapshot replaced the entry"));
         }
@@ -635,6 +683,7 @@ impl Replica {
         let log = self.log.clone();
         let now = DurableState { term, vote, commit: 0, snapshot, log };
         self.wal = Wal::rewrite(&now, effects);
+
         let last_index = self.last_index();
         effects.emit(RaftEvent::Persisted { term, vote, commit: 0, last_index });
     }
@@ -677,6 +726,7 @@ impl ClusterConfig {
                 return Err(Refusal::InvalidChange);
             }
         }
+
         if self.voters.is_empty() { Err(Refusal::InvalidChange) } else { Ok(self) }
     }
 }

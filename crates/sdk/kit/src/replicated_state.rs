@@ -8,6 +8,10 @@ use crate::snapshot_stream::{StateReader, StateWriter};
 use crate::state::StateRouter;
 use crate::state_machine::StateMachineFactory;
 
+/// How much snapshot data is passed to a [`StateReader`] at a time. The reader copies its input, so
+/// this keeps its buffer small.
+const RESTORE_CHUNK_BYTES: usize = 1 << 20;
+
 /// The replicated state of a node: the state machine and the client session table.
 pub struct ReplicatedState {
     state: StateRouter,
@@ -42,10 +46,12 @@ impl ReplicatedState {
             }
             CommandAction::Op(op) => op,
         };
+
         let Some(request) = command.session else {
             let response = Response::Output(self.state.apply(op));
             return Reply::Ok { response, index, path: ReadPath::Log };
         };
+
         match self.sessions.check_duplicate(index, request) {
             DedupDecision::Fresh => {
                 let output = self.state.apply(op);
@@ -149,19 +155,24 @@ impl ReplicatedState {
         // Blocks this large are returned to the operating system when freed. An allocation can only
         // shrink at its end, so split from the back.
         const PART_BYTES: usize = if cfg!(test) { 3 } else { 64 << 20 };
+
         let mut later = Vec::new();
         while data.len() > PART_BYTES {
             later.push(data.split_off(data.len() - PART_BYTES));
             data.shrink_to_fit();
         }
+
         self.restore_parts([data].into_iter().chain(later.into_iter().rev()))
     }
 
     fn restore_parts(&mut self, parts: impl IntoIterator<Item: AsRef<[u8]>>) -> Option<u64> {
         let mut reader = self.snapshot_reader();
         for part in parts {
-            part.as_ref().chunks(1 << 20).for_each(|chunk| reader.push(chunk));
+            for chunk in part.as_ref().chunks(RESTORE_CHUNK_BYTES) {
+                reader.push(chunk);
+            }
         }
+
         let (conf_index, machine) = ReplicatedState::from_reader(reader)?;
         *self = machine;
         Some(conf_index)

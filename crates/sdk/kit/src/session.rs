@@ -68,10 +68,12 @@ impl Sessions {
         }
         let is_consistent = !self.table.is_empty() || self.digest == 0;
         assert!(is_consistent, "the session table is empty but has digest {:x}", self.digest);
+
         self.insert(
             index,
             Session { last_used: index, seq: 0, index: 0, output: Output::Done, digest: 0 },
         );
+
         // A snapshot from a node with a higher limit may already have exceeded ours.
         let open = self.table.len() as u64;
         let max_sessions = self.max_sessions.max(before);
@@ -88,6 +90,7 @@ impl Sessions {
         if request.seq < session.seq || request.seq == 0 {
             return DedupDecision::Refused(Refusal::Superseded);
         }
+
         let old = session.digest;
         let used = session.last_used;
         assert!(
@@ -98,6 +101,7 @@ impl Sessions {
         session.last_used = index;
         session.digest = session_digest(id, session);
         self.digest = self.digest.wrapping_sub(old).wrapping_add(session.digest);
+
         if request.seq == session.seq {
             return DedupDecision::Duplicate {
                 index: session.index,
@@ -116,17 +120,19 @@ impl Sessions {
     pub fn record_result(&mut self, index: u64, request: SessionSeq, answer: Output) {
         let id = request.session;
         let session = self.table.get_mut(&id).expect("the request was admitted");
+
         let seq = request.seq;
         let last = session.seq;
         assert!(seq > last, "session {id} executed request {seq} after request {last}");
-        let old = session.digest;
         let used = session.last_used;
         assert!(
             used <= index,
             "session {id} recorded a result at index {index}, which precedes its previous \
                  use at index {used}"
         );
-        *session = Session { last_used: index, seq: request.seq, index, output: answer, digest: 0 };
+
+        let old = session.digest;
+        *session = Session { last_used: index, seq, index, output: answer, digest: 0 };
         session.digest = session_digest(id, session);
         self.digest = self.digest.wrapping_sub(old).wrapping_add(session.digest);
     }

@@ -29,14 +29,15 @@ pub struct StateWriter {
 impl StateWriter {
     pub(crate) fn new(conf_index: u64, state: &StateRouter, sessions: &Sessions) -> Self {
         let pairs = state.write_snapshot();
+
         let mut head = Vec::new();
-        let mut tail = Vec::new();
         put_varint(&mut head, conf_index);
         put_varint(&mut head, pairs.remaining());
+
+        let mut tail = Vec::new();
         sessions.encode(&mut tail);
-        let open = VecDeque::from([head.into()]);
-        let sessions = Some(tail.into());
-        StateWriter { pairs, buffered: open, sessions }
+
+        StateWriter { pairs, buffered: VecDeque::from([head.into()]), sessions: Some(tail.into()) }
     }
 
     /// Returns the next `bytes` bytes of the snapshot. Only the last chunk can be shorter.
@@ -97,12 +98,14 @@ impl StateReader {
     /// Consumes the next chunk. Chunks may have any size.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
+
         if self.header.is_none() {
             let Some((conf_index, first)) = read_u64(&self.buffer) else { return };
             let Some((pairs, second)) = read_u64(&self.buffer[first..]) else { return };
             self.header = Some((conf_index, pairs));
             self.buffer.advance(first + second);
         }
+
         while let Some((_, pairs @ 1..)) = &mut self.header
             && self.buffer.len() >= self.needed
         {
@@ -125,12 +128,11 @@ impl StateReader {
         let (conf_index, 0) = self.header? else { return None };
         let mut reader = Reader::new(self.buffer.freeze());
         let sessions = Sessions::decode(self.max_sessions, &mut reader)?;
-        (self.is_valid && reader.is_empty()).then_some((
-            conf_index,
-            self.state,
-            sessions,
-            self.max_sessions,
-        ))
+        if !self.is_valid || !reader.is_empty() {
+            return None;
+        }
+
+        Some((conf_index, self.state, sessions, self.max_sessions))
     }
 }
 
@@ -143,6 +145,7 @@ fn parse_record(bytes: &[u8]) -> Result<[Range<usize>; 2], usize> {
         let end = start.saturating_add(usize::try_from(length).unwrap_or(usize::MAX));
         if end <= bytes.len() { Ok(start..end) } else { Err(end) }
     };
+
     let key = counted(0)?;
     let value = counted(key.end)?;
     Ok([key, value])

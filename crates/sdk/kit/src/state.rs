@@ -66,6 +66,7 @@ impl StateRouter {
     pub(crate) fn write_snapshot(&self) -> SnapshotRecords {
         let pairs = self.store.write_snapshot();
         let Some(custom) = &self.custom else { return pairs };
+
         let records = custom.write_snapshot();
         let mark =
             |(name, content): (Key, Value)| ([&[CUSTOM], &name[..]].concat().into(), content);

@@ -104,7 +104,10 @@ impl Wal {
     /// writer for the new file.
     pub fn rewrite<M>(now: &DurableState, effects: &Effects<M>) -> Wal {
         let mut wal = Wal { offset: 0, synced: 0, chain: 0 };
+
+        // A crash during an earlier rewrite may have left this file behind.
         effects.push(Effect::Remove { path: TEMP.into() });
+
         let DurableState { term, vote, commit, snapshot, log } = now;
         wal.write(TEMP, &vote_record(*term, *vote), effects);
         if snapshot.index > 0 {
@@ -114,6 +117,8 @@ impl Wal {
         if *commit > 0 {
             wal.write(TEMP, &commit_record(*commit), effects);
         }
+
+        // Sync before renaming, or a power failure could leave an incomplete file under the log's name.
         effects.push(Effect::Sync { path: TEMP.into() });
         effects.push(Effect::Rename { from: TEMP.into(), to: LOG.into() });
         effects.push(Effect::SyncDir { dir: "wal".into() });
@@ -150,11 +155,13 @@ impl Wal {
     fn write<M>(&mut self, file: &str, payload: &[u8], effects: &Effects<M>) {
         let mut data = frame::begin_frame(payload.len());
         data.extend_from_slice(payload);
+
         let offset = self.offset;
         let watermark = self.synced;
         let chain = self.chain;
         let at = FramePosition { sequence: SEQUENCE, offset, watermark, chain };
         self.chain = frame::finish_frame(&mut data, at);
+
         self.offset += data.len() as u64;
         effects.push(Effect::Append { path: FilePath::from(file), data });
     }
@@ -204,10 +211,12 @@ fn replay(bytes: &[u8]) -> Result<DurableState, Halt> {
                 && frame::is_torn_write(bytes, SEQUENCE, offset);
             return if is_torn { Ok(recovered) } else { Err(corrupt(offset)) };
         };
+
         let payload = Bytes::copy_from_slice(&bytes[found.payload.clone()]);
         if found.chain != chain || apply_record(&mut recovered, Reader::new(payload)).is_none() {
             return Err(corrupt(offset));
         }
+
         offset = found.end;
         chain = found.crc;
     }
@@ -221,28 +230,30 @@ fn apply_record(recovered: &mut DurableState, mut reader: Reader) -> Option<()> 
         VOTE => {
             recovered.term = reader.read_u64()?;
             recovered.vote = reader.read_u64()?;
-            return reader.is_empty().then_some(());
         }
-        COMMIT => {
-            recovered.commit = reader.read_u64()?;
-            return reader.is_empty().then_some(());
-        }
+        COMMIT => recovered.commit = reader.read_u64()?,
         SNAPSHOT => {
             let index = reader.read_u64()?;
             let term = reader.read_u64()?;
             let context = reader.read_bytes()?;
             let data = reader.read_bytes()?;
             recovered.snapshot = Snapshot { index, term, context, data };
-            return reader.is_empty().then_some(());
         }
-        _ => {}
+        _ => apply_entries(recovered, &mut reader)?,
     }
-    let base = recovered.snapshot.index + 1;
-    let before = usize::try_from(reader.read_u64()?.checked_sub(base)?).ok()?;
-    if before > recovered.log.len() {
+
+    reader.is_empty().then_some(())
+}
+
+/// Applies the body of an entries record, which replaces the log from its first index on.
+fn apply_entries(recovered: &mut DurableState, reader: &mut Reader) -> Option<()> {
+    let first = reader.read_u64()?;
+    let kept = usize::try_from(first.checked_sub(recovered.snapshot.index + 1)?).ok()?;
+    if kept > recovered.log.len() {
         return None;
     }
-    recovered.log.truncate(before);
+    recovered.log.truncate(kept);
+
     while !reader.is_empty() {
         let term = reader.read_u64()?;
         let kind = reader.read_u8()?;
