@@ -142,11 +142,13 @@ impl FileSystem {
     /// Attaches an empty volume at a normalized absolute path, and returns its top-level directory.
     /// The path's parent must be one of the host's directories, or the top of another volume.
     pub fn add_volume(&mut self, path: &str, volume: Volume, now: Nanos) -> InodeId {
+        // A volume is identified by its top-level directory, which is the inode that is added here.
         let root = self.add_inode(FileKind::Directory, 0o700, self.last_inode + 1, now);
         let (parent, name) = path.rsplit_once('/').expect("the path is absolute");
         if let Some(parent) = self.volume_at(parent) {
             self.add_name(root, parent, name.into());
         }
+
         let mount = Mount { path: path.to_owned(), volume, disk: None, memory_bytes: 0 };
         self.mounts.insert(root, mount);
         root
@@ -167,15 +169,19 @@ impl FileSystem {
     /// Fills the empty volume at `root` with a copy of `tree`.
     pub fn fill(&mut self, root: InodeId, tree: &FileTree, now: Nanos) {
         self.inode_mut(root).permissions = tree.mode.unwrap_or(0o700);
+
         let mut directories = BTreeMap::from([("", root)]);
         let mut ids: Vec<InodeId> = Vec::new();
         for file in &tree.files {
-            let id = file.same_as.map(|index| ids[index]).unwrap_or_else(|| {
+            let id = if let Some(index) = file.same_as {
+                ids[index]
+            } else {
                 let id = self.add_inode(file.kind.clone(), file.mode.unwrap_or(0o700), root, now);
                 self.modify_contents(id, |contents| *contents = file.contents.clone());
                 self.inode_mut(id).stored_len = file.contents.len();
                 id
-            });
+            };
+
             let (parent, name) = file.path.rsplit_once('/').unwrap_or(("", &file.path));
             self.add_name(id, directories[parent], name.into());
             if file.kind == FileKind::Directory {
@@ -195,9 +201,11 @@ impl FileSystem {
     ///
     /// Fails if a path is too long for the disk.
     pub fn format(&mut self, root: InodeId, disk: DiskHandle) -> Result<Vec<FileEffect>> {
+        // In reverse order, a directory's entries are removed before the directory.
         let leftovers = disk.tree().unwrap_or_default().files.into_iter().rev();
         let mut effects: Vec<_> =
             leftovers.map(|file| Effect::Remove { path: file.path }).collect();
+
         let mut syncs = Vec::new();
         let mut first_paths: BTreeMap<InodeId, FilePath> = BTreeMap::new();
         for (path, id) in self.walk(root) {
@@ -206,28 +214,37 @@ impl FileSystem {
                 effects.push(Effect::Link { from, to: path });
                 continue;
             }
+
             self.absorb_stores(id)?;
-            let Inode { kind, permissions, contents, .. } = self.inode(id);
-            let path = || path.clone();
-            effects.push(Effect::Create { path: path(), kind: kind.clone(), mode: *permissions });
-            for (offset, page) in contents.pages(0..u64::MAX) {
-                effects.push(Effect::Write { path: path(), offset, data: page.to_vec() });
-            }
-            if contents.has_hole_in(contents.len().saturating_sub(1)..contents.len()) {
-                effects.push(Effect::Truncate { path: path(), len: contents.len() });
-            }
-            syncs.push(match kind {
-                FileKind::Directory => Effect::SyncDir { dir: path() },
-                _ => Effect::Sync { path: path() },
+            self.push_creation(&mut effects, id, &path);
+            syncs.push(match self.kind(id) {
+                FileKind::Directory => Effect::SyncDir { dir: path },
+                _ => Effect::Sync { path },
             });
         }
+
         if !effects.is_empty() {
             effects.append(&mut syncs);
             effects.push(Effect::SyncDir { dir: "".into() });
         }
         effects.push(Effect::SetMode { path: "".into(), mode: self.inode(root).permissions });
+
         self.mount_mut(root).disk = Some(disk);
         Ok(effects)
+    }
+
+    /// Adds the effects that create a copy of the file `id` at `path`, without syncing it.
+    fn push_creation(&self, effects: &mut Vec<FileEffect>, id: InodeId, path: &FilePath) {
+        let Inode { kind, permissions, contents, .. } = self.inode(id);
+        effects.push(Effect::Create { path: path.clone(), kind: kind.clone(), mode: *permissions });
+        for (offset, page) in contents.pages(0..u64::MAX) {
+            effects.push(Effect::Write { path: path.clone(), offset, data: page.to_vec() });
+        }
+
+        // The writes skip holes, so a file that ends in one would be too short.
+        if contents.has_hole_in(contents.len().saturating_sub(1)..contents.len()) {
+            effects.push(Effect::Truncate { path: path.clone(), len: contents.len() });
+        }
     }
 
     /// Detaches all volumes from their disks, and releases the memory of mapped files. Later changes
@@ -262,6 +279,7 @@ impl FileSystem {
     /// Returns the first error of the real file system.
     pub fn export(&self, directory: InodeId, destination: &Path) -> io::Result<()> {
         std::fs::create_dir_all(destination)?;
+
         for (path, id) in self.walk(directory) {
             let path = destination.join(path);
             let inode = self.inode(id);
@@ -324,6 +342,7 @@ impl FileSystem {
         let before = contents.memory_bytes();
         modify(contents);
         let after = contents.memory_bytes();
+
         let mount = self.mount_mut(id);
         mount.memory_bytes = mount.memory_bytes + after - before;
     }
@@ -349,26 +368,34 @@ impl FileSystem {
         let key = (self.position_of(name), name.into());
         let Some(id) = self.inode_mut(directory).entries.remove(&key) else { return };
         self.name_count -= 1;
+
         let inode = self.inode_mut(id);
         inode.names.retain(|(parent, own)| (*parent, &**own) != (directory, name));
+
+        // The name is part of the cached path of this file and of everything below it.
         inode.stored_path.take();
         if !inode.entries.is_empty() {
             self.inodes.values_mut().for_each(|inode| drop(inode.stored_path.take()));
         }
+
         self.orphans.push(id);
     }
 
     /// Discards the files that have no name and are not open.
     fn collect_orphans(&mut self) {
         for id in std::mem::take(&mut self.orphans) {
-            match self.inodes.get(&id) {
-                Some(inode) if inode.names.is_empty() && inode.is_held() => self.orphans.push(id),
-                Some(inode) if inode.names.is_empty() => {
-                    self.modify_contents(id, |contents| *contents = FileContents::default());
-                    self.inodes.remove(&id);
-                    self.watched.remove(&id);
-                }
-                _ => {}
+            let Some(inode) = self.inodes.get(&id) else { continue };
+            if !inode.names.is_empty() {
+                continue;
+            }
+
+            if inode.is_held() {
+                self.orphans.push(id);
+            } else {
+                // Emptying the file first returns its memory to the volume's budget.
+                self.modify_contents(id, |contents| *contents = FileContents::default());
+                self.inodes.remove(&id);
+                self.watched.remove(&id);
             }
         }
     }
@@ -387,6 +414,7 @@ impl FileSystem {
                 }
             }
         }
+
         found.sort();
         found
     }
@@ -399,6 +427,7 @@ impl FileSystem {
             names.push(&**name);
             id = *parent;
         }
+
         names.reverse();
         Some(names.join("/"))
     }
@@ -408,6 +437,7 @@ impl FileSystem {
         if self.mount(id).disk.is_none() {
             return Ok(None);
         }
+
         let cached = &self.inode(id).stored_path;
         if cached.get().is_none()
             && let Some(path) = self.relative_path(id)
@@ -420,11 +450,12 @@ impl FileSystem {
 
     /// Returns the path that `name` in `directory` has on the simulated disk, if it is stored there.
     fn stored_path_in(&self, directory: InodeId, name: &str) -> Result<Option<FilePath>> {
-        let join = |parent: FilePath| match &*parent {
-            "" => checked_path(name.to_owned()),
-            parent => checked_path(format!("{parent}/{name}")),
+        let Some(parent) = self.stored_path(directory)? else { return Ok(None) };
+        let path = match &*parent {
+            "" => name.to_owned(),
+            parent => format!("{parent}/{name}"),
         };
-        self.stored_path(directory)?.map(join).transpose()
+        checked_path(path).map(Some)
     }
 }
 

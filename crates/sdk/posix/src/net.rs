@@ -346,16 +346,22 @@ impl Connection {
     }
 
     fn on_ack(&mut self, count: u64, now: Nanos) {
-        if count > self.acknowledged {
-            let was_writable = self.is_writable();
-            let len = self.unacknowledged.len().min((count - self.acknowledged) as usize);
-            self.unacknowledged.drain(..len);
-            self.acknowledged = count;
-            self.backoff = MIN_RETRANSMIT;
-            self.waited = 0;
-            self.retransmit_at = self.has_unacknowledged().then_some(now + MIN_RETRANSMIT);
-            self.edges += u64::from(!was_writable);
+        if count <= self.acknowledged {
+            return;
         }
+
+        // The end of the stream counts as a byte, but is not in the buffer.
+        let was_writable = self.is_writable();
+        let len = self.unacknowledged.len().min((count - self.acknowledged) as usize);
+        self.unacknowledged.drain(..len);
+        self.acknowledged = count;
+        if !was_writable {
+            self.edges += 1;
+        }
+
+        self.backoff = MIN_RETRANSMIT;
+        self.waited = 0;
+        self.retransmit_at = self.has_unacknowledged().then_some(now + MIN_RETRANSMIT);
     }
 
     fn on_data(&mut self, offset: u64, bytes: Arc<[u8]>, is_last: bool) {
@@ -364,11 +370,14 @@ impl Connection {
         } else {
             self.has_discarded = true;
         }
-        while let Some(first) =
-            self.early.first_entry().filter(|first| *first.key() <= self.received)
+
+        while let Some(first) = self.early.first_entry()
+            && *first.key() <= self.received
         {
+            // A retransmitted segment may overlap the bytes that have already arrived.
             let (offset, (bytes, is_last)) = first.remove_entry();
             let Some(new) = bytes.get((self.received - offset) as usize..) else { continue };
+
             self.readable.extend(new);
             self.received += new.len() as u64 + u64::from(is_last);
             self.is_at_end |= is_last;
@@ -378,13 +387,16 @@ impl Connection {
 
     /// Returns the segments for the unacknowledged bytes from position `start` on.
     fn segments(&mut self, start: usize) -> Vec<Segment> {
+        // Each segment carries an acknowledgment, so no separate one is needed.
         self.ack_at = None;
-        let offset = self.acknowledged + start as u64;
         let ack = self.received;
+
+        let offset = self.acknowledged + start as u64;
         let chunks = self.unacknowledged.make_contiguous()[start..].chunks(MAX_SEGMENT_BYTES);
         let data = (offset..).step_by(MAX_SEGMENT_BYTES).zip(chunks);
         let data = data.map(|(offset, bytes)| (offset, bytes, false));
         let end = self.sent_end.map(|offset| (offset, &[][..], true));
+
         let segment = |(offset, bytes, is_last): (u64, &[u8], bool)| Segment::Data {
             offset,
             bytes: bytes.into(),
@@ -413,6 +425,7 @@ impl<T> Ports<T> {
             let is_wildcard = other.ip().is_unspecified() || address.ip().is_unspecified();
             other.port() == address.port() && (is_wildcard || other.ip() == address.ip())
         };
+
         let is_free = !self.0.keys().any(overlaps);
         if is_free {
             self.0.insert(address, Queue { items: VecDeque::new(), edges: 0 });
@@ -527,15 +540,17 @@ impl Network {
     /// The rest is possible at once, which an edge-triggered `epoll` reports. Transfers within a node
     /// are never cut short.
     pub fn shorten(&mut self, end: End, len: usize) -> usize {
-        let is_remote = end.peer != self.node;
-        let Some(state) = self.short_transfers.as_mut().filter(|_| is_remote && len > 1) else {
+        if end.peer == self.node || len <= 1 {
             return len;
-        };
+        }
+        let Some(state) = &mut self.short_transfers else { return len };
+
         *state = state.wrapping_add(1);
         let bits = Digest::of(state);
         if !bits.is_multiple_of(SHORT_TRANSFER_ODDS) {
             return len;
         }
+
         self.connection_mut(end).edges += 1;
         1 + ((bits >> 32) % (len as u64 - 1)) as usize
     }
@@ -547,11 +562,14 @@ impl Network {
 
     /// Returns the node that has an address, or `None` if the address is unreachable.
     pub fn owner(&self, address: Ipv4Addr) -> Option<NodeId> {
-        let is_own = address == Ipv4Addr::LOCALHOST || address.is_unspecified();
+        if address == Ipv4Addr::LOCALHOST || address.is_unspecified() {
+            return Some(self.node);
+        }
+
         match node_at(address) {
-            _ if is_own => Some(self.node),
-            None => (self.has_operator && address == address_of(0)).then_some(0),
-            node => node.filter(|node| *node <= self.nodes),
+            Some(node) if node <= self.nodes => Some(node),
+            None if self.has_operator && address == address_of(0) => Some(0),
+            _ => None,
         }
     }
 
@@ -590,6 +608,7 @@ impl Network {
     /// or port is chosen automatically.
     pub fn connect_from(&mut self, mut from: SocketAddrV4, mut to: SocketAddrV4) -> Option<End> {
         let end = self.new_end(self.owner(*to.ip())?);
+
         if to.ip().is_unspecified() {
             to.set_ip(Ipv4Addr::LOCALHOST);
         }
@@ -599,6 +618,7 @@ impl Network {
         if from.port() == 0 {
             from.set_port(self.ephemeral_port());
         }
+
         let retransmit_at = Some(self.now + MIN_RETRANSMIT);
         self.connections
             .insert(end, Connection { retransmit_at, ..Connection::new(from, to, None) });
@@ -625,6 +645,7 @@ impl Network {
         let connection = self.connection_mut(end);
         let bytes = connection.peek(len);
         connection.readable.drain(..bytes.len());
+
         if connection.has_discarded && connection.readable.len() < RECEIVE_BUFFER_BYTES / 2 {
             connection.has_discarded = false;
             self.send(end, Segment::WindowUpdate);
@@ -649,9 +670,10 @@ impl Network {
     pub fn close(&mut self, end: End) {
         let connection = self.connection_mut(end);
         connection.is_closed = true;
-        match connection.is_established() && connection.readable.is_empty() {
-            true => self.shut_down(end),
-            false => self.abort(end),
+        if connection.is_established() && connection.readable.is_empty() {
+            self.shut_down(end);
+        } else {
+            self.abort(end);
         }
     }
 
@@ -691,6 +713,7 @@ impl Network {
         if from.ip().is_unspecified() || node != self.node {
             from.set_ip(self.source_for(*to.ip()));
         }
+
         // A device whose queue is full drops datagrams silently.
         if node == self.node || self.outgoing.len() < MAX_QUEUED_DATAGRAMS {
             self.emit(node, Body::Datagram { from, to, bytes: bytes.into() });
@@ -732,6 +755,7 @@ impl Network {
     /// Handles a packet from `peer`.
     pub fn receive(&mut self, peer: NodeId, Packet { incarnation, body }: Packet) {
         self.packets_received += 1;
+
         for (_, connection) in self.connections.iter_mut().filter(|(end, _)| end.peer == peer) {
             if connection.error.is_none()
                 && connection.peer_incarnation.is_some_and(|old| old < incarnation)
@@ -739,11 +763,12 @@ impl Network {
                 connection.fail();
             }
         }
+
         match body {
             Body::Restarted => {}
             Body::Datagram { from, to, bytes } => {
-                let queue = self.datagrams.route(to);
-                if let Some(queue) = queue.filter(|queue| queue.items.len() < MAX_QUEUED_DATAGRAMS)
+                if let Some(queue) = self.datagrams.route(to)
+                    && queue.items.len() < MAX_QUEUED_DATAGRAMS
                 {
                     queue.items.push_back((from, bytes));
                     queue.edges += 1;
@@ -770,15 +795,16 @@ impl Network {
                 // The client will try again.
                 return;
             }
+
             let retransmit_at = Some(self.now + MIN_RETRANSMIT);
             self.accepted.insert(end);
             self.connections
                 .insert(end, Connection { is_half_open: true, retransmit_at, ..connection });
         }
-        match self.connections.get(&end).is_some_and(|connection| connection.error.is_none()) {
-            true => self.send(end, Segment::SynAck),
-            false => self.send(end, Segment::Reset),
-        }
+
+        let is_open =
+            self.connections.get(&end).is_some_and(|connection| connection.error.is_none());
+        self.send(end, if is_open { Segment::SynAck } else { Segment::Reset });
     }
 
     fn on_segment(&mut self, end: End, incarnation: u64, segment: Segment) {
@@ -792,11 +818,17 @@ impl Network {
             }
             return;
         };
+
         if connection.peer_incarnation.is_some_and(|current| current != incarnation) {
             return;
-        } else if let Segment::Reset = segment {
+        }
+        if let Segment::Reset = segment {
             return connection.fail();
-        } else if connection.peer_incarnation.replace(incarnation).is_none() {
+        }
+
+        // Any other segment completes the handshake, first at the client's end and then at the server's.
+        if !connection.is_established() {
+            connection.peer_incarnation = Some(incarnation);
             connection.retransmit_at = None;
             connection.backoff = MIN_RETRANSMIT;
             connection.edges += 1;
@@ -806,11 +838,13 @@ impl Network {
             };
             listener.items.push_back(end);
             listener.edges += 1;
+
             connection.is_half_open = false;
             connection.retransmit_at = None;
             connection.backoff = MIN_RETRANSMIT;
             connection.waited = 0;
         }
+
         match segment {
             Segment::Syn { .. } | Segment::Reset => {}
             Segment::SynAck => self.acknowledge(end),
@@ -821,6 +855,7 @@ impl Network {
                     offset == connection.received && (1..MAX_SEGMENT_BYTES).contains(&bytes.len());
                 connection.on_ack(ack, now);
                 connection.on_data(offset, bytes, is_last);
+
                 if connection.is_closed && !connection.readable.is_empty() {
                     self.abort(end);
                 } else if is_ordinary && !is_local {
@@ -836,34 +871,47 @@ impl Network {
     pub fn advance(&mut self, now: Nanos) {
         self.now = now;
         self.connections.retain(|_, connection| !connection.is_obsolete());
+
         let is_due = |at: Option<Nanos>| at.is_some_and(|at| at <= now);
         let due =
             self.connections.iter().filter(|(_, c)| is_due(c.retransmit_at) || is_due(c.ack_at));
         for end in due.map(|(end, _)| *end).collect::<Vec<_>>() {
-            let reset_after = self.reset_after;
-            let connection = self.connection_mut(end);
+            // Check again, because a segment for the other end of a local connection arrives at once.
+            let connection = self.connection(end);
             if is_due(connection.retransmit_at) {
-                let limit = if connection.is_half_open { HANDSHAKE_TIMEOUT } else { reset_after };
-                connection.waited +=
-                    if connection.is_established() { connection.backoff } else { 0 };
-                if (1..=connection.waited).contains(&limit) {
-                    self.packets_received += 1;
-                    self.abort(end);
-                    continue;
-                }
-                connection.backoff = (2 * connection.backoff).min(MAX_RETRANSMIT);
-                connection.retransmit_at = Some(now + connection.backoff);
-                let syn = Segment::Syn { from: connection.local, to: connection.remote };
-                if connection.is_half_open {
-                    self.send(end, Segment::SynAck)
-                } else if connection.is_established() {
-                    self.transmit(end, 0)
-                } else {
-                    self.send(end, syn)
-                }
+                self.on_retransmit_timeout(end);
             } else if is_due(connection.ack_at) {
                 self.acknowledge(end);
             }
+        }
+    }
+
+    /// Repeats whatever the peer has not acknowledged, or aborts the connection if it has waited for
+    /// too long.
+    fn on_retransmit_timeout(&mut self, end: End) {
+        let now = self.now;
+        let reset_after = self.reset_after;
+        let connection = self.connection_mut(end);
+
+        if connection.is_established() {
+            connection.waited += connection.backoff;
+        }
+        let limit = if connection.is_half_open { HANDSHAKE_TIMEOUT } else { reset_after };
+        if limit > 0 && connection.waited >= limit {
+            // The failure makes the socket ready, just as a reset from the peer would.
+            self.packets_received += 1;
+            return self.abort(end);
+        }
+
+        connection.backoff = (2 * connection.backoff).min(MAX_RETRANSMIT);
+        connection.retransmit_at = Some(now + connection.backoff);
+        if connection.is_half_open {
+            self.send(end, Segment::SynAck);
+        } else if connection.is_established() {
+            self.transmit(end, 0);
+        } else {
+            let syn = Segment::Syn { from: connection.local, to: connection.remote };
+            self.send(end, syn);
         }
     }
 

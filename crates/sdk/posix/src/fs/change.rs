@@ -103,6 +103,7 @@ impl FileSystem {
             self.modify_contents(file.inode(), |contents| contents.write(page.offset, &page.bytes));
             self.inode_mut(file.inode()).touch(now);
         }
+
         match change.action {
             Action::Return(result) => return Ok(result),
             Action::Sync(_) => {}
@@ -133,7 +134,9 @@ impl FileSystem {
                 let inode = self.inode_mut(file.inode());
                 inode.stored_len = inode.stored_len.min(len);
                 inode.touch(now);
-                inode.memory.iter().try_for_each(|memory| memory.set_len(len))?;
+                if let Some(memory) = &inode.memory {
+                    memory.set_len(len)?;
+                }
                 return Ok(file.inode());
             }
         }
@@ -145,9 +148,13 @@ impl FileSystem {
         let id = write.file.inode();
         let data = &write.data[..count];
         self.modify_contents(id, |contents| contents.write(write.offset, data));
+
         let inode = self.inode_mut(id);
         inode.touch(now);
-        inode.memory.iter().try_for_each(|memory| memory.write_all_at(data, write.offset))?;
+        if let Some(memory) = &inode.memory {
+            memory.write_all_at(data, write.offset)?;
+        }
+
         if write.advances {
             write.file.set_offset(write.offset + count as u64);
         }
@@ -159,7 +166,10 @@ impl FileSystem {
     fn recover(&mut self, change: Change, error: DiskError, now: Nanos) -> Result<u64> {
         let mut mapped: Vec<_> = change.pages.iter().map(|(file, _)| file.inode()).collect();
         mapped.dedup();
-        mapped.into_iter().try_for_each(|id| self.reload(id))?;
+        for id in mapped {
+            self.reload(id)?;
+        }
+
         match change.action {
             Action::Sync(file) => self.reload(file.inode())?,
             Action::Write(write) => {
@@ -168,6 +178,7 @@ impl FileSystem {
                 let write = Write { advances: write.advances && is_short, ..write };
                 let written = self.apply_write(&write, count, now)?;
                 self.reload(write.file.inode())?;
+
                 // As on Linux, the next write reports the error, if its cause persists.
                 if is_short {
                     return Ok(written);
@@ -179,8 +190,8 @@ impl FileSystem {
     }
 
     fn stored_contents(&self, id: InodeId) -> Result<Option<squall_system::FileContents>> {
-        let path = self.stored_path(id)?;
-        Ok(path.zip(self.mount(id).disk.as_ref()).and_then(|(path, disk)| disk.contents(&path)))
+        let Some(path) = self.stored_path(id)? else { return Ok(None) };
+        Ok(self.mount(id).disk.as_ref().and_then(|disk| disk.contents(&path)))
     }
 
     /// Returns the number of bytes of a failed write that the disk has.
@@ -188,9 +199,13 @@ impl FileSystem {
         let contents = self.stored_contents(write.file.inode())?.unwrap_or_default();
         let stored = contents.read(write.offset..write.offset + write.data.len() as u64);
         let count = stored.iter().zip(&write.data).take_while(|(old, new)| old == new).count();
+        if count == write.data.len() {
+            return Ok(count);
+        }
+
         // A partial write ends at a sector boundary. Any further bytes match by coincidence.
         let excess = (write.offset + count as u64) % MIN_SECTOR_BYTES;
-        Ok(if count == write.data.len() { count } else { count.saturating_sub(excess as usize) })
+        Ok(count.saturating_sub(excess as usize))
     }
 
     fn reload(&mut self, id: InodeId) -> Result<()> {

@@ -29,12 +29,14 @@ impl FileSystem {
         if data.is_empty() {
             return Ok(Change::immediate(0));
         }
+
         let id = file.inode();
         let len = self.inode(id).contents.len();
         let offset =
             if flags & libc::O_APPEND == 0 { position.unwrap_or(file.offset()) } else { len };
         let end = offset.saturating_add(data.len() as u64);
         require(end <= MAX_FILE_BYTES, EFBIG)?;
+
         let has_room = self.mount(id).memory_bytes + data.len() as u64 <= MAX_VOLUME_BYTES;
         require(has_room || !self.inode(id).contents.has_hole_in(offset..end), ENOSPC)?;
 
@@ -45,13 +47,18 @@ impl FileSystem {
             if syncs {
                 self.write_back_range(&mut change, id, range.clone())?;
             }
+
             // After a failed sync, the disk may have another length than a mapped file's memory.
-            change.effects.push(match offset == len && self.inode(id).memory.is_none() {
-                true => Effect::Append { path: path.clone(), data: data.clone() },
-                false => Effect::Write { path: path.clone(), offset, data: data.clone() },
+            change.effects.push(if offset == len && self.inode(id).memory.is_none() {
+                Effect::Append { path: path.clone(), data: data.clone() }
+            } else {
+                Effect::Write { path: path.clone(), offset, data: data.clone() }
             });
-            change.effects.extend(syncs.then_some(Effect::SyncData { path, range }));
+            if syncs {
+                change.effects.push(Effect::SyncData { path, range });
+            }
         }
+
         let advances = position.is_none();
         change.action = Action::Write(Write { file: file.clone(), offset, data, advances, syncs });
         Ok(change)
@@ -62,8 +69,13 @@ impl FileSystem {
         require(!self.inode(id).is_directory(), EISDIR)?;
         require(*self.kind(id) == FileKind::Regular, EINVAL)?;
         require(len <= MAX_FILE_BYTES, EFBIG)?;
-        let path = self.stored_path(id)?.filter(|_| len != self.inode(id).contents.len());
-        let effect = path.map(|path| Effect::Truncate { path, len });
+
+        let effect = match self.stored_path(id)? {
+            Some(path) if len != self.inode(id).contents.len() => {
+                Some(Effect::Truncate { path, len })
+            }
+            _ => None,
+        };
         Ok(Change::new(Action::Resize { file: self.hold(id), len }, effect))
     }
 
@@ -75,6 +87,7 @@ impl FileSystem {
         require(*self.kind(id) == FileKind::Regular, ENODEV)?;
         let end = offset as u64 + len as u64;
         require(end <= MAX_FILE_BYTES, EFBIG)?;
+
         let current = self.inode(id).contents.len();
         let end = if flags == 0 { end } else { end.min(current) };
         let effect = self.stored_path(id)?.map(|path| Effect::Allocate { path, len: end });

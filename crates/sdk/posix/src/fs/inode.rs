@@ -146,15 +146,18 @@ impl FileSystem {
     pub fn metadata(&self, id: InodeId) -> Metadata {
         let inode = self.inode(id);
         let is_directory = |child: &&InodeId| self.inode(**child).is_directory();
-        let links = match inode.is_directory() && !self.is_removed(id) {
-            true => 2 + inode.entries.values().filter(is_directory).count(),
-            false => inode.names.len(),
+        let links = if inode.is_directory() && !self.is_removed(id) {
+            // A directory is linked from its parent, its own `.`, and each subdirectory's `..`.
+            2 + inode.entries.values().filter(is_directory).count()
+        } else {
+            inode.names.len()
         };
         let len = match &inode.kind {
             FileKind::Directory => PAGE_BYTES,
             FileKind::Symlink(target) => target.len() as u64,
             _ => inode.contents.len(),
         };
+
         Metadata {
             inode: id,
             device: inode.volume,
@@ -190,6 +193,8 @@ impl FileSystem {
         if access & libc::W_OK != 0 {
             self.check_volume_is_writable(id)?;
         }
+
+        // The program owns every file, so only the owner's bits apply.
         let permitted = (self.inode(id).permissions >> 6 & 7) as i32;
         require(access & !permitted == 0, libc::EACCES)
     }
@@ -223,6 +228,7 @@ impl FileSystem {
         now: Nanos,
     ) -> Result<()> {
         self.check_volume_is_writable(id)?;
+
         let inode = self.inode_mut(id);
         inode.accessed = accessed.unwrap_or(inode.accessed);
         inode.modified = modified.unwrap_or(inode.modified);

@@ -34,6 +34,7 @@ impl FileSystem {
     /// Fails with `ENODEV` unless `id` is a regular file, and with `EIO` if it can't be read.
     pub fn memory(&mut self, id: InodeId) -> Result<&File> {
         require(*self.kind(id) == FileKind::Regular, libc::ENODEV)?;
+
         if self.inode(id).memory.is_none() {
             self.check_readable(id, 0..u64::MAX)?;
             let descriptor = rustix::fs::memfd_create("squall", MemfdFlags::CLOEXEC);
@@ -93,21 +94,19 @@ impl FileSystem {
         id: InodeId,
         range: Range<u64>,
     ) -> Result<()> {
-        if self.watched.contains(&id)
-            && let Some(path) = self.stored_path(id)?
-        {
-            let pages = self.modified_pages(id, range)?;
-            let bytes = (change.pages.len() + pages.len()) as u64 * PAGE_BYTES;
-            require(bytes <= MAX_VOLUME_BYTES, libc::ENOSPC)?;
-            for page in pages {
-                let data = page.bytes.clone();
-                change.effects.push(Effect::Write {
-                    path: path.clone(),
-                    offset: page.offset,
-                    data,
-                });
-                change.pages.push((self.hold(id), page));
-            }
+        if !self.watched.contains(&id) {
+            return Ok(());
+        }
+        let Some(path) = self.stored_path(id)? else { return Ok(()) };
+
+        let pages = self.modified_pages(id, range)?;
+        let bytes = (change.pages.len() + pages.len()) as u64 * PAGE_BYTES;
+        require(bytes <= MAX_VOLUME_BYTES, libc::ENOSPC)?;
+
+        for page in pages {
+            let data = page.bytes.clone();
+            change.effects.push(Effect::Write { path: path.clone(), offset: page.offset, data });
+            change.pages.push((self.hold(id), page));
         }
         Ok(())
     }
@@ -126,6 +125,8 @@ impl FileSystem {
         let inode = self.inode(id);
         let mut pages = Vec::new();
         let Some(memory) = &inode.memory else { return Ok(pages) };
+
+        // A store allocates its page, so the holes in the memory need no comparison.
         let end = range.end.min(inode.contents.len());
         let mut next = range.start;
         while let Ok(start) = rustix::fs::seek(memory, SeekFrom::Data(next))
@@ -134,6 +135,7 @@ impl FileSystem {
             next = end.min(start + CHUNK_BYTES);
             let current = self.current_bytes(id, start..next)?;
             let known = inode.contents.read(start..next);
+
             let size = PAGE_BYTES as usize;
             let offsets = (start..).step_by(size);
             for (offset, (new, old)) in offsets.zip(current.chunks(size).zip(known.chunks(size))) {
@@ -149,6 +151,7 @@ impl FileSystem {
     pub(super) fn current_bytes(&self, id: InodeId, range: Range<u64>) -> io::Result<Vec<u8>> {
         let inode = self.inode(id);
         let Some(memory) = &inode.memory else { return Ok(inode.contents.read(range)) };
+
         let len = range.end.min(inode.contents.len()).saturating_sub(range.start);
         let mut bytes = vec![0; len as usize];
         memory.read_exact_at(&mut bytes, range.start)?;

@@ -23,14 +23,17 @@ impl FileSystem {
     /// Plans the creation or truncation that `open` with these flags needs, if any. The change's
     /// result is the file's [`InodeId`]. `mode` must already be reduced by the umask.
     pub fn open(&self, entry: &Entry, flags: i32, mode: u32) -> Result<Change> {
+        // `O_PATH` makes Linux ignore the access mode and the flags that create or truncate.
         let flags = if flags & O_PATH == 0 { flags } else { flags & (O_PATH | O_DIRECTORY) };
         let has = |wanted: i32| flags & wanted == wanted;
         require(!has(O_TMPFILE), EOPNOTSUPP)?;
         require(!has(O_CREAT | O_DIRECTORY), EINVAL)?;
+
         if entry.inode.is_none() && has(O_CREAT) {
             require(!entry.has_trailing_slash, EISDIR)?;
             return self.create(entry, FileKind::Regular, mode);
         }
+
         let id = entry.inode()?;
         let reads = flags & O_ACCMODE != O_WRONLY;
         let writes = flags & O_ACCMODE != O_RDONLY || has(O_TRUNC);
@@ -43,10 +46,15 @@ impl FileSystem {
             FileKind::Socket => return Err(Errno(ENXIO)),
             FileKind::Regular | FileKind::Fifo => {}
         }
-        self.check_access(id, if reads { R_OK } else { 0 } | if writes { W_OK } else { 0 })?;
-        match has(O_TRUNC) && *self.kind(id) == FileKind::Regular {
-            true => self.resize(id, 0),
-            false => Ok(Change::immediate(id)),
+
+        let read_access = if reads { R_OK } else { 0 };
+        let write_access = if writes { W_OK } else { 0 };
+        self.check_access(id, read_access | write_access)?;
+
+        if has(O_TRUNC) && *self.kind(id) == FileKind::Regular {
+            self.resize(id, 0)
+        } else {
+            Ok(Change::immediate(id))
         }
     }
 
@@ -58,6 +66,7 @@ impl FileSystem {
         }
         let (directory, name) = self.vacant_slot(entry)?;
         require(kind == FileKind::Directory || !entry.has_trailing_slash, ENOENT)?;
+
         let mode = mode & 0o7777;
         let path = self.stored_path_in(directory, &name)?;
         let effect = path.map(|path| Effect::Create { path, kind: kind.clone(), mode });
@@ -71,6 +80,7 @@ impl FileSystem {
         require(self.inode(id).volume == self.inode(directory).volume, EXDEV)?;
         require(!self.inode(id).is_directory(), EPERM)?;
         require(!self.is_removed(id), ENOENT)?;
+
         let paths = self.stored_path(id)?.zip(self.stored_path_in(directory, &name)?);
         let effect = paths.map(|(from, to)| Effect::Link { from, to });
         Ok(Change::new(Action::Move { id, from: None, to: Some((directory, name)) }, effect))
@@ -79,15 +89,21 @@ impl FileSystem {
     /// Plans `rmdir` if `is_directory` is set, and otherwise `unlink`.
     pub fn remove(&self, entry: &Entry, is_directory: bool) -> Result<Change> {
         let id = entry.inode()?;
-        let error = match self.mounts.contains_key(&id) {
-            _ if !is_directory => EISDIR,
-            true => EBUSY,
-            false => EINVAL,
+        let Some((directory, name)) = entry.slot.clone() else {
+            // The path ends with `.`, `..` or the top of a volume.
+            return Err(Errno(if !is_directory {
+                EISDIR
+            } else if self.mounts.contains_key(&id) {
+                EBUSY
+            } else {
+                EINVAL
+            }));
         };
-        let (directory, name) = entry.slot.clone().ok_or(Errno(error))?;
+
         self.check_access(directory, W_OK | X_OK)?;
         require(self.inode(id).is_directory() || !entry.has_trailing_slash, ENOTDIR)?;
         self.check_removal(id, is_directory)?;
+
         let effect = self.stored_path_in(directory, &name)?.map(|path| Effect::Remove { path });
         Ok(Change::new(Action::Move { id, from: Some((directory, name)), to: None }, effect))
     }
@@ -97,33 +113,43 @@ impl FileSystem {
         require(flags & !libc::RENAME_NOREPLACE == 0, EINVAL)?;
         let (source, destination) = from.slot.clone().zip(to.slot.clone()).ok_or(Errno(EBUSY))?;
         require(self.inode(source.0).volume == self.inode(destination.0).volume, EXDEV)?;
+
         let id = from.inode()?;
         let is_directory = self.inode(id).is_directory();
         require(flags == 0 || to.inode.is_none(), EEXIST)?;
         require(is_directory || !(from.has_trailing_slash || to.has_trailing_slash), ENOTDIR)?;
+
+        // A directory can't move into itself, and nothing can replace one of its own ancestors.
         require(!self.contains(id, destination.0), EINVAL)?;
         require(!to.inode.is_some_and(|replaced| self.contains(replaced, source.0)), ENOTEMPTY)?;
+
+        // If both names refer to the same file, `rename` succeeds and leaves both in place.
         if to.inode == Some(id) {
             return Ok(Change::immediate(0));
         }
+
         self.check_access(source.0, W_OK | X_OK)?;
         self.check_access(destination.0, W_OK | X_OK)?;
         require(!self.is_removed(destination.0), ENOENT)?;
         if let Some(replaced) = to.inode {
             self.check_removal(replaced, is_directory)?;
         }
+
         let old_path = self.stored_path_in(source.0, &source.1)?;
         let new_path = self.stored_path_in(destination.0, &destination.1)?;
-        if let Some(path) = new_path.as_ref().filter(|_| is_directory) {
+        if is_directory && let Some(path) = &new_path {
+            // Everything below the directory gets a new path too, which must fit on the disk.
             let fits = |(below, _): &(String, _)| path.len() + below.len() < MAX_STORED_PATH_BYTES;
             require(self.walk(id).iter().all(fits), ENAMETOOLONG)?;
         }
+
         let effect = old_path.zip(new_path).map(|(from, to)| Effect::Rename { from, to });
         Ok(Change::new(Action::Move { id, from: Some(source), to: Some(destination) }, effect))
     }
 
     fn vacant_slot(&self, entry: &Entry) -> Result<Slot> {
-        let slot = entry.slot.clone().filter(|_| entry.inode.is_none()).ok_or(Errno(EEXIST))?;
+        require(entry.inode.is_none(), EEXIST)?;
+        let slot = entry.slot.clone().ok_or(Errno(EEXIST))?;
         require(!self.is_removed(slot.0), ENOENT)?;
         self.check_access(slot.0, W_OK | X_OK)?;
         require(self.name_count < MAX_NAMES, ENOSPC)?;

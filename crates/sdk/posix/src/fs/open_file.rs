@@ -67,7 +67,8 @@ impl FileSystem {
     /// Lets the disk fail a read of data that comes from it, and not from a write since the start.
     pub(super) fn check_readable(&self, id: InodeId, range: std::ops::Range<u64>) -> Result<()> {
         let range = range.start..range.end.min(self.inode(id).stored_len);
-        if let Some(disk) = self.mount(id).disk.as_ref().filter(|_| !range.is_empty())
+        if !range.is_empty()
+            && let Some(disk) = &self.mount(id).disk
             && let Some(path) = self.stored_path(id)?
         {
             disk.check_read(&path, range)?;
@@ -89,6 +90,7 @@ impl FileSystem {
             libc::SEEK_HOLE => Some(len),
             _ => None,
         };
+
         let offset = offset.filter(|offset| i64::try_from(*offset).is_ok()).ok_or(Errno(EINVAL))?;
         file.set_offset(offset);
         Ok(offset)
@@ -102,14 +104,17 @@ impl FileSystem {
         let directory = self.inode(id);
         require(directory.is_directory(), ENOTDIR)?;
         require(!self.is_removed(id), ENOENT)?;
+
         let parent = directory.names.first().map_or(id, |(parent, _)| *parent);
         let dots = [(0, ".", id), (1, "..", parent)].into_iter();
         let entries = directory.entries.range((offset, Rc::from(""))..);
         let entries = entries.map(|((position, name), id)| (*position, &**name, *id));
         let remaining = dots.filter(move |(position, ..)| *position >= offset).chain(entries);
+
         Ok(remaining.map(|(position, name, inode)| DirectoryEntry {
             name,
             inode,
+            // This is `IFTODT` of `dirent.h`.
             file_type: (self.inode(inode).file_type() >> 12) as u8,
             next_offset: position + 1,
         }))

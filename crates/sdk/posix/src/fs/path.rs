@@ -100,6 +100,7 @@ impl FileSystem {
     pub fn resolve(&self, start: &Directory, path: &str, follow: Follow) -> Result<Place> {
         require(!path.is_empty(), ENOENT)?;
         require(path.len() < libc::PATH_MAX as usize, ENAMETOOLONG)?;
+
         let host_path = match start {
             _ if path.starts_with('/') => Some(path.to_owned()),
             Directory::Host(directory) => {
@@ -111,6 +112,7 @@ impl FileSystem {
             Directory::Own(handle) if host_path.is_none() => Place::Own(Entry::of(handle.inode())),
             _ => Place::Host(String::new()),
         };
+
         let mut names: Vec<&str> = components(host_path.as_deref().unwrap_or(path)).collect();
         let mut has_trailing_slash = path.ends_with('/');
         let follows = follow == Follow::Yes || follow == Follow::No && has_trailing_slash;
@@ -125,6 +127,8 @@ impl FileSystem {
             {
                 symlinks += 1;
                 require(symlinks <= MAX_SYMLINKS, ELOOP)?;
+
+                // A relative target starts in the link's directory, which is still `place`.
                 has_trailing_slash |= names.is_empty() && target.ends_with('/');
                 names.extend(components(target));
                 if target.starts_with('/') {
@@ -134,6 +138,7 @@ impl FileSystem {
                 place = next;
             }
         }
+
         Ok(match (place, host_path.clone()) {
             // Only the host can resolve `..` after one of its symbolic links.
             (Place::Host(_), Some(verbatim)) if !has_entered_volume => Place::Host(verbatim),
@@ -156,6 +161,7 @@ impl FileSystem {
         require(self.inode(directory).is_directory(), ENOTDIR)?;
         require(name.len() <= MAX_NAME_BYTES, ENAMETOOLONG)?;
         self.check_access(directory, libc::X_OK)?;
+
         let parent = self.inode(directory).names.first().map(|(parent, _)| *parent);
         let mount = self.mounts.get(&directory);
         Ok(match (name, parent, mount) {
