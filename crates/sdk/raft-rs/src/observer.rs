@@ -186,6 +186,7 @@ impl Observer {
         let first_index = log.first_index();
         let applied = log.applied;
         let entries = log.entries(first_index, None, GetEntriesContext::empty(false))?;
+
         let status = RaftStatus {
             term: raft.term,
             vote: raft.vote,
@@ -206,6 +207,7 @@ impl Observer {
             unpersisted: VecDeque::new(),
             persisted: None,
         };
+
         observer.report(RaftEvent::Recovered {
             term: Some(raft.term),
             vote: raft.vote,
@@ -231,6 +233,7 @@ impl Observer {
     pub fn on_ready<S: Storage>(&mut self, node: &RawNode<S>, ready: &Ready) {
         let raft = &node.raft;
         self.report_votes(raft, ready);
+
         let role = role(raft.state);
         let before = self.status();
         let is_elected =
@@ -238,8 +241,10 @@ impl Observer {
         if !is_elected {
             self.report_role(role, raft.term, raft.leader_id);
         } else if before.role == Role::Leader {
+            // The node has lost and regained the leadership since the last `Ready`.
             self.report_role(Role::Follower, raft.term, 0);
         }
+
         let metadata = ready.snapshot().get_metadata();
         if metadata.index > 0 {
             let index = metadata.index;
@@ -248,12 +253,15 @@ impl Observer {
             self.report_config(index, metadata.get_conf_state());
             self.limit_unpersisted(index);
         }
+
         let entries = &ready.entries()[..];
-        if let Some(first) = entries.first().filter(|first| first.index <= self.status().last_index)
+        if let Some(first) = entries.first()
+            && first.index <= self.status().last_index
         {
             self.report(RaftEvent::Truncate { from: first.index });
             self.limit_unpersisted(first.index - 1);
         }
+
         // A new leader received and committed the entries of earlier terms as a follower.
         let inherited = entries.partition_point(|entry| !is_elected || entry.term < raft.term);
         self.report_entries(&entries[..inherited]);
@@ -263,6 +271,7 @@ impl Observer {
             self.report_entries(&entries[inherited..]);
         }
         self.report_commit(raft);
+
         let last_index = self.status().last_index;
         let durable = Durable { term: raft.term, vote: raft.vote, last_index };
         self.unpersisted.push_back((ready.number(), durable));
@@ -287,9 +296,11 @@ impl Observer {
     /// If every `Ready` has been persisted, this also checks that the storage has their entries.
     pub fn on_advanced<S: Storage>(&mut self, node: &RawNode<S>) {
         self.report_commit(&node.raft);
+
         if let Some(problem) = self.check_storage(node.store()) {
             squall_assert::always!(false, "storage-contract", "{problem}");
         }
+
         if let Ok(first_index) = node.store().first_index()
             && first_index > self.status().first_index
         {
@@ -311,6 +322,7 @@ impl Observer {
         digest: Option<u64>,
     ) {
         self.report(RaftEvent::Apply { index: entry.index, term: Some(entry.term), digest });
+
         if kind(entry) == EntryKind::Conf {
             let config = node.raft.prs().conf().to_conf_state();
             let RaftStatus { voters, outgoing, learners, .. } = self.status();
@@ -350,6 +362,7 @@ impl Observer {
             }
             _ => None,
         });
+
         for (term, candidate) in votes.chain([(raft.term, raft.vote)]) {
             if term > self.voted_in && candidate != 0 {
                 self.voted_in = term;
@@ -372,19 +385,25 @@ impl Observer {
         if !self.unpersisted.is_empty() {
             return None;
         }
+
         let last = self.status().last_index;
         let found = storage.last_index();
         if found != Ok(last) {
             return Some(format!("`Storage::last_index` returned {found:?} instead of {last}"));
         }
+
         // The storage may have been compacted since the last report.
-        let is_retained = storage.first_index().is_ok_and(|first| first <= last);
-        let expected = self.state.entry(last).filter(|_| is_retained)?;
+        if !storage.first_index().is_ok_and(|first| first <= last) {
+            return None;
+        }
+        let expected = self.state.entry(last)?;
+
         let found = storage.term(last);
         if found != Ok(expected.term) {
             let term = expected.term;
             return Some(format!("`Storage::term({last})` returned {found:?} instead of {term}"));
         }
+
         match storage.entries(last, last + 1, None, GetEntriesContext::empty(false)).as_deref() {
             Ok([entry]) if (entry.index, digest(entry)) == (last, expected.digest) => None,
             _ => Some(format!("`Storage::entries` did not return entry {last} as it was appended")),

@@ -3,6 +3,11 @@
 use raft::eraftpb::{Message, MessageType};
 use squall_system::{MessageKind, MessageName, MessageSummary};
 
+/// The estimated size of a message without its entries and snapshot data.
+const MESSAGE_OVERHEAD_BYTES: usize = 40;
+/// The estimated size of an entry without its data.
+const ENTRY_OVERHEAD_BYTES: usize = 24;
+
 /// Summarizes a raft-rs message for the trace. The reported size is an estimate.
 ///
 /// raft-rs uses one struct for all message types, so fields that don't apply to the message's type
@@ -12,13 +17,17 @@ pub fn summarize(message: &Message) -> MessageSummary {
         Append, AppendResponse, PreVote, PreVoteResponse, Snapshot, Vote, VoteResponse,
     };
 
-    let content: usize = message.entries.iter().map(|entry| entry.data.len() + 24).sum();
+    let entry_bytes: usize =
+        message.entries.iter().map(|entry| ENTRY_OVERHEAD_BYTES + entry.data.len()).sum();
     let snapshot = message.snapshot.as_ref();
-    let bytes = 40 + content + snapshot.map_or(0, |snapshot| snapshot.data.len());
+    let snapshot_bytes = snapshot.map_or(0, |snapshot| snapshot.data.len());
+    let bytes = MESSAGE_OVERHEAD_BYTES + entry_bytes + snapshot_bytes;
+
     let (index, log_term) = match snapshot.and_then(|snapshot| snapshot.metadata.as_ref()) {
         Some(metadata) => (metadata.index, metadata.term),
         None => (message.index, message.log_term),
     };
+
     let (kind, name) = message_type(message.get_msg_type());
     let is_response = matches!(kind, AppendResponse | VoteResponse | PreVoteResponse);
     let has_position = matches!(kind, Append | Vote | PreVote | Snapshot);
