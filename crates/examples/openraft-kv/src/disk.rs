@@ -21,8 +21,12 @@ impl RecordFile {
         let mut file = File::create(&temporary)?;
         file.write_all(&encode(record)?)?;
         file.sync_all()?;
+
+        // The rename is durable only once the directory has been synced.
+        // The rename is durable only once the directory has been synced.
         fs::rename(&temporary, path)?;
         File::open(path.parent().expect("a file has a parent directory"))?.sync_all()?;
+
         Ok(RecordFile(OpenOptions::new().append(true).open(path)?))
     }
 
@@ -41,17 +45,22 @@ impl RecordFile {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             result => result?,
         };
+
         let mut records = Vec::new();
         let mut rest = &bytes[..];
         while let Some((payload, tail)) = decode(rest) {
             records.push(postcard::from_bytes(payload).map_err(io::Error::other)?);
             rest = tail;
         }
+
+        // `create` writes the first record atomically, so that one can't be torn.
+        // `create` writes the first record atomically, so that one can't be torn.
         if records.is_empty() || (0..rest.len()).any(|start| decode(&rest[start..]).is_some()) {
             let name = path.file_name().unwrap_or_default().display();
             let message = format!("{name} is corrupt at byte {}", bytes.len() - rest.len());
             return Err(io::Error::new(ErrorKind::InvalidData, message));
         }
+
         sometimes!(!rest.is_empty(), "torn-record-ignored");
         Ok(records)
     }

@@ -74,7 +74,10 @@ impl<C: Types> LogStore<C> {
     pub fn open(dir: &Path) -> io::Result<Self> {
         let path = dir.join("wal");
         let mut log = Log::default();
-        RecordFile::read(&path)?.into_iter().for_each(|change| log.apply(change));
+        for change in RecordFile::read(&path)? {
+            log.apply(change);
+        }
+
         // This removes a torn record, and makes records durable that were only in the page cache.
         let file = log.checkpoint(&path)?;
         Ok(LogStore(Arc::new(Mutex::new(Inner { path, file, log }))))
@@ -154,6 +157,7 @@ impl<C: Types> RaftLogStorage<C> for LogStore<C> {
         log.entries = log.entries.split_off(&(last.index + 1));
         log.purged = Some(last);
         sometimes!(log.entries.is_empty(), "whole-log-purged");
+
         *file = log.checkpoint(path).map_err(|error| StorageIOError::write_logs(&error))?;
         Ok(())
     }

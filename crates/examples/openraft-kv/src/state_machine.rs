@@ -176,6 +176,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         if buggify!("slow-snapshot") {
             TokioRuntime::sleep(Duration::from_millis(200)).await;
         }
+
         let data = postcard::to_stdvec(&self.data).expect("strings are serializable");
         let snapshot = StoredSnapshot { meta: self.meta.clone(), data };
         let saved = self.machine.lock().save(&snapshot);

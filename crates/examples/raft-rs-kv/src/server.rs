@@ -14,6 +14,9 @@ use tokio::time::MissedTickBehavior;
 use crate::storage::{self, Backend, Log};
 use crate::{BoxError, Command, Data};
 
+/// The maximum number of inputs that are handled before their results are persisted together.
+const MAX_BATCH: usize = 64;
+
 /// The configuration of a node.
 #[derive(Clone)]
 pub struct Config {
@@ -105,22 +108,23 @@ impl<B: Backend> Server<B> {
     pub fn new(mut config: Config, mut backend: B, log: Log) -> Result<Self, BoxError> {
         // This removes a torn record, and makes records durable that were only in the page cache.
         backend.checkpoint(&log)?;
+
         let applied = log.snapshot.get_metadata().index;
         let data =
             if applied > 0 { postcard::from_bytes(&log.snapshot.data)? } else { Data::new() };
         config.raft.applied = applied;
         let node = RawNode::new(&config.raft, log, &config.logger)?;
+
         // A late confirmation of a read from before a restart must not match a new read.
         let next_read = RandomState::new().hash_one(()) >> 1;
-        let (proposals, reads) = Default::default();
         Ok(Server {
             node,
             data,
             config,
             backend,
             applied,
-            proposals,
-            reads,
+            proposals: BTreeMap::new(),
+            reads: BTreeMap::new(),
             next_read,
             transfer: None,
         })
@@ -134,11 +138,12 @@ impl<B: Backend> Server<B> {
     ) -> Result<(), BoxError> {
         let mut ticks = tokio::time::interval(self.config.tick);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         let mut batch = Vec::new();
         loop {
             tokio::select! {
                 _ = ticks.tick() => drop(self.node.tick()),
-                count = inputs.recv_many(&mut batch, 64) => if count == 0 { return Ok(()) },
+                count = inputs.recv_many(&mut batch, MAX_BATCH) => if count == 0 { return Ok(()) },
             }
             for input in batch.drain(..) {
                 match input {
@@ -146,6 +151,7 @@ impl<B: Backend> Server<B> {
                     Event::Call(call, responder) => self.call(call, responder)?,
                 }
             }
+
             while self.node.has_ready() {
                 self.process_ready(&mut environment)?;
             }
@@ -213,6 +219,7 @@ impl<B: Backend> Server<B> {
                 return Ok(());
             }
         };
+
         let _ = responder.send(Err(refusal));
         Ok(())
     }
@@ -230,19 +237,23 @@ impl<B: Backend> Server<B> {
     fn process_ready(&mut self, environment: &mut impl Environment) -> Result<(), BoxError> {
         let mut ready = self.node.ready();
         environment.on_ready(&self.node, &ready);
+
         // A leader may replicate while it writes, but a sole voter wins before its term is durable.
         let mut messages = ready.take_messages();
         if self.node.store().hard_state.term == self.node.raft.term {
             self.send(std::mem::take(&mut messages), environment);
         }
+
         self.persist(&ready)?;
         environment.on_persisted(ready.number());
         self.send(messages, environment);
         self.send(ready.take_persisted_messages(), environment);
+
         for confirmed in ready.take_read_states() {
             let id = u64::from_le_bytes(confirmed.request_ctx[..].try_into()?);
             self.reads.entry(id).and_modify(|(_, index, _)| *index = Some(confirmed.index));
         }
+
         let mut committed = ready.take_committed_entries();
         let mut light = self.node.advance_append(ready);
         environment.on_advanced(&self.node);
@@ -250,6 +261,7 @@ impl<B: Backend> Server<B> {
             self.node.mut_store().hard_state.commit = commit;
         }
         self.send(light.take_messages(), environment);
+
         committed.extend(light.take_committed_entries());
         for entry in &committed {
             self.apply(entry, environment)?;
@@ -262,6 +274,7 @@ impl<B: Backend> Server<B> {
     fn persist(&mut self, ready: &Ready) -> Result<(), BoxError> {
         let log = self.node.mut_store();
         let has_snapshot = !ready.snapshot().is_empty();
+
         if has_snapshot {
             self.data = postcard::from_bytes(&ready.snapshot().data)?;
             self.applied = ready.snapshot().get_metadata().index;
@@ -271,6 +284,7 @@ impl<B: Backend> Server<B> {
         if let Some(hard_state) = ready.hs() {
             log.hard_state = hard_state.clone();
         }
+
         if has_snapshot {
             self.backend.checkpoint(log)?;
         } else if ready.must_sync() {
@@ -314,10 +328,12 @@ impl<B: Backend> Server<B> {
             self.backend.checkpoint(log)?;
             environment.on_snapshot(entry.index);
         }
+
         if let Some(responder) = self.proposals.remove(&(entry.index, entry.term)) {
             let outcome = Outcome { index: entry.index, value: None };
             let _ = responder.send(if is_valid { Ok(outcome) } else { Err(Error::Rejected) });
         }
+
         let raft = &mut self.node.raft;
         if raft.state == StateRole::Leader && !raft.promotable() {
             // raft-rs lets a removed leader keep leading, and panics on its next commit.
@@ -331,6 +347,7 @@ impl<B: Backend> Server<B> {
     fn respond(&mut self) {
         let index = self.applied;
         let raft = &self.node.raft;
+
         // Reads are confirmed in order.
         while let Some(read) = self.reads.first_entry()
             && read.get().1.is_some_and(|confirmed| confirmed <= index)
@@ -338,9 +355,11 @@ impl<B: Backend> Server<B> {
             let (key, _, responder) = read.remove();
             let _ = responder.send(Ok(Outcome { index, value: self.data.get(&key).cloned() }));
         }
+
         if let Some((_, responder)) = self.transfer.take_if(|(to, _)| *to == raft.leader_id) {
             let _ = responder.send(Ok(Outcome { index, value: None }));
         }
+
         if raft.state != StateRole::Leader {
             sometimes!(!self.proposals.is_empty(), "proposal-abandoned");
             self.proposals.clear();

@@ -59,6 +59,7 @@ impl Log {
 pub(crate) fn snapshot((index, term): (u64, u64), members: ConfState, data: &Data) -> Snapshot {
     let data = postcard::to_stdvec(data).expect("strings are serializable");
     let mut snapshot = Snapshot { data: data.into(), ..Snapshot::default() };
+
     let metadata = snapshot.mut_metadata();
     metadata.index = index;
     metadata.term = term;
@@ -143,6 +144,7 @@ impl Record {
 impl Backend for FileBackend {
     fn open(dir: &Path) -> Result<(Self, Option<Log>), BoxError> {
         let path = dir.join("wal");
+
         let mut saved = None::<Log>;
         for Record { checkpoint, hard_state, entries } in RecordFile::read(&path)? {
             let log = saved.get_or_insert_default();
@@ -155,6 +157,7 @@ impl Backend for FileBackend {
                 log.append(&[Entry::parse_from_bytes(&entry)?]);
             }
         }
+
         Ok((FileBackend { path, file: None }, saved))
     }
 

@@ -41,6 +41,7 @@ impl Application for Kv {
             }
             _ => unreachable!("the contract declares no other writes"),
         };
+
         let response = raft.client_write(command).await?;
         let is_cas = matches!(op, Op::Cas { .. });
         Ok((if is_cas { Output::Swapped(response.data) } else { Output::Done }, response.log_id))

@@ -48,6 +48,7 @@ impl<B: Backend + 'static> Application for Kv<B> {
         let server = open::<B>(&settings, &node).inspect_err(halt)?;
         let observer = raft_rs::observe(&node, &server.node, Some(Digest::of(&server.data)))?;
         let hooks = Hooks(node.clone(), observer);
+
         let (inputs, receiver) = mpsc::unbounded_channel();
         let mut messages = node.messages::<RaftMessage>();
         let mut requests = node.client_requests();
@@ -59,6 +60,7 @@ impl<B: Backend + 'static> Application for Kv<B> {
                 }
             }
         });
+
         server.run(receiver, hooks).await.inspect_err(halt)
     }
 }
@@ -73,6 +75,7 @@ fn open<B: Backend>(settings: &PortableSettings, node: &Node) -> Result<Server<B
             Log::bootstrap((voters.iter(), learners.iter()).into())
         }
     };
+
     let PortableSettings { tick, snapshot_every, catch_up_entries, .. } = *settings;
     // The default allows only one entry per message.
     let raft = raft::Config { max_size_per_msg: 1 << 20, ..raft_rs::config(node.id(), settings) };
@@ -85,6 +88,7 @@ async fn serve(inputs: mpsc::UnboundedSender<Event>, id: RequestId, request: Req
     let node = Node::current();
     let (responder, result) = oneshot::channel();
     let _ = inputs.send(Event::Call(call(&request), responder));
+
     let reply = match tokio::time::timeout(Duration::from_secs(2), result).await {
         Ok(Ok(Ok(Outcome { index, value }))) => {
             let (response, path) = match request {
