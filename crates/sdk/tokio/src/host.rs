@@ -8,12 +8,12 @@ use squall_system::options::SECOND;
 use squall_system::panics::Panic;
 use squall_system::{
     BootContext, ConfigOverrides, Contract, CrashModel, Effect, Effects, EntryFingerprint, Halt,
-    HaltReason, Input, MessageKind, MessageSummary, Nanos, NodeStatus, System, Timer,
+    Input, MessageKind, MessageSummary, Nanos, NodeStatus, System, Timer,
 };
 
-use crate::node::Exit;
+use crate::message::{Body, Packet};
+use crate::node::{Exit, unsupported};
 use crate::process::Process;
-use crate::rpc::Envelope;
 use crate::{Application, Storage};
 
 const WAKE: Timer = Timer("tokio");
@@ -29,16 +29,6 @@ pub struct TokioNode<A> {
     /// The node uptime at which its wake-up timer fires, or `None` if the timer is not running.
     timer: Option<Nanos>,
     application: PhantomData<A>,
-}
-
-/// A message between two [`TokioNode`]s: a [`Message`](crate::Message) or a TCP segment.
-#[derive(Clone)]
-pub struct Packet(pub(crate) Body);
-
-#[derive(Clone)]
-pub(crate) enum Body {
-    Rpc(Envelope),
-    Tcp(squall_posix::net::Packet),
 }
 
 impl<A> TokioNode<A> {
@@ -66,11 +56,6 @@ impl<A> TokioNode<A> {
             Exit::Killed => None,
         }
     }
-}
-
-/// Returns the halt of a node that can't be simulated.
-pub(crate) fn unsupported(detail: String) -> Halt {
-    Halt { reason: HaltReason::Unsupported, detail }
 }
 
 /// Fails the run with a panic that has no source location.
@@ -161,11 +146,5 @@ impl<A> Drop for TokioNode<A> {
 impl<A> fmt::Debug for TokioNode<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("TokioNode").field(&self.process.node).finish()
-    }
-}
-
-impl fmt::Debug for Packet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Packet").finish_non_exhaustive()
     }
 }

@@ -164,17 +164,20 @@
 mod application;
 mod host;
 mod incoming;
+mod message;
 pub mod net;
 mod node;
 #[cfg_attr(not(simulation), path = "unavailable.rs")]
 mod process;
 mod rpc;
+mod sockets;
 
 pub use application::{Application, BoxError, CONTRACT, Storage};
-pub use host::{Packet, TokioNode};
+pub use host::TokioNode;
 pub use incoming::Incoming;
+pub use message::{Message, Packet};
 pub use node::Node;
-pub use rpc::{Message, Responder, Rpc, RpcError};
+pub use rpc::{Responder, Rpc, RpcError};
 
 /// Whether simulations can run on the target platform. See [Platforms](crate#platforms).
 pub const IS_SUPPORTED: bool = cfg!(simulation);

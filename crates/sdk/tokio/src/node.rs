@@ -8,15 +8,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use squall_system::panics::{self, Panic};
 use squall_system::{
-    BootContext, Effect, Effects, EntryFingerprint, Halt, Input, Nanos, NodeId, NodeSet,
-    NodeStatus, RaftEvent, Reply, Request, RequestId, StartMode,
+    BootContext, Effect, Effects, EntryFingerprint, Halt, HaltReason, Input, Nanos, NodeId,
+    NodeSet, NodeStatus, RaftEvent, Reply, Request, RequestId, StartMode,
 };
 use tokio::sync::watch;
 
-use crate::host::{Body, Packet};
 use crate::incoming::{Incoming, Queue};
-use crate::net::{Sockets, TCP_TOKEN};
-use crate::rpc::Endpoints;
+use crate::message::{Body, Endpoints, Packet};
+use crate::sockets::{Sockets, TCP_TOKEN};
 
 thread_local! {
     static CURRENT: RefCell<Option<Node>> = const { RefCell::new(None) };
@@ -80,6 +79,11 @@ pub(crate) enum Exit {
     Failure(String),
     /// The simulator crashed the node.
     Killed,
+}
+
+/// Returns the halt of a node that can't be simulated.
+pub(crate) fn unsupported(detail: String) -> Halt {
+    Halt { reason: HaltReason::Unsupported, detail }
 }
 
 /// Methods for querying the node's identity and environment.
@@ -300,6 +304,21 @@ impl Node {
         outbox.push(effect);
     }
 
+    /// Calls `run` with the node's sockets, and sends the resulting packets.
+    pub(crate) fn with_sockets<T>(&self, run: impl FnOnce(&mut Sockets) -> T) -> T {
+        crate::process::write_back_mappings();
+        let state = &mut *self.state();
+        let result = run(&mut state.sockets);
+        state.sockets.wake_ready();
+        for (to, packet) in state.sockets.network.outgoing.drain(..) {
+            if !self.has_exited() {
+                let report = state.unreachable.contains(to).then_some(TCP_TOKEN);
+                state.outbox.push(Effect::Send { to, message: Packet(Body::Tcp(packet)), report });
+            }
+        }
+        result
+    }
+
     /// Passes the queued effects to the simulator.
     pub(crate) fn flush_effects(&self, effects: &Effects<Packet>) {
         self.state().outbox.drain(..).for_each(|effect| effects.push(effect));
@@ -344,7 +363,7 @@ impl Node {
         match input {
             Input::Request { id, request } => self.state().requests.push((id, request)),
             Input::Message { from, message: Packet(Body::Rpc(envelope)) } => {
-                self.deliver_envelope(from, envelope);
+                self.state().endpoints.deliver(from, envelope);
             }
             Input::Message { from, message: Packet(Body::Tcp(segment)) } => {
                 self.with_sockets(|sockets| {

@@ -1,36 +1,15 @@
 //! Typed messages and remote procedure calls between nodes.
 
-use std::any::{Any, TypeId, type_name};
-use std::collections::BTreeMap;
+use std::any::{TypeId, type_name};
 use std::fmt::{self, Debug};
 use std::marker::PhantomData;
 
-use squall_system::{Effect, MessageKind, MessageSummary, NodeId};
+use squall_system::{Effect, NodeId};
 use tokio::sync::oneshot;
 
 use crate::Node;
-use crate::host::{Body, Packet};
-use crate::incoming::{Incoming, Queue};
-
-/// A value that can be sent to another node.
-///
-/// Messages are not serialized: the recipient gets the value itself, or a clone if the network
-/// duplicates it. A message must therefore not share mutable state with its sender. To test your
-/// codec as well, send a type that wraps the encoded bytes.
-///
-/// Recipients select messages by type, so a node can use any number of message types. The `Debug`
-/// output appears in recorded traces.
-pub trait Message: Clone + Debug + Send + 'static {
-    /// Describes the message for traces, and for faults that target one kind of message. The
-    /// default implementation reports only the name of the type.
-    fn summary(&self) -> MessageSummary {
-        let path = type_name::<Self>().split('<').next().unwrap_or_default();
-        MessageSummary::new(MessageKind::Other).with_name(path.rsplit("::").next().unwrap_or(path))
-    }
-}
-
-/// The response to a call that returns nothing.
-impl Message for () {}
+use crate::incoming::Incoming;
+use crate::message::{AnyMessage, Body, Envelope, Message, Packet, downcast};
 
 /// A message that expects a response. See [`Node::call`].
 pub trait Rpc: Message {
@@ -146,28 +125,9 @@ impl Node {
 
     fn send_envelope(&self, to: NodeId, envelope: Envelope, report: Option<u64>) {
         if to == self.id() {
-            return self.deliver_envelope(to, envelope);
+            return self.state().endpoints.deliver(to, envelope);
         }
         self.push(Effect::Send { to, message: Packet(Body::Rpc(envelope)), report });
-    }
-
-    pub(crate) fn deliver_envelope(&self, from: NodeId, envelope: Envelope) {
-        let endpoints = &mut self.state().endpoints;
-        match envelope {
-            Envelope::OneWay(payload) => {
-                let queue = endpoints.messages.entry(payload.message_type()).or_default();
-                queue.push((from, payload));
-            }
-            Envelope::Request(id, payload) => {
-                let queue = endpoints.requests.entry(payload.message_type()).or_default();
-                queue.push((from, id, payload));
-            }
-            Envelope::Response(id, payload) => {
-                if let Some(caller) = endpoints.pending.remove(&(from, id)) {
-                    let _ = caller.send(payload);
-                }
-            }
-        }
     }
 }
 
@@ -204,75 +164,6 @@ impl<M> Drop for Responder<M> {
 impl<M> Debug for Responder<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Responder").field("caller", &self.caller).finish_non_exhaustive()
-    }
-}
-
-type AnyMessage = Box<dyn Payload>;
-
-/// A [`Message`] with its type erased.
-pub(crate) trait Payload: Any + Debug + Send {
-    fn message_type(&self) -> TypeId;
-    fn summarize(&self) -> MessageSummary;
-    fn duplicate(&self) -> AnyMessage;
-}
-
-impl<M: Message> Payload for M {
-    fn message_type(&self) -> TypeId {
-        TypeId::of::<M>()
-    }
-
-    fn summarize(&self) -> MessageSummary {
-        self.summary()
-    }
-
-    fn duplicate(&self) -> AnyMessage {
-        Box::new(self.clone())
-    }
-}
-
-impl Clone for AnyMessage {
-    fn clone(&self) -> Self {
-        self.duplicate()
-    }
-}
-
-fn downcast<M: Message>(payload: AnyMessage) -> M {
-    let payload: Box<dyn Any> = payload;
-    *payload.downcast().expect("payloads are routed by type")
-}
-
-/// A message on the simulated network. Requests and responses carry the ID of their call.
-#[derive(Clone)]
-pub(crate) enum Envelope {
-    OneWay(AnyMessage),
-    Request(u64, AnyMessage),
-    Response(u64, Option<AnyMessage>),
-}
-
-impl Envelope {
-    pub(crate) fn payload(&self) -> Option<&dyn Payload> {
-        match self {
-            Envelope::OneWay(payload) | Envelope::Request(_, payload) => Some(&**payload),
-            Envelope::Response(_, payload) => payload.as_deref(),
-        }
-    }
-}
-
-/// A node's message queues, by type, and its calls in flight.
-#[derive(Default)]
-pub(crate) struct Endpoints {
-    messages: BTreeMap<TypeId, Queue<(NodeId, AnyMessage)>>,
-    requests: BTreeMap<TypeId, Queue<(NodeId, u64, AnyMessage)>>,
-    pending: BTreeMap<(NodeId, u64), oneshot::Sender<Option<AnyMessage>>>,
-}
-
-impl Endpoints {
-    pub(crate) fn peer_down(&mut self, peer: NodeId) {
-        self.pending.retain(|(to, _), _| *to != peer);
-    }
-
-    pub(crate) fn fail_call(&mut self, to: NodeId, id: u64) {
-        self.pending.remove(&(to, id));
     }
 }
 

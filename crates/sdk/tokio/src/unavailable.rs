@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use squall_system::{BootContext, DiskError, Effects, Nanos};
 
-use crate::host::Packet;
+use crate::message::Packet;
 use crate::{Application, Node};
 
 pub(crate) fn write_back_mappings() {}

@@ -21,7 +21,7 @@ use squall_system::{DiskError, DiskHandle, Effect, Effects, FileEffect, Halt, Ha
 
 use super::sys::{self, Errno};
 use super::thread::Thread;
-use crate::host::Packet;
+use crate::message::Packet;
 use crate::node::Exit;
 
 const UMASK: u32 = 0o022;

@@ -48,7 +48,7 @@ use self::stall::{BlockedTime, LockTimeout, MAX_BLOCKED_SECONDS};
 use self::sys::Errno;
 use self::thread::{Thread, Wait};
 use self::waker::Waker;
-use crate::host::Packet;
+use crate::message::Packet;
 use crate::node::Exit;
 use crate::{Application, BoxError, Node};
 
@@ -380,7 +380,7 @@ impl Process {
     /// Ends the run because the application did something that can't be simulated. Returns the
     /// error code that the offending call should return.
     fn unsupported(&self, what: &str) -> Errno {
-        self.node.exit(Exit::Halt(crate::host::unsupported(what.to_owned())));
+        self.node.exit(Exit::Halt(crate::node::unsupported(what.to_owned())));
         Errno(libc::EPERM)
     }
 

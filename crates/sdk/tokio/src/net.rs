@@ -47,8 +47,6 @@
 //! The simulator can't see Raft messages inside a stream, so a fault that targets one kind of
 //! message matches nothing. [`Node::call`] and [`Node::send`] don't have this limitation.
 
-mod sockets;
-
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::pin::Pin;
@@ -56,16 +54,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use squall_posix::net::{End, address_of, node_at};
-use squall_system::{Effect, NodeId, NodeSet};
+use squall_system::{NodeId, NodeSet};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use self::sockets::PollIo;
-pub(crate) use self::sockets::Sockets;
 use crate::Node;
-use crate::host::{Body, Packet};
-
-/// The token of the delivery reports for TCP packets. No call has this ID.
-pub(crate) const TCP_TOKEN: u64 = 0;
+use crate::sockets::{PollIo, Sockets};
 
 /// Returns the IP address of a node: `127.0.0.11` for n1, and so on.
 ///
@@ -160,23 +153,6 @@ to_socket_addrs! {
 impl<T: ToSocketAddrs + ?Sized> ToSocketAddrs for &T {
     fn to_socket_addr(&self) -> io::Result<SocketAddr> {
         (**self).to_socket_addr()
-    }
-}
-
-impl Node {
-    /// Calls `run` with the node's sockets, and sends the resulting packets.
-    pub(crate) fn with_sockets<T>(&self, run: impl FnOnce(&mut Sockets) -> T) -> T {
-        crate::process::write_back_mappings();
-        let state = &mut *self.state();
-        let result = run(&mut state.sockets);
-        state.sockets.wake_ready();
-        for (to, packet) in state.sockets.network.outgoing.drain(..) {
-            if !self.has_exited() {
-                let report = state.unreachable.contains(to).then_some(TCP_TOKEN);
-                state.outbox.push(Effect::Send { to, message: Packet(Body::Tcp(packet)), report });
-            }
-        }
-        result
     }
 }
 

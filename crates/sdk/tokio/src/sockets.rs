@@ -9,6 +9,9 @@ use squall_posix::net::{End, Error, Network, Readiness};
 use squall_system::{NodeId, NodeSet};
 use tokio::io::ReadBuf;
 
+/// The token of the delivery reports for TCP packets. No call has this ID.
+pub(crate) const TCP_TOKEN: u64 = 0;
+
 /// The condition that a task waits for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Interest {
@@ -49,7 +52,7 @@ impl Sockets {
     }
 
     /// Wakes the tasks whose sockets have become ready.
-    pub(super) fn wake_ready(&mut self) {
+    pub(crate) fn wake_ready(&mut self) {
         let received = self.network.packets_received;
         if std::mem::replace(&mut self.checked, received) == received {
             return;
@@ -75,7 +78,7 @@ impl Sockets {
     }
 
     /// Listens on `address`, or on a free port if its port is 0. Returns the bound address.
-    pub(super) fn bind(&mut self, mut address: SocketAddrV4) -> io::Result<SocketAddrV4> {
+    pub(crate) fn bind(&mut self, mut address: SocketAddrV4) -> io::Result<SocketAddrV4> {
         if self.network.owner(*address.ip()) != self.network.owner(self.network.address()) {
             return Err(ErrorKind::AddrNotAvailable.into());
         }
@@ -88,27 +91,27 @@ impl Sockets {
         }
     }
 
-    pub(super) fn unbind(&mut self, address: SocketAddrV4) {
+    pub(crate) fn unbind(&mut self, address: SocketAddrV4) {
         self.waiters.0.remove(&Interest::Accept(address));
         for end in self.network.listeners.unbind(address) {
             self.network.reset(end);
         }
     }
 
-    pub(super) fn close(&mut self, end: End) {
+    pub(crate) fn close(&mut self, end: End) {
         self.waiters.0.remove(&Interest::Read(end));
         self.waiters.0.remove(&Interest::Write(end));
         self.network.close(end);
     }
 
-    pub(super) fn poll_accept(&mut self, at: SocketAddrV4, context: &Context<'_>) -> Poll<End> {
+    pub(crate) fn poll_accept(&mut self, at: SocketAddrV4, context: &Context<'_>) -> Poll<End> {
         match self.network.listeners.route(at).and_then(|queue| queue.items.pop_front()) {
             Some(end) => Poll::Ready(end),
             None => self.wait(Interest::Accept(at), context),
         }
     }
 
-    pub(super) fn poll_connected(&mut self, end: End, context: &Context<'_>) -> PollIo<()> {
+    pub(crate) fn poll_connected(&mut self, end: End, context: &Context<'_>) -> PollIo<()> {
         let connection = self.network.connection(end);
         match connection.error {
             _ if connection.is_established() => Poll::Ready(Ok(())),
@@ -117,7 +120,7 @@ impl Sockets {
         }
     }
 
-    pub(super) fn poll_read(
+    pub(crate) fn poll_read(
         &mut self,
         end: End,
         context: &Context<'_>,
@@ -136,7 +139,7 @@ impl Sockets {
         Poll::Ready(Ok(()))
     }
 
-    pub(super) fn poll_write(
+    pub(crate) fn poll_write(
         &mut self,
         end: End,
         context: &Context<'_>,
@@ -157,7 +160,7 @@ impl Sockets {
     }
 }
 
-pub(super) type PollIo<T> = Poll<io::Result<T>>;
+pub(crate) type PollIo<T> = Poll<io::Result<T>>;
 
 fn failure<T>(error: Error) -> PollIo<T> {
     Poll::Ready(Err(io::Error::from_raw_os_error(error.errno())))
