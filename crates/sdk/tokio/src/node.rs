@@ -48,6 +48,9 @@ struct Shared {
     has_disk_failed: AtomicBool,
     has_exited: AtomicBool,
     stop: watch::Sender<bool>,
+    /// Passes the stores to memory maps on to the disk. It is called before the node issues an
+    /// effect, which could reveal those stores.
+    write_back_mappings: fn(),
     state: Mutex<State>,
 }
 
@@ -256,7 +259,7 @@ impl Node {
 
 /// Methods that the simulator calls.
 impl Node {
-    pub(crate) fn new(boot: &BootContext, data_dir: PathBuf) -> Node {
+    pub(crate) fn new(boot: &BootContext, data_dir: PathBuf, write_back_mappings: fn()) -> Node {
         Node(Arc::new(Shared {
             id: boot.id,
             incarnation: boot.incarnation,
@@ -266,6 +269,7 @@ impl Node {
             has_disk_failed: AtomicBool::new(false),
             has_exited: AtomicBool::new(false),
             stop: watch::Sender::new(false),
+            write_back_mappings,
             state: Mutex::new(State {
                 outbox: Vec::new(),
                 endpoints: Endpoints::default(),
@@ -295,7 +299,8 @@ impl Node {
         if self.has_exited() {
             return;
         }
-        crate::process::write_back_mappings();
+        (self.0.write_back_mappings)();
+
         let outbox = &mut self.state().outbox;
         assert!(
             outbox.len() < MAX_QUEUED_EFFECTS || std::thread::panicking(),
@@ -306,7 +311,8 @@ impl Node {
 
     /// Calls `run` with the node's sockets, and sends the resulting packets.
     pub(crate) fn with_sockets<T>(&self, run: impl FnOnce(&mut Sockets) -> T) -> T {
-        crate::process::write_back_mappings();
+        (self.0.write_back_mappings)();
+
         let state = &mut *self.state();
         let result = run(&mut state.sockets);
         state.sockets.wake_ready();

@@ -8,8 +8,6 @@ use squall_system::{BootContext, DiskError, Effects, Nanos};
 use crate::message::Packet;
 use crate::{Application, Node};
 
-pub(crate) fn write_back_mappings() {}
-
 pub(crate) struct Process {
     pub(crate) node: Node,
     never: Infallible,

@@ -64,7 +64,7 @@ const MAX_SWITCHES_PER_TURN: u64 = 1_000_000;
 const MAX_TIMEOUTS_AFTER_EXIT: usize = 100;
 
 /// Passes the calling thread's stores to memory maps on to the disk. Does nothing outside a node.
-pub(crate) fn write_back_mappings() {
+fn write_back_mappings() {
     sys::with_current(Thread::write_back_mappings);
 }
 
@@ -112,7 +112,7 @@ impl Process {
             file_system: FileSystem::new(effects, &data_dir, seed, clock.wall_time()),
             clock,
             seed,
-            node: Node::new(&boot, PathBuf::from(data_dir)),
+            node: Node::new(&boot, PathBuf::from(data_dir), write_back_mappings),
             diagnostics: DiagnosticsContext::current(),
             assertions: squall_assert::AssertionContext::current(),
             threads: RefCell::default(),
