@@ -39,16 +39,21 @@ impl<A> TokioNode<A> {
         let node = &self.process.node;
         let uptime = process.advance(now);
         node.with_sockets(|sockets| sockets.network.advance(uptime));
+
         let deadline =
             process.run().into_iter().chain(node.state().sockets.network.deadline()).min();
         node.flush_effects(effects);
+
         // Most timeouts are cancelled or postponed, so a timer that is too early is left running.
-        if let Some(at) = deadline.filter(|at| self.timer.is_none_or(|timer| *at < timer)) {
+        if let Some(at) = deadline
+            && self.timer.is_none_or(|timer| at < timer)
+        {
             let after = at.saturating_sub(uptime).clamp(1, MAX_TIMER);
             self.timer = Some(at.min(uptime + after));
             // The timer has to start now, and not after the turn's writes have completed.
             effects.push_front(Effect::SetTimer { timer: WAKE, after, periodic: false });
         }
+
         match node.take_exit()? {
             Exit::Halt(halt) => Some(halt),
             Exit::Panic(panic) => panic.resume(),
@@ -86,8 +91,12 @@ impl<A: Application> System for TokioNode<A> {
     ) -> Result<Self, Halt> {
         let now = boot.now;
         let process = Process::start::<A>(config, boot, effects).map_err(unsupported)?;
+
         let mut node = TokioNode { process, timer: None, application: PhantomData };
-        node.run(now, effects).map_or(Ok(node), Err)
+        match node.run(now, effects) {
+            Some(halt) => Err(halt),
+            None => Ok(node),
+        }
     }
 
     fn handle(&mut self, now: Nanos, input: Input<Packet>, _: &Effects<Packet>) {

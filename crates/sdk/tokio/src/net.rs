@@ -96,13 +96,17 @@ fn to_ipv4(address: SocketAddr) -> Option<SocketAddrV4> {
 ///
 /// Returns [`ErrorKind::NotFound`] for any other name.
 pub fn lookup(host: &str) -> io::Result<IpAddr> {
-    let node = host.strip_prefix('n').and_then(|id| id.parse::<NodeId>().ok());
-    let node = node.filter(|id| *id <= NodeSet::MAX);
-    let address = match host {
-        "localhost" => Some(Ipv4Addr::LOCALHOST.into()),
-        _ => node.map(ip).or(host.trim_matches(['[', ']']).parse().ok()),
-    };
-    address.ok_or_else(|| {
+    if host == "localhost" {
+        return Ok(Ipv4Addr::LOCALHOST.into());
+    }
+    if let Some(id) = host.strip_prefix('n')
+        && let Ok(id) = id.parse::<NodeId>()
+        && id <= NodeSet::MAX
+    {
+        return Ok(ip(id));
+    }
+
+    host.trim_matches(['[', ']']).parse().map_err(|_| {
         let message = format!("unknown host `{host}`; simulated nodes are named n1, n2 and so on");
         io::Error::new(ErrorKind::NotFound, message)
     })
@@ -258,6 +262,8 @@ impl TcpStream {
     pub async fn connect(address: impl ToSocketAddrs) -> io::Result<TcpStream> {
         let node = current_node()?;
         let address = to_ipv4(address.to_socket_addr()?).ok_or(ErrorKind::HostUnreachable)?;
+
+        // Create the stream before waiting, so that cancelling this future closes the connection.
         let end = node.with_sockets(|sockets| sockets.network.connect(address));
         let stream = TcpStream::new(node, end.ok_or(ErrorKind::HostUnreachable)?);
         std::future::poll_fn(|context| stream.0.poll(context, Sockets::poll_connected)).await?;

@@ -316,6 +316,7 @@ impl Node {
         let state = &mut *self.state();
         let result = run(&mut state.sockets);
         state.sockets.wake_ready();
+
         for (to, packet) in state.sockets.network.outgoing.drain(..) {
             if !self.has_exited() {
                 let report = state.unreachable.contains(to).then_some(TCP_TOKEN);
@@ -417,6 +418,8 @@ impl Node {
         let mut state = self.state();
         let callbacks = (state.status_fn.take(), state.entry_fn.take());
         let queues = (std::mem::take(&mut state.endpoints), state.sockets.take_waiters());
+
+        // Their destructors are application code, which may lock the state again.
         drop(state);
         drop((callbacks, queues));
     }

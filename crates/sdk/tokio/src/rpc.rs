@@ -71,9 +71,11 @@ impl Node {
         let (sender, response) = oneshot::channel();
         let id = self.unique_id();
         self.state().endpoints.pending.insert((to, id), sender);
-        let report = self.state().unreachable.contains(to).then_some(id);
         let _pending = PendingCall { node: self, key: (to, id) };
+
+        let report = self.state().unreachable.contains(to).then_some(id);
         self.send_envelope(to, Envelope::Request(id, Box::new(request)), report);
+
         match response.await {
             Ok(Some(payload)) => Ok(downcast(payload)),
             Ok(None) => Err(RpcError::NoResponse(to)),
@@ -115,6 +117,7 @@ impl Node {
         let Some(incoming) = incoming else {
             panic!("`{}` calls are already being received", type_name::<R>())
         };
+
         let node = self.clone();
         incoming.map(move |(caller, id, payload)| {
             let node = node.clone();

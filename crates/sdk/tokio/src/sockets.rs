@@ -57,6 +57,7 @@ impl Sockets {
         if std::mem::replace(&mut self.checked, received) == received {
             return;
         }
+
         self.waiters.0.retain(|interest, wakers| {
             if interest.is_ready(&self.network) {
                 wakers.drain(..).for_each(Waker::wake);
@@ -85,9 +86,11 @@ impl Sockets {
         if address.port() == 0 {
             address.set_port(self.network.ephemeral_port());
         }
-        match self.network.listeners.bind(address) {
-            true => Ok(address),
-            false => Err(ErrorKind::AddrInUse.into()),
+
+        if self.network.listeners.bind(address) {
+            Ok(address)
+        } else {
+            Err(ErrorKind::AddrInUse.into())
         }
     }
 
@@ -133,6 +136,7 @@ impl Sockets {
                 None => self.wait(Interest::Read(end), context),
             };
         }
+
         let available = connection.readable.len().min(out.remaining());
         let len = self.network.shorten(end, available);
         out.put_slice(&self.network.read(end, len));
@@ -146,17 +150,25 @@ impl Sockets {
         parts: &[IoSlice<'_>],
     ) -> PollIo<usize> {
         let connection = self.network.connection(end);
-        let room = match connection.error.map_or_else(|| connection.send_room(), Err) {
+        if let Some(error) = connection.error {
+            return failure(error);
+        }
+        let room = match connection.send_room() {
             Ok(room) => room,
             Err(Error::WouldBlock) => return self.wait(Interest::Write(end), context),
             Err(error) => return failure(error),
         };
+
         let mut bytes = Vec::new();
         for part in parts {
             bytes.extend_from_slice(&part[..part.len().min(room - bytes.len())]);
         }
         bytes.truncate(self.network.shorten(end, bytes.len()));
-        self.network.write(end, &bytes).map_or_else(failure, |()| Poll::Ready(Ok(bytes.len())))
+
+        match self.network.write(end, &bytes) {
+            Ok(()) => Poll::Ready(Ok(bytes.len())),
+            Err(error) => failure(error),
+        }
     }
 }
 

@@ -21,6 +21,9 @@ const SPIN_READINGS: u64 = 50_000;
 /// The average simulated time that each clock reading takes after the first [`SPIN_READINGS`].
 const SPIN_READING_TIME: Nanos = 1000;
 
+/// The number of readings by a spinning thread for which the clock advances in one step.
+const SPIN_BATCH: u64 = 100;
+
 /// A node's monotonic clock and wall clock, from one start of the node until it exits.
 ///
 /// Both clocks follow the simulated machine's clock, including its drift, but only the wall clock
@@ -81,10 +84,13 @@ impl Clock {
     pub(super) fn read(&self, id: libc::clockid_t) -> Nanos {
         let readings = self.readings_since_tick.get() + 1;
         self.readings_since_tick.set(readings);
-        if readings >= SPIN_READINGS && readings.is_multiple_of(100) {
-            self.advance_to(self.after(100 * SPIN_READING_TIME));
+        if readings >= SPIN_READINGS && readings.is_multiple_of(SPIN_BATCH) {
+            self.advance_to(self.after(SPIN_BATCH * SPIN_READING_TIME));
         }
-        self.wall_readings.set(self.wall_readings.get() + u64::from(is_wall_clock(id)));
+
+        if is_wall_clock(id) {
+            self.wall_readings.set(self.wall_readings.get() + 1);
+        }
         saturate(self.origin(id) + i128::from(self.uptime()))
     }
 
@@ -112,9 +118,10 @@ impl Clock {
     /// Returns the value that the clock with the given POSIX clock ID would have had at an uptime
     /// of zero.
     fn origin(&self, id: libc::clockid_t) -> i128 {
-        match is_wall_clock(id) {
-            true => i128::from(WALL_START + self.wall_readings.get()) + self.offset.get(),
-            false => MONOTONIC_START.into(),
+        if is_wall_clock(id) {
+            i128::from(WALL_START + self.wall_readings.get()) + self.offset.get()
+        } else {
+            MONOTONIC_START.into()
         }
     }
 }

@@ -77,9 +77,11 @@ impl FileSystem {
     pub(super) fn new(effects: &Effects<Packet>, root: &str, seed: u64, now: Nanos) -> FileSystem {
         // Linux's own minor numbers have 20 bits.
         static NEXT_DEVICE: AtomicU32 = AtomicU32::new(1 << 20);
+
         let mut files = fs::FileSystem::new(seed);
         let root = files.add_volume(root, Volume::Temporary, now);
         files.load(root, effects.disk(), now);
+
         FileSystem {
             files: RefCell::new(files),
             device: NEXT_DEVICE.fetch_add(1, Ordering::Relaxed),
@@ -126,6 +128,7 @@ impl<'a> Files<'a> {
         if matches!(at.path.to_bytes(), b"/dev/urandom" | b"/dev/random") {
             return Some(self.add_descriptor(None, flags));
         }
+
         if flags & (libc::O_CREAT | libc::O_TRUNC) != 0 {
             self.thread.wait_for_disk();
         }
@@ -133,6 +136,7 @@ impl<'a> Files<'a> {
             libc::O_RDONLY => self.locate(at, Follow::for_open(flags))?,
             _ => self.locate_to_modify(at, Follow::for_open(flags))?,
         };
+
         let inode = self.change(|files| files.open(&entry?, flags, mode & !UMASK));
         let file = inode.map(|inode| self.system.files.borrow().open_file(inode));
         Some(file.and_then(|file| self.add_descriptor(Some(file), flags)))
@@ -150,6 +154,7 @@ impl<'a> Files<'a> {
         let fd = fd.map_err(|error| {
             self.thread.process().unsupported(&format!("cannot open another file: {error}"))
         })?;
+
         self.system.descriptors.borrow_mut().insert(fd, description);
         Ok(fd as usize)
     }
@@ -265,13 +270,14 @@ impl<'a> Files<'a> {
     /// Resolves a path. Returns `None` if it is outside the data directory.
     fn locate(self, at: PathAt<'_>, follow: Follow) -> Option<Result<Entry>> {
         let text = at.path.to_string_lossy();
-        let start = match text.starts_with('/') {
-            true => Directory::root(),
-            false => match &self.get(at.dir)?.description.file {
-                Some(file) => Directory::Own(self.system.files.borrow().hold(file.inode())),
-                None => return Some(Err(Errno(ENOTDIR))),
-            },
+        let start = if text.starts_with('/') {
+            Directory::root()
+        } else {
+            let dir = self.get(at.dir)?;
+            let Some(file) = &dir.description.file else { return Some(Err(Errno(ENOTDIR))) };
+            Directory::Own(self.system.files.borrow().hold(file.inode()))
         };
+
         let place = self.system.files.borrow().resolve(&start, &text, follow);
         let entry = match place {
             Ok(Place::Host(_)) => return None,
@@ -279,6 +285,7 @@ impl<'a> Files<'a> {
             Ok(Place::Own(entry)) => Ok(entry),
             Err(error) => Err(error),
         };
+
         self.write_back();
         Some(entry)
     }
@@ -291,6 +298,7 @@ impl<'a> Files<'a> {
         if located.is_some() || at.path.to_bytes().starts_with(b"/dev/") {
             return located;
         }
+
         Some(Err(self.thread.process().unsupported(&format!(
             "the node modified `{}`, which is outside its data directory; keep all files under \
              `Node::data_dir`",
@@ -313,6 +321,8 @@ impl Files<'_> {
         if !waits {
             return Some(Ok(0));
         }
+
+        // Other threads run during the wait and may unmap the file, so look it up again afterwards.
         self.thread.wait_for_disk();
         let (inode, offset) = self.system.mapped_file(address)?;
         let range = offset..offset.saturating_add(len as u64);
@@ -338,6 +348,7 @@ impl Files<'_> {
         if outcome.is_err() {
             self.thread.process().node.record_disk_failure();
         }
+
         let now = self.thread.process().clock.wall_time();
         self.system.files.borrow_mut().finish(change, outcome, now)
     }
@@ -349,12 +360,14 @@ impl Files<'_> {
         if effects.is_empty() || process.node.has_exited() {
             return Ok(());
         }
+
         let queued_bytes = &self.system.queued_bytes;
         for effect in &effects {
             if let Effect::Append { data, .. } | Effect::Write { data, .. } = effect {
                 queued_bytes.set(queued_bytes.get() + data.len());
             }
         }
+
         // The final durability check only runs the first turn, so recovery has to complete in it.
         let syncs = effects.iter().any(Effect::is_sync) && !process.is_booting.get();
         // Stores to a memory map can't wait for an operation in flight, so none may be.
@@ -363,6 +376,7 @@ impl Files<'_> {
             queued_bytes.set(0);
             return self.thread.sync(effects);
         }
+
         let Some((queue, disk)) = &*self.system.disk.borrow() else { return Ok(()) };
         process.node.flush_effects(queue);
         effects.into_iter().try_for_each(|effect| disk.perform(effect))
@@ -426,12 +440,14 @@ impl File<'_> {
         if node.has_exited() {
             return Err(Errno(EIO));
         }
+
         let offset = at.map_or(Ok(file.offset()), non_negative)?;
         let bytes = self.files.system.files.borrow().read(file, offset, out.len() as u64);
         if bytes == Err(Errno(EIO)) {
             node.record_disk_failure();
         }
         let bytes = bytes?;
+
         out[..bytes.len()].copy_from_slice(&bytes);
         if at.is_none() {
             file.set_offset(offset + bytes.len() as u64);
@@ -489,6 +505,7 @@ impl File<'_> {
         {
             return Err(Errno(libc::EACCES));
         }
+
         let inode = self.open_file()?.inode();
         self.files.thread.wait_for_disk();
         let mut files = system.files.borrow_mut();
@@ -498,6 +515,7 @@ impl File<'_> {
             }
         });
         let address = map(memory?.as_raw_fd())?;
+
         // `mprotect` can make the mapping writable later.
         if is_shared && access == libc::O_RDWR {
             files.watch(inode);
@@ -517,6 +535,8 @@ impl File<'_> {
         if ![libc::LOCK_SH, libc::LOCK_EX, libc::LOCK_UN].contains(&wanted) {
             return Err(Errno(EINVAL));
         }
+
+        // As on Linux, converting a lock first releases the old one.
         self.description.lock.set(libc::LOCK_UN);
         while self.has_conflicting_lock(wanted)? {
             if operation & libc::LOCK_NB != 0 || thread.process().node.has_exited() {
@@ -524,6 +544,7 @@ impl File<'_> {
             }
             thread.sleep(thread.process().clock.after(MILLISECOND));
         }
+
         self.description.lock.set(wanted);
         Ok(0)
     }
@@ -533,6 +554,7 @@ impl File<'_> {
         let descriptors = self.files.system.descriptors.borrow();
         let mappings = self.files.system.mappings.borrow();
         let mapped = mappings.iter().map(|mapping| &mapping.description);
+
         Ok(descriptors.values().chain(mapped).any(|other| {
             let locks = [wanted, other.lock.get()];
             other.file.as_ref().is_some_and(|file| file.inode() == inode)
@@ -553,6 +575,7 @@ impl File<'_> {
         };
         let Some(next) = next else { return Ok(None) };
         file.set_offset(next.next_offset);
+
         entry.d_ino = next.inode;
         entry.d_off = next.next_offset as i64;
         entry.d_reclen = size_of::<dirent64>() as u16;

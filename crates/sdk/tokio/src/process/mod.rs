@@ -104,6 +104,7 @@ impl Process {
         effects: &Effects<Packet>,
     ) -> Result<Rc<Process>, String> {
         sys::raise_descriptor_limit();
+
         let (shutdown, killed) = oneshot::channel();
         let data_dir = format!("/squall-n{}", boot.id);
         let clock = Clock::new(boot.now);
@@ -127,26 +128,40 @@ impl Process {
             shutdown: Cell::new(Some(shutdown)),
         });
         process.node.with_sockets(|sockets| sockets.network.choose_short_transfers(seed));
+
         let builder = process.runtime_builder(boot.random.next_u64());
-        let config = config.clone();
-        let node = process.node.clone();
+        process.spawn_main::<A>(builder, config.clone(), killed)?;
+        Ok(process)
+    }
+
+    /// Creates the runtime's thread, and checks that it has become a simulated thread.
+    fn spawn_main<A: Application>(
+        self: &Rc<Self>,
+        builder: Builder,
+        config: A::Config,
+        killed: oneshot::Receiver<()>,
+    ) -> Result<(), String> {
+        let node = self.node.clone();
         let main = move || {
             // Without the overrides, this would be an ordinary thread.
             if Node::try_current().is_some() {
                 main::<A>(builder, config, &node, killed);
             }
         };
+
+        // The overrides apply only to simulated threads, so a temporary one acts as the parent.
         let thread = std::thread::Builder::new().name("main".into()).stack_size(MAIN_STACK_BYTES);
-        let spawned = sys::simulate(&Thread::new(&process, u64::MAX), || thread.spawn(main));
+        let spawned = sys::simulate(&Thread::new(self, u64::MAX), || thread.spawn(main));
         spawned.map_err(|error| format!("cannot create a thread for the node: {error}"))?;
-        if process.threads_started.get() != 1 || !sys::are_overrides_exported() {
+
+        if self.threads_started.get() != 1 || !sys::are_overrides_exported() {
             return Err(
                 "squall-tokio's libc overrides are not in effect; it must be linked into the \
                         executable, and not into a shared library"
                     .to_owned(),
             );
         }
-        Ok(process)
+        Ok(())
     }
 
     fn runtime_builder(&self, seed: u64) -> Builder {
@@ -154,6 +169,7 @@ impl Process {
         let node = self.node.clone();
         builder.enable_all().on_thread_park(move || node.refresh_status());
         builder.thread_name("tokio-blocking");
+
         #[cfg(tokio_unstable)]
         builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
         assert!(
@@ -195,6 +211,7 @@ impl Process {
     pub(crate) fn run(&self) -> Option<Nanos> {
         self.run_threads(|| self.node.has_exited());
         self.is_booting.set(false);
+
         let deadline = self.next_deadline();
         let is_blocked =
             |thread: &Thread| thread.is_runtime() && !matches!(thread.wait.get(), Some(Wait::Idle));
@@ -221,6 +238,7 @@ impl Process {
              thread, and no other thread can run"
                 .to_owned()
         };
+
         self.lock_timeout.record_failure();
         self.node.exit(Exit::Failure(message));
     }
@@ -234,6 +252,7 @@ impl Process {
             if is_done() {
                 return;
             }
+
             let Some(thread) = self.runnable.borrow_mut().pop_front() else { return };
             self.clock.tick();
             thread.coroutine.resume();
@@ -242,6 +261,7 @@ impl Process {
                 self.wake_all(|wait| matches!(wait, Wait::Join(id) if id == thread.id.get()));
             }
         }
+
         self.node.exit(Exit::Failure(format!(
             "the node's threads woke each other {MAX_SWITCHES_PER_TURN} times without waiting for a \
              timer, a message or the disk"
@@ -260,6 +280,8 @@ impl Process {
                 _ => false,
             };
             let is_due = thread.deadline.get().is_some_and(|at| at <= self.clock.uptime());
+
+            // A cleared deadline tells the thread that its wait has timed out.
             if is_due && !is_ready {
                 thread.deadline.set(None);
             }
@@ -280,6 +302,8 @@ impl Process {
     pub(crate) fn kill(&self) {
         self.node.exit(Exit::Killed);
         self.file_system.disconnect();
+
+        // Let the runtime and any syncing thread finish, and abandon the threads that are still waiting.
         drop(self.shutdown.take());
         self.sync_completed(Ok(()));
         self.run_after_exit();
@@ -419,6 +443,7 @@ fn main<A: Application>(
         });
         node.halt(exit_reason(node, result.await));
     });
+
     {
         let _context = runtime.enter();
         node.clear();

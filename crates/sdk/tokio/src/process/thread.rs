@@ -153,6 +153,7 @@ impl Thread {
         let mut calls = self.random_calls.borrow_mut();
         let count = calls.entry((out.len(), flags)).or_default();
         *count += 1;
+
         let key = [self.number, out.len() as u64, flags.into(), *count];
         let mut state = key.into_iter().fold(self.process.seed, |state, part| mix(state ^ part));
         for chunk in out.chunks_mut(8) {
@@ -166,9 +167,11 @@ impl Thread {
         let process = &self.process;
         let number = process.threads_started.replace(process.threads_started.get() + 1);
         let thread = Rc::new(Thread::new(process, number));
+
         let this = Rc::clone(&thread);
         let routine = new.routine();
         let id = thread.coroutine.start(new, Box::new(move || this.start(routine)))?;
+
         thread.id.set(id);
         process.add_thread(thread);
         Ok(())
@@ -178,6 +181,7 @@ impl Thread {
     fn start<T>(&self, routine: impl FnOnce() -> T) -> T {
         let process = &self.process;
         process.node.set_current();
+
         let mut result = None;
         process.diagnostics.scope(|| {
             let _ = panics::catch_panic(|| {
@@ -186,6 +190,7 @@ impl Thread {
                 self.write_back_mappings();
             });
         });
+
         sys::simulate(self, sys::destroy_thread_locals);
         result.expect("a thread's start routine cannot unwind")
     }
@@ -202,10 +207,13 @@ impl Thread {
     fn suspend(&self, wait: Option<Wait>, deadline: Option<Nanos>) -> bool {
         self.report_panic();
         self.write_back_mappings();
+
         self.wait.set(wait);
         self.deadline.set(deadline);
         self.yields.set(0);
         self.coroutine.suspend();
+
+        // If the wait timed out, the scheduler has cleared the deadline.
         self.deadline.take() == deadline
     }
 
@@ -233,6 +241,7 @@ impl Thread {
     pub(super) fn park_runtime(&self, millis: Option<u64>) {
         let clock = &self.process.clock;
         self.process.blocked.take();
+
         // tokio counts whole milliseconds since the runtime was created.
         let after = |millis: u64| (clock.uptime() / MILLISECOND + millis) * MILLISECOND;
         if millis != Some(0) {
@@ -240,6 +249,8 @@ impl Thread {
             self.suspend(Some(Wait::Idle), millis.map(after));
             return;
         }
+
+        // The runtime still has tasks to run, so it keeps control unless they appear to be busy-waiting.
         let polls = self.busy_polls.get() + 1;
         self.busy_polls.set(polls);
         clock.tick();
@@ -261,6 +272,7 @@ impl Thread {
         if futex.has_changed() {
             return Err(Errno(libc::EAGAIN));
         }
+
         if deadline.is_none()
             && let Some(timeout) = self.time_to_wait_for_outside(futex, is_parking_lot)
         {
@@ -271,15 +283,17 @@ impl Thread {
                 static_futexes().insert(futex.address());
             }
         }
-        // `parking_lot` sometimes hands a lock directly to the thread that it wakes, depending on
-        // process-wide state. That makes no difference if the woken thread always runs first.
+
         if !self.is_runtime() {
             waiting_workers().insert(self.waiter(futex.address()));
         }
+        // `parking_lot` sometimes hands a lock directly to the thread that it wakes, depending on
+        // process-wide state. That makes no difference if the woken thread always runs first.
         let is_woken = self.suspend(Some(Wait::Futex(futex, is_parking_lot)), deadline);
         if !self.is_runtime() {
             waiting_workers().remove(&self.waiter(futex.address()));
         }
+
         if is_woken { Ok(()) } else { Err(Errno(libc::ETIMEDOUT)) }
     }
 
@@ -299,6 +313,7 @@ impl Thread {
         if is_global || is_parking_lot && self.coroutine.is_on_stack(futex.address()) {
             return Some(LONG_WAIT);
         }
+
         let may_hold_lock = |other: &Thread| {
             other.number != self.number
                 && matches!(other.wait.get(), None | Some(Wait::Disk | Wait::Sleep))
@@ -306,13 +321,17 @@ impl Thread {
         if process.has_thread(may_hold_lock) || process.node.has_exited() {
             return None;
         }
+
         // This may also be a condition variable, on which worker threads wait all the time.
         let is_mutex = !is_parking_lot && futex.expected == CONTENDED_MUTEX;
-        if !self.is_runtime() {
-            return is_mutex.then_some(SHORT_WAIT);
+        if self.is_runtime() {
+            if is_mutex || process.next_deadline().is_none() {
+                return Some(process.lock_timeout.duration(LONG_WAIT));
+            }
+        } else if is_mutex {
+            return Some(SHORT_WAIT);
         }
-        (is_mutex || process.next_deadline().is_none())
-            .then(|| process.lock_timeout.duration(LONG_WAIT))
+        None
     }
 
     /// Wakes up to `count` threads that are waiting on the futex at `address`, and returns how many
@@ -320,6 +339,7 @@ impl Thread {
     pub(super) fn wake(&self, address: usize, count: usize) -> usize {
         let process = &self.process;
         let (woken, preempts) = process.wake_futex(address, count);
+
         let (_, own, _) = self.waiter(address);
         let waiters = (address, 0, 0)..=(address, usize::MAX, u64::MAX);
         if woken == 0 && waiting_workers().range(waiters).any(|waiter| waiter.1 != own) {
@@ -327,7 +347,9 @@ impl Thread {
                 "the node handed work to another node's thread, as happens with a global thread pool",
             );
         }
+
         if preempts {
+            // The woken thread is at the front of the run queue, so continue directly after it.
             process.schedule(self, 1);
             self.suspend(None, None);
         }
@@ -380,6 +402,7 @@ impl Thread {
         self.is_syncing.set(true);
         process.node.push(Effect::Submit { token: 0, effects });
         self.suspend(Some(Wait::Disk), None);
+
         self.is_syncing.set(false);
         process.wake_all(|wait| matches!(wait, Wait::Disk));
         process.sync_result.take().expect("the sync has completed")

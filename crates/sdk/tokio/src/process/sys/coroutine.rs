@@ -87,6 +87,7 @@ impl Coroutine {
     /// Runs the coroutine until it suspends or finishes. Must be called by the host.
     pub(in crate::process) fn resume(&self) {
         assert!(!self.is_finished(), "cannot resume a finished coroutine");
+
         if self.0.is_borrowed {
             // SAFETY: The coroutine is suspended, and its thread sleeps until `FINISHED`.
             unsafe { self.0.contexts.enter() };
@@ -94,6 +95,7 @@ impl Coroutine {
             self.0.set_turn(RUNNING);
             self.0.wait_while(RUNNING);
         }
+
         if self.0.is_borrowed && self.is_finished() {
             self.0.set_turn(FINISHED);
         }
@@ -162,13 +164,16 @@ extern "C" fn thread_main(shared: *mut c_void) -> *mut c_void {
     let shared = unsafe { Arc::from_raw(shared.cast_const().cast::<Shared>()) };
     let stack_top = (&raw const shared).addr();
     shared.stack_top.set(stack_top);
+
     if shared.is_borrowed {
         // SAFETY: From here on, this thread only sleeps, which needs little stack and doesn't touch
         // its thread-locals.
         unsafe { shared.contexts.lend(&shared, stack_top) };
     }
+
     shared.set_turn(PARKED);
     shared.park();
+
     if !shared.is_borrowed {
         shared.run_body();
         shared.set_turn(FINISHED);

@@ -78,6 +78,7 @@ fn lookup(cache: &AtomicUsize, name: &str) -> usize {
                 address = libc::dlsym(libc::RTLD_NEXT, symbol) as usize;
             }
         }
+
         assert!(address != 0, "glibc does not provide `{}`", name.trim_end_matches('\0'));
         cache.store(address, Ordering::Relaxed);
     }
@@ -275,10 +276,12 @@ fn find_generator() -> Option<usize> {
         unsafe { copy(words.as_mut_ptr().cast(), ptr::from_ref(builder).cast(), WORDS * 4) };
         words
     };
+
     let mut builder = Builder::new_current_thread();
     let before = snapshot(&builder);
     builder.build().ok()?.shutdown_background();
     let after = snapshot(&builder);
+
     match (0..WORDS).filter(|&word| before[word] != after[word]).collect::<Vec<_>>()[..] {
         [first, second] if second == first + 1 => Some(first),
         _ => None,

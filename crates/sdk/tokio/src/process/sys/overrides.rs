@@ -34,8 +34,10 @@ fn intercept(failure: isize, run: impl FnOnce(&Thread) -> Outcome) -> Option<isi
     with_current(|thread| {
         // SAFETY: `errno` is a thread-local integer.
         let (errno, before) = unsafe { (libc::__errno_location(), *libc::__errno_location()) };
+
         let outcome = catch_unwind(AssertUnwindSafe(|| run(thread)));
         let outcome = outcome.unwrap_or_else(|panic| Some(Err(thread.process().panicked(panic))));
+
         // SAFETY: As above.
         unsafe { *errno = if let Some(Err(Errno(error))) = outcome { error } else { before } };
         Some(outcome?.map_or(failure, usize::cast_signed))
@@ -214,9 +216,12 @@ overrides! {
     fn truncate | truncate64(path: *const c_char, len: off_t) -> c_int =
         |thread| thread.files().truncate(path_at(AT_FDCWD, path)?, len);
     fn realpath(path: *const c_char, out: *mut c_char) -> *mut c_char, fails 0 = |thread| {
-        Some(thread.files().canonicalize(path_at(AT_FDCWD, path)?)?.map(|path| match out.is_null() {
-            true => libc::strdup(path.as_ptr()) as usize,
-            false => libc::strncpy(out, path.as_ptr(), libc::PATH_MAX as usize) as usize,
+        Some(thread.files().canonicalize(path_at(AT_FDCWD, path)?)?.map(|path| {
+            if out.is_null() {
+                libc::strdup(path.as_ptr()) as usize
+            } else {
+                libc::strncpy(out, path.as_ptr(), libc::PATH_MAX as usize) as usize
+            }
         }))
     };
     fn mkdir(path: *const c_char, mode: mode_t) -> c_int =
@@ -257,7 +262,9 @@ overrides! {
 // Files, by descriptor.
 overrides! {
     fn close(fd: c_int) -> c_int = |thread| thread.files().close(fd), else {
-        Waker::find(fd).into_iter().for_each(Waker::unregister);
+        if let Some(waker) = Waker::find(fd) {
+            waker.unregister();
+        }
         real!(close as unsafe extern "C" fn(c_int) -> c_int)(fd)
     };
     fn closedir(dir: *mut DIR) -> c_int = |thread| thread.files().close(libc::dirfd(dir));
@@ -334,18 +341,22 @@ overrides! {
 overrides! {
     fn mmap | mmap64(at: *mut c_void, len: usize, protection: c_int, flags: c_int, fd: c_int,
         offset: off_t) -> *mut c_void = |thread| {
+        if flags & libc::MAP_ANONYMOUS != 0 {
+            return None;
+        }
+
         let map = |memory| match libc::mmap(at, len, protection, flags, memory, offset) {
             libc::MAP_FAILED => Err(std::io::Error::last_os_error().into()),
             address => Ok(address as usize),
         };
-        (flags & libc::MAP_ANONYMOUS == 0).then(|| thread.file(fd))?.map(|file| file.map(len, protection, flags, offset, map))
+        Some(thread.file(fd)?.map(len, protection, flags, offset, map))
     }, else real_syscall(libc::SYS_mmap, [at as _, len, protection as _, flags as _, fd as _, offset as _]) as _;
     fn munmap(at: *mut c_void, len: usize) -> c_int = |thread| {
         thread.unmap(at as usize);
         None
     }, else real_syscall(libc::SYS_munmap, [at as _, len, 0, 0, 0, 0]) as _;
     fn mremap(at: *mut c_void, len: usize, new_len: usize, flags: c_int, to: *mut c_void) -> *mut c_void =
-        |thread| thread.is_mapped(at as usize).then(|| refuse_call(thread, "mremap", "mmap"))?,
+        |thread| if thread.is_mapped(at as usize) { refuse_call(thread, "mremap", "mmap") } else { None },
         else real_syscall(libc::SYS_mremap, [at as _, len, new_len, flags as _, to as _, 0]) as _;
     fn msync(at: *mut c_void, len: usize, flags: c_int) -> c_int =
         |thread| thread.files().sync_mapping(at as usize, len, flags & libc::MS_SYNC != 0);
@@ -374,6 +385,7 @@ unsafe fn futex(thread: &Thread, [word, operation, value, time, ..]: [usize; 6])
     let id = if is_realtime { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
     // SAFETY: For a wait, the fourth argument is null or points to a timeout.
     let time = || unsafe { nanos(time as _) };
+
     let result = match operation & libc::FUTEX_CMD_MASK {
         libc::FUTEX_WAIT => thread.wait(futex, time().map(|time| clock.after(time)), true),
         libc::FUTEX_WAIT_BITSET => thread.wait(futex, time().map(|time| clock.at(id, time)), false),
@@ -405,6 +417,7 @@ unsafe fn lock(thread: &Thread, mutex: *mut libc::pthread_mutex_t) -> Outcome {
         if result != libc::EBUSY {
             return Some(Ok(result as usize));
         }
+
         let timeout = &thread.process().lock_timeout;
         let deadline = real_deadline(timeout.duration(Duration::from_secs(3)));
         match libc::pthread_mutex_timedlock(mutex, &raw const deadline) {
@@ -451,8 +464,13 @@ fn error_number(result: Result<(), Errno>) -> usize {
 }
 
 unsafe fn put<T>(out: *mut T, value: T) -> Outcome {
-    // SAFETY: `out` is null or writable.
-    (!out.is_null()).then(|| unsafe { out.write(value) }).map(|()| Ok(0))
+    if out.is_null() {
+        return None;
+    }
+
+    // SAFETY: `out` is writable unless it is null.
+    unsafe { out.write(value) };
+    Some(Ok(0))
 }
 
 unsafe fn put_with<T>(
@@ -460,8 +478,11 @@ unsafe fn put_with<T>(
     result: Result<Metadata, Errno>,
     map: impl FnOnce(Metadata) -> T,
 ) -> Outcome {
-    // SAFETY: `out` is null or writable.
-    result.map_or_else(|error| Some(Err(error)), |metadata| unsafe { put(out, map(metadata)) })
+    match result {
+        // SAFETY: `out` is null or writable.
+        Ok(metadata) => unsafe { put(out, map(metadata)) },
+        Err(error) => Some(Err(error)),
+    }
 }
 
 fn to_stat(thread: &Thread, metadata: Metadata) -> libc::stat {
@@ -473,6 +494,7 @@ fn to_stat(thread: &Thread, metadata: Metadata) -> libc::stat {
     out.st_nlink = metadata.links as _;
     out.st_size = metadata.len as _;
     out.st_blocks = metadata.blocks as _;
+
     (out.st_atime, out.st_atime_nsec) = split_time(metadata.accessed);
     (out.st_mtime, out.st_mtime_nsec) = split_time(metadata.modified);
     (out.st_ctime, out.st_ctime_nsec) = split_time(metadata.changed);
@@ -491,6 +513,7 @@ fn to_statx(thread: &Thread, metadata: Metadata) -> libc::statx {
     out.stx_blocks = metadata.blocks;
     out.stx_blksize = 4096;
     out.stx_mask = libc::STATX_BASIC_STATS | libc::STATX_BTIME;
+
     for (field, time) in [
         (&mut out.stx_atime, metadata.accessed),
         (&mut out.stx_btime, metadata.accessed),
