@@ -9,8 +9,7 @@ use std::ops::Range;
 
 use crate::files::{DiskError, FileKind, FilePath};
 use crate::halt::Halt;
-use crate::id::{Nanos, NodeId, RequestId};
-use crate::input::Timer;
+use crate::id::{Nanos, NodeId, RequestId, Timer};
 use crate::raft_event::RaftEvent;
 use crate::request::Reply;
 

@@ -23,13 +23,11 @@ use std::rc::Rc;
 
 use crate::SharedFiles;
 use crate::contents::FileContents;
+use crate::disk::{DiskOutcome, Files};
 use crate::effect::{Effect, FileEffect, ResolvedEffect};
-use crate::files::{
-    DiskError, DiskOutcome, FilePath, FileTree, Files, MAX_READ_BYTES, copy_range, parent_dir,
-};
+use crate::files::{DiskError, FilePath, FileTree, MAX_READ_BYTES, copy_range, parent_dir};
 use crate::halt::Halt;
-use crate::id::{Nanos, NodeId, RequestId};
-use crate::input::Timer;
+use crate::id::{Nanos, NodeId, RequestId, Timer};
 use crate::raft_event::RaftEvent;
 use crate::request::Reply;
 

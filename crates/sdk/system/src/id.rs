@@ -1,4 +1,4 @@
-//! Identifiers for nodes, clients and requests, and sets of nodes.
+//! Identifiers for nodes, clients, requests and timers, and sets of nodes.
 
 use std::fmt;
 
@@ -13,6 +13,10 @@ pub type Nanos = u64;
 
 /// Identifies a client request so that the node can reply to it. Unique within a run.
 pub type RequestId = u64;
+
+/// The name of a timer. Names are local to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Timer(pub &'static str);
 
 /// A set of node IDs, stored as a bitmask. Iterates in ascending order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,12 +1,8 @@
 //! Inputs: the events that a host delivers to a system.
 
-use crate::files::DiskFailure;
-use crate::id::{NodeId, RequestId};
+use crate::disk::DiskFailure;
+use crate::id::{NodeId, RequestId, Timer};
 use crate::request::Request;
-
-/// The name of a timer. Names are local to a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Timer(pub &'static str);
 
 /// An event that the host delivers to a node.
 #[derive(Clone, Debug, PartialEq, Eq)]

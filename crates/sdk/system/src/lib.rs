@@ -72,6 +72,7 @@ pub mod contents;
 pub mod contract;
 pub mod diagnostics;
 pub mod digest;
+pub mod disk;
 pub mod effect;
 pub mod effects;
 pub mod files;
@@ -90,6 +91,7 @@ pub mod request;
 pub mod settings;
 pub mod status;
 pub mod summary;
+pub mod value;
 
 pub use contents::FileContents;
 pub use contract::{
@@ -97,18 +99,17 @@ pub use contract::{
     RestartContract,
 };
 pub use digest::Digest;
+pub use disk::{DiskFailure, DiskOutcome, Files};
 pub use effect::{Effect, EffectKind, FileEffect, ResolvedEffect};
 pub use effects::{DiskHandle, Effects};
-pub use files::{
-    DiskError, DiskFailure, DiskFault, DiskOutcome, FileKind, FilePath, FileTree, Files, StoredFile,
-};
+pub use files::{DiskError, DiskFault, FileKind, FilePath, FileTree, StoredFile};
 pub use halt::{Halt, HaltReason};
-pub use id::{ClientId, Nanos, NodeId, NodeSet, RequestId};
-pub use input::{Input, Timer};
+pub use id::{ClientId, Nanos, NodeId, NodeSet, RequestId, Timer};
+pub use input::Input;
 pub use memory::{MemoryLimit, MemoryUsage};
 pub use model::{Model, ModelCall};
 pub use names::Named;
-pub use op::{Key, Op, OpKind, Output, OutputKind, Value, ValueChange};
+pub use op::{Op, OpKind, Output, OutputKind};
 pub use overrides::ConfigOverrides;
 pub use raft_event::{EntryKind, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Role};
 pub use request::{
@@ -121,6 +122,7 @@ pub use settings::{
 };
 pub use status::{EntryFingerprint, NodeStatus, RaftStatus};
 pub use summary::{MessageKind, MessageName, MessageSummary};
+pub use value::{Key, Value, ValueChange};
 
 use std::fmt;
 use std::rc::Rc;

@@ -1,14 +1,7 @@
 //! Client operations on the replicated key-value store, and their results.
 
-use bytes::Bytes;
-
 use crate::model::{Model, ModelBinding, ModelCall, READ_CALL};
-
-/// A key in the key-value store.
-pub type Key = Bytes;
-
-/// A value in the key-value store.
-pub type Value = Bytes;
+use crate::value::{Key, Value, ValueChange};
 
 /// A client operation on a single key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -257,31 +250,6 @@ impl Op {
             text += &format!(" {}", show(value));
         }
         text
-    }
-}
-
-/// The change that an operation makes to its key's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ValueChange<'a> {
-    /// Leaves the value unchanged.
-    Keep,
-    /// Replaces the value, or removes the key if `None`.
-    Set(Option<&'a Value>),
-    /// Appends bytes to the value.
-    Append(&'a Value),
-}
-
-impl ValueChange<'_> {
-    /// Applies the change to a value and returns the result. `None` represents an absent key.
-    #[must_use]
-    pub fn apply(self, state: Option<&Value>) -> Option<Value> {
-        match self {
-            ValueChange::Keep => state.cloned(),
-            ValueChange::Set(value) => value.cloned(),
-            ValueChange::Append(end) => {
-                Some([state.map_or(&[][..], |state| state), end].concat().into())
-            }
-        }
     }
 }
 
