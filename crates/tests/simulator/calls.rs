@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{DiskFaultKind, Scenario};
 use squall_system::{
-    BootContext, Capabilities, Contract, Digest, DiskError, DiskHandle, Effects, Halt, HaltReason,
-    Input, Key, LinkContract, Nanos, NodeStatus, Op, Output, RaftEvent, ReadPath, Refusal, Reply,
-    Request, Response, RestartContract, Role, System, Value,
+    BootContext, Capabilities, Contract, DecodeError, Digest, DiskError, DiskHandle, Effects, Halt,
+    HaltReason, Input, Key, LinkContract, Nanos, NodeStatus, Op, Output, RaftEvent, ReadPath,
+    Refusal, Reply, Request, Response, RestartContract, Role, System, Value,
 };
 use squall_trace::{Event, EventKind, Verdict};
 
@@ -211,7 +211,7 @@ impl System for Store {
 
     fn encode((): &(), _: &mut Vec<u8>) {}
 
-    fn decode(_: &[u8]) -> Result<(), String> {
+    fn decode(_: &[u8]) -> Result<(), DecodeError> {
         Ok(())
     }
 }

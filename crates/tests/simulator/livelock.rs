@@ -2,7 +2,8 @@
 
 use squall_keeper::{Keeper, Options};
 use squall_system::{
-    BootContext, Contract, Effects, Halt, Input, MessageSummary, Nanos, NodeStatus, System, Timer,
+    BootContext, Contract, DecodeError, Effects, Halt, Input, MessageSummary, Nanos, NodeStatus,
+    System, Timer,
 };
 
 /// A system whose second node, after 500 ms, keeps setting a zero-length timer forever.
@@ -50,7 +51,7 @@ impl System for Spinner {
         Keeper::encode(message, out);
     }
 
-    fn decode(bytes: &[u8]) -> Result<u64, String> {
+    fn decode(bytes: &[u8]) -> Result<u64, DecodeError> {
         Keeper::decode(bytes)
     }
 }

@@ -13,8 +13,8 @@ use std::fmt;
 use std::rc::Rc;
 
 use squall_system::{
-    BootContext, ConfigOverrides, Contract, Effect, Effects, EntryFingerprint, Halt, Input,
-    MemoryUsage, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, SharedFiles, System,
+    BootContext, ConfigOverrides, Contract, DecodeError, Effect, Effects, EntryFingerprint, Halt,
+    Input, MemoryUsage, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, SharedFiles, System,
 };
 
 use crate::operator::{Job, Obstacle, Operator, OperatorTurn};
@@ -44,7 +44,7 @@ pub(crate) trait Instance {
     fn status(&self) -> NodeStatus;
     fn entry(&self, index: u64) -> Option<EntryFingerprint>;
     fn memory_usage(&self) -> Vec<MemoryUsage>;
-    fn decode(&self, bytes: &[u8]) -> Result<Message, String>;
+    fn decode(&self, bytes: &[u8]) -> Result<Message, DecodeError>;
 }
 
 /// The host's end of a node's effect queue. The methods correspond to those of [`Effects`].
@@ -174,7 +174,7 @@ impl<S: System + 'static> Instance for TypedInstance<S> {
         self.system.memory_usage()
     }
 
-    fn decode(&self, bytes: &[u8]) -> Result<Message, String> {
+    fn decode(&self, bytes: &[u8]) -> Result<Message, DecodeError> {
         S::decode(bytes).map(TypedMessage::<S>::boxed)
     }
 }

@@ -9,9 +9,10 @@ use serde_json::Value;
 use squall_system::options::OptionValue;
 use squall_system::panics::Panic;
 use squall_system::{
-    BootContext, ConfigOverrides, Contract, DiskError, Effect, Effects, EntryFingerprint, Halt,
-    HaltReason, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, NodeSettings,
-    NodeStatus, RaftEvent, RaftEventKind, RaftEventKinds, StartMode, Support, System, Timer,
+    BootContext, ConfigOverrides, Contract, DecodeError, DiskError, Effect, Effects,
+    EntryFingerprint, Halt, HaltReason, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
+    NodeSettings, NodeStatus, RaftEvent, RaftEventKind, RaftEventKinds, StartMode, Support, System,
+    Timer,
 };
 use squall_trace::Word;
 
@@ -202,8 +203,8 @@ impl System for SubprocessNode {
         serde_json::to_writer(out, &(message.position, &message.body)).expect("JSON is writable");
     }
 
-    fn decode(bytes: &[u8]) -> Result<SubprocessMessage, String> {
-        let (position, body) = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+    fn decode(bytes: &[u8]) -> Result<SubprocessMessage, DecodeError> {
+        let (position, body) = serde_json::from_slice(bytes).map_err(DecodeError::invalid)?;
         let summary = MessageSummary::new(MessageKind::Other).with_bytes(bytes.len() as u32);
         Ok(SubprocessMessage { body, summary, position, _reservation: None })
     }

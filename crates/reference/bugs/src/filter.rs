@@ -6,8 +6,8 @@
 use raft::eraftpb::Message;
 use squall_node::{Config, RaftNode};
 use squall_system::{
-    BootContext, ConfigOverrides, Contract, EntryFingerprint, Halt, MemoryUsage, MessageSummary,
-    Nanos, NodeStatus, System,
+    BootContext, ConfigOverrides, Contract, DecodeError, EntryFingerprint, Halt, MemoryUsage,
+    MessageSummary, Nanos, NodeStatus, System,
 };
 
 use crate::InjectionPoint;
@@ -171,7 +171,7 @@ impl System for BuggyNode {
         RaftNode::encode(message, out);
     }
 
-    fn decode(bytes: &[u8]) -> Result<Box<Message>, String> {
+    fn decode(bytes: &[u8]) -> Result<Box<Message>, DecodeError> {
         RaftNode::decode(bytes)
     }
 }

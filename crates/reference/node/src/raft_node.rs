@@ -15,7 +15,7 @@ use squall_kit::replicated_state::ReplicatedState;
 use squall_kit::state_machine::StateMachineFactory;
 use squall_system::{
     AdminRequest, BootContext, Capabilities, ConfChange, ConfTransition, ConfigOverrides, Contract,
-    DiskFailure, Effect, EntryFingerprint, FilePrefixes, Halt, HaltReason, Input, Key,
+    DecodeError, DiskFailure, Effect, EntryFingerprint, FilePrefixes, Halt, HaltReason, Input, Key,
     LinkContract, MemoryUsage, MessageSummary, ModelSupport, Nanos, NodeId, NodeSet, NodeStatus,
     Op, Output, RaftEvent, RaftEventKinds, RaftStatus, Random, ReadMode, ReadPath, Refusal, Reply,
     Request, RequestId, Response, RestartContract, Role, StartMode, System, Timer, Value,
@@ -260,8 +260,8 @@ impl System for RaftNode {
         message.write_to_vec(out).expect("writing to a Vec cannot fail");
     }
 
-    fn decode(bytes: &[u8]) -> Result<Box<Message>, String> {
-        Message::parse_from_bytes(bytes).map(Box::new).map_err(|error| error.to_string())
+    fn decode(bytes: &[u8]) -> Result<Box<Message>, DecodeError> {
+        Message::parse_from_bytes(bytes).map(Box::new).map_err(DecodeError::invalid)
     }
 }
 

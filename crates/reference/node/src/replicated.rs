@@ -5,8 +5,8 @@ use std::marker::PhantomData;
 use raft::eraftpb::Message;
 use squall_kit::state_machine::StateMachine;
 use squall_system::{
-    BootContext, ConfigOverrides, Contract, EntryFingerprint, Halt, Input, MemoryUsage,
-    MessageSummary, ModelSupport, Nanos, NodeStatus, System,
+    BootContext, ConfigOverrides, Contract, DecodeError, EntryFingerprint, Halt, Input,
+    MemoryUsage, MessageSummary, ModelSupport, Nanos, NodeStatus, System,
 };
 
 use crate::config::Config;
@@ -79,7 +79,7 @@ impl<M: StateMachine + Default> System for StateMachineNode<M> {
         RaftNode::encode(message, out);
     }
 
-    fn decode(bytes: &[u8]) -> Result<Box<Message>, String> {
+    fn decode(bytes: &[u8]) -> Result<Box<Message>, DecodeError> {
         RaftNode::decode(bytes)
     }
 }

@@ -251,12 +251,34 @@ pub trait System: Sized {
     ///
     /// # Errors
     ///
-    /// Returns a description of the problem if `bytes` is not a valid message.
-    fn decode(bytes: &[u8]) -> Result<Self::Message, String> {
-        Err(format!(
-            "cannot decode a message of {} bytes: this system does not implement `System::decode`",
-            bytes.len()
-        ))
+    /// Returns [`DecodeError::Invalid`] if `bytes` is not a valid message.
+    fn decode(bytes: &[u8]) -> Result<Self::Message, DecodeError> {
+        Err(DecodeError::Unimplemented { len: bytes.len() })
+    }
+}
+
+/// The error returned by [`System::decode`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DecodeError {
+    /// The system doesn't serialize its messages.
+    #[error(
+        "cannot decode a message of {len} bytes: this system does not implement `System::decode`"
+    )]
+    Unimplemented {
+        /// The size of the message, in bytes.
+        len: usize,
+    },
+    /// The bytes are not a valid message, for the given reason.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl DecodeError {
+    /// Creates a [`DecodeError::Invalid`] from the error of a codec.
+    #[must_use]
+    pub fn invalid(reason: impl fmt::Display) -> Self {
+        DecodeError::Invalid(reason.to_string())
     }
 }
 

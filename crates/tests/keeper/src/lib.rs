@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher};
 
 use squall_system::{
-    BootContext, Capabilities, Contract, Effects, Halt, Input, Key, LinkContract, MessageKind,
-    MessageSummary, ModelSupport, NodeId, NodeStatus, Op, OpKind, Output, RaftEvent, ReadPath,
-    Refusal, Reply, Request, Response, Role, System, Timer, Value,
+    BootContext, Capabilities, Contract, DecodeError, Effects, Halt, Input, Key, LinkContract,
+    MessageKind, MessageSummary, ModelSupport, NodeId, NodeStatus, Op, OpKind, Output, RaftEvent,
+    ReadPath, Refusal, Reply, Request, Response, Role, System, Timer, Value,
 };
 
 /// Bugs that can be enabled for demonstration.
@@ -96,9 +96,10 @@ impl System for Keeper {
         out.extend_from_slice(&message.to_le_bytes());
     }
 
-    fn decode(bytes: &[u8]) -> Result<u64, String> {
-        let bytes =
-            bytes.try_into().map_err(|_| format!("expected 8 bytes, got {}", bytes.len()))?;
+    fn decode(bytes: &[u8]) -> Result<u64, DecodeError> {
+        let bytes = bytes
+            .try_into()
+            .map_err(|_| DecodeError::Invalid(format!("expected 8 bytes, got {}", bytes.len())))?;
         Ok(u64::from_le_bytes(bytes))
     }
 }

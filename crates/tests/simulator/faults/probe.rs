@@ -2,8 +2,8 @@
 //! sends its clock reading to n1, and n1 sends to n2.
 
 use squall_system::{
-    BootContext, Contract, Effects, Halt, Input, LinkContract, MessageKind, MessageSummary,
-    NodeStatus, RestartContract, System, Timer,
+    BootContext, Contract, DecodeError, Effects, Halt, Input, LinkContract, MessageKind,
+    MessageSummary, NodeStatus, RestartContract, System, Timer,
 };
 use squall_trace::{Event, EventKind, Phase};
 
@@ -46,9 +46,10 @@ impl System for ClockProbe {
         out.extend_from_slice(&message.to_le_bytes());
     }
 
-    fn decode(bytes: &[u8]) -> Result<u64, String> {
-        let bytes =
-            bytes.try_into().map_err(|_| format!("expected 8 bytes, found {}", bytes.len()))?;
+    fn decode(bytes: &[u8]) -> Result<u64, DecodeError> {
+        let bytes = bytes.try_into().map_err(|_| {
+            DecodeError::Invalid(format!("expected 8 bytes, found {}", bytes.len()))
+        })?;
         Ok(u64::from_le_bytes(bytes))
     }
 }

@@ -23,7 +23,7 @@ macro_rules! forward_to_node {
             RaftNode::encode(message, out);
         }
 
-        fn decode(bytes: &[u8]) -> Result<Message, String> {
+        fn decode(bytes: &[u8]) -> Result<Message, squall_system::DecodeError> {
             RaftNode::decode(bytes)
         }
     };
