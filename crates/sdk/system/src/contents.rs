@@ -79,6 +79,7 @@ impl FileContents {
         let len = self.len.saturating_sub(offset).min(buffer.len() as u64);
         let buffer = &mut buffer[..len as usize];
         buffer.fill(0);
+
         for (start, page) in self.pages(offset..offset + len) {
             let source = &page[offset.saturating_sub(start) as usize..];
             let target = &mut buffer[start.saturating_sub(offset) as usize..];
@@ -96,6 +97,7 @@ impl FileContents {
             let (part, rest) = data.split_at(data.len().min(PAGE_BYTES as usize - within));
             let page = self.pages.entry(page_start(offset)).or_insert_with(|| Arc::new([0; _]));
             Arc::make_mut(page)[within..within + part.len()].copy_from_slice(part);
+
             offset += part.len() as u64;
             self.len = self.len.max(offset);
             data = rest;
@@ -108,11 +110,14 @@ impl FileContents {
         let mut removed = FileContents { pages: BTreeMap::new(), len: self.len };
         if len < self.len {
             removed.pages = self.pages.split_off(&len);
+
+            // The page that is cut in two stays, but must be zero from the new length on.
             if let Some(last) = self.pages.get_mut(&page_start(len)) {
                 removed.pages.insert(page_start(len), Arc::clone(last));
                 Arc::make_mut(last)[(len % PAGE_BYTES) as usize..].fill(0);
             }
         }
+
         self.len = len;
         removed
     }

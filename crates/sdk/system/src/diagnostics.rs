@@ -126,6 +126,7 @@ impl FromStr for LogFilter {
             "off" => Ok(None),
             known => Level::named(known).map(Some).ok_or_else(|| ParseFilterError(name.to_owned())),
         };
+
         let mut directives = Vec::new();
         for directive in text.split(',').map(str::trim).filter(|directive| !directive.is_empty()) {
             let (target, max) = match (directive.rsplit_once('='), level(directive)) {
@@ -135,6 +136,8 @@ impl FromStr for LogFilter {
             };
             directives.push((target.to_owned(), max));
         }
+
+        // `accepts` searches from the end, so that the longest prefix wins.
         directives.sort_by_key(|(target, _)| target.len());
         Ok(LogFilter { directives })
     }
@@ -292,6 +295,7 @@ pub fn log(level: Level, target: &str, message: fmt::Arguments<'_>) {
     let Some(turn) = current_turn(level, target) else { return };
     let message = format_truncated(message, MAX_LOG_MESSAGE_BYTES);
     let record = LogRecord { turn, level, target: target.to_owned(), message };
+
     for (filter, sink) in &DiagnosticsContext::current().sinks {
         if filter.accepts(level, target) {
             sink(&record);

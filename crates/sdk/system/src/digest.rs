@@ -82,6 +82,7 @@ impl Digest {
             digest = digest
                 .add_u64(u64::from_le_bytes(chunk.try_into().expect("chunks are 8 bytes long")));
         }
+
         let rest = chunks.remainder();
         if !rest.is_empty() {
             // Zero-pad the last word. Shifting avoids the `memcpy` call of a variable-length copy.
@@ -105,7 +106,8 @@ impl Digest {
 #[inline]
 fn fold(a: u64, b: u64) -> u64 {
     let product = u128::from(a | 1) * u128::from(b);
-    let [low, high] = [product as u64, (product >> 64) as u64];
+    let low = product as u64;
+    let high = (product >> 64) as u64;
     low ^ high ^ a
 }
 

@@ -133,11 +133,12 @@ impl<M> Effects<M> {
         let tail = self.shared.pending.borrow_mut().split_off(from);
         let (files, others): (Vec<_>, Vec<_>) = tail.into_iter().partition(Effect::is_disk_effect);
         self.shared.pending.borrow_mut().extend(others);
-        if !files.is_empty() {
-            self.submit(token, files.into_iter().map(Effect::into_file_effect).collect());
-            return true;
+        if files.is_empty() {
+            return false;
         }
-        false
+
+        self.submit(token, files.into_iter().map(Effect::into_file_effect).collect());
+        true
     }
 
     /// Returns the contents of a file, including queued changes, or `None` if it doesn't exist.
@@ -150,6 +151,7 @@ impl<M> Effects<M> {
             self.resolve_pending();
             return self.shared.files.read(path);
         }
+
         let pending = self.shared.pending.borrow();
         let (origin, changes) = pending_changes(&pending, path);
         let mut content = match origin {
@@ -202,6 +204,7 @@ impl<M> Effects<M> {
         if self.can_read_directly() {
             return self.shared.files.list(dir);
         }
+
         let mut names = self.shared.files.list(dir)?;
         for effect in self.shared.pending.borrow().iter() {
             match effect {
@@ -216,6 +219,7 @@ impl<M> Effects<M> {
                 _ => {}
             }
         }
+
         names.retain(|name| parent_dir(name) == dir);
         names.sort();
         names.dedup();
@@ -319,12 +323,15 @@ impl<M> Effects<M> {
     fn resolve_pending(&self) -> Option<DiskError> {
         let mut pending = self.shared.pending.borrow_mut();
         let last = pending.iter().rposition(|effect| matches!(effect, Effect::Resolved(_)));
+
+        // The node has not been told about this failure, so nothing that follows it will be executed.
         if let Some(Effect::Resolved(resolved)) = last.map(|at| &pending[at])
             && !resolved.is_result_returned
             && resolved.error.is_some()
         {
             return resolved.error;
         }
+
         let later = pending.split_off(last.map_or(0, |at| at + 1));
         resolve_each(&mut pending, later, &*self.shared.files)
     }
@@ -506,15 +513,15 @@ impl<M> DiskOps for Effects<M> {
             "synchronous file operation while a submission is in flight; wait for \
                  `Input::Completed` first"
         );
+
         self.shared.has_resolved.set(true);
-        self.resolve_pending().map_or(Ok(()), Err)?;
-        let DiskOutcome { ticket: number, result } = self.shared.files.resolve(&effect);
-        let resolved = ResolvedEffect {
-            effect,
-            ticket: number,
-            error: result.err(),
-            is_result_returned: true,
-        };
+        if let Some(error) = self.resolve_pending() {
+            return Err(error);
+        }
+
+        let DiskOutcome { ticket, result } = self.shared.files.resolve(&effect);
+        let resolved =
+            ResolvedEffect { effect, ticket, error: result.err(), is_result_returned: true };
         self.push(Effect::Resolved(Box::new(resolved)));
         result
     }
@@ -553,11 +560,11 @@ fn resolve_each<M>(
             pending.push_back(effect);
             continue;
         }
+
         let effect = effect.into_file_effect();
-        let DiskOutcome { ticket: number, result } = files.resolve(&effect);
+        let DiskOutcome { ticket, result } = files.resolve(&effect);
         failed = result.err();
-        let resolved =
-            ResolvedEffect { effect, ticket: number, error: failed, is_result_returned: false };
+        let resolved = ResolvedEffect { effect, ticket, error: failed, is_result_returned: false };
         pending.push_back(Effect::Resolved(Box::new(resolved)));
     }
     failed
@@ -595,6 +602,7 @@ fn pending_changes<'a, M>(
             _ => {}
         }
     }
+
     changes.reverse();
     (exists_on_disk.then_some(name), changes)
 }
@@ -613,7 +621,9 @@ fn apply<M>(effect: &Effect<M>, content: &mut Option<Vec<u8>>) {
             bytes[start..end].copy_from_slice(data);
         }
         Effect::Truncate { len, .. } => {
-            if let Some(bytes) = content.as_mut().filter(|_| *len <= MAX_READ_BYTES) {
+            if let Some(bytes) = content
+                && *len <= MAX_READ_BYTES
+            {
                 bytes.resize(*len as usize, 0);
             }
         }

@@ -159,6 +159,7 @@ impl<'a> ModelCall<'a> {
         if self.kind == READ_CALL {
             return (state.cloned(), state.cloned());
         }
+
         let state =
             state.map_or(String::new(), |state| String::from_utf8_lossy(state).into_owned());
         let (after, answer) = self.model.step(&state, self.kind.name, self.argument);

@@ -191,18 +191,19 @@ impl Op {
     pub fn apply(&self, state: Option<&Value>) -> (Option<Value>, Output) {
         if let Some(call) = self.as_model_call() {
             let (after, answer) = call.step(state);
-            return (
-                after,
-                if call.kind.returns_value { Output::Value(answer) } else { Output::Done },
-            );
+            let output = if call.kind.returns_value { Output::Value(answer) } else { Output::Done };
+            return (after, output);
         }
+
         let precondition_holds = self.expected_value().is_none_or(|expect| expect == state);
         let output = match self.output_kind() {
             OutputKind::Value => Output::Value(state.cloned()),
             OutputKind::Swapped => Output::Swapped(precondition_holds),
             OutputKind::Done => Output::Done,
         };
-        (if precondition_holds { self.value_change().apply(state) } else { state.cloned() }, output)
+        let after =
+            if precondition_holds { self.value_change().apply(state) } else { state.cloned() };
+        (after, output)
     }
 
     /// Returns whether the operation is read-only.
@@ -241,6 +242,7 @@ impl Op {
             let text = format!("{} {} {}", show(self.key()), call.kind.name, call.argument);
             return text.trim_end().to_owned();
         }
+
         let mut text = format!("{} {}", self.name(), show(self.key()));
         if let Some(expect) = self.expected_value() {
             let expect = expect.map_or("absent".to_owned(), |expect| show(expect));

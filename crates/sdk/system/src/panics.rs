@@ -40,10 +40,12 @@ impl Panic {
     /// Creates a `Panic` from the payload of a panic that bypassed the panic hook, for example
     /// through `resume_unwind`.
     fn from_payload(payload: Box<dyn Any + Send>) -> Panic {
-        payload.downcast().map_or_else(
-            |other| Panic { place: String::new(), message: message(&*other), backtrace: None },
-            |panic| *panic,
-        )
+        match payload.downcast::<Panic>() {
+            Ok(panic) => *panic,
+            Err(other) => {
+                Panic { place: String::new(), message: message(&*other), backtrace: None }
+            }
+        }
     }
 }
 
@@ -57,13 +59,20 @@ impl Panic {
 pub fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, Panic> {
     static HOOK: Once = Once::new();
     HOOK.call_once(install_hook);
+
     let was_guarded = GUARDED.replace(true);
-    let counter = CALL_COUNTER.get().filter(|_| !was_guarded);
-    let count = || counter.inspect(|n| n.store(n.load(Ordering::Relaxed) + 1, Ordering::Relaxed));
+    let counter = if was_guarded { None } else { CALL_COUNTER.get() };
+    let count = || {
+        if let Some(counter) = counter {
+            counter.store(counter.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+        }
+    };
+
     count();
     let result = catch_unwind(AssertUnwindSafe(call));
     count();
     GUARDED.set(was_guarded);
+
     // A panic that the system caught must not be blamed for a failure in a later call.
     let first = take_first_panic();
     result.map_err(|payload| first.unwrap_or_else(|| Panic::from_payload(payload)))
@@ -97,10 +106,12 @@ fn install_hook() {
         if HAS_PANICKED.replace(true) {
             return;
         }
+
         let place = panic
             .location()
             .map(|location| format!("{}:{}", short_path(location.file()), location.line()))
             .unwrap_or_default();
+
         // Symbols are resolved only if the backtrace is displayed.
         let backtrace = Backtrace::capture();
         let backtrace =
@@ -110,9 +121,13 @@ fn install_hook() {
 }
 
 fn message(payload: &(dyn Any + Send)) -> String {
-    let text = payload.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| payload.downcast_ref::<String>().map(String::as_str));
-    text.unwrap_or("a panic without a message").to_owned()
+    if let Some(text) = payload.downcast_ref::<&str>() {
+        (*text).to_owned()
+    } else if let Some(text) = payload.downcast_ref::<String>() {
+        text.clone()
+    } else {
+        "a panic without a message".to_owned()
+    }
 }
 
 /// Returns the last three components of a path, so that failure signatures don't depend on the

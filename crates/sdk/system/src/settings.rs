@@ -259,6 +259,7 @@ impl OptionSpec {
             }
             (Sampling::Derived, ..) => vec![0, 1],
         };
+
         let mut values = vec![self.default];
         for value in numbers.into_iter().map(|number| typed_value(self.kind, number)) {
             if self.kind.is_valid_value(value) && !values.contains(&value) {
@@ -461,16 +462,23 @@ impl SettingsSupport {
     /// non-default value.
     #[must_use]
     pub fn unsupported_settings(&self, settings: &NodeSettings) -> Vec<String> {
+        let mut keys = Vec::new();
+
         let requested = comparable(&settings.portable);
         let defaults = comparable(&PortableSettings::default());
-        let portable = requested.into_iter().zip(defaults).filter_map(|((key, value), default)| {
-            (self.support_for(key).effective_value(value).unwrap_or(default.1) != value)
-                .then_some(key)
-        });
-        let options = settings.options.iter().filter_map(|(key, value)| {
-            self.option(key).is_none_or(|option| !option.kind.is_valid_value(value)).then_some(key)
-        });
-        let mut keys: Vec<_> = portable.chain(options).map(|key| format!("node.{key}")).collect();
+        for ((key, value), (_, default)) in requested.into_iter().zip(defaults) {
+            let effective = self.support_for(key).effective_value(value).unwrap_or(default);
+            if effective != value {
+                keys.push(format!("node.{key}"));
+            }
+        }
+
+        for (key, value) in settings.options.iter() {
+            if self.option(key).is_none_or(|option| !option.kind.is_valid_value(value)) {
+                keys.push(format!("node.{key}"));
+            }
+        }
+
         if matches!(self.read_mode, Support::Fixed(mode) if mode != settings.read_mode) {
             keys.push("workload.read".to_owned());
         }

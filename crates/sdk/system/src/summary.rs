@@ -62,6 +62,7 @@ impl MessageName {
         while !name.is_char_boundary(len) {
             len -= 1;
         }
+
         let mut bytes = [0; Self::MAX_BYTES];
         bytes.split_at_mut(len).0.copy_from_slice(name.as_bytes().split_at(len).0);
         let Some(len) = NonZeroU8::new(len as u8) else { return None };

@@ -148,6 +148,7 @@ impl Model for Registers {
                 None => answer.push(format!("{item}={}", all.get(item).unwrap_or(&""))),
             }
         }
+
         let all: Vec<String> = all.iter().map(|(name, value)| format!("{name}={value}")).collect();
         (all.join(" "), answer.join(" "))
     }

@@ -64,8 +64,11 @@ fn long_tail(random: u64, min: Nanos, median: Nanos, max: Nanos) -> Nanos {
         min <= median && median <= max,
         "expected min <= median <= max, got {min}, {median}, {max}"
     );
+
+    // The cap leaves at least 32 bits for the position within the bucket.
     let zeros = random.leading_zeros().min(31);
     let rest = random << (zeros + 1);
+
     let mut low = min;
     let mut span = (median - min).max(1);
     for _ in 0..zeros {
@@ -76,6 +79,7 @@ fn long_tail(random: u64, min: Nanos, median: Nanos, max: Nanos) -> Nanos {
         low = next;
         span = span.saturating_mul(2);
     }
+
     let delay = scale_to_range(rest, low, low.saturating_add(span).min(max));
     assert!(min <= delay && delay <= max, "sampled delay {delay} is outside {min}..={max}");
     delay
