@@ -19,6 +19,13 @@ use crate::Workarounds;
 /// ID.
 pub(crate) const TERM_FACTOR: u64 = 100;
 
+/// The estimated size of an append request without its entries.
+const APPEND_OVERHEAD_BYTES: u32 = 64;
+/// The estimated size of an entry without its payload.
+const ENTRY_OVERHEAD_BYTES: u32 = 16;
+/// The estimated size of a membership entry's payload.
+const MEMBERSHIP_BYTES: u32 = 32;
+
 /// The index and term of a log entry. The default value represents the position before the first
 /// entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,7 +85,8 @@ impl LogEntry {
     pub(crate) fn membership(position: Position, members: ClusterConfig) -> Self {
         let ClusterConfig { voters, outgoing, learners } = members;
         let digest = Digest::of(&[voters, outgoing, learners]);
-        LogEntry { position, kind: EntryKind::Conf, digest, bytes: 32, members: Some(members) }
+        let bytes = MEMBERSHIP_BYTES;
+        LogEntry { position, kind: EntryKind::Conf, digest, bytes, members: Some(members) }
     }
 
     /// Creates the log entry for a command. The entry's digest and size are computed from the
@@ -141,15 +149,23 @@ impl Recovered {
                 entry.index, entry.term, before.index, before.term
             ));
         }
+
+        self.validate_membership()
+    }
+
+    /// Checks that the state machine has restored the latest membership that it has applied.
+    fn validate_membership(&self) -> Result<(), String> {
         let applied = self.machine.applied.index;
         let config = self.machine.config.index;
+
         // If the node crashed while installing a snapshot, its log may still hold entries that
         // conflict with the snapshot. The log is known to match only up to an entry from the same
         // term as the applied one.
         let applied_term = self.machine.applied.term;
-        let last_match = positions().rposition(|position| position.term == applied_term);
+        let last_match = self.entries.iter().rposition(|entry| entry.position.term == applied_term);
         let matching = &self.entries[..last_match.map_or(0, |offset| offset + 1)];
         let in_log = matching.iter().filter(|entry| entry.members.is_some());
+
         // The first entry of every log is a membership, even if it has been purged.
         let indexes = [1].into_iter().chain(in_log.map(|entry| entry.position.index));
         match indexes.take_while(|index| *index <= applied).last() {
@@ -228,7 +244,9 @@ impl State {
     /// following index `after`.
     pub(crate) fn append_bytes(&self, after: u64, count: usize) -> u32 {
         let sizes = self.entries_after(after).take(count).map(|entry| entry.bytes);
-        sizes.fold(64, |sum, bytes| sum.saturating_add(16).saturating_add(bytes))
+        sizes.fold(APPEND_OVERHEAD_BYTES, |sum, bytes| {
+            sum.saturating_add(ENTRY_OVERHEAD_BYTES).saturating_add(bytes)
+        })
     }
 
     fn last_index(&self) -> u64 {
@@ -293,11 +311,13 @@ impl Tracker {
     ) -> Self {
         let Recovered { ballot, commit, mut purged, mut entries, machine } = recovered;
         let applied = machine.applied.index;
+
         // The node crashed after it installed a snapshot. openraft now purges the whole log.
         if applied > entries.last().map_or(purged.index, |entry| entry.position.index) {
             purged = machine.applied;
             entries = Vec::new();
         }
+
         let mut state = State {
             id: node.id(),
             ballot,
@@ -315,6 +335,7 @@ impl Tracker {
         // openraft acknowledges recovered entries without flushing them again.
         state.durable = state.last_index();
         state.recovered = (ballot, state.last_index());
+
         node.emit(RaftEvent::Recovered {
             term: Some(ballot.term),
             vote: ballot.reported_vote(),
@@ -329,6 +350,7 @@ impl Tracker {
             state.entries.iter().for_each(|entry| tracker.report_entry(entry));
             tracker.report_configs(state);
         });
+
         let for_status = tracker.state.clone();
         let for_entries = tracker.state.clone();
         tracker.node.set_status_fn(move || for_status.borrow().status());
@@ -359,6 +381,7 @@ impl Tracker {
             if ballot == state.ballot {
                 return false;
             }
+
             state.ballot = ballot;
             state.has_stepped_down = false;
             if ballot.is_unique && !ballot.is_committed {
@@ -402,6 +425,7 @@ impl Tracker {
                 }
                 state.entries.push_back(entry);
             }
+
             state.appends += 1;
             number = state.appends;
             state.flushes.insert(number, state.last_index());
@@ -423,11 +447,15 @@ impl Tracker {
             if last >= state.last_index() {
                 return;
             }
+
             self.node.emit(RaftEvent::Truncate { from: last + 1 });
             state.entries.truncate(state.count_up_to(last));
+
+            // Neither an earlier flush nor one in flight makes the replacement entries durable.
             for index in state.flushes.values_mut().chain([&mut state.durable]) {
                 *index = last.min(*index);
             }
+
             self.report_configs(state);
         });
     }
@@ -443,6 +471,7 @@ impl Tracker {
                 return false;
             }
         }
+
         self.state.send_modify(|state| {
             if last > state.base {
                 state.discard_up_to(last);
@@ -481,6 +510,7 @@ impl Tracker {
                 let digest = digest.filter(|_| index == last.index);
                 self.node.emit(RaftEvent::Apply { index, term: Some(term), digest });
             }
+
             let applied = unapplied_configs(state).take_while(|config| config.index <= last.index);
             let config = applied.last().unwrap_or(state.machine.config);
             state.machine = MachineState { applied: last, config, digest };
@@ -505,6 +535,7 @@ impl Tracker {
             state.machine = machine;
             state.commit = state.commit.max(index);
             state.durable = state.durable.max(index);
+
             // Unlike the checkers' model, openraft keeps the entries after the snapshot.
             state.entries.iter().for_each(|entry| self.report_entry(entry));
             self.report_configs(state);

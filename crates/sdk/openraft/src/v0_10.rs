@@ -92,17 +92,22 @@ fn apply_settings(config: &mut Config, Settings { portable, options, .. }: &Sett
     config.enable_pre_vote = Some(portable.pre_vote);
     config.max_append_entries = Some(options.write_entries_max);
     config.api_batch_linger_ms = Some(options.batch_linger.div_ceil(MILLISECOND));
+
     config.api_channel_size = options.small_channels.then_some(1);
     config.notification_channel_size = config.api_channel_size;
     config.state_machine_channel_size = config.api_channel_size;
+
     config.enable_unbounded_state_machine_buffer = Some(options.unbounded_apply_buffer);
     config.broadcast_submitted_on_append = Some(options.replicate_on_append);
+
     // The two intervals together must be shorter than the election timeout.
     let slack = config.election_timeout_min - config.heartbeat_interval;
     config.heartbeat_min_interval = options.suppress_heartbeats.then_some(slack / 2);
+
     // The library rejects a shorter interval.
     let probe_interval = 2 * config.election_timeout_max;
     config.quorum_loss_probe_interval = options.probe_lost_quorum.then_some(probe_interval);
+
     config.enable_leader_restore = Some(options.restore_leader);
     config.enable_relaxed_read = Some(options.relaxed_reads);
 }
@@ -136,6 +141,7 @@ async fn watch<A: Application>(raft: &Raft<A>, tracker: &Tracker) -> Halt {
             tracker.step_down(ballot::<A::Types>(&metrics.vote));
         }
     }
+
     match raft.metrics().borrow_watched().running_state.clone().err().unwrap_or(Fatal::Stopped) {
         Fatal::StorageError(error) => {
             Halt { reason: HaltReason::Inconsistent, detail: error.to_string() }

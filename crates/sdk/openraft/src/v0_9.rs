@@ -113,6 +113,7 @@ async fn watch<A: Application>(raft: &Raft<A>, tracker: &Tracker) -> Halt {
             tracker.step_down(ballot::<A::Types>(&metrics.vote));
         }
     }
+
     let fatal = raft.metrics().borrow().running_state.clone().err().unwrap_or(Fatal::Stopped);
     let detail = fatal.to_string();
     match fatal {

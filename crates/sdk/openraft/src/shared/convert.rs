@@ -16,19 +16,29 @@ pub(super) fn has_unique_terms<C: SupportedTypes>() -> bool {
 
 pub(super) fn position<C: SupportedTypes>(id: Option<&LogId<C>>) -> Position {
     let Some(id) = id else { return Position::default() };
+
     // The fields of a leader ID depend on openraft's features and on the application's types, but
     // every kind can be constructed and compared. Search for the lowest equal one.
     let is_below = |packed: u64| {
         committed_leader::<C>(packed / TERM_FACTOR, packed % TERM_FACTOR) < id.leader_id
     };
-    let (mut low, mut high) = (0, TERM_FACTOR);
+
+    // Find an upper bound by doubling, and then bisect.
+    let mut low = 0;
+    let mut high = TERM_FACTOR;
     while is_below(high) && high < u64::MAX / 2 {
-        (low, high) = (high, high * 2);
+        low = high;
+        high *= 2;
     }
     while low < high {
         let middle = low.midpoint(high);
-        (low, high) = if is_below(middle) { (middle + 1, high) } else { (low, middle) };
+        if is_below(middle) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
     }
+
     let term = if has_unique_terms::<C>() { low } else { low / TERM_FACTOR };
     Position { index: id.index.saturating_add(1), term }
 }
@@ -40,6 +50,7 @@ fn members<C: SupportedTypes>(membership: &Membership<NodeId, C::Node>) -> Clust
     let mut half = || halves.next().into_iter().flatten().copied().collect();
     let voters = half();
     let outgoing = half();
+
     let nodes: NodeSet = membership.nodes().map(|(id, _)| *id).collect();
     ClusterConfig { voters, outgoing, learners: nodes.difference(voters).difference(outgoing) }
 }

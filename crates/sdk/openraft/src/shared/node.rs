@@ -34,6 +34,7 @@ impl<A: Application> squall_tokio::Application for OpenraftSystem<A> {
         if !super::has_unique_terms::<A::Types>() {
             unreported.insert(Vote);
         }
+
         let mut contract = Contract {
             capabilities: Capabilities {
                 membership: true,
@@ -49,6 +50,7 @@ impl<A: Application> squall_tokio::Application for OpenraftSystem<A> {
             ..squall_tokio::CONTRACT
         };
         A::contract(&mut contract);
+
         // openraft's RPCs assume at-most-once delivery.
         contract.link.duplicates = false;
         contract
@@ -83,18 +85,21 @@ async fn run<A: Application>(
     let config = config::<A>(&settings).validate();
     let config =
         config.map_err(|error| Halt::library_error(&format!("invalid configuration: {error}")))?;
+
     let opened = A::open(node.data_dir()).await;
     let (application, mut log, mut machine) = opened.map_err(|error| Halt {
         reason: HaltReason::Corrupt,
         detail: format!("cannot open the storage: {error}"),
     })?;
     let application = Arc::new(application);
+
     let inconsistent = |error: BoxError| Halt {
         reason: HaltReason::Inconsistent,
         detail: format!("cannot recover from the storage: {error}"),
     };
     let recovered = observed::recover(node, &*application, &mut log, &mut machine).await;
     let recovered = recovered.map_err(inconsistent)?;
+
     let workarounds = settings.active_workarounds(IS_V0_9);
     let tracker = Tracker::new(node.clone(), workarounds, recovered, IS_V0_9);
     let log = ObservedLog { inner: log, tracker: tracker.clone() };
@@ -113,8 +118,10 @@ async fn run<A: Application>(
         // This fails harmlessly if the node is already initialized.
         tokio::task::spawn_local(async move { drop(raft.initialize(nodes).await) });
     }
+
     network::serve::<A>(&raft, &tracker);
     Rc::new(Server::new(application, raft.clone(), tracker.clone(), contract)).start();
+
     tokio::select! {
         biased;
         halt = super::watch::<A>(&raft, &tracker) => Err(halt),
@@ -133,6 +140,7 @@ fn config<A: Application>(settings: &Settings) -> Config {
     let heartbeat_interval = portable.heartbeat_interval().div_ceil(MILLISECOND);
     let election_timeout =
         portable.election_timeout().div_ceil(MILLISECOND).max(heartbeat_interval + 1);
+
     let mut config = Config {
         heartbeat_interval,
         election_timeout_min: election_timeout,
@@ -147,6 +155,7 @@ fn config<A: Application>(settings: &Settings) -> Config {
         install_snapshot_timeout: options.snapshot_timeout.div_ceil(MILLISECOND),
         ..Config::default()
     };
+
     super::apply_settings(&mut config, settings);
     A::configure(&mut config);
     config
@@ -164,6 +173,7 @@ fn settings_support(requested: &PortableSettings, config: &Config) -> SettingsSu
         SnapshotPolicy::LogsSinceLast(entries) => entries,
         SnapshotPolicy::Never => 0,
     };
+
     SettingsSupport {
         election_timeout: support(requested.election_timeout(), nanos(config.election_timeout_min)),
         heartbeat_interval: support(

@@ -47,6 +47,7 @@ pub(super) async fn recover<A: Application>(
             vote
         }
     };
+
     let state = log.get_log_state().await?;
     let range = state.last_purged_log_id.next_index()..state.last_log_id.next_index();
     let entries = if range.is_empty() {
@@ -54,6 +55,7 @@ pub(super) async fn recover<A: Application>(
     } else {
         log.get_log_reader().await.try_get_log_entries(range).await?
     };
+
     let (applied, membership) = machine.applied_state().await?;
     let digest = application.digest().await;
     let recovered = Recovered {
@@ -79,6 +81,7 @@ impl<A: Application> ObservedLog<A> {
         self.tracker.vote(ballot::<A::Types>(vote));
         self.inner.save_vote(vote).await?;
         self.tracker.vote_saved();
+
         let found = storage::read_vote::<A>(&mut self.inner).await?;
         always!(
             found.as_ref() == Some(vote),
@@ -107,11 +110,13 @@ impl<A: Application> ObservedLog<A> {
     ) -> StorageResult<()> {
         let _call = self.tracker.begin_log_call();
         let index = committed.next_index();
+
         // Let the replication tasks announce the commit first.
         tokio::task::yield_now().await;
         if buggify!("slow-commit") {
             sleep(SLOW_CALL).await;
         }
+
         self.inner.save_committed(committed).await?;
         // No client can observe the commit on this node any earlier.
         self.tracker.commit(index);
@@ -123,14 +128,17 @@ impl<A: Application> ObservedLog<A> {
         if !self.tracker.purge(last.index + 1).await {
             return Ok(());
         }
+
         let index = last.index;
         self.inner.purge(last).await?;
+
         let found = self.inner.get_log_state().await?.last_purged_log_id.index();
         always!(
             found >= Some(index),
             "storage-contract",
             "after `purge` up to index {index}, `get_log_state` returned the last purged index {found:?}"
         );
+
         if buggify!("slow-purge") {
             sleep(SLOW_CALL).await;
         }
@@ -154,6 +162,7 @@ impl<A: Application> ObservedStateMachine<A> {
     /// Reports that a batch of entries has been applied, and checks that the state machine agrees.
     pub(super) async fn applied(&mut self, batch: &[Position]) -> StorageResult<()> {
         self.tracker.applied(batch, self.application.digest().await);
+
         let Some(last) = batch.last() else { return Ok(()) };
         let (found, _) = self.inner.applied_state().await?;
         always!(
@@ -174,10 +183,12 @@ impl<A: Application> ObservedStateMachine<A> {
         self.tracker.begin_apply(meta.last_log_id.next_index());
         let result = self.inner.install_snapshot(meta, data).await;
         result.inspect_err(|_| self.tracker.install_failed())?;
+
         let last = meta.last_log_id.as_ref();
         let digest = self.application.digest().await;
         let state = machine_state::<A::Types>(last, &meta.last_membership, digest);
         self.tracker.snapshot_installed(state);
+
         let (applied, membership) = self.inner.applied_state().await?;
         let actual = machine_state::<A::Types>(applied.as_ref(), &membership, None);
         let indexes = |state: MachineState| (state.applied.index, state.config.index);

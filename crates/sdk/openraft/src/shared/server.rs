@@ -89,6 +89,7 @@ impl<A: Application> Server<A> {
         if let Request::Op { op: Op::Get { key }, .. } = request {
             return self.read(id, key).await;
         }
+
         self.require_leader()?;
         let unknown = |error| failed(&error, Reply::Unknown("the write returned an error"));
         match request {
@@ -118,12 +119,16 @@ impl<A: Application> Server<A> {
             && self
                 .tracker
                 .read(|state| state.role() == Role::Leader && state.is_catching_up_after_restart());
-        let value = self.application.read(&self.raft, key).await.map_err(|error| {
-            failed(
-                &error,
-                self.require_leader().err().unwrap_or(Reply::Failed(Refusal::ReadTimeout)),
-            )
-        })?;
+
+        let value = match self.application.read(&self.raft, key).await {
+            Ok(value) => value,
+            Err(error) => {
+                let reply =
+                    self.require_leader().err().unwrap_or(Reply::Failed(Refusal::ReadTimeout));
+                return Err(failed(&error, reply));
+            }
+        };
+
         // The exact index at which the application read its state is unknown. An upper bound can
         // hide a stale read from the index-based checks, but never makes a correct read fail them.
         let index = self.tracker.read(|state| state.applying);
@@ -165,16 +170,19 @@ impl<A: Application> Server<A> {
         if self.tracker.workarounds.retain_majority && !old.voters.has_majority_in(goal.voters) {
             return Err(Reply::Failed(Refusal::Unsupported));
         }
+
         let added = all(goal).difference(all(old));
         if !added.is_empty() {
             index = self.change(ChangeMembers::AddNodes(Self::nodes(added)), true).await?;
         }
+
         // openraft either removes all departing voters, or turns all of them into learners.
         let demotes = !goal.learners.intersection(old.voters).is_empty();
         if goal.voters != old.voters {
             let voters = goal.voters.iter().collect();
             index = self.change(ChangeMembers::ReplaceAllVoters(voters), demotes).await?;
         }
+
         let removed = if demotes { all(old) } else { old.learners }.difference(all(goal));
         if !removed.is_empty() {
             let nodes = removed.iter().collect();
@@ -190,12 +198,14 @@ impl<A: Application> Server<A> {
         retain: bool,
     ) -> Result<u64, Reply> {
         let deposed = Reply::Unknown("the node is no longer the leader");
+
         // A leader that has removed itself steps down only at its next tick. Until then, openraft
         // 0.9 accepts another change, and fails a debug assertion.
         let ClusterConfig { voters, outgoing, learners } = self.members();
         if !voters.union(outgoing).union(learners).contains(self.tracker.node.id()) {
             return Err(deposed);
         }
+
         let error = match self.raft.change_membership(change, retain).await {
             Ok(response) => return Ok(super::position::<A::Types>(Some(&response.log_id)).index),
             Err(error) => error,
@@ -229,6 +239,7 @@ impl<A: Application> Server<A> {
                 None
             }
         };
+
         loop {
             self.tracker.wait_until(|state| next_step(state).is_some()).await;
             let lock = self.admin.lock().await;
@@ -250,10 +261,12 @@ impl<A: Application> Server<A> {
         if !self.members().voters.contains(to) {
             return Err(Reply::Failed(Refusal::InvalidChange));
         }
+
         node.emit(RaftEvent::Transfer { to });
         super::start_transfer::<A>(&self.raft, to).await;
         let elected = self.tracker.wait_until(|state| ![0, node.id()].contains(&state.leader()));
         let _ = timeout(self.election_timeout() * 2, elected).await;
+
         let moved = self.tracker.read(State::leader) == to;
         node.emit(RaftEvent::TransferEnded { to, moved });
         if moved { Ok(()) } else { Err(Reply::Failed(Refusal::TransferFailed)) }

@@ -26,6 +26,12 @@ pub(super) fn request<C: SupportedTypes>(
     message::<C>(kind, name, vote).with_index(position.index).with_log_term(position.term)
 }
 
+/// Returns the estimated size of a request that carries `data_bytes` bytes of a snapshot.
+pub(super) fn snapshot_bytes(data_bytes: usize) -> u32 {
+    const OVERHEAD_BYTES: usize = 128;
+    u32::try_from(OVERHEAD_BYTES + data_bytes).unwrap_or(u32::MAX)
+}
+
 /// Returns the trace summary of an append request, or `None` if the request must be dropped by the
 /// workaround for stale leaders.
 pub(super) fn append<C: SupportedTypes>(
@@ -37,6 +43,7 @@ pub(super) fn append<C: SupportedTypes>(
     if is_stale && tracker.workarounds.drop_stale_appends {
         return None;
     }
+
     let summary =
         request::<C>(MessageKind::Append, "AppendEntriesRequest", vote, prev_log_id.as_ref());
     let bytes = tracker.read(|state| state.append_bytes(summary.index.unwrap_or(0), entries.len()));

@@ -120,8 +120,9 @@ impl<A: Application> RaftNetworkV2<A::Types> for Network<A> {
         let last = snapshot.meta.last_log_id.as_ref();
         let index = position::<A::Types>(last).index;
         self.tracker.node.emit(RaftEvent::SnapshotSent { to: self.peer, index });
+
         let summary = summary::request::<A::Types>(kind, "FullSnapshot", &vote, last)
-            .with_bytes(u32::try_from(128 + size(&snapshot.snapshot)).unwrap_or(u32::MAX));
+            .with_bytes(summary::snapshot_bytes(size(&snapshot.snapshot)));
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),
@@ -153,6 +154,7 @@ pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
     let node = &tracker.node;
     let message = summary::message::<A::Types>;
     let [appends, votes, pre_votes, snapshots, transfers] = [(); 5].map(|()| raft.clone());
+
     envelope::serve(node, async move |request: AppendEntriesRequest<A::Types>| {
         let leader = request.vote.clone();
         let response = appends.append_entries(request).await.ok()?;
@@ -160,21 +162,25 @@ pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
         let summary = message(MessageKind::AppendResponse, "AppendResult", vote);
         Some((summary.with_reject(response.is_err()), response))
     });
+
     envelope::serve(node, async move |request: VoteRequest<A::Types>| {
         let response = votes.vote(request).await.ok()?;
         let summary = message(MessageKind::VoteResponse, "VoteResponse", &response.vote);
         Some((summary.with_reject(!response.vote_granted), response))
     });
+
     envelope::serve(node, async move |PreVote::<A::Types>(request)| {
         let response = pre_votes.pre_vote(request).await.ok()?;
         let summary = message(MessageKind::PreVoteResponse, "PreVoteResponse", &response.vote);
         Some((summary.with_reject(!response.vote_granted), response))
     });
+
     envelope::serve(node, async move |FullSnapshot::<A>(leader, snapshot)| {
         let response = snapshots.install_full_snapshot(leader.clone(), snapshot).await.ok()?;
         let summary = message(MessageKind::Other, "SnapshotResponse", &response.vote);
         Some((summary.with_reject(response.vote != leader), response))
     });
+
     envelope::serve(node, async move |request: TransferLeaderRequest<A::Types>| {
         let response = transfers.handle_transfer_leader(request).await.ok()?;
         let summary = MessageSummary::new(MessageKind::Other).with_name("TransferLeaderResponse");

@@ -81,8 +81,10 @@ impl<A: Application> RaftLogStorage<A::Types> for ObservedLog<A> {
         let entries: Vec<_> = entries.into_iter().collect();
         let append = self.tracker.append(entries.iter().map(log_entry::<A>));
         let last = entries.last().map(|entry| entry.log_id.index);
+
         let (sender, flushed) = A::Types::oneshot();
         self.inner.append(entries, IOFlushed::signal(sender)).await?;
+
         let tracker = self.tracker.clone();
         let mut forward = Box::pin(async move {
             // openraft doesn't notice a dropped callback either.
@@ -92,9 +94,12 @@ impl<A: Application> RaftLogStorage<A::Types> for ObservedLog<A> {
             }
             callback.io_completed(result);
         });
+
+        // If the storage has already flushed, tell openraft before this call returns.
         if forward.as_mut().now_or_never().is_none() {
             tokio::spawn(forward);
         }
+
         if let Some(last) = last {
             self.check_end("append", last + 1).await?;
         }
@@ -141,6 +146,7 @@ impl<A: Application> RaftStateMachine<A::Types> for ObservedStateMachine<A> {
             tracker.begin_apply(position.index);
             batch.push(position);
         });
+
         self.inner.apply(entries).await?;
         self.applied(&batch).await
     }

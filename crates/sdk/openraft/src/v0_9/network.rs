@@ -62,6 +62,7 @@ impl<C: SupportedTypes> RaftNetwork<C> for Client {
         let stale = || Unreachable::from(AnyError::error("this node is no longer the leader"));
         let summary = summary::append(&request, &self.tracker).ok_or_else(stale)?;
         let response = self.call(summary, request).await?;
+
         if matches!(response, AppendEntriesResponse::HigherVote(_))
             && self.tracker.workarounds.delay_higher_votes
         {
@@ -101,8 +102,9 @@ impl<C: SupportedTypes> RaftNetwork<C> for Client {
             let index = position::<C>(last).index;
             self.tracker.node.emit(RaftEvent::SnapshotSent { to: self.peer, index });
         }
+
         let summary = summary::request::<C>(MessageKind::Snapshot, name, &request.vote, last)
-            .with_bytes(u32::try_from(128 + request.data.len()).unwrap_or(u32::MAX));
+            .with_bytes(summary::snapshot_bytes(request.data.len()));
         let response: ChunkResponse = self.call(summary, request).await?;
         response.map_err(|error| RemoteError::new(self.peer, RaftError::APIError(error)).into())
     }
@@ -113,6 +115,7 @@ pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
     let message = summary::message::<A::Types>;
     let node = &tracker.node;
     let [appends, votes, snapshots] = [(); 3].map(|()| raft.clone());
+
     envelope::serve(node, async move |request: AppendEntriesRequest<A::Types>| {
         let leader = request.vote;
         let response = appends.append_entries(request).await.ok()?;
@@ -121,11 +124,13 @@ pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
         let summary = message(MessageKind::AppendResponse, "AppendEntriesResponse", &vote);
         Some((summary.with_reject(!response.is_success()), response))
     });
+
     envelope::serve(node, async move |request: VoteRequest<NodeId>| {
         let response = votes.vote(request).await.ok()?;
         let summary = message(MessageKind::VoteResponse, "VoteResponse", &response.vote);
         Some((summary.with_reject(!response.vote_granted), response))
     });
+
     envelope::serve(node, async move |request: InstallSnapshotRequest<A::Types>| {
         let kind = MessageKind::Other;
         let name = "InstallSnapshotResponse";
@@ -134,6 +139,7 @@ pub(super) fn serve<A: Application>(raft: &Raft<A>, tracker: &Tracker) {
             Ok(response) => Ok(response),
             Err(error) => Err(error.into_api_error()?),
         };
+
         let summary = match &response {
             Ok(response) => {
                 message(kind, name, &response.vote).with_reject(response.vote != leader)

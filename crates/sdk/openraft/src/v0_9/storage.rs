@@ -62,6 +62,7 @@ impl<A: Application> ObservedLog<A> {
         self.inner.blocking_append(entries).await?;
         self.tracker.flushed(append);
         drop(call);
+
         if let Some(last) = last {
             self.check_end("append", last + 1).await?;
         }
@@ -80,7 +81,10 @@ impl<A: Application> ObservedStateMachine<A> {
     async fn apply(&mut self, entries: Vec<Entry<A::Types>>) -> StorageResult<Responses<A>> {
         let batch: Vec<_> =
             entries.iter().map(|entry| position::<A::Types>(Some(&entry.log_id))).collect();
-        batch.last().inspect(|last| self.tracker.begin_apply(last.index));
+        if let Some(last) = batch.last() {
+            self.tracker.begin_apply(last.index);
+        }
+
         let responses = self.inner.apply(entries).await?;
         self.applied(&batch).await?;
         Ok(responses)
