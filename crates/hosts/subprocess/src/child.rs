@@ -112,10 +112,12 @@ impl ChildProcess {
     pub(crate) fn start(program: &SubprocessCommand) -> Result<ChildProcess, ExchangeError> {
         let mut command = Command::new(&program.path);
         command.args(&program.arguments).env_clear();
+
         let inherit = |name| Some((name, std::env::var_os(name)?));
         let coverage: Vec<_> = COVERAGE_VARIABLES.into_iter().filter_map(inherit).collect();
         let grace = if coverage.is_empty() { Duration::ZERO } else { COVERAGE_GRACE };
         command.envs(inherit("PATH")).envs(coverage);
+
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().map_err(ExchangeError::Start)?;
         let child = ChildProcess {
@@ -131,6 +133,8 @@ impl ChildProcess {
             buffer: vec![0; 64 << 10].into(),
             never_idles: false,
         };
+
+        // A process that stops reading must cause a timeout instead of blocking a write.
         fcntl(&child.stdin, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).map_err(io::Error::from)?;
         Ok(child)
     }
@@ -141,14 +145,17 @@ impl ChildProcess {
         self.request.clear();
         self.log.clear();
         self.output.drain(..std::mem::take(&mut self.consumed));
+
         serde_json::to_writer(&mut self.request, request).expect("all map keys are strings");
         log_line(Level::Trace, PROTOCOL_LOG_TARGET, "> ", &self.request);
         self.request.push(b'\n');
+
         let end = self.transfer();
         if !self.log.is_empty() && diagnostics::enabled(Level::Info, "stderr") {
             let lines = self.log.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
             lines.for_each(|line| log_line(Level::Info, "stderr", "", line));
         }
+
         let line = &self.output[..end?];
         log_line(Level::Trace, PROTOCOL_LOG_TARGET, "< ", line);
         self.consumed = line.len() + 1;
@@ -169,25 +176,38 @@ impl ChildProcess {
                     Err(_) => self.request.len() - written,
                 };
             }
+
             let is_writing = written < self.request.len();
             match self.output[searched..].iter().position(|byte| *byte == b'\n') {
                 Some(offset) if !is_writing => return Ok(searched + offset),
                 Some(offset) => searched += offset,
                 None => searched = self.output.len(),
             }
+
             if self.output.len() > MAX_LINE_BYTES {
                 return Err(ExchangeError::LongLine);
-            } else if started.elapsed() > self.timeout {
+            }
+            if started.elapsed() > self.timeout {
                 return Err(ExchangeError::Timeout(self.timeout));
-            } else if self.stdout.is_none()
-                || !self.pump(is_writing, EXIT_CHECK_MILLIS)?
-                    && self.process.child.try_wait()?.is_some()
-                    // The process may have responded just before it exited.
-                    && !self.pump(false, 0)?
-            {
+            }
+            if !self.wait_for_progress(is_writing)? {
                 return Err(self.wait_for_exit());
             }
         }
+    }
+
+    /// Waits briefly for the pipes, and reads any output. Returns `false` if the process can no longer
+    /// respond, because it has closed its stdout or has exited.
+    fn wait_for_progress(&mut self, is_writing: bool) -> io::Result<bool> {
+        if self.stdout.is_none() {
+            return Ok(false);
+        }
+        if self.pump(is_writing, EXIT_CHECK_MILLIS)? || self.process.child.try_wait()?.is_none() {
+            return Ok(true);
+        }
+
+        // The process may have responded just before it exited.
+        self.pump(false, 0)
     }
 
     /// Waits up to `millis` milliseconds for a pipe to become ready, and reads any available
@@ -207,9 +227,11 @@ impl ChildProcess {
             Err(nix::Error::EINTR) => return Ok(true),
             result => result?,
         };
+
         let [stdout, stderr, stdin] = pipes.map(|pipe| pipe.any() == Some(true));
         let stdout = stdout && self.stdout.is_some();
         let stderr = stderr && self.stderr.is_some();
+
         if stdout {
             read_once(&mut self.stdout, &mut self.buffer, &mut self.output)?;
         }
@@ -230,6 +252,8 @@ impl ChildProcess {
     fn wait_for_exit(&mut self) -> ExchangeError {
         let deadline = Instant::now() + self.settle_time();
         self.stdout = None;
+
+        // After the exit, keep reading until stderr is drained, because it holds the cause of a crash.
         let mut status: Option<ExitStatus> = None;
         while Instant::now() < deadline {
             let had_exited = status.is_some();
@@ -241,6 +265,7 @@ impl ChildProcess {
                 std::thread::sleep(Duration::from_millis(1));
             }
         }
+
         match status {
             None => ExchangeError::Closed,
             Some(status) if status.success() => ExchangeError::Exited,
@@ -258,14 +283,18 @@ impl ChildProcess {
     pub(crate) fn check_for_surplus_output(&mut self) -> Result<(), ExchangeError> {
         let started = Instant::now();
         let stat = format!("/proc/{}/stat", self.process.child.id());
+
+        // The state follows the name in parentheses. `R` is runnable, and `D` is an uninterruptible wait.
         let is_running = || {
             let stat = std::fs::read_to_string(&stat).unwrap_or_default();
             stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['R', 'D']))
         };
+
         while !self.never_idles && is_running() {
             self.never_idles = started.elapsed() > self.settle_time();
             std::thread::sleep(Duration::from_micros(20));
         }
+
         self.pump(false, 0)?;
         if self.output.len() > self.consumed { Err(ExchangeError::SurplusLine) } else { Ok(()) }
     }
@@ -296,6 +325,7 @@ impl Drop for Reaper {
         while started.elapsed() < self.grace && matches!(self.child.try_wait(), Ok(None)) {
             std::thread::sleep(Duration::from_millis(1));
         }
+
         // The process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -23,6 +23,7 @@ impl Crash {
         let found = go_panic(&lines).or_else(|| rust_panic(&lines));
         let (place, message) =
             found.unwrap_or_else(|| (python_frame(&lines), lines.last().copied()));
+
         let message = match message {
             Some(message) => format!("the process ended with {status}: {}", stable(message)),
             None => format!("the process ended with {status}"),
@@ -37,6 +38,7 @@ impl Crash {
 fn go_panic<'a>(lines: &[&'a str]) -> Option<(String, Option<&'a str>)> {
     let is_start = |line: &&str| line.starts_with("panic: ") || line.starts_with("fatal error: ");
     let start = lines.iter().position(is_start)?;
+
     let frames =
         lines[start..].iter().filter_map(|line| line.strip_prefix('\t')?.split(' ').next());
     let mut frames = frames.filter(|frame| frame.contains(".go:"));

@@ -81,6 +81,7 @@ impl SystemDescription {
                 .exchange(&HostRequest::Describe { protocol: PROTOCOL_VERSION })
                 .map(<[u8]>::to_vec)
         });
+
         line.map_err(|failure| failure.to_string())
             .and_then(|line| parse(program, &line))
             .map_err(|problem| DescribeError { program: name, problem, has_started })
@@ -237,12 +238,15 @@ fn parse(program: SubprocessCommand, line: &[u8]) -> Result<SystemDescription, S
                  requires version {PROTOCOL_VERSION}"
         ));
     }
+
     let mut description: JsonDescription = wire::parse(line)?;
     if description.name.is_empty() || description.version.is_empty() {
         return Err("`name` and `version` must not be empty".to_owned());
     }
+
     let bugs = description.bugs.take().unwrap_or_default().leak();
     check_unique("bug", bugs.iter().map(|bug| &*bug.id))?;
+
     let models = description.models.take().into_iter().flatten();
     let models = models.map(|model| SubprocessModel::new(program.clone(), model));
     let models = &*models.collect::<Vec<_>>().leak();
@@ -254,6 +258,7 @@ fn parse(program: SubprocessCommand, line: &[u8]) -> Result<SystemDescription, S
     {
         return Err(format!("unknown model `{name}` in `only_model`"));
     }
+
     let options = description.options.iter().flatten();
     let workarounds = options.filter(|option| option.workaround == Some(true));
     Ok(SystemDescription {
@@ -271,8 +276,10 @@ fn parse(program: SubprocessCommand, line: &[u8]) -> Result<SystemDescription, S
 
 fn check_unique<'a>(what: &str, mut names: impl Iterator<Item = &'a str>) -> Result<(), String> {
     let mut seen = BTreeSet::new();
-    let repeated = names.find(|name| !seen.insert(*name));
-    repeated.map_or(Ok(()), |name| Err(format!("the {what} name `{name}` is already in use")))
+    match names.find(|name| !seen.insert(*name)) {
+        Some(name) => Err(format!("the {what} name `{name}` is already in use")),
+        None => Ok(()),
+    }
 }
 
 impl JsonDescription {
@@ -284,12 +291,14 @@ impl JsonDescription {
             }
             Some(LinkGuarantee::Datagrams) => LinkContract::DATAGRAMS,
         };
+
         let min_voters = self.min_voters.unwrap_or(1);
         if !(1..=MIN_VOTERS_MAX).contains(&min_voters) {
             return Err(format!(
                 "`min_voters` is {min_voters}, but must be between 1 and {MIN_VOTERS_MAX}"
             ));
         }
+
         let prefix = |text: Option<String>, default| text.map_or(default, |text| &*text.leak());
         let events = self.raft_events.take().into_iter().flatten();
         let rules = self.disabled_rules.take().into_iter().flatten();
@@ -355,6 +364,7 @@ impl JsonDescription {
         let options = options.collect::<Result<Vec<_>, _>>()?;
         let portable = PortableSettings::FIELDS.iter().map(|field| field.key);
         check_unique("setting", portable.chain(options.iter().map(|option| option.key)))?;
+
         let duration = |value: &Value| value.as_u64().filter(|n| (1..=MAX_INT_OPTION).contains(n));
         let count = |value: &Value| value.as_u64().filter(|count| *count <= MAX_INT_OPTION);
         Ok(SettingsSupport {
@@ -400,18 +410,22 @@ impl DeclaredOption {
         if not_sampled.as_deref() == Some("") {
             return Err(format!("option `{key}` needs a reason in `not_sampled`"));
         }
+
         let unsupported = match kind {
-            OptionType::Boolean => min.and(Some("min")).or(max.and(Some("max"))),
-            OptionType::Duration => max.and(Some("max")),
-            OptionType::Integer => None,
+            OptionType::Boolean if min.is_some() => Some("min"),
+            OptionType::Boolean | OptionType::Duration if max.is_some() => Some("max"),
+            _ => None,
         };
         if let Some(field) = unsupported {
             return Err(format!("the type of option `{key}` does not support `{field}`"));
         }
-        let (min, max) = (min.unwrap_or(0), max.unwrap_or(MAX_INT_OPTION));
+
+        let min = min.unwrap_or(0);
+        let max = max.unwrap_or(MAX_INT_OPTION);
         if min > max {
             return Err(format!("option `{key}` has a `min` of {min}, above its `max` of {max}"));
         }
+
         let (kind, value, expected) = match kind {
             OptionType::Boolean => (
                 OptionKind::Flag,
@@ -434,6 +448,7 @@ impl DeclaredOption {
                 "invalid default {default} for option `{key}`; expected {expected}"
             ));
         };
+
         let per_node = per_node == Some(true);
         let sampling = not_sampled.map_or(Sampling::Derived, |why| Sampling::Excluded(why.leak()));
         Ok(OptionSpec { key: key.leak(), about: about.leak(), kind, default, per_node, sampling })

@@ -41,7 +41,7 @@ struct DeclaredCall {
 }
 
 /// The response to `step`.
-#[derive(Clone, Default, Deserialize)]
+#[derive(Clone, Deserialize)]
 #[cfg_attr(test, derive(JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct StepResponse {
@@ -89,6 +89,7 @@ impl SubprocessModel {
         let calls = calls
             .map(|call| CallKind { name: call.name.leak(), returns_value: call.returns_value });
         let calls = calls.collect::<Vec<_>>().leak();
+
         let name = model.name.leak();
         let about = model.about.leak();
         SubprocessModel { name, about, calls, program, state: Mutex::default() }
@@ -109,13 +110,32 @@ impl SubprocessModel {
         if state.error.is_some() {
             return None;
         }
-        let child = state.child.take().map_or_else(|| ChildProcess::start(&self.program), Ok);
-        let response = child.map_err(|failure| failure.to_string()).and_then(|mut child| {
-            let response = wire::parse(child.exchange(request).map_err(|e| e.to_string())?)?;
-            state.child = Some(child);
-            Ok(response)
-        });
-        response.map_err(|error| state.error = Some(error)).ok()
+
+        match self.exchange(state, request) {
+            Ok(response) => Some(response),
+            Err(error) => {
+                state.error = Some(error);
+                None
+            }
+        }
+    }
+
+    /// Sends a request to the model's process, starting one if necessary. A process that fails is
+    /// killed.
+    fn exchange<T: DeserializeOwned>(
+        &self,
+        state: &mut State,
+        request: &HostRequest<'_>,
+    ) -> Result<T, String> {
+        let mut child = match state.child.take() {
+            Some(child) => child,
+            None => ChildProcess::start(&self.program).map_err(|error| error.to_string())?,
+        };
+        let line = child.exchange(request).map_err(|error| error.to_string())?;
+        let response = wire::parse(line)?;
+
+        state.child = Some(child);
+        Ok(response)
     }
 }
 
@@ -141,25 +161,30 @@ impl Model for SubprocessModel {
     fn step(&self, state: &str, call: &str, argument: &str) -> (String, String) {
         let mut model = self.lock();
         let key = [state, call, argument].map(str::to_owned);
-        let step = model.steps.get(&key).cloned().or_else(|| {
-            let request = HostRequest::Step { model: self.name, state, call, argument };
-            let step: StepResponse = self.ask(&mut model, &request)?;
-            let texts = key.iter().chain([&step.state, &step.result]);
-            model.cached_bytes += texts.map(|text| size_of::<String>() + text.len()).sum::<usize>();
-            if model.cached_bytes > MAX_CACHE_BYTES {
-                (model.steps, model.cached_bytes) = Default::default();
-            }
-            model.steps.insert(key, step.clone());
-            Some(step)
-        });
-        let StepResponse { state, result } = step.unwrap_or_default();
-        (state, result)
+        if let Some(step) = model.steps.get(&key) {
+            return (step.state.clone(), step.result.clone());
+        }
+
+        let request = HostRequest::Step { model: self.name, state, call, argument };
+        let Some(step) = self.ask::<StepResponse>(&mut model, &request) else {
+            return (String::new(), String::new());
+        };
+
+        let texts = key.iter().chain([&step.state, &step.result]);
+        model.cached_bytes += texts.map(|text| size_of::<String>() + text.len()).sum::<usize>();
+        if model.cached_bytes > MAX_CACHE_BYTES {
+            model.steps.clear();
+            model.cached_bytes = 0;
+        }
+        model.steps.insert(key, step.clone());
+        (step.state, step.result)
     }
 
     fn generate(&self, random: &mut dyn Random, client: u64, number: u64) -> String {
         let mut model = self.lock();
         let seed = random.next_u64().to_string();
         let request = HostRequest::Generate { model: self.name, seed, client, number };
+
         if let Some(GenerateResponse { call }) = self.ask(&mut model, &request) {
             let name = call.split(' ').next();
             if self.calls.iter().chain([&READ_CALL]).any(|known| Some(known.name) == name) {
@@ -168,6 +193,8 @@ impl Model for SubprocessModel {
             model.error =
                 Some(format!("the model generated `{call:.100}`, which is not a declared call"));
         }
+
+        // This placeholder is used only after a failure, which `take_error` reports.
         READ_CALL.name.to_owned()
     }
 }

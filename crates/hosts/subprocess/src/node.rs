@@ -20,7 +20,7 @@ use crate::SystemDescription;
 use crate::child::{ChildProcess, ExchangeError};
 use crate::description::LinkGuarantee;
 use crate::request::{BootRequest, HostRequest, JsonInput};
-use crate::response::{JsonEffect, TurnResponse};
+use crate::response::{JsonEffect, SendArgs, TurnResponse};
 use crate::wire::{self, Base64, JsonNodeSet};
 
 /// The limits on the number and length of a process's timer names. They are needed because the
@@ -147,7 +147,9 @@ impl System for SubprocessNode {
             undelivered_bytes: Arc::default(),
             expected: (description.links == LinkGuarantee::Connections).then(BTreeMap::new),
         };
+
         node.take_turn(&HostRequest::Boot(Box::new(request)), effects)?;
+
         // A process refuses to start by halting before it does anything else.
         match effects.pop_if(|effect| matches!(effect, Effect::Halt(_))) {
             Some(Effect::Halt(halt)) => Err(halt),
@@ -156,6 +158,7 @@ impl System for SubprocessNode {
     }
 
     fn handle(&mut self, _: Nanos, input: Input<Self::Message>, _: &Effects<Self::Message>) {
+        // A gap in a peer's messages, or a new incarnation of the peer, means that its connection was reset.
         if let (Some(expected), Input::Message { from, message }) = (&mut self.expected, &input) {
             let (incarnation, number) = message.position;
             let previous = expected.insert(*from, (incarnation, number.wrapping_add(1)));
@@ -163,6 +166,7 @@ impl System for SubprocessNode {
                 self.inputs.push(JsonInput::Reset { peer: *from });
             }
         }
+
         self.inputs.push(input.into());
     }
 
@@ -171,6 +175,7 @@ impl System for SubprocessNode {
         let inputs = &std::mem::take(&mut self.inputs);
         let clock_jump = self.clock_jump.take();
         let request = HostRequest::Turn { turn: self.turn, now, clock_jump, inputs };
+
         if let Err(halt) = self.take_turn(&request, effects) {
             effects.clear();
             effects.halt(halt);
@@ -231,6 +236,7 @@ impl SubprocessNode {
                 )));
             }
         }
+
         for effect in response.effects.unwrap_or_default() {
             effects.push(self.convert(effect).map_err(protocol_error)?);
         }
@@ -262,21 +268,7 @@ impl SubprocessNode {
                     });
                 Effect::Submit { token, effects: effects.collect::<Result<_, String>>()? }
             }
-            JsonEffect::Send(send) => {
-                let sent = self.sent.entry(send.to).or_default();
-                let summary = send.summary();
-                let position = (self.incarnation, *sent);
-                *sent += 1;
-                let bytes =
-                    send.body.as_str().map_or_else(|| send.body.to_string().len(), str::len);
-                let message = SubprocessMessage {
-                    body: send.body,
-                    summary,
-                    position,
-                    _reservation: Some(Reservation::new(&self.undelivered_bytes, bytes)?),
-                };
-                Effect::Send { to: send.to, message, report: send.token }
-            }
+            JsonEffect::Send(send) => self.convert_send(send)?,
             JsonEffect::Reply(reply) => Effect::Reply {
                 request: reply.id,
                 reply: reply.into_reply().ok_or(
@@ -300,9 +292,30 @@ impl SubprocessNode {
         })
     }
 
+    /// Numbers a message within its link, and counts it toward the limit on undelivered messages.
+    fn convert_send(&mut self, send: SendArgs) -> Result<Effect<SubprocessMessage>, String> {
+        let sent = self.sent.entry(send.to).or_default();
+        let position = (self.incarnation, *sent);
+        *sent += 1;
+
+        let summary = send.summary();
+        let bytes = match send.body.as_str() {
+            Some(text) => text.len(),
+            None => send.body.to_string().len(),
+        };
+        let message = SubprocessMessage {
+            body: send.body,
+            summary,
+            position,
+            _reservation: Some(Reservation::new(&self.undelivered_bytes, bytes)?),
+        };
+        Ok(Effect::Send { to: send.to, message, report: send.token })
+    }
+
     /// Interns a timer name. Each distinct name is leaked once.
     fn timer(&mut self, name: &str) -> Result<Timer, String> {
         static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+
         if let Some(known) = self.timer_names.get(name) {
             return Ok(Timer(known));
         }
@@ -312,6 +325,7 @@ impl SubprocessNode {
                  {MAX_TIMER_NAME_BYTES} bytes"
             ));
         }
+
         let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
         let name = names.get(name).copied().unwrap_or_else(|| name.to_owned().leak());
         names.insert(name);
@@ -345,6 +359,7 @@ fn read_files(
         reason: HaltReason::DiskFailed,
         detail: format!("cannot read {path:?}: {}", error.name()),
     };
+
     let mut files = BTreeMap::new();
     for dir in description.directories.iter().map(String::as_str).chain([""]) {
         for path in effects.list(dir).map_err(|error| halt(dir, error))? {
@@ -364,6 +379,7 @@ fn boot_request(
         StartMode::Bootstrap { voters, learners } => (voters, learners),
         StartMode::Join => (NodeSet::EMPTY, NodeSet::EMPTY),
     };
+
     let options = config.description.contract.settings.options.iter().map(|option| {
         let value = config.settings.options.get(option.key);
         let value = value.filter(|value| option.kind.is_valid_value(*value));
@@ -374,6 +390,7 @@ fn boot_request(
         };
         (option.key, value)
     });
+
     let portable = config.settings.portable;
     BootRequest {
         id: boot.id,
@@ -429,7 +446,9 @@ impl ReportedState {
                 status.role = Some(role);
                 status.term = Some(term);
                 // A system that never names a leader may simply not report it.
-                status.leader = status.leader.or((leader != 0).then_some(0)).and(Some(leader));
+                if leader != 0 || status.leader.is_some() {
+                    status.leader = Some(leader);
+                }
             }
             RaftEvent::Conf { voters, outgoing, learners, .. } => {
                 *status = NodeStatus { voters, outgoing, learners, ..*status };
@@ -446,6 +465,7 @@ impl ReportedState {
         let old_first = *first;
         let len = entries.len();
         let offset = |index: u64| index.saturating_sub(old_first).min(len as u64) as usize;
+
         match event {
             RaftEvent::Recovered {
                 commit, first_index, snapshot_index, snapshot_digest, ..
@@ -458,9 +478,12 @@ impl ReportedState {
             }
             RaftEvent::Append { index, term, digest, .. } if index >= old_first => {
                 // After a gap, only the entries from here on are known.
-                let is_adjacent = index - old_first <= len as u64;
-                entries.truncate(if is_adjacent { offset(index) } else { 0 });
-                *first = if is_adjacent { old_first } else { index };
+                if index - old_first <= len as u64 {
+                    entries.truncate(offset(index));
+                } else {
+                    entries.clear();
+                    *first = index;
+                }
                 entries.push_back(EntryFingerprint { term, digest });
             }
             RaftEvent::Truncate { from } => entries.truncate(offset(from)),
@@ -482,6 +505,7 @@ impl ReportedState {
             }
             _ => return,
         }
+
         status.first_index = Some(*first);
         status.last_index = Some((*first - 1).saturating_add(entries.len() as u64));
     }

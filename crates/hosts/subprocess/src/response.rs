@@ -206,6 +206,7 @@ impl ReplyArgs {
         let path = self.path.map_or(ReadPath::Log, |p| p.0);
         let ok = |response| Reply::Ok { response, index, path };
         let output = |output| ok(Response::Output(output));
+
         let refusal = self.refused.map(|refusal| match refusal {
             JsonRefusal::NotLeader => Refusal::NotLeader { hint: self.leader.unwrap_or(0) },
             JsonRefusal::Dropped => Refusal::Dropped,
@@ -220,6 +221,7 @@ impl ReplyArgs {
             JsonRefusal::Unsupported => Refusal::Unsupported,
             JsonRefusal::TooLarge => Refusal::TooLarge,
         });
+
         let outcomes = [
             self.value.map(|value| output(Output::Value(value.map(JsonBytes::into_value)))),
             (self.done == Some(true)).then(|| output(Output::Done)),
@@ -229,8 +231,12 @@ impl ReplyArgs {
             refusal.map(Reply::Failed),
             (self.unknown == Some(true)).then_some(Reply::Unknown("reported by the process")),
         ];
+
         let mut outcomes = outcomes.into_iter().flatten();
-        outcomes.next().filter(|_| outcomes.next().is_none())
+        match (outcomes.next(), outcomes.next()) {
+            (Some(only), None) => Some(only),
+            _ => None,
+        }
     }
 }
 

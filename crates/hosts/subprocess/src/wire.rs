@@ -12,26 +12,35 @@ use squall_system::{NodeId, NodeSet};
 /// The maximum number of bytes of process output to quote in an error message.
 const MAX_QUOTED_BYTES: usize = 200;
 
+/// The maximum length of the JSON parser's message, which can itself quote the process's output.
+const MAX_ERROR_BYTES: usize = 1000;
+
 /// Parses one line of a process's output.
 pub(crate) fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<T, String> {
-    serde_json::from_slice(line).map_err(|error| {
-        // Quote the text up to the error, which is more useful than its column in a long line.
-        let end = if error.is_data() { error.column().min(line.len()) } else { line.len() };
-        let start = if error.is_data() { end.saturating_sub(MAX_QUOTED_BYTES / 2) } else { 0 };
-        let text = String::from_utf8_lossy(&line[start..end.min(start + 2 * MAX_QUOTED_BYTES)]);
-        let text = format_truncated(text.replace(char::is_control, "\u{fffd}"), MAX_QUOTED_BYTES);
-        if !error.is_data() {
-            return format!(
-                "the process wrote a line that is not JSON: `{text}`; logs belong on stderr"
-            );
-        }
-        let message = format_truncated(&error, 5 * MAX_QUOTED_BYTES);
-        let message = message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message);
-        format!(
-            "the process wrote an invalid response: {message}; the error is at the end of \
-             `{text}`"
-        )
-    })
+    serde_json::from_slice(line).map_err(|error| describe_error(line, &error))
+}
+
+/// Explains why `line` could not be parsed, and quotes the relevant part of it.
+fn describe_error(line: &[u8], error: &serde_json::Error) -> String {
+    if !error.is_data() {
+        let text = quote(&line[..line.len().min(2 * MAX_QUOTED_BYTES)]);
+        return format!(
+            "the process wrote a line that is not JSON: `{text}`; logs belong on stderr"
+        );
+    }
+
+    // Quote the text up to the error, which is more useful than its column in a long line.
+    let end = error.column().min(line.len());
+    let text = quote(&line[end.saturating_sub(MAX_QUOTED_BYTES / 2)..end]);
+    let message = format_truncated(error, MAX_ERROR_BYTES);
+    let message = message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message);
+    format!("the process wrote an invalid response: {message}; the error is at the end of `{text}`")
+}
+
+/// Converts a process's output to text that is short and safe to print on a terminal.
+fn quote(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes).replace(char::is_control, "\u{fffd}");
+    format_truncated(text, MAX_QUOTED_BYTES)
 }
 
 /// Bytes in standard base64, with padding.
