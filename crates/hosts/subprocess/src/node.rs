@@ -45,7 +45,7 @@ pub struct SubprocessConfig {
 /// A message between processes. Its body is opaque JSON.
 #[derive(Clone, Debug)]
 pub struct SubprocessMessage {
-    pub(crate) body: Value,
+    body: Value,
     summary: MessageSummary,
     /// The message's position on its link: the sender's incarnation, and the number of earlier
     /// messages it sent to this peer.
@@ -167,7 +167,7 @@ impl System for SubprocessNode {
             }
         }
 
-        self.inputs.push(input.into());
+        self.inputs.push(input.map_message(|message| message.body).into());
     }
 
     fn flush(&mut self, now: Nanos, effects: &Effects<SubprocessMessage>) {

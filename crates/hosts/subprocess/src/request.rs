@@ -12,7 +12,6 @@ use squall_system::{
 };
 use squall_trace::Word;
 
-use crate::SubprocessMessage;
 use crate::wire::{Base64, JsonBytes, JsonNodeSet};
 
 /// A line that Squall writes to a process. The process responds with exactly one line.
@@ -193,11 +192,11 @@ impl From<DiskFailure> for JsonFailure {
     }
 }
 
-impl From<Input<SubprocessMessage>> for JsonInput {
-    fn from(input: Input<SubprocessMessage>) -> Self {
+impl From<Input<Value>> for JsonInput {
+    fn from(input: Input<Value>) -> Self {
         match input {
             Input::Timer(timer) => JsonInput::Timer(timer.0),
-            Input::Message { from, message } => JsonInput::Message { from, body: message.body },
+            Input::Message { from, message } => JsonInput::Message { from, body: message },
             Input::Request { id, request } => JsonInput::Request { id, request: request.into() },
             Input::Delivery { to, token, delivered } => {
                 JsonInput::Delivery { to, token, delivered }
