@@ -28,7 +28,7 @@ use serde_json::Value;
 
 pub use child::{PROTOCOL_LOG_TARGET, SubprocessCommand};
 pub use description::{DeclaredBug, DescribeError, SystemDescription};
-pub use model::SubprocessModel;
+pub use model::{ModelError, SubprocessModel};
 pub use node::{SubprocessConfig, SubprocessMessage, SubprocessNode};
 
 /// The version of the subprocess protocol. It changes whenever a protocol change could break a

@@ -73,6 +73,14 @@ pub struct SubprocessModel {
     state: Mutex<State>,
 }
 
+/// A failure of the process that implements a [`SubprocessModel`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the model `{model}` failed: {problem}")]
+pub struct ModelError {
+    model: &'static str,
+    problem: String,
+}
+
 #[derive(Default)]
 struct State {
     child: Option<ChildProcess>,
@@ -97,9 +105,9 @@ impl SubprocessModel {
 
     /// Returns and clears the first error from the model's process, or returns `None` if none has
     /// occurred since the last call.
-    pub fn take_error(&self) -> Option<String> {
-        let error = self.lock().error.take()?;
-        Some(format!("the model `{}` failed: {error}", self.name))
+    pub fn take_error(&self) -> Option<ModelError> {
+        let problem = self.lock().error.take()?;
+        Some(ModelError { model: self.name, problem })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -56,7 +56,7 @@ fn describe(command: &str, hang_limit: Duration) -> Result<Sut, DescribeError> {
         let mut report = run(plan, observer);
         // The verdict is invalid if the subprocess that implements the run's model has failed.
         if let Some(error) = models.iter().find_map(SubprocessModel::take_error) {
-            report.verdict = Verdict::unknown(UnknownCause::ModelError, error);
+            report.verdict = Verdict::unknown(UnknownCause::ModelError, error.to_string());
         }
         report
     }))
