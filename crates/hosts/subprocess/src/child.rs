@@ -196,8 +196,8 @@ impl ChildProcess {
         }
     }
 
-    /// Waits briefly for the pipes, and reads any output. Returns `false` if the process can no longer
-    /// respond, because it has closed its stdout or has exited.
+    /// Waits briefly for the pipes, and reads any output. Returns `false` if the process can no
+    /// longer respond, because it has closed its stdout or has exited.
     fn wait_for_progress(&mut self, is_writing: bool) -> io::Result<bool> {
         if self.stdout.is_none() {
             return Ok(false);
@@ -253,7 +253,8 @@ impl ChildProcess {
         let deadline = Instant::now() + self.settle_time();
         self.stdout = None;
 
-        // After the exit, keep reading until stderr is drained, because it holds the cause of a crash.
+        // After the exit, keep reading until stderr is drained, because it holds the cause of a
+        // crash.
         let mut status: Option<ExitStatus> = None;
         while Instant::now() < deadline {
             let had_exited = status.is_some();
@@ -284,7 +285,8 @@ impl ChildProcess {
         let started = Instant::now();
         let stat = format!("/proc/{}/stat", self.process.child.id());
 
-        // The state follows the name in parentheses. `R` is runnable, and `D` is an uninterruptible wait.
+        // The state follows the name in parentheses. `R` is runnable, and `D` is an uninterruptible
+        // wait.
         let is_running = || {
             let stat = std::fs::read_to_string(&stat).unwrap_or_default();
             stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['R', 'D']))

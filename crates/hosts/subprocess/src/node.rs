@@ -158,7 +158,8 @@ impl System for SubprocessNode {
     }
 
     fn handle(&mut self, _: Nanos, input: Input<Self::Message>, _: &Effects<Self::Message>) {
-        // A gap in a peer's messages, or a new incarnation of the peer, means that its connection was reset.
+        // A gap in a peer's messages, or a new incarnation of the peer, means that its connection
+        // was reset.
         if let (Some(expected), Input::Message { from, message }) = (&mut self.expected, &input) {
             let (incarnation, number) = message.position;
             let previous = expected.insert(*from, (incarnation, number.wrapping_add(1)));

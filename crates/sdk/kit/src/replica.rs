@@ -297,8 +297,8 @@ impl Replica {
         }
     }
 
-    /// Replaces the entries after index `kept` with `entries`. If `role_changed` is set, also reports
-    /// the new role, term and leader, at the right point among the changes to the log.
+    /// Replaces the entries after index `kept` with `entries`. If `role_changed` is set, also
+    /// reports the new role, term and leader, at the right point among the changes to the log.
     fn update_log<M>(
         &mut self,
         kept: u64,

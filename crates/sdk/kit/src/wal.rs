@@ -118,7 +118,8 @@ impl Wal {
             wal.write(TEMP, &commit_record(*commit), effects);
         }
 
-        // Sync before renaming, or a power failure could leave an incomplete file under the log's name.
+        // Sync before renaming, or a power failure could leave an incomplete file under the log's
+        // name.
         effects.push(Effect::Sync { path: TEMP.into() });
         effects.push(Effect::Rename { from: TEMP.into(), to: LOG.into() });
         effects.push(Effect::SyncDir { dir: "wal".into() });

@@ -826,7 +826,8 @@ impl Network {
             return connection.fail();
         }
 
-        // Any other segment completes the handshake, first at the client's end and then at the server's.
+        // Any other segment completes the handshake, first at the client's end and then at the
+        // server's.
         if !connection.is_established() {
             connection.peer_incarnation = Some(incarnation);
             connection.retransmit_at = None;
@@ -876,7 +877,8 @@ impl Network {
         let due =
             self.connections.iter().filter(|(_, c)| is_due(c.retransmit_at) || is_due(c.ack_at));
         for end in due.map(|(end, _)| *end).collect::<Vec<_>>() {
-            // Check again, because a segment for the other end of a local connection arrives at once.
+            // Check again, because a segment for the other end of a local connection arrives at
+            // once.
             let connection = self.connection(end);
             if is_due(connection.retransmit_at) {
                 self.on_retransmit_timeout(end);
@@ -886,8 +888,8 @@ impl Network {
         }
     }
 
-    /// Repeats whatever the peer has not acknowledged, or aborts the connection if it has waited for
-    /// too long.
+    /// Repeats whatever the peer has not acknowledged, or aborts the connection if it has waited
+    /// for too long.
     fn on_retransmit_timeout(&mut self, end: End) {
         let now = self.now;
         let reset_after = self.reset_after;

@@ -324,7 +324,7 @@ impl<M> Effects<M> {
         let mut pending = self.shared.pending.borrow_mut();
         let last = pending.iter().rposition(|effect| matches!(effect, Effect::Resolved(_)));
 
-        // The node has not been told about this failure, so nothing that follows it will be executed.
+        // If a directly pushed effect is going to fail, the host will discard all that follow it.
         if let Some(Effect::Resolved(resolved)) = last.map(|at| &pending[at])
             && !resolved.is_result_returned
             && resolved.error.is_some()

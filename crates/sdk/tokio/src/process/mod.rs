@@ -303,7 +303,8 @@ impl Process {
         self.node.exit(Exit::Killed);
         self.file_system.disconnect();
 
-        // Let the runtime and any syncing thread finish, and abandon the threads that are still waiting.
+        // Let the runtime and any syncing thread finish, and abandon the threads that are still
+        // waiting.
         drop(self.shutdown.take());
         self.sync_completed(Ok(()));
         self.run_after_exit();

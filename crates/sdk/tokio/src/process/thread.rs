@@ -250,7 +250,8 @@ impl Thread {
             return;
         }
 
-        // The runtime still has tasks to run, so it keeps control unless they appear to be busy-waiting.
+        // The runtime still has tasks to run, so it keeps control unless they appear to be
+        // busy-waiting.
         let polls = self.busy_polls.get() + 1;
         self.busy_polls.set(polls);
         clock.tick();
