@@ -16,8 +16,6 @@ use squall_system::Nanos;
 use squall_trace::Histogram;
 use squall_trace::text::format_time;
 
-use crate::summary::SweepSummary;
-
 /// Recovery time statistics across many runs. Times are in simulated nanoseconds. Percentiles are
 /// rounded up by at most 12.5%.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -144,17 +142,6 @@ impl RecoveryStats {
             max: all.max()?,
             buckets: all.buckets().collect(),
         })
-    }
-
-    /// Computes the statistics across all scenarios of a sweep, or returns `None` if there were no
-    /// recoveries.
-    #[must_use]
-    pub fn from_summary(summary: &SweepSummary) -> Option<Self> {
-        let each = summary.scenarios.iter().filter_map(|scenario| scenario.recovery.as_ref());
-        RecoveryStats::from_histogram(&each.fold(Histogram::default(), |mut all, one| {
-            all.merge(&one.histogram());
-            all
-        }))
     }
 
     /// Returns the recovery times as a histogram.

@@ -7,6 +7,7 @@ use schemars::generate::SchemaSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
+use squall_trace::Histogram;
 
 use crate::format::format_count;
 use crate::plan::Seeds;
@@ -415,6 +416,17 @@ impl SweepSummary {
     /// Returns the groups of unexpected failures.
     pub fn failures(&self) -> impl Iterator<Item = &FailureGroup> {
         self.signatures.iter().filter(|signature| !signature.expected)
+    }
+
+    /// Computes the recovery times across all scenarios, or returns `None` if there were no
+    /// recoveries.
+    #[must_use]
+    pub fn recovery_stats(&self) -> Option<RecoveryStats> {
+        let mut all = Histogram::default();
+        for stats in self.scenarios.iter().filter_map(|scenario| scenario.recovery.as_ref()) {
+            all.merge(&stats.histogram());
+        }
+        RecoveryStats::from_histogram(&all)
     }
 
     /// Describes the scenarios, the system and the build that the sweep tested.

@@ -9,7 +9,7 @@ use squall_trace::CoveragePoint;
 use squall_trace::text::format_time;
 
 use crate::format::{format_count, format_thousands};
-use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
+use crate::recovery::{AvailabilityStats, SlowestRun};
 use crate::summary::{CanaryResult, RunId, SweepSummary};
 
 /// The greatest acceptable chance that a signature in a scenario gets any spurious correlation.
@@ -231,7 +231,7 @@ pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> 
     if let Some(CanaryResult { seed: Some(_), .. }) = &summary.canary {
         lines.push(("canary", "Squall's self-test caught its planted bug".to_owned()));
     }
-    if let Some(all) = RecoveryStats::from_summary(summary) {
+    if let Some(all) = summary.recovery_stats() {
         let [p50, p99, max] = [all.p50, all.p99, all.max].map(format_time);
         let count = format_count(all.count, "recovery", "recoveries");
         lines.push(("recovery", format!("p50 {p50}  p99 {p99}  max {max}  ({count})")));
