@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::shard::Shard;
+use crate::shard::{Shard, ShardError};
 
 /// A function that looks up an environment variable by name.
 pub type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -24,11 +24,38 @@ pub struct DetectedShard {
 
 impl fmt::Display for DetectedShard {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let engine = self.scheduler;
-        let variable = self.variable;
-        let shard = self.shard;
-        write!(out, "shard {shard} ({engine}, from {variable})")
+        let DetectedShard { scheduler, variable, shard } = self;
+        write!(out, "shard {shard} ({scheduler}, from {variable})")
     }
+}
+
+/// The error returned if a scheduler's environment variables don't identify a shard.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(transparent)]
+pub struct DetectShardError(#[from] VariableError);
+
+/// A problem with a scheduler's environment variables.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum VariableError {
+    #[error("{variable} is `{text}`, which is not a number")]
+    NotANumber { variable: &'static str, text: String },
+    #[error("--shard gives {shards} shards, but {variable} is {count} (set by {scheduler})")]
+    ConflictingCount { scheduler: &'static str, variable: &'static str, count: u64, shards: u64 },
+    #[error(
+        "{variable} is set ({scheduler}), but the number of shards is unknown; pass --shard auto/N"
+    )]
+    UnknownCount { scheduler: &'static str, variable: &'static str },
+    #[error("{variable} is {index}, but {scheduler} numbers its jobs from {base}")]
+    BelowBase { scheduler: &'static str, variable: &'static str, index: u64, base: u64 },
+    #[error("{variable}: {reason}")]
+    InvalidShard { variable: &'static str, reason: ShardError },
+    #[error("SLURM_ARRAY_TASK_ID is set, but {variable} is not; pass --shard M/N")]
+    IncompleteArray { variable: &'static str },
+    #[error(
+        "this Slurm array has gaps ({count} tasks from {min} to {max}); pass --shard auto/N to use \
+         SLURM_ARRAY_TASK_ID as the zero-based shard index"
+    )]
+    SparseArray { count: u64, min: u64, max: u64 },
 }
 
 /// A scheduler or CI system that exposes the job index, and usually the job count, as environment
@@ -77,21 +104,22 @@ const SCHEDULERS: [Scheduler; 7] = [
 ///
 /// # Errors
 ///
-/// Returns a message if the scheduler's variables are incomplete, malformed, or inconsistent with
-/// each other or with `shards`.
+/// Fails if the scheduler's variables are incomplete, malformed, or inconsistent with each other or
+/// with `shards`.
 pub fn detect_shard(
     env: EnvLookup<'_>,
     shards: Option<u64>,
-) -> Result<Option<DetectedShard>, String> {
+) -> Result<Option<DetectedShard>, DetectShardError> {
     if let Some(task) = number(env, "SLURM_ARRAY_TASK_ID")? {
-        return slurm(env, task, shards).map(Some);
+        return Ok(Some(slurm(env, task, shards)?));
     }
+
     for engine in &SCHEDULERS {
-        if engine.marker.is_some_and(|witness| env(witness).is_none()) {
+        if engine.marker.is_some_and(|marker| env(marker).is_none()) {
             continue;
         }
         if let Some(index) = number(env, engine.index)? {
-            return from_index_and_count(engine, env, index, shards).map(Some);
+            return Ok(Some(from_index_and_count(engine, env, index, shards)?));
         }
     }
     Ok(None)
@@ -102,34 +130,28 @@ fn from_index_and_count(
     env: EnvLookup<'_>,
     index: u64,
     shards: Option<u64>,
-) -> Result<DetectedShard, String> {
-    let name = engine.name;
-    let variable = engine.index;
+) -> Result<DetectedShard, VariableError> {
+    let Scheduler { name: scheduler, index: variable, base, .. } = *engine;
+
     let given = match engine.count {
         Some(count) => number(env, count)?,
         None => None,
     };
     let count = match (given, shards) {
-        (Some(given), Some(shards)) if given != shards => {
-            let count = engine.count.unwrap_or_default();
-            return Err(format!(
-                "--shard gives {shards} shards, but {count} is {given} (set by {name})"
-            ));
+        (Some(count), Some(shards)) if count != shards => {
+            let variable = engine.count.unwrap_or_default();
+            return Err(VariableError::ConflictingCount { scheduler, variable, count, shards });
         }
         (Some(count), _) | (None, Some(count)) => count,
-        (None, None) => {
-            return Err(format!(
-                "{variable} is set ({name}), but the number of shards is unknown; pass \
-                     --shard auto/N"
-            ));
-        }
+        (None, None) => return Err(VariableError::UnknownCount { scheduler, variable }),
     };
-    let base = engine.base;
-    let index = index
-        .checked_sub(base)
-        .ok_or_else(|| format!("{variable} is {index}, but {name} numbers its jobs from {base}"))?;
-    let shard = Shard::new(index, count).map_err(|reason| format!("{variable}: {reason}"))?;
-    Ok(DetectedShard { scheduler: name, variable, shard })
+
+    if index < base {
+        return Err(VariableError::BelowBase { scheduler, variable, index, base });
+    }
+    let shard = Shard::new(index - base, count)
+        .map_err(|reason| VariableError::InvalidShard { variable, reason })?;
+    Ok(DetectedShard { scheduler, variable, shard })
 }
 
 /// Maps a Slurm array task to a shard.
@@ -137,30 +159,32 @@ fn from_index_and_count(
 /// A job array can start at any index, and can have a step size or gaps. If the task IDs are evenly
 /// spaced, the shard index is the task's position in the array. Otherwise, the task ID is used as
 /// the shard index, and `shards` is required.
-fn slurm(env: EnvLookup<'_>, task: u64, shards: Option<u64>) -> Result<DetectedShard, String> {
-    let need = |name| {
-        number(env, name)?.ok_or_else(|| {
-            format!("SLURM_ARRAY_TASK_ID is set, but {name} is not; pass --shard M/N")
-        })
-    };
-    let (min, max) = (need("SLURM_ARRAY_TASK_MIN")?, need("SLURM_ARRAY_TASK_MAX")?);
-    let count = need("SLURM_ARRAY_TASK_COUNT")?;
+fn slurm(
+    env: EnvLookup<'_>,
+    task: u64,
+    shards: Option<u64>,
+) -> Result<DetectedShard, VariableError> {
+    let required =
+        |variable| number(env, variable)?.ok_or(VariableError::IncompleteArray { variable });
+    let min = required("SLURM_ARRAY_TASK_MIN")?;
+    let max = required("SLURM_ARRAY_TASK_MAX")?;
+    let count = required("SLURM_ARRAY_TASK_COUNT")?;
     let step = number(env, "SLURM_ARRAY_TASK_STEP")?.unwrap_or(1).max(1);
-    let within = min <= task && task <= max && (task - min).is_multiple_of(step);
-    let regular = within && count == (max - min) / step + 1;
-    let (index, of) = match shards {
-        None if regular => ((task - min) / step, count),
-        None => {
-            return Err(format!(
-                "this Slurm array has gaps ({count} tasks from {min} to {max}); pass \
-                     --shard auto/N to use SLURM_ARRAY_TASK_ID as the zero-based shard index"
-            ));
+
+    let is_in_array = min <= task && task <= max && (task - min).is_multiple_of(step);
+    let is_evenly_spaced = is_in_array && count == (max - min) / step + 1;
+    let shard = match shards {
+        None if is_evenly_spaced => Shard::new((task - min) / step, count),
+        None => return Err(VariableError::SparseArray { count, min, max }),
+        Some(shards) if is_evenly_spaced && shards == count => {
+            Shard::new((task - min) / step, count)
         }
-        Some(shards) if regular && shards == count => ((task - min) / step, count),
-        Some(shards) => (task, shards),
+        Some(shards) => Shard::new(task, shards),
     };
-    let shard = Shard::new(index, of).map_err(|reason| format!("SLURM_ARRAY_TASK_ID: {reason}"))?;
-    Ok(DetectedShard { scheduler: "Slurm", variable: "SLURM_ARRAY_TASK_ID", shard })
+
+    let variable = "SLURM_ARRAY_TASK_ID";
+    let shard = shard.map_err(|reason| VariableError::InvalidShard { variable, reason })?;
+    Ok(DetectedShard { scheduler: "Slurm", variable, shard })
 }
 
 /// Returns the number of CPUs that Slurm allocated to this task, if any.
@@ -171,9 +195,12 @@ pub fn allocated_cpus(env: EnvLookup<'_>) -> Option<usize> {
         .find_map(|name| env(name)?.trim().parse().ok().filter(|jobs| *jobs > 0))
 }
 
-fn number(env: EnvLookup<'_>, name: &str) -> Result<Option<u64>, String> {
-    let Some(text) = env(name).filter(|text| !text.is_empty()) else { return Ok(None) };
-    text.trim().parse().map(Some).map_err(|_| format!("{name} is `{text}`, which is not a number"))
+fn number(env: EnvLookup<'_>, variable: &'static str) -> Result<Option<u64>, VariableError> {
+    let Some(text) = env(variable).filter(|text| !text.is_empty()) else { return Ok(None) };
+    match text.trim().parse() {
+        Ok(number) => Ok(Some(number)),
+        Err(_) => Err(VariableError::NotANumber { variable, text }),
+    }
 }
 
 #[cfg(test)]
@@ -184,7 +211,7 @@ mod tests {
         let lookup = |name: &str| {
             env.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         };
-        let detected = detect_shard(&lookup, shards)?;
+        let detected = detect_shard(&lookup, shards).map_err(|error| error.to_string())?;
         Ok(detected.map(|found| (found.shard.index(), found.shard.count())))
     }
 

@@ -64,7 +64,7 @@ pub use record::{
 };
 pub use record_set::{RecordSet, RejectedRecord};
 pub use recovery::RecoveryStats;
-pub use shard::Shard;
+pub use shard::{Shard, ShardError};
 pub use stop_condition::StopCondition;
 pub use summary::SweepSummary;
 pub use summary::WORKER_FAILURE_SIGNATURES;

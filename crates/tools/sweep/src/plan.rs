@@ -96,14 +96,9 @@ pub struct PlannedScenario {
 }
 
 /// The error returned for an invalid sweep plan.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct SweepPlanError(pub String);
-
-impl fmt::Display for SweepPlanError {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.0)
-    }
-}
 
 impl PlannedScenario {
     /// Creates the stored form of a scenario whose overrides have been applied. `argument` is the

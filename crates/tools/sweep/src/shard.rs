@@ -16,6 +16,26 @@ pub struct Shard {
     count: u64,
 }
 
+/// The error returned for an invalid [`Shard`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ShardError {
+    /// The number of shards is 0.
+    #[error("the number of shards must be at least 1")]
+    NoShards,
+    /// The index is not below the number of shards.
+    #[error("shard index {index} is out of range for {count} shards (indexes start at 0)")]
+    OutOfRange {
+        /// The zero-based index.
+        index: u64,
+        /// The number of shards.
+        count: u64,
+    },
+    /// The text is not of the form `M/N`, with `M` between 1 and `N`.
+    #[error("invalid shard `{0}`: expected M/N, from 1/N to N/N")]
+    Malformed(String),
+}
+
 impl Shard {
     /// The single shard of an unsharded sweep.
     pub const UNSHARDED: Shard = Shard { index: 0, count: 1 };
@@ -25,14 +45,12 @@ impl Shard {
     /// # Errors
     ///
     /// Fails unless `index < count`.
-    pub fn new(index: u64, count: u64) -> Result<Shard, String> {
+    pub fn new(index: u64, count: u64) -> Result<Shard, ShardError> {
         if count == 0 {
-            return Err("the number of shards must be at least 1".to_owned());
+            return Err(ShardError::NoShards);
         }
         if index >= count {
-            return Err(format!(
-                "shard index {index} is out of range for {count} shards (indexes start at 0)"
-            ));
+            return Err(ShardError::OutOfRange { index, count });
         }
         Ok(Shard { index, count })
     }
@@ -42,12 +60,14 @@ impl Shard {
     /// # Errors
     ///
     /// Fails if the text is malformed or `M` isn't between 1 and `N`.
-    pub fn parse(text: &str) -> Result<Shard, String> {
-        let expected = || format!("invalid shard `{text}`: expected M/N, from 1/N to N/N");
-        let (number, count) = text.split_once('/').ok_or_else(expected)?;
-        let number: u64 = number.parse().map_err(|_| expected())?;
-        let count: u64 = count.parse().map_err(|_| expected())?;
-        number.checked_sub(1).and_then(|index| Shard::new(index, count).ok()).ok_or_else(expected)
+    pub fn parse(text: &str) -> Result<Shard, ShardError> {
+        let malformed = || ShardError::Malformed(text.to_owned());
+        let (number, count) = text.split_once('/').ok_or_else(malformed)?;
+        let number: u64 = number.parse().map_err(|_| malformed())?;
+        let count: u64 = count.parse().map_err(|_| malformed())?;
+
+        let index = number.checked_sub(1).ok_or_else(malformed)?;
+        Shard::new(index, count).map_err(|_| malformed())
     }
 
     /// Returns the zero-based index of this shard.

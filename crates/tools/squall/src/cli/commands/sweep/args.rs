@@ -211,6 +211,6 @@ fn shard(text: &str) -> Result<ShardArg, String> {
     match (text, text.strip_prefix("auto/").map(str::parse)) {
         ("auto", _) => Ok(ShardArg::Auto(None)),
         (_, Some(Ok(count))) => Ok(ShardArg::Auto(Some(count))),
-        _ => Shard::parse(text).map(ShardArg::Explicit),
+        _ => Shard::parse(text).map(ShardArg::Explicit).map_err(|error| error.to_string()),
     }
 }
