@@ -84,6 +84,7 @@ pub fn render_caveats(caveats: &[Caveat], is_verbose: bool) -> String {
             more => text + &line(&format!("-v shows {more} more")),
         }
     };
+
     let mut candidates = (0..=caveats.len()).rev().map(with);
     candidates.find(|text| is_verbose || text.lines().count() <= MAX_LINES).unwrap_or_default()
 }

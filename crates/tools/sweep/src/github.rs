@@ -19,23 +19,32 @@ pub fn render_annotations(
     file_of: &dyn Fn(&str) -> Option<String>,
 ) -> Vec<String> {
     let found = problems(summary);
+    let mut lines: Vec<String> =
+        found.iter().take(MAX_ANNOTATIONS).map(|one| annotation(summary, one, file_of)).collect();
+
     let more = found.len().saturating_sub(MAX_ANNOTATIONS);
-    let shown = found.into_iter().take(MAX_ANNOTATIONS);
-    let mut lines: Vec<String> = shown
-        .map(|Problem { title, scenario, message, lines, .. }| {
-            let planned = summary.scenarios.iter().find(|planned| planned.name == scenario);
-            let file = planned.and_then(|planned| file_of(&planned.argument));
-            let file = file
-                .map_or(String::new(), |file| format!(",file={},line=1", escape_property(&file)));
-            let message = escape_data(&[vec![message], lines].concat().join("\n"));
-            format!("::error title={}{file}::{message}", escape_property(&title))
-        })
-        .collect();
     if more > 0 {
         let noun = if more == 1 { "finding" } else { "findings" };
         lines.push(format!("::error::... and {more} more {noun}; see the job summary"));
     }
     lines
+}
+
+/// Formats the `::error` command for one problem.
+fn annotation(
+    summary: &SweepSummary,
+    problem: &Problem,
+    file_of: &dyn Fn(&str) -> Option<String>,
+) -> String {
+    let mut properties = format!("title={}", escape_property(&problem.title));
+    if let Some(scenario) = summary.scenarios.iter().find(|one| one.name == problem.scenario)
+        && let Some(file) = file_of(&scenario.argument)
+    {
+        properties += &format!(",file={},line=1", escape_property(&file));
+    }
+
+    let message = [std::slice::from_ref(&problem.message), &problem.lines].concat().join("\n");
+    format!("::error {properties}::{}", escape_data(&message))
 }
 
 /// Escapes the message of a workflow command.

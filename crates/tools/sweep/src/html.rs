@@ -20,6 +20,9 @@ const PAGE_HEADER: &str = include_str!("html/before.html");
 /// The number of new failures whose details are expanded initially.
 const MAX_EXPANDED: usize = 3;
 
+/// The minimum number of columns in the histogram of failure times.
+const MIN_COLUMNS: u64 = 10;
+
 /// The maximum number of columns in the histogram of failure times.
 const MAX_COLUMNS: u64 = 40;
 
@@ -41,19 +44,25 @@ pub fn render_html(summary: &SweepSummary, pages: &BTreeMap<String, String>) -> 
     let title = escape(&format!("{word} squall sweep {}", names.join(" ")));
     let mut page = PAGE_HEADER.replace("{class}", class).replace("{title}", &title);
     page += &header(summary, word);
+
     page += "<main>\n";
     page += &other_problems(summary);
     page += &failures(summary, false, pages);
     page += &failures(summary, true, pages);
-    let notes = caveats::of_sweep(summary, true).into_iter();
-    let notes = notes.map(|caveat| format!("<p>{}</p>\n", escape(&caveat.full())));
-    page += &section("Notes", "", &notes.collect::<String>());
+    page += &notes(summary);
     page += &format!("<div class=\"columns\">{}{}</div>\n", outcomes(summary), recoveries(summary));
     page += &coverage(summary);
     page += &coverage_growth(summary);
     page += &coverage_by_fault(summary);
     page += &statistics(summary);
     page + "</main>\n"
+}
+
+/// Renders the sweep's caveats in full.
+fn notes(summary: &SweepSummary) -> String {
+    let caveats = caveats::of_sweep(summary, true).into_iter();
+    let paragraphs = caveats.map(|caveat| format!("<p>{}</p>\n", escape(&caveat.full())));
+    section("Notes", "", &paragraphs.collect::<String>())
 }
 
 /// Renders the problems other than failed runs, which have a section of their own.
@@ -72,6 +81,7 @@ fn other_problems(summary: &SweepSummary) -> String {
 fn statistics(summary: &SweepSummary) -> String {
     let lines = tables::statistics(summary).into_iter();
     let lines = lines.map(|(name, value)| format!("<tr><th>{name}<td>{}\n", escape(&value)));
+
     let mut sums: BTreeMap<&str, CounterDistribution> = BTreeMap::new();
     for (name, spread) in summary.scenarios.iter().flat_map(|scenario| &scenario.counters) {
         sums.entry(name).and_modify(|sum| sum.add(spread)).or_insert_with(|| spread.clone());
@@ -80,6 +90,7 @@ fn statistics(summary: &SweepSummary) -> String {
         let figures = [spread.least, spread.sum / summary.run.max(1), spread.most];
         format!("<tr><th>{}<td>{}\n", escape(name), figures.map(format_thousands).join("<td>"))
     });
+
     let body = format!(
         "<table>{}</table><details><summary>Statistics per run</summary>\
          <table><tr><td><th>min<th>mean<th>max\n{}</table></details>",
@@ -99,6 +110,7 @@ fn header(summary: &SweepSummary, word: &str) -> String {
     if known > 0 {
         headline += &format!(" and {}", format_count(known, "known kind", "known kinds"));
     }
+
     let totals = [
         ("pass", "passed", summary.pass),
         ("fail", "failed", summary.fail),
@@ -113,6 +125,7 @@ fn header(summary: &SweepSummary, word: &str) -> String {
             format_thousands(*runs)
         )
     });
+
     format!(
         "<header><div><h1><strong>{word}</strong> {headline} in {}</h1><p>{}</p></div>\
          <ul>{}</ul></header>\n",
@@ -135,6 +148,7 @@ fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String
             true => String::new(),
             false => format!("<pre class=\"why\">{}</pre>", escape(&group.explanation.join("\n"))),
         };
+
         format!(
             "<details class=\"failure {}\"{open}><summary><code>{}</code><span class=\"where\">{}\
              </span><span>{} ({})</span></summary>\n<div class=\"card\"><div><p class=\"message\">{}\
@@ -159,9 +173,12 @@ fn failures(summary: &SweepSummary, known: bool, pages: &BTreeMap<String, String
 /// Renders a histogram of the simulated time to failure.
 fn failure_times(group: &FailureGroup) -> String {
     let Some(last) = group.times.keys().last() else { return String::new() };
-    let buckets = (last / FAILURE_TIME_BUCKET_MILLIS + 1).max(10);
+
+    // The number of columns is even, so that the middle tick falls between two of them.
+    let buckets = (last / FAILURE_TIME_BUCKET_MILLIS + 1).max(MIN_COLUMNS);
     let width = buckets.div_ceil(MAX_COLUMNS) * FAILURE_TIME_BUCKET_MILLIS;
     let columns = (buckets * FAILURE_TIME_BUCKET_MILLIS).div_ceil(width).next_multiple_of(2);
+
     let runs =
         |column| group.times.range(column * width..(column + 1) * width).map(|(_, n)| n).sum();
     let peak: u64 = (0..columns).map(runs).max().unwrap_or(0);
@@ -174,6 +191,7 @@ fn failure_times(group: &FailureGroup) -> String {
         let height = percent(runs, peak);
         format!("<i title=\"{from} to {to}: {title}\" style=\"height:{height}\"></i>")
     });
+
     format!(
         "<h4>Simulated time to failure</h4><div class=\"histogram\" role=\"img\" \
          aria-label=\"Histogram of the time to failure\"><span>{}</span>{}</div>\
@@ -190,6 +208,7 @@ fn failure_times(group: &FailureGroup) -> String {
 fn correlations(summary: &SweepSummary, group: &FailureGroup) -> String {
     let mut found = tables::knob_correlations(summary);
     found.retain(|one| one.sig == group.sig);
+
     let rows = found.iter().take(MAX_CORRELATIONS).map(|one| {
         let bars = [("fail", one.with), ("none", one.without)].map(|(class, (part, whole))| {
             format!("<i class=\"{class}\" style=\"width:{}\"></i>", percent(part, whole))
@@ -205,6 +224,7 @@ fn correlations(summary: &SweepSummary, group: &FailureGroup) -> String {
         );
         row(&one.knob, &title, &format!("<span class=\"pair\">{}</span>", bars.concat()), &rates)
     });
+
     match rows.collect::<String>() {
         rows if rows.is_empty() => rows,
         rows => format!(
@@ -224,6 +244,7 @@ fn outcomes(summary: &SweepSummary) -> String {
             ("pass", "passed", one.pass),
         ];
         let parts = parts.iter().filter(|(_, _, runs)| *runs > 0);
+
         let labels: Vec<String> = parts
             .clone()
             .map(|(_, label, runs)| format!("{} {label}", format_thousands(*runs)))
@@ -250,6 +271,7 @@ fn recoveries(summary: &SweepSummary) -> String {
             &times,
         )
     });
+
     let key = "<i class=\"p50\"></i>median <i class=\"p99\"></i>99th percentile <i class=\"max\"></i>maximum";
     section("Simulated time to recover", key, &chart("", rows))
 }
@@ -260,6 +282,7 @@ fn coverage(summary: &SweepSummary) -> String {
         .into_iter()
         .partition(|point| point.seeds > 0 || !point.required_by.is_empty());
     shown.sort_by_key(|point| (point.missing_in.is_empty(), std::cmp::Reverse(point.seeds)));
+
     let rows = shown.iter().map(|point| {
         let mut title = format!(
             "{}: {} in {}",
@@ -275,19 +298,21 @@ fn coverage(summary: &SweepSummary) -> String {
         row(&point.name, &title, &bar([(class, point.seeds)], summary.run), &share)
     });
     let mut body = chart(" wide", rows);
-    let names = never.iter().map(|point| match &point.needs {
-        Some(needs) => {
-            format!("<li><code>{}</code> (needs {})", escape(&point.name), escape(needs))
-        }
-        None => format!("<li><code>{}</code>", escape(&point.name)),
-    });
+
     if !never.is_empty() {
+        let names = never.iter().map(|point| match &point.needs {
+            Some(needs) => {
+                format!("<li><code>{}</code> (needs {})", escape(&point.name), escape(needs))
+            }
+            None => format!("<li><code>{}</code>", escape(&point.name)),
+        });
         let title = format_count(never.len() as u64, "point", "points");
         let names = names.collect::<String>();
         body += &format!(
             "<details><summary>{title} not reached</summary><ul class=\"wide\">{names}</ul></details>"
         );
     }
+
     let key = "The share of runs that reached each point: <i class=\"p50\"></i>required <i class=\"p99\"></i>optional";
     section("Coverage", key, &(missed_coverage(summary) + &body))
 }
@@ -309,6 +334,7 @@ fn coverage_growth(summary: &SweepSummary) -> String {
         });
         chart(" wide", rows)
     });
+
     let note = "The number of distinct combinations of coverage points and active faults. Once it \
         stops growing, more seeds mostly repeat combinations that were already tested.";
     section("Coverage growth", note, &charts.collect::<String>())
@@ -333,7 +359,11 @@ fn coverage_by_fault(summary: &SweepSummary) -> String {
     if faults.is_empty() {
         return String::new();
     }
+
+    // The heat ranges from 5% to 55%. The square root keeps rare combinations visible.
     let peak = matrix.values().flat_map(BTreeMap::values).copied().max().unwrap_or(0);
+    let heat = |runs| 5 + ratio_as_ppm((runs, peak)).isqrt() / 20;
+
     let mut table = String::from("<tr><td>");
     table.extend(
         faults.iter().map(|fault| format!("<th scope=\"col\"><span>{}</span>", escape(fault))),
@@ -341,16 +371,11 @@ fn coverage_by_fault(summary: &SweepSummary) -> String {
     for (point, runs) in &matrix {
         table += &format!("\n<tr><th scope=\"row\">{}", escape(point));
         table.extend(faults.iter().map(|fault| match runs.get(fault) {
-            // The square root keeps rare combinations visible.
-            Some(&runs) => {
-                format!(
-                    "<td style=\"--heat:{}%\">{runs}",
-                    5 + ratio_as_ppm((runs, peak)).isqrt() / 20
-                )
-            }
+            Some(&runs) => format!("<td style=\"--heat:{}%\">{runs}", heat(runs)),
             None => "<td>".to_owned(),
         }));
     }
+
     format!(
         "<details><summary>Coverage by fault</summary><p class=\"note\">The number of runs that \
          reached each point while a fault of each kind was active.</p>\

@@ -8,7 +8,9 @@ use squall_scenario::RecoveryBounds;
 use squall_trace::CheckId;
 
 use crate::format::format_count;
-use crate::summary::{self, FailureGroup, ScenarioSummary, SweepSummary};
+use crate::summary::{
+    self, CanaryResult, ChunkStatus, FailureGroup, ScenarioSummary, SweepSummary,
+};
 
 /// Renders the summary as JUnit XML, with one suite per scenario and one for the sweep itself.
 ///
@@ -35,65 +37,44 @@ fn scenario_suite(
     scenario: &ScenarioSummary,
     checks: &[&str],
 ) -> TestSuite {
-    let mut suite = TestSuite::new(format!("{} ({})", scenario.name, summary.system));
+    let class = &scenario.name;
+    let mut suite = TestSuite::new(format!("{class} ({})", summary.system));
     let failures: Vec<&FailureGroup> = summary
         .failures()
         .filter(|signature| signature.scenarios.contains_key(&scenario.name))
         .collect();
+
     for name in check_names(scenario, checks, &failures) {
-        let found = failures.iter().filter(|signature| check_name(signature) == name);
-        let found: Vec<String> =
-            found.map(|signature| failure_description(signature, scenario)).collect();
-        let kind = failures.iter().find(|signature| check_name(signature) == name);
-        let kind = kind.map_or("", |signature| &signature.sig);
-        let skipped = scenario.unexercised_check_message(name).filter(|_| found.is_empty());
-        suite.add_test_case(match skipped {
-            Some(reason) => skipped_case(name, &scenario.name, &reason),
-            None => test_case(name, &scenario.name, kind, &found),
-        });
+        suite.add_test_case(check_case(name, scenario, &failures));
     }
+
     if let Some(message) = scenario.ineffective_faults_message() {
         suite.add_test_case(match scenario.skipped_every_fault() {
-            true => test_case("faults", &scenario.name, summary::ALL_FAULTS_SKIPPED, &[message]),
-            false => skipped_case("faults", &scenario.name, &message),
+            true => test_case("faults", class, summary::ALL_FAULTS_SKIPPED, &[message]),
+            false => skipped_case("faults", class, &message),
         });
     }
+
     if scenario.fails {
-        let missed: Vec<String> = scenario.missed.iter().cloned().collect();
-        suite.add_test_case(test_case(
-            "expected failure",
-            &scenario.name,
-            summary::MISSED,
-            &missed,
-        ));
+        let missed = scenario.missed.as_slice();
+        suite.add_test_case(test_case("expected failure", class, summary::MISSED, missed));
     }
-    if let Some(found) = recovery(scenario, &failures) {
-        suite.add_test_case(test_case(
-            RECOVERY,
-            &scenario.name,
-            RecoveryBounds::FAILURE_SIGNATURE,
-            &found,
-        ));
+    if scenario.bounded {
+        let slow = slow_recoveries(scenario, &failures);
+        suite.add_test_case(test_case(RECOVERY, class, RecoveryBounds::FAILURE_SIGNATURE, &slow));
     }
-    for name in &scenario.require {
-        let missing = scenario.unreached.contains(name).then(|| {
-            let needs = scenario.unreachable.get(name);
-            let needs = needs.map_or(String::new(), |need| format!("; it needs {need}"));
-            format!(
-                "{name} was not reached in {}{needs}",
-                format_count(scenario.run, "run", "runs")
-            )
-        });
-        let found: Vec<String> = missing.into_iter().collect();
-        let name = format!("coverage {name}");
-        suite.add_test_case(test_case(&name, &scenario.name, summary::NOT_REACHED, &found));
+    for point in &scenario.require {
+        suite.add_test_case(coverage_case(point, scenario));
     }
+
     let unknown = inconclusive_runs(summary, scenario);
-    suite.add_test_case(test_case("decided", &scenario.name, "unknown", &unknown));
+    suite.add_test_case(test_case("decided", class, "unknown", &unknown));
+
     let diverged = summary.nondeterminism.iter().filter(|one| one.run.scenario == scenario.name);
     let diverged: Vec<String> =
         diverged.map(|one| format!("{}\n{}", one.message, one.reproduce)).collect();
-    suite.add_test_case(test_case(DETERMINISM, &scenario.name, DETERMINISM, &diverged));
+    suite.add_test_case(test_case(DETERMINISM, class, DETERMINISM, &diverged));
+
     suite.add_property(Property::new("seeds", summary.seeds.to_string()));
     suite.add_property(Property::new("runs", scenario.run.to_string()));
     suite.add_property(Property::new("digest", &*scenario.digest));
@@ -102,6 +83,33 @@ fn scenario_suite(
         suite.add_property(Property::new("skipped", format!("{why}: {}", what.join(", "))));
     }
     suite
+}
+
+/// Builds the test case for the check `name`. It is skipped if no run exercised the check.
+fn check_case(name: &str, scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> TestCase {
+    let own: Vec<_> = failures.iter().filter(|group| check_name(group) == name).collect();
+    if own.is_empty()
+        && let Some(reason) = scenario.unexercised_check_message(name)
+    {
+        return skipped_case(name, &scenario.name, &reason);
+    }
+
+    let kind = own.first().map_or("", |group| &group.sig);
+    let found: Vec<String> = own.iter().map(|group| failure_description(group, scenario)).collect();
+    test_case(name, &scenario.name, kind, &found)
+}
+
+/// Builds the test case for a required coverage point.
+fn coverage_case(point: &String, scenario: &ScenarioSummary) -> TestCase {
+    let mut found = Vec::new();
+    if scenario.unreached.contains(point) {
+        let runs = format_count(scenario.run, "run", "runs");
+        let needs = scenario.unreachable.get(point);
+        let needs = needs.map_or(String::new(), |need| format!("; it needs {need}"));
+        found.push(format!("{point} was not reached in {runs}{needs}"));
+    }
+
+    test_case(&format!("coverage {point}"), &scenario.name, summary::NOT_REACHED, &found)
 }
 
 /// Returns a message for each reason why runs of `scenario` were inconclusive.
@@ -132,24 +140,26 @@ fn check_names<'a>(
         |name: &&str| *name != CheckId::Assertion.name() || scenario.checks.contains_key(*name);
     let mut names: Vec<&str> =
         checks.iter().copied().filter(|name| *name != DETERMINISM).filter(applies).collect();
+
     for signature in failures {
         let check = check_name(signature);
         if !names.contains(&check) {
             names.push(check);
         }
     }
+
+    // The recovery bounds have a test case of their own.
     names.retain(|name| *name != RECOVERY);
     names
 }
 
-/// Returns a message for each recovery time limit that was exceeded, or `None` if the scenario sets
-/// no such limits.
-fn recovery(scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> Option<Vec<String>> {
+/// Returns a message for each recovery time limit that was exceeded.
+fn slow_recoveries(scenario: &ScenarioSummary, failures: &[&FailureGroup]) -> Vec<String> {
     let rerun = scenario.rerun.clone().unwrap_or_default();
     let found = scenario.slow.iter().map(|message| format!("{message}\n{rerun}"));
     let runs = failures.iter().filter(|failure| check_name(failure) == RECOVERY);
     let runs = runs.map(|failure| failure_description(failure, scenario));
-    scenario.bounded.then(|| found.chain(runs).collect())
+    found.chain(runs).collect()
 }
 
 const RECOVERY: &str = CheckId::Recovery.name();
@@ -160,20 +170,19 @@ const DETERMINISM: &str = CheckId::Determinism.name();
 /// whether the known bug in the self-test (canary) scenario was detected.
 fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     let mut suite = TestSuite::new("sweep");
-    let alive = summary.canary.iter().filter(|canary| !canary.caught).map(|canary| {
-        format!(
-            "scenario {} has a known bug, but passed all {} seeds",
-            canary.scenario, canary.seeds
-        )
-    });
-    let alive: Vec<String> = alive.collect();
-    suite.add_test_case(test_case("canary", "sweep", summary::CANARY, &alive));
-    let missing = summary.chunks.resume.iter().map(|resume| {
-        let missing = summary.chunks.planned - summary.chunks.found;
-        format!("{missing} of {} chunks are missing\n{resume}", summary.chunks.planned)
-    });
-    let missing: Vec<String> = missing.collect();
+
+    let mut uncaught = Vec::new();
+    if let Some(CanaryResult { caught: false, scenario, seeds, .. }) = &summary.canary {
+        uncaught.push(format!("scenario {scenario} has a known bug, but passed all {seeds} seeds"));
+    }
+    suite.add_test_case(test_case("canary", "sweep", summary::CANARY, &uncaught));
+
+    let mut missing = Vec::new();
+    if let ChunkStatus { resume: Some(resume), planned, found, .. } = &summary.chunks {
+        missing.push(format!("{} of {planned} chunks are missing\n{resume}", planned - found));
+    }
     suite.add_test_case(test_case("complete", "sweep", "incomplete", &missing));
+
     suite.add_property(Property::new("squall", &*summary.squall));
     suite.add_property(Property::new("build", &*summary.build));
     suite.add_property(Property::new("system", &*summary.system));

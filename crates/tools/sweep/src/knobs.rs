@@ -22,8 +22,10 @@ pub fn enabled_knobs(plan: &Plan) -> BTreeSet<String> {
         let Value::Object(document) = fault_to_json(fault) else { continue };
         for (kind, fields) in document.iter().filter(|(key, _)| *key != "id") {
             for (key, value) in fields.as_object().into_iter().flatten() {
-                let word = value.as_str().filter(|word| is_word(word));
-                if let Some(word) = word.filter(|_| !NODE_PARAMETERS.contains(&key.as_str())) {
+                if let Some(word) = value.as_str()
+                    && is_word(word)
+                    && !NODE_PARAMETERS.contains(&key.as_str())
+                {
                     knobs.insert(format!("{kind} {key}={word}"));
                 }
             }
@@ -39,14 +41,18 @@ fn sampled_knobs(plan: &Plan) -> BTreeSet<String> {
         plan.knobs.iter().map(|(name, value)| (name.as_str(), *value)).collect();
     let settled = plan.knobs.iter().filter(|(name, _)| name.contains('='));
     let mut knobs: BTreeSet<String> = settled.map(|(name, _)| name.clone()).collect();
+
     for (entry, swarm) in plan.scenario.swarm.iter().enumerate() {
         let name = plan.scenario.swarm_entry_name(entry);
         if sampled.get(&*name) != Some(&1) {
             continue;
         }
+
         for (strength, (min, max)) in swarm.knob_ranges() {
-            let value = sampled.get(&*format!("{name}.{strength}"));
-            let Some(value) = value.filter(|_| min < max) else { continue };
+            let Some(value) = sampled.get(&*format!("{name}.{strength}")) else { continue };
+            if min >= max {
+                continue;
+            }
             let half = match *value < min + (max - min).div_ceil(2) {
                 true => "lower-half",
                 false => "upper-half",

@@ -25,6 +25,7 @@ pub fn render_markdown(summary: &SweepSummary) -> String {
     for caveat in caveats::of_sweep(summary, false) {
         text += &format!("* {}\n", escape(&caveat.brief()));
     }
+
     let problems = problems(summary);
     for (position, problem) in problems.iter().take(MAX_PROBLEMS).enumerate() {
         text += &details(problem, position < MAX_EXPANDED);
@@ -39,6 +40,7 @@ fn details(problem: &Problem, is_expanded: bool) -> String {
     let open = if is_expanded { " open" } else { "" };
     let message = crate::format::wrap_text(&problem.message, 0, 0);
     let content = [&[message][..], &problem.lines].concat().join("\n");
+
     // Untrusted text must not be able to close the code block.
     let title = escape(&problem.title);
     let content = content.replace("```", "'''");

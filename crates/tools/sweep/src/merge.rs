@@ -15,7 +15,7 @@ use crate::format::format_thousands;
 use crate::plan::{
     ChunkSpec, ExpectedFailures, PlannedScenario, SWEEP_FORMAT_VERSION, Seeds, SweepPlan,
 };
-use crate::record::{ChunkRecord, FindingVerdict, SeedFinding, add_digests};
+use crate::record::{ChunkFooter, ChunkRecord, FindingVerdict, SeedFinding, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery;
 use crate::recovery::RecoveryStats;
@@ -68,6 +68,7 @@ pub fn merge_available_records(set: &RecordSet<'_>, requested: &[u64]) -> SweepS
 fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus) -> SweepSummary {
     let plan = set.plan();
     let expectations = set.expectations();
+
     let mut canary = None;
     let mut sums = vec![ChunkRecord::default(); plan.scenarios.len()];
     let mut completed = vec![Vec::new(); plan.scenarios.len()];
@@ -83,6 +84,7 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
             }
         }
     }
+
     let findings: Vec<&SeedFinding> = sums.iter().flat_map(|sum| &sum.findings).collect();
     let scenarios: Vec<ScenarioSummary> = plan
         .scenarios
@@ -92,6 +94,7 @@ fn summarize(set: &RecordSet<'_>, requested: &BTreeSet<u64>, chunks: ChunkStatus
             summarize_scenario(plan, planned, sum, completed, &expectations)
         })
         .collect();
+
     let total = |count: fn(&ScenarioSummary) -> u64| scenarios.iter().map(count).sum();
     let mut summary = SweepSummary {
         kind: "summary".to_owned(),
@@ -130,6 +133,7 @@ impl SweepSummary {
     #[must_use]
     pub fn conclude(&self) -> SweepVerdict {
         let is_blind = self.canary.as_ref().is_some_and(|canary| !canary.caught);
+
         if !self.nondeterminism.is_empty() {
             SweepVerdict::Nondeterminism
         } else if self.fail > 0 || self.scenarios.iter().any(|scenario| !scenario.slow.is_empty()) {
@@ -164,18 +168,21 @@ fn summarize_scenario(
 ) -> ScenarioSummary {
     let scenario = planned.parse().expect("the plan's scenarios were validated");
     let footer = &sum.footer;
-    let findings = || sum.findings.iter();
-    let expected = findings().filter(|finding| expectations.is_expected(finding)).count() as u64;
+    let expected =
+        sum.findings.iter().filter(|found| expectations.is_expected(found)).count() as u64;
+    let judgement = scenario.expectations().judge(&evidence(sum));
+
     let recoveries =
         Histogram::from_buckets(footer.recoveries.clone(), footer.slowest.map_or(0, |run| run.t));
     let (slow, mut unchecked) = match footer.run {
         0 => (Vec::new(), Vec::new()),
         _ => recovery::check_recovery_bounds(scenario.recovery, &recoveries),
     };
-    let judgement = scenario.expectations().judge(&evidence(sum));
     if judgement.unmet.contains(&Requirement::TimedRecovery) {
         unchecked.push("max was not checked: no run timed all of its recoveries".to_owned());
     }
+
+    // A single run checks only the maximum, so the command sets that to the exceeded limit.
     let rerun = footer.slowest.zip(recovery::exceeded_bound(scenario.recovery, &recoveries));
     let rerun = rerun.map(|(slowest, bound)| {
         let bound = squall_scenario::format_duration(bound);
@@ -184,6 +191,7 @@ fn summarize_scenario(
             format_reproduce_command(plan, &planned.name, slowest.seed)
         )
     });
+
     ScenarioSummary {
         name: planned.name.clone(),
         argument: planned.argument.clone(),
@@ -225,10 +233,9 @@ fn summarize_scenario(
 fn coverage_growth(
     seeds: &Seeds,
     completed: &[Range<u64>],
-    footer: &crate::record::ChunkFooter,
+    footer: &ChunkFooter,
 ) -> Vec<CoverageStep> {
-    let points = footer.coverage.values().filter(|totals| totals.seeds > 0);
-    let with_faults = footer.first_seeds.values().flat_map(BTreeMap::values).copied();
+    // A seed's position is the number of completed seeds up to and including it.
     let count_up_to = |seed: u64, indexes: &Range<u64>| match seeds {
         Seeds::Range { first, .. } => {
             (seed.saturating_sub(*first) + 1).clamp(indexes.start, indexes.end) - indexes.start
@@ -238,11 +245,14 @@ fn coverage_growth(
         }
     };
     let position = |seed| completed.iter().map(|indexes| count_up_to(seed, indexes)).sum();
+
+    let points = footer.coverage.values().filter(|totals| totals.seeds > 0);
+    let with_faults = footer.first_seeds.values().flat_map(BTreeMap::values).copied();
     let positions: Vec<u64> =
         points.map(|totals| totals.first).chain(with_faults).map(position).collect();
-    let Some(end) = positions.iter().max().map(|last| footer.run.max(*last)) else {
-        return Vec::new();
-    };
+    let Some(&last) = positions.iter().max() else { return Vec::new() };
+
+    let end = footer.run.max(last);
     let step = |seeds| {
         let combinations = positions.iter().filter(|position| **position <= seeds).count() as u64;
         CoverageStep { seeds, combinations }
@@ -282,33 +292,38 @@ fn missed_failure(
 ) -> Option<String> {
     let SweepExpectation::Fail { within, .. } = expect else { return None };
     let missed: Vec<&str> = judgement.missed_failures().collect();
+    if missed.is_empty() {
+        return None;
+    }
+
     let names = missed.join(" and ");
     let runs = format_thousands(sum.footer.run);
     let hint = if sum.footer.run < *within { "; run more seeds" } else { "" };
-    (!missed.is_empty()).then(|| {
-        format!(
-            "{name} is expected to fail with {names} within {within} seeds, but did not in {runs} \
-             runs{hint}"
-        )
-    })
+    Some(format!(
+        "{name} is expected to fail with {names} within {within} seeds, but did not in {runs} \
+         runs{hint}"
+    ))
 }
 
 /// Returns each unreachable coverage point with the prerequisite it lacks. A point is unreachable
 /// if the scenario can't trigger it, or if the system doesn't report the events needed to observe
 /// it.
-fn unreachable_coverage(
-    scenario: &Scenario,
-    footer: &crate::record::ChunkFooter,
-) -> BTreeMap<String, String> {
-    let needs = CoveragePoint::ALL.iter().filter_map(|point| {
+fn unreachable_coverage(scenario: &Scenario, footer: &ChunkFooter) -> BTreeMap<String, String> {
+    let is_never_reported = |kind: &&str| footer.unreported.get(*kind) == Some(&footer.run);
+
+    let mut needs = BTreeMap::new();
+    for point in CoveragePoint::ALL.iter() {
         let mut kinds = point.raft_events().iter().map(|kind| kind.name());
-        let unreported = kinds.find(|kind| footer.unreported.get(*kind) == Some(&footer.run));
-        let need = scenario.unmet_precondition(*point).map(|need| need.to_string());
-        let need =
-            need.or(unreported.map(|kind| format!("a system that reports `{kind}` events")))?;
-        Some((point.name().to_owned(), need))
-    });
-    needs.collect()
+        let need = if let Some(precondition) = scenario.unmet_precondition(*point) {
+            precondition.to_string()
+        } else if let Some(kind) = kinds.find(is_never_reported) {
+            format!("a system that reports `{kind}` events")
+        } else {
+            continue;
+        };
+        needs.insert(point.name().to_owned(), need);
+    }
+    needs
 }
 
 /// For each random choice (knob), counts the seeds that made the choice and how many of them failed
@@ -318,6 +333,7 @@ fn knobs(sum: &ChunkRecord) -> BTreeMap<String, KnobStats> {
     let knob = |seeds: &u64| KnobStats { seeds: *seeds, failing: BTreeMap::new() };
     let mut knobs: BTreeMap<String, KnobStats> =
         sampled.map(|(name, seeds)| (name.clone(), knob(seeds))).collect();
+
     for finding in sum.findings.iter().filter(|f| f.verdict == FindingVerdict::Fail) {
         for name in &finding.knobs {
             let knob = knobs.entry(name.clone()).or_default();
@@ -352,11 +368,13 @@ fn nondeterminism(
         diverged,
         reproduce: format_reproduce_command(set.plan(), scenario, seed),
     };
+
     let diverged_runs = findings.iter().filter(|f| f.is_nondeterministic());
     let diverged_runs = diverged_runs.map(|f| {
         let message = "a fresh process produced different events".to_owned();
         found(f.chunk, f.seed, &f.scenario, message, f.diverged.clone())
     });
+
     let conflicting = set.conflicting_chunks().filter(|(chunk, _)| requested.contains(chunk));
     let conflicting = conflicting.map(|(chunk, texts)| {
         let footer = set.get(chunk).expect("a conflicting chunk has a record").footer;
@@ -369,6 +387,7 @@ fn nondeterminism(
         );
         found(chunk, first, &footer.scenario, message, None)
     });
+
     let mut all: Vec<NondeterministicRun> = diverged_runs.chain(conflicting).collect();
     all.sort_by(|a, b| (a.chunk, &a.run).cmp(&(b.chunk, &b.run)));
     all
@@ -398,6 +417,7 @@ fn group_failures(
         let is_expected = expectations.is_expected(finding);
         groups.entry((is_expected, &finding.sig)).or_default().push(finding);
     }
+
     let mut signatures: Vec<FailureGroup> =
         groups.into_iter().map(|(key, group)| failure_group(plan, key, group)).collect();
     signatures.sort_by(|a, b| {
@@ -413,6 +433,7 @@ fn failure_group(
     mut group: Vec<&SeedFinding>,
 ) -> FailureGroup {
     group.sort_by_key(|finding| run_id(finding));
+
     let mut scenarios: BTreeMap<String, u64> = BTreeMap::new();
     let mut violations: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut times: BTreeMap<u64, u64> = BTreeMap::new();
@@ -426,10 +447,11 @@ fn failure_group(
             *times.entry(t / NANOS_PER_BUCKET * FAILURE_TIME_BUCKET_MILLIS).or_default() += 1;
         }
     }
-    let timed = group.iter().filter_map(|finding| Some((finding.t?, finding)));
-    let earliest =
-        timed.min_by_key(|(t, finding)| (*t, run_id(finding))).map(|(_, finding)| *finding);
-    let earliest = earliest.unwrap_or(group[0]);
+
+    // Ties go to the lowest seed, because the group is sorted.
+    let timed = group.iter().filter(|finding| finding.t.is_some());
+    let earliest = timed.min_by_key(|finding| finding.t).unwrap_or(&group[0]);
+
     FailureGroup {
         sig: sig.to_owned(),
         seeds: group.len() as u64,
@@ -453,22 +475,18 @@ fn group_inconclusive(plan: &SweepPlan, findings: &[&SeedFinding]) -> Vec<Inconc
     for finding in findings.iter().filter(|finding| finding.verdict == FindingVerdict::Unknown) {
         groups.entry(&finding.message).or_default().push(finding);
     }
-    let mut unknowns: Vec<InconclusiveGroup> = groups
-        .into_iter()
-        .map(|(reason, mut group)| {
-            group.sort_by_key(|finding| run_id(finding));
-            InconclusiveGroup {
-                reason: reason.to_owned(),
-                seeds: group.len() as u64,
-                examples: group
-                    .iter()
-                    .take(MAX_EXAMPLE_RUNS)
-                    .map(|finding| run_id(finding))
-                    .collect(),
-                reproduce: format_reproduce_command(plan, &group[0].scenario, group[0].seed),
-            }
-        })
-        .collect();
+
+    let mut unknowns = Vec::new();
+    for (reason, mut group) in groups {
+        group.sort_by_key(|finding| run_id(finding));
+        unknowns.push(InconclusiveGroup {
+            reason: reason.to_owned(),
+            seeds: group.len() as u64,
+            examples: group.iter().take(MAX_EXAMPLE_RUNS).map(|finding| run_id(finding)).collect(),
+            reproduce: format_reproduce_command(plan, &group[0].scenario, group[0].seed),
+        });
+    }
+
     unknowns.sort_by(|a, b| b.seeds.cmp(&a.seeds).then_with(|| a.reason.cmp(&b.reason)));
     unknowns
 }

@@ -166,6 +166,7 @@ impl ExpectedFailures {
     fn first_new_signature(&self, finding: &SeedFinding) -> Option<String> {
         let mut evidence = Evidence::default();
         finding.signatures().for_each(|signature| evidence.add_violation(signature));
+
         let none = Expectations::default();
         let expectations = self.scenarios.get(&finding.scenario).unwrap_or(&none);
         expectations.judge(&evidence).unexpected.into_iter().next()
@@ -175,15 +176,20 @@ impl ExpectedFailures {
     /// the run doesn't hide it.
     #[must_use]
     pub fn lead_with_unexpected(&self, mut finding: SeedFinding) -> SeedFinding {
-        if let Some(new) = self.first_new_signature(&finding).filter(|new| *new != finding.sig) {
-            finding.message = format!(
-                "this violation follows a known one, {}; to explain it, pass `--why {new}` to `inspect`",
-                finding.sig
-            );
-            finding.explanation.clear();
-            finding.also.retain(|other| *other != new);
-            finding.also.push(std::mem::replace(&mut finding.sig, new));
+        let Some(new) = self.first_new_signature(&finding) else { return finding };
+        if new == finding.sig {
+            return finding;
         }
+
+        // The message and the explanation describe the known violation.
+        finding.message = format!(
+            "this violation follows a known one, {}; to explain it, pass `--why {new}` to `inspect`",
+            finding.sig
+        );
+        finding.explanation.clear();
+
+        finding.also.retain(|other| *other != new);
+        finding.also.push(std::mem::replace(&mut finding.sig, new));
         finding
     }
 
@@ -232,6 +238,7 @@ impl SweepPlan {
     ) -> Result<SweepPlan, SweepPlanError> {
         let is_slow = scenarios.iter().any(|scenario| scenario.program.is_some());
         let chunk = chunk.unwrap_or_else(|| seeds.default_chunk_size(is_slow));
+
         let mut plan = SweepPlan {
             kind: "plan".to_owned(),
             v: SWEEP_FORMAT_VERSION.to_owned(),
@@ -249,6 +256,7 @@ impl SweepPlan {
             canary,
             worker_fault: None,
         };
+
         plan.validate()?;
         plan.plan = plan.hash();
         Ok(plan)
@@ -279,15 +287,16 @@ impl SweepPlan {
     pub fn from_json(text: &str) -> Result<SweepPlan, SweepPlanError> {
         let plan: SweepPlan = serde_json::from_str(text)
             .map_err(|error| SweepPlanError(format!("invalid sweep plan: {error}")))?;
-        if plan.kind != "plan" || plan.v.split('.').next() != SWEEP_FORMAT_VERSION.split('.').next()
-        {
-            let kind = &plan.kind;
-            let v = &plan.v;
+
+        let SweepPlan { kind, v, .. } = &plan;
+        let is_same_major = v.split('.').next() == SWEEP_FORMAT_VERSION.split('.').next();
+        if kind != "plan" || !is_same_major {
             return Err(SweepPlanError(format!(
                 "unsupported plan format: found type `{kind}`, version {v}; create a new plan \
                  with this build"
             )));
         }
+
         let found = plan.hash();
         if plan.plan != found {
             let name = &plan.plan;
@@ -296,6 +305,7 @@ impl SweepPlan {
             );
             return Err(SweepPlanError(message));
         }
+
         plan.validate()?;
         Ok(plan)
     }
@@ -315,18 +325,18 @@ impl SweepPlan {
 
     fn validate(&self) -> Result<(), SweepPlanError> {
         let problem = |text: String| Err(SweepPlanError(text));
+
         if let Seeds::Range { first, end } = self.seeds
             && end < first
         {
             return problem(format!("invalid seed range {first}..{end}: it ends before it starts"));
         }
-        if let Seeds::List(seeds) = &self.seeds {
-            let mut sorted = seeds.clone();
-            sorted.sort_unstable();
-            if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-                return problem(format!("seed {} is listed twice", pair[0]));
-            }
+        if let Seeds::List(seeds) = &self.seeds
+            && let Some(seed) = smallest_duplicate(seeds.clone())
+        {
+            return problem(format!("seed {seed} is listed twice"));
         }
+
         if self.chunk == 0 {
             return problem("the chunk size must be at least 1".to_owned());
         }
@@ -336,11 +346,12 @@ impl SweepPlan {
                 "the plan would have more than {MAX_CHUNKS} chunks; increase --chunk"
             ));
         }
-        let mut names: Vec<&str> = self.scenarios.iter().map(|planned| &*planned.name).collect();
-        names.sort_unstable();
-        if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
-            return problem(format!("scenario `{}` is listed twice", pair[0]));
+
+        let names: Vec<&str> = self.scenarios.iter().map(|planned| &*planned.name).collect();
+        if let Some(name) = smallest_duplicate(names) {
+            return problem(format!("scenario `{name}` is listed twice"));
         }
+
         self.canary.canary_seed_limit().map(|_| ())
     }
 
@@ -381,13 +392,13 @@ impl SweepPlan {
     /// range.
     #[must_use]
     pub fn chunk_spec(&self, chunk: u64) -> Option<ChunkSpec> {
-        let seeds = self.seed_chunk_count();
         if chunk >= self.chunk_count() {
             return None;
         }
-        if chunk == seeds {
+        if chunk == self.seed_chunk_count() {
             return Some(ChunkSpec::Canary);
         }
+
         let block = chunk % self.chunks_per_scenario();
         let from = block * self.chunk;
         let to = self.seeds.count().min(from + self.chunk);
@@ -484,6 +495,12 @@ impl SweepPlan {
         let rest = (0..blocks).flat_map(|block| (0..scenarios).map(move |s| s * blocks + block));
         std::iter::once(canary).chain(rest).collect()
     }
+}
+
+/// Returns the smallest item that occurs more than once.
+fn smallest_duplicate<T: Copy + Ord>(mut items: Vec<T>) -> Option<T> {
+    items.sort_unstable();
+    items.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0])
 }
 
 /// The runs that make up one chunk, the unit of work in a sweep.

@@ -38,6 +38,7 @@ impl Problem {
 pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
     let mut found: Vec<Problem> = summary.nondeterminism.iter().map(nondeterminism).collect();
     found.extend(summary.failures().map(failure));
+
     for scenario in &summary.scenarios {
         let new = |kind, message: &String| Problem::new(kind, &scenario.name, message);
         let slow = scenario.slow.iter().map(|message| new("recovery too slow", message));
@@ -45,6 +46,7 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
         found.extend(scenario.missed.iter().map(|text| new("expected failure not found", text)));
         found.extend(scenario.unchecked.iter().map(|text| new("recovery bound not checked", text)));
     }
+
     found.extend(missing_chunks(summary));
     found.extend(summary.unknowns.iter().map(|group| Problem {
         title: format_count(group.seeds, "inconclusive run", "inconclusive runs"),
@@ -52,6 +54,7 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
         lines: vec![group.reproduce.clone()],
         ..Problem::default()
     }));
+
     if let Some(canary) = summary.canary.as_ref().filter(|canary| !canary.caught) {
         let message = format!(
             "{} has a known bug, but passed all {} seeds, so the other passes can't be trusted",
@@ -63,6 +66,7 @@ pub(crate) fn problems(summary: &SweepSummary) -> Vec<Problem> {
         let message = "the system supports none of the faults";
         found.push(Problem::new("all faults skipped", &scenario.name, message));
     }
+
     // Failed or missing runs explain missing coverage, so it would only distract from them.
     if summary.conclusion == SweepVerdict::Vacuous {
         found.extend(missed_coverage(summary));
@@ -101,13 +105,15 @@ fn failure(group: &FailureGroup) -> Problem {
 
 fn missing_chunks(summary: &SweepSummary) -> Option<Problem> {
     let chunks = &summary.chunks;
+    let resume = chunks.resume.clone()?;
+
     let range = |(first, last): &(u64, u64)| match first == last {
         true => format!("{first}"),
         false => format!("{first}-{last}"),
     };
     let ranges: Vec<String> = chunks.missing.iter().map(range).collect();
     Some(Problem {
-        lines: vec![chunks.resume.clone()?],
+        lines: vec![resume],
         title: format!("{} of {} chunks missing", chunks.planned - chunks.found, chunks.planned),
         message: format!("no results for {}; resume the sweep with:", ranges.join(" ")),
         ..Problem::default()

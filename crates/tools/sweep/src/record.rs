@@ -181,6 +181,7 @@ impl ChunkRecord {
         let count = |ending| u64::from(verdict == ending);
         let digest = Digest::new().add_bytes(self.footer.scenario.as_bytes()).add_u64(run.seed);
         let this_run = |t| SlowestRun { t, seed: run.seed };
+
         let mut footer = ChunkFooter {
             run: 1,
             pass: count(None),
@@ -200,6 +201,7 @@ impl ChunkRecord {
             },
             ..ChunkFooter::default()
         };
+
         for (name, value) in run.counters {
             footer.counters.insert(name.to_owned(), CounterDistribution::from_value(value));
         }
@@ -209,6 +211,7 @@ impl ChunkRecord {
         for (what, reason) in run.skipped {
             footer.skipped.entry(reason.to_owned()).or_default().insert(what.to_string(), 1);
         }
+
         for reached in run.coverage {
             if !reached.faults.is_empty() {
                 let row = |value| reached.faults.iter().map(|f| (f.clone(), value)).collect();
@@ -219,6 +222,7 @@ impl ChunkRecord {
             let sum = CoverageTotals { seeds, hits: reached.hits, first: seeds * run.seed };
             footer.coverage.insert(reached.name, sum);
         }
+
         self.append(ChunkRecord { findings: run.finding.into_iter().collect(), footer });
     }
 
@@ -226,6 +230,7 @@ impl ChunkRecord {
     pub fn append(&mut self, part: ChunkRecord) {
         let sum = &mut self.footer;
         let footer = part.footer;
+
         sum.run += footer.run;
         sum.pass += footer.pass;
         sum.fail += footer.fail;
@@ -233,25 +238,24 @@ impl ChunkRecord {
         sum.repeated += footer.repeated;
         sum.differed += footer.differed;
         sum.digest = add_digests(&sum.digest, &footer.digest);
+
         merge_maps(&mut sum.counters, &footer.counters, CounterDistribution::add);
         merge_maps(&mut sum.coverage, &footer.coverage, CoverageTotals::add);
         add_counts(&mut sum.checks, &footer.checks);
         add_counts(&mut sum.faults, &footer.faults);
         add_counts(&mut sum.unreported, &footer.unreported);
-        for (table, more) in
-            [(&mut sum.matrix, &footer.matrix), (&mut sum.skipped, &footer.skipped)]
-        {
-            for (name, row) in more {
-                add_counts(table.entry(name.clone()).or_default(), row);
-            }
-        }
+        add_counts(&mut sum.knobs, &footer.knobs);
+
+        merge_maps(&mut sum.matrix, &footer.matrix, add_counts);
+        merge_maps(&mut sum.skipped, &footer.skipped, add_counts);
         merge_maps(&mut sum.first_seeds, &footer.first_seeds, |row, more| {
             merge_maps(row, more, |first, seed| *first = (*first).min(*seed));
         });
-        add_counts(&mut sum.knobs, &footer.knobs);
+
         sum.slowest = SlowestRun::slower(sum.slowest, footer.slowest);
         add_counts(&mut sum.recoveries, &footer.recoveries);
         sum.availability.add(&footer.availability);
+
         self.findings.extend(part.findings);
     }
 
@@ -460,10 +464,8 @@ fn json(line: &impl serde::Serialize) -> String {
 }
 
 fn checksum(lines: &str, footer: &ChunkFooter) -> String {
-    let unexpected = ChunkFooter { check: String::new(), ..footer.clone() };
-    format_digest(
-        Digest::new().add_bytes(lines.as_bytes()).add_bytes(json(&unexpected).as_bytes()).finish(),
-    )
+    let footer = json(&ChunkFooter { check: String::new(), ..footer.clone() });
+    format_digest(Digest::new().add_bytes(lines.as_bytes()).add_bytes(footer.as_bytes()).finish())
 }
 
 /// The result of parsing one line of a record stream.
@@ -496,6 +498,7 @@ impl RecordAssembler {
             return RecordLine::Unrelated;
         }
         let Ok(value) = serde_json::from_str::<Value>(line) else { return RecordLine::Unrelated };
+
         match value.get("type").and_then(Value::as_str) {
             Some("finding") => match serde_json::from_value::<SeedFinding>(value) {
                 Ok(finding) => {
@@ -522,11 +525,14 @@ impl RecordAssembler {
     fn finish(&mut self, footer: ChunkFooter, line: &str) -> RecordLine {
         let chunk = footer.chunk;
         let lines = self.pending.remove(&chunk).unwrap_or_default();
+
+        // The checksum covers the parsed footer, so it would miss damage that parsing ignores.
+        let is_canonical = format!("{line}\n") == json(&footer);
         let text: String = lines.iter().map(|(_, text)| text.as_str()).collect();
-        let unlike = format!("{line}\n") != json(&footer);
-        if unlike || checksum(&text, &footer) != footer.check {
+        if !is_canonical || checksum(&text, &footer) != footer.check {
             return RecordLine::Corrupt(chunk, "checksum mismatch".to_owned());
         }
+
         let findings = lines.into_iter().map(|(finding, _)| finding).collect();
         let footer = ChunkFooter { check: String::new(), ..footer };
         RecordLine::Complete(Box::new(ChunkRecord { findings, footer }))

@@ -117,25 +117,25 @@ impl<'a> RecordSet<'a> {
     /// Returns any I/O error from `input`.
     pub fn read_records(&mut self, origin: &str, mut input: impl BufRead) -> io::Result<()> {
         let mut assembler = RecordAssembler::default();
-        let mut whole = 0_u64;
+        let mut has_footer = false;
         let mut bytes = Vec::new();
         while input.read_until(b'\n', &mut bytes)? > 0 {
             let line = String::from_utf8_lossy(&bytes);
-            let complete = line.ends_with('\n');
             match assembler.push_line(line.trim_end_matches('\n')) {
-                RecordLine::Complete(record) if complete => {
-                    whole += 1;
+                RecordLine::Complete(record) if line.ends_with('\n') => {
+                    has_footer = true;
                     self.accept(origin, *record);
                 }
                 RecordLine::Corrupt(chunk, how) => {
+                    has_footer = true;
                     self.reject(format!("{origin}, chunk {chunk}"), RecordError::Corrupt(how));
-                    whole += 1;
                 }
                 _ => {}
             }
             bytes.clear();
         }
-        if whole == 0 || !assembler.incomplete_chunks().is_empty() {
+
+        if !has_footer || !assembler.incomplete_chunks().is_empty() {
             self.reject(origin.to_owned(), RecordError::Truncated);
         }
         Ok(())
@@ -161,6 +161,7 @@ impl<'a> RecordSet<'a> {
         let work =
             self.plan.chunk_spec(chunk).ok_or(format!("the sweep plan has no chunk {chunk}"))?;
         let (planned, seeds) = self.plan.scenario_of_chunk(work);
+
         let run = record.footer.run;
         let fits = match work {
             ChunkSpec::Seeds { .. } => (1..=seeds).contains(&run),
@@ -169,6 +170,7 @@ impl<'a> RecordSet<'a> {
         if fits && record.footer.scenario == planned.name {
             return Ok(());
         }
+
         let found = &record.footer.scenario;
         Err(format!(
             "chunk {chunk} should contain {seeds} seeds of scenario {}, but the record contains {run} seeds of scenario {found}",
@@ -183,15 +185,19 @@ impl<'a> RecordSet<'a> {
         let runs = record.footer.run;
         let is_partial = self.plan.is_partial(&record);
         let new = record.to_json_lines();
-        let known = self.get(chunk);
-        let old = known.as_ref().map(ChunkRecord::to_json_lines);
-        // Keep the longer record, or else the lexicographically smaller one, so that the result
-        // doesn't depend on arrival order.
-        let is_better = known
-            .as_ref()
-            .zip(old.as_ref())
-            .is_none_or(|(known, old)| (Reverse(runs), &new) < (Reverse(known.footer.run), old));
-        let conflicts = known.is_some_and(|known| !self.agree(known, record));
+
+        let mut is_better = true;
+        let mut conflicting = None;
+        if let Some(known) = self.get(chunk) {
+            // Keep the longer record, or else the lexicographically smaller one, so that the result
+            // doesn't depend on arrival order.
+            let old = known.to_json_lines();
+            is_better = (Reverse(runs), &new) < (Reverse(known.footer.run), &old);
+            if !self.agree(known, record) {
+                conflicting = Some(old);
+            }
+        }
+
         if is_better {
             self.records.insert(chunk, compress(&new));
             if is_partial {
@@ -200,7 +206,7 @@ impl<'a> RecordSet<'a> {
                 self.partial_runs.remove(&chunk);
             }
         }
-        if let Some(old) = old.filter(|_| conflicts) {
+        if let Some(old) = conflicting {
             self.conflicting_chunks.entry(chunk).or_default().extend([old, new]);
         }
     }

@@ -16,6 +16,12 @@ use squall_system::Nanos;
 use squall_trace::Histogram;
 use squall_trace::text::format_time;
 
+/// The median, in the thousandths in which a [`Histogram`] takes quantiles.
+const P50: u64 = 500;
+
+/// The 99th percentile, in thousandths.
+const P99: u64 = 990;
+
 /// Recovery time statistics across many runs. Times are in simulated nanoseconds. Percentiles are
 /// rounded up by at most 12.5%.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -98,7 +104,7 @@ fn is_exceeded(all: &Histogram, part: u64, bound: Nanos) -> bool {
 /// thousandths. With fewer samples, a single slow recovery would decide the result.
 fn min_samples(part: u64) -> u64 {
     match part {
-        990 => 100,
+        P99 => 100,
         _ => 20,
     }
 }
@@ -137,8 +143,8 @@ impl RecoveryStats {
     pub fn from_histogram(all: &Histogram) -> Option<Self> {
         Some(RecoveryStats {
             count: all.count(),
-            p50: all.quantile_upper_bound(500)?,
-            p99: all.quantile_upper_bound(990)?,
+            p50: all.quantile_upper_bound(P50)?,
+            p99: all.quantile_upper_bound(P99)?,
             max: all.max()?,
             buckets: all.buckets().collect(),
         })

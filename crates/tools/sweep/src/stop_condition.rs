@@ -68,6 +68,7 @@ impl StopCondition {
             if set.plan().chunk_spec(record.footer.chunk) == Some(ChunkSpec::Canary) {
                 continue;
             }
+
             let failed = self.expectations.unexpected_findings(&record);
             self.signatures.extend(failed.map(|found| found.sig));
             let found = self.signatures.len() as u64;
@@ -121,17 +122,19 @@ impl StopCondition {
         if let Some(full) = self.cutoff {
             let noun = if self.signatures_max == 1 { "signature" } else { "signatures" };
             let reason = format!("after {} {noun} (--max-fail)", self.signatures_max);
-            let reason = (full < all).then_some(reason);
-            return (self.order[..full].to_vec(), reason);
+            return (self.order[..full].to_vec(), (full < all).then_some(reason));
         }
+
         if self.stopped == Some(StopReason::Budget) {
             let done: Vec<u64> =
                 self.order.iter().copied().filter(|chunk| set.contains(*chunk)).collect();
-            let reason = format!("the --budget of {budget} ran out");
             let (planned, completed) = self.run_counts(set.plan(), set);
-            let reason = (done.len() < all || completed < planned).then_some(reason);
-            return (done, reason);
+            if done.len() < all || completed < planned {
+                return (done, Some(format!("the --budget of {budget} ran out")));
+            }
+            return (done, None);
         }
+
         (self.order.clone(), None)
     }
 

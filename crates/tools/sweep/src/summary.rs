@@ -343,8 +343,12 @@ impl ScenarioSummary {
     /// Returns a message if the scenario injects a bug, but none of its runs failed.
     #[must_use]
     pub fn undetected_bug_message(&self) -> Option<String> {
+        let bug = self.injected_bug.as_ref()?;
         let is_detected = self.fail + self.expected > 0 || !self.slow.is_empty();
-        let bug = self.injected_bug.as_ref().filter(|_| self.run > 0 && !is_detected)?;
+        if self.run == 0 || is_detected {
+            return None;
+        }
+
         let runs = format_count(self.run, "run", "runs");
         Some(format!("the injected bug `{bug}` was not detected in {runs} of {}", self.name))
     }
@@ -368,10 +372,16 @@ impl ScenarioSummary {
         if self.skipped_every_fault() {
             return Some(format!("the system supports none of the faults in {}", self.name));
         }
+
         let kinds: Vec<&str> = self.ineffective_faults().collect();
-        (!kinds.is_empty()).then(|| {
-            format!("these faults had no effect in any run of {}: {}", self.name, kinds.join(", "))
-        })
+        if kinds.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "these faults had no effect in any run of {}: {}",
+            self.name,
+            kinds.join(", ")
+        ))
     }
 
     /// Returns a message if none of this scenario's runs exercised `check`. Returns `None` if one

@@ -10,7 +10,7 @@ use squall_trace::text::format_time;
 
 use crate::format::{format_count, format_thousands};
 use crate::recovery::{AvailabilityStats, SlowestRun};
-use crate::summary::{CanaryResult, RunId, SweepSummary};
+use crate::summary::{CanaryResult, RunId, ScenarioSummary, SweepSummary};
 
 /// The greatest acceptable chance that a signature in a scenario gets any spurious correlation.
 const SIGNIFICANCE: f64 = 0.01;
@@ -49,6 +49,7 @@ pub fn unexercised_check_lists(summary: &SweepSummary) -> (Vec<&str>, Vec<(&str,
     let idle = checks.into_iter().filter(|check| {
         scenarios().all(|scenario| scenario.checks.get(*check).is_none_or(|runs| *runs == 0))
     });
+
     let mut unexpected = Vec::new();
     let mut exempted = Vec::new();
     for check in idle {
@@ -72,6 +73,7 @@ pub fn coverage_rows(summary: &SweepSummary) -> Vec<CoverageRow> {
     names.extend(
         counted.into_iter().filter(|name| CoveragePoint::from_name(name).is_none()).cloned(),
     );
+
     let mut rows: Vec<CoverageRow> = names.into_iter().map(|name| row(summary, name)).collect();
     rows.sort_by_key(|row| (row.missing_in.is_empty(), row.required_by.is_empty(), row.seeds == 0));
     rows
@@ -87,6 +89,7 @@ fn row(summary: &SweepSummary, name: String) -> CoverageRow {
         needs: None,
         name,
     };
+
     for scenario in &summary.scenarios {
         let requires = scenario.require.contains(&row.name);
         if requires {
@@ -101,10 +104,13 @@ fn row(summary: &SweepSummary, name: String) -> CoverageRow {
             row.missing_in.push(scenario.name.clone());
         }
     }
-    let unreachable =
-        |scenario: &crate::summary::ScenarioSummary| scenario.unreachable.get(&row.name).cloned();
-    let needs: Option<Vec<String>> = summary.scenarios.iter().map(unreachable).collect();
-    row.needs = needs.and_then(|needs| needs.into_iter().next());
+
+    let is_unreachable = |scenario: &ScenarioSummary| scenario.unreachable.contains_key(&row.name);
+    if let Some(first) = summary.scenarios.first()
+        && summary.scenarios.iter().all(is_unreachable)
+    {
+        row.needs = first.unreachable.get(&row.name).cloned();
+    }
     row
 }
 
@@ -163,6 +169,7 @@ impl KnobCorrelation {
         let (both, chosen) = self.with;
         let failed = both.saturating_add(self.without.0);
         let total = chosen.saturating_add(self.without.1) as f64;
+
         let term = |q: f64, p: f64| if q > 0.0 { q * (q / p).ln() } else { 0.0 };
         let exponent = |sample: u64, marked: u64| {
             let q = both as f64 / sample.max(1) as f64;
@@ -170,6 +177,8 @@ impl KnobCorrelation {
             sample as f64 * (term(q, p) + term(1.0 - q, 1.0 - p))
         };
         let chance = (-exponent(chosen, failed).max(exponent(failed, chosen))).exp();
+
+        // The difference can be in either direction, which doubles the chance.
         2.0 * tested as f64 * chance <= SIGNIFICANCE
     }
 }
@@ -198,6 +207,7 @@ pub fn knob_correlations(summary: &SweepSummary) -> Vec<KnobCorrelation> {
             }
         }
     }
+
     let gain = |a: &KnobCorrelation| ratio_as_ppm(a.with).abs_diff(ratio_as_ppm(a.without));
     found.sort_by_key(|one| std::cmp::Reverse(gain(one)));
     found
@@ -224,10 +234,12 @@ pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> 
     let set = summary.set.iter().map(|(key, value)| format!(" with {key}={value}"));
     let SweepSummary { seeds, plan, digest, .. } = summary;
     let seeds = format!("{seeds}{}  plan {plan}  digest {digest}", set.collect::<String>());
+
     let repeated = format_count(summary.repeated, "run was", "runs were");
     let repeated =
         format!("{repeated} repeated to check determinism, and {} differed", summary.differed);
     let mut lines = vec![("seeds", seeds), ("rerun", repeated)];
+
     if let Some(CanaryResult { seed: Some(_), .. }) = &summary.canary {
         lines.push(("canary", "Squall's self-test caught its planted bug".to_owned()));
     }
@@ -244,11 +256,13 @@ pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> 
 /// liveness probes.
 fn availability(summary: &SweepSummary) -> Vec<String> {
     let longest = |name: &str, outage: fn(&AvailabilityStats) -> Option<SlowestRun>| {
+        // `max_by_key` returns the last of equal items, and a tie should go to the first scenario.
         let each = summary.scenarios.iter().rev();
         let each = each.filter_map(|one| Some((outage(&one.availability)?, &one.name)));
         let (SlowestRun { t, seed }, scenario) = each.max_by_key(|(run, _)| run.t)?;
         Some(format!("longest for {name}: {} ({scenario}, seed {seed})", format_time(t)))
     };
+
     let probes = count_runs(summary, "probes-under-faults", "progress tested with faults in place");
     let slow = count_runs(summary, "slow-recoveries", "slow recovery");
     let reads = longest("reads", |stats| stats.longest_read_outage);
@@ -259,7 +273,10 @@ fn availability(summary: &SweepSummary) -> Vec<String> {
 /// Formats `what` with the number of runs in which `counter` is 1. Returns `None` if there are none.
 pub(crate) fn count_runs(summary: &SweepSummary, counter: &str, what: &str) -> Option<String> {
     let each = summary.scenarios.iter().filter_map(|one| one.counters.get(counter));
-    let runs = Some(each.map(|counter| counter.sum).sum()).filter(|runs| *runs > 0)?;
+    let runs: u64 = each.map(|counter| counter.sum).sum();
+    if runs == 0 {
+        return None;
+    }
     Some(format!("{what} in {} of {} runs", format_thousands(runs), format_thousands(summary.run)))
 }
 

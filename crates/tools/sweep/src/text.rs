@@ -12,6 +12,9 @@ use crate::tables::{self, CoverageRow};
 /// The number of lines that problems may take without `--verbose`. The first one is always shown.
 const MAX_PROBLEM_LINES: usize = 12;
 
+/// The width of the coverage table's first column, which holds a point's name and its counts.
+const COUNTS_WIDTH: usize = 54;
+
 /// Builds the shell command that runs one seed of a scenario with the given overrides.
 #[must_use]
 pub fn format_run_command(
@@ -54,6 +57,7 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
     if !text.is_empty() {
         text.push('\n');
     }
+
     text += &render_caveats(&caveats::of_sweep(summary, is_verbose), is_verbose);
     text + &format!("{label}  {}\n", wrap_text(&format_totals(summary), TEXT_COLUMN, TEXT_COLUMN))
 }
@@ -80,6 +84,7 @@ fn format_problems(problems: &[Problem], is_verbose: bool) -> String {
         let mut block =
             format!("\n  {}\n    {}\n", problem.title, wrap_text(&problem.message, 4, 4));
         block.extend(problem.lines.iter().map(|line| format!("    {line}\n")));
+
         let lines = text.lines().count() + block.lines().count();
         if shown > 0 && !is_verbose && lines > MAX_PROBLEM_LINES {
             let more =
@@ -98,29 +103,47 @@ fn format_coverage(summary: &SweepSummary) -> String {
         .into_iter()
         .partition(|row| !row.required_by.is_empty() || row.name.contains('/'));
     listed.sort_by_key(|row| !row.missing_in.is_empty());
-    let mut text = format!("\n  {:<54}  required by\n", "coverage points (seeds / hits)");
-    for row in listed {
-        let counts = format!("{} / {:>9}", format_thousands(row.seeds), format_thousands(row.hits));
-        let by = wrap_text(&tables::format_required_by(summary, &row), 58, 58);
-        let mark = if row.missing_in.is_empty() { ' ' } else { '!' };
-        let width = 51_usize.saturating_sub(row.name.len());
-        let line = format!("  {mark} {} {counts:>width$}  {by}", row.name);
-        text += &format!("{}\n", line.trim_end());
-        if !row.missing_in.is_empty() {
-            let missing = format!("NOT REACHED in {}", row.missing_in.join(", "));
-            text += &format!("      {}\n", wrap_text(&missing, 6, 6));
-        }
-    }
+
+    let mut text =
+        format!("\n  {:<COUNTS_WIDTH$}  required by\n", "coverage points (seeds / hits)");
+    text.extend(listed.iter().map(|row| format_coverage_row(summary, row)));
+
     let reached = others.iter().filter(|row| row.seeds > 0).count();
     let never = others.iter().filter(|row| row.seeds == 0 && row.needs.is_none());
     let never: Vec<&str> = never.map(|row| &*row.name).collect();
     let unreachable = others.len() - reached - never.len();
     text += &format!("    others: {reached} reached, {unreachable} unreachable in this sweep\n");
     if !never.is_empty() {
-        text += &format!("    never reached: {}\n", wrap_text(&never.join(", "), 19, 19));
+        text += &format_labeled_line("    never reached: ", &never.join(", "));
     }
+
     for growth in tables::coverage_growth_messages(summary) {
-        text += &format!("    growth: {}\n", wrap_text(&growth, 12, 12));
+        text += &format_labeled_line("    growth: ", &growth);
     }
     text
+}
+
+/// Formats a row of the coverage table, followed by the scenarios that missed the point, if any.
+fn format_coverage_row(summary: &SweepSummary, row: &CoverageRow) -> String {
+    // The first column has a margin of two characters on each side.
+    const REQUIRED_BY_COLUMN: usize = COUNTS_WIDTH + 4;
+
+    let mark = if row.missing_in.is_empty() { ' ' } else { '!' };
+    let name = format!("{mark} {} ", row.name);
+    let counts = format!("{} / {:>9}", format_thousands(row.seeds), format_thousands(row.hits));
+    let width = COUNTS_WIDTH.saturating_sub(name.len());
+    let by = tables::format_required_by(summary, row);
+    let by = wrap_text(&by, REQUIRED_BY_COLUMN, REQUIRED_BY_COLUMN);
+    let mut text = format!("  {name}{counts:>width$}  {by}").trim_end().to_owned() + "\n";
+
+    if !row.missing_in.is_empty() {
+        let missing = format!("NOT REACHED in {}", row.missing_in.join(", "));
+        text += &format_labeled_line("      ", &missing);
+    }
+    text
+}
+
+/// Formats `label` and `text` as a line, whose continuation lines are aligned with `text`.
+fn format_labeled_line(label: &str, text: &str) -> String {
+    format!("{label}{}\n", wrap_text(text, label.len(), label.len()))
 }

@@ -36,8 +36,8 @@ impl CrashRecord {
         let path = directory.join(format!("inflight-{}-{}", shard.index(), shard.count()));
         let text = fs::read_to_string(&path).unwrap_or_default();
         // Treat a corrupt file as empty rather than failing the sweep.
-        let on_seed_started = serde_json::from_str(&text).unwrap_or_default();
-        CrashRecord { path: Some(path), start_counts: Mutex::new(on_seed_started) }
+        let counts = serde_json::from_str(&text).unwrap_or_default();
+        CrashRecord { path: Some(path), start_counts: Mutex::new(counts) }
     }
 
     /// Creates a crash record that is kept only in memory.
@@ -59,46 +59,43 @@ impl CrashRecord {
 
     /// Records that a seed running in its own process has completed.
     pub fn end_isolated(&self, chunk: u64, index: u64) {
-        self.update(|on_seed_started| on_seed_started.remove(&format!("{chunk}/{index}")));
+        self.update(|counts| counts.remove(&format!("{chunk}/{index}")));
     }
 
     /// Records that a chunk has completed or was canceled cleanly.
     pub fn end_chunk(&self, chunk: u64) {
         let alone = format!("{chunk}/");
         let of_chunk = |name: &str| name == chunk.to_string() || name.starts_with(&alone);
-        self.update(|on_seed_started| on_seed_started.retain(|name, _| !of_chunk(name)));
+        self.update(|counts| counts.retain(|name, _| !of_chunk(name)));
     }
 
     /// Increments and returns the start count for `name`.
     fn increment(&self, name: String) -> u64 {
-        self.update(|on_seed_started| {
-            let count = on_seed_started.entry(name).or_default();
+        self.update(|counts| {
+            let count = counts.entry(name).or_default();
             *count += 1;
             *count
         })
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut BTreeMap<String, u64>) -> T) -> T {
-        let mut on_seed_started = self.start_counts.lock().expect("lock poisoned");
-        let value = change(&mut on_seed_started);
+        let mut counts = self.start_counts.lock().expect("lock poisoned");
+        let value = change(&mut counts);
         if let Some(path) = &self.path {
             // Best effort: failing to update the file must not stop the sweep.
-            let _ = write(path, &on_seed_started);
+            let _ = write(path, &counts);
         }
         value
     }
 }
 
-fn write(path: &Path, on_seed_started: &BTreeMap<String, u64>) -> std::io::Result<()> {
-    if on_seed_started.is_empty() {
+fn write(path: &Path, counts: &BTreeMap<String, u64>) -> std::io::Result<()> {
+    if counts.is_empty() {
         return fs::remove_file(path);
     }
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let partial = path.with_file_name(format!(".tmp-{name}-{}", std::process::id()));
-    fs::write(
-        &partial,
-        serde_json::to_string(on_seed_started).expect("the counts are serializable"),
-    )?;
+    fs::write(&partial, serde_json::to_string(counts).expect("the counts are serializable"))?;
     fs::rename(partial, path)
 }
 

@@ -76,6 +76,7 @@ impl Death {
             Death::Aborted(status) => (status, "crashed with"),
             Death::Killed(status) => (status, "was killed from outside by"),
         };
+
         match (status.signal(), status.code().unwrap_or_default()) {
             (Some(signal), _) => {
                 format!("the process {verb} {} during the run", signal_name(signal))

@@ -52,6 +52,7 @@ pub fn run_seeds_in_isolation(
     let (first, to) = plan.seed_index_range(work);
     let from = first + context.completed_seeds;
     let mut record = plan.empty_record(chunk, from);
+
     for index in from..to {
         let seed = plan.seed_at(work, index);
         let result = match context.journal.begin_isolated(chunk, index) {
@@ -70,6 +71,7 @@ pub fn run_seeds_in_isolation(
             SeedResult::Canceled => return Ok(None),
         }
         context.journal.end_isolated(chunk, index);
+
         let is_caught = work == ChunkSpec::Canary && record.first_failure().is_some();
         if is_caught || (context.is_out_of_time)(record.footer.run) {
             break;
@@ -102,6 +104,7 @@ fn run_seed(
         if (context.stopped)() {
             return Ok(SeedResult::Canceled);
         }
+
         let mut worker = WorkerHandle::for_sweep(program, plan)?;
         let child = worker.child();
         let seeds = SeedsRequest { chunk, from: index, to: index + 1, time_left: None };
@@ -111,6 +114,7 @@ fn run_seed(
             SeedsOutcome::Died(_) if (context.stopped)() => return Ok(SeedResult::Canceled),
             SeedsOutcome::Died(death) => death,
         };
+
         deaths += 1;
         if deaths == MAX_ATTEMPTS || death == Death::Hung {
             return Ok(SeedResult::Died(death.signature(), death.describe(program.hang_limit)));
@@ -132,6 +136,7 @@ fn record_for_dead_process(
     let (planned, _) = plan.scenario_of_chunk(work);
     let scenario = planned.parse().expect("the plan was validated");
     let knobs = (program.knobs)(&scenario, seed);
+
     let verdict = if sig.is_some() { FindingVerdict::Fail } else { FindingVerdict::Unknown };
     let mut finding = SeedFinding::new(chunk, &planned.name, seed, verdict, cause);
     sig.unwrap_or_default().clone_into(&mut finding.sig);

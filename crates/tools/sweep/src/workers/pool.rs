@@ -109,6 +109,7 @@ impl WorkerPool {
             killed: AtomicBool::new(false),
             activity: Mutex::new(vec![WorkerActivity::default(); jobs]),
         });
+
         let threads = (0..jobs)
             .map(|number| {
                 let shared = shared.clone();
@@ -158,6 +159,7 @@ impl WorkerPool {
         drop(self.events);
         let left = self.threads.into_iter().map(|thread| thread.join().ok().flatten());
         let used = left.flatten().collect();
+
         let chunks: Vec<u64> =
             self.shared.activity().iter().filter_map(|busy| busy.chunk).collect();
         for chunk in chunks {
@@ -189,13 +191,11 @@ impl Shared {
 
     /// Runs one pool thread, which processes chunks until the queue is empty or the pool is closed.
     fn work(&self, number: usize, events: &Sender<PoolEvent>) -> Option<WorkerUsage> {
-        let mut worker = None;
+        let mut worker: Option<WorkerHandle> = None;
         let mut used = None;
         while let Some(chunk) = self.next() {
-            let begin = |busy: &mut Vec<WorkerActivity>| {
-                busy[number] = WorkerActivity { chunk: Some(chunk), ..WorkerActivity::default() };
-            };
-            begin(&mut self.activity());
+            self.activity()[number] =
+                WorkerActivity { chunk: Some(chunk), ..WorkerActivity::default() };
             let done = match self.run(number, chunk, &mut worker, events) {
                 Ok(Some(record)) => events.send(PoolEvent::Done(Box::new(record))),
                 Ok(None) => break,
@@ -204,11 +204,13 @@ impl Shared {
             if done.is_err() {
                 break;
             }
+
             self.activity()[number] = WorkerActivity::default();
-            used = worker
-                .as_ref()
-                .and_then(|worker: &WorkerHandle| WorkerUsage::measure(worker.process_id(), used))
-                .or(used);
+            if let Some(worker) = &worker
+                && let Some(usage) = WorkerUsage::measure(worker.process_id(), used)
+            {
+                used = Some(usage);
+            }
         }
         used
     }
@@ -232,6 +234,7 @@ impl Shared {
                 self.deadline()
             }
         };
+
         let completed_seeds = self.partial_runs.get(&chunk).copied().unwrap_or(0);
         let mut on_seed_started = |seed, child| {
             let mut busy = self.activity();
@@ -239,29 +242,37 @@ impl Shared {
             busy[number].seeds_started += 1;
             busy[number].child = Some(child);
         };
-        let mut cause = "an earlier attempt at the sweep was killed".to_owned();
-        if !self.journal.begin_chunk(chunk) {
+
+        let needs_isolation = self.journal.begin_chunk(chunk);
+        let cause = if needs_isolation {
+            "an earlier attempt at the sweep was killed".to_owned()
+        } else {
             let worker = match slot.take() {
                 Some(worker) => slot.insert(worker),
                 None => slot.insert(WorkerHandle::for_sweep(self.program, &self.plan)?),
             };
             let child = worker.child();
             self.activity()[number].child = Some(child.clone());
+
             let (from, to) = self.plan.seed_index_range(work);
             let time_left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
             let seeds = SeedsRequest { chunk, from: from + completed_seeds, to, time_left };
             let answer =
                 worker.run_seeds(seeds, &mut |seed| on_seed_started(seed, child.clone()))?;
-            match answer {
+            let death = match answer {
                 SeedsOutcome::Record(record) => return Ok(Some(*record)),
-                SeedsOutcome::Died(death) => cause = death.describe(self.program.hang_limit),
-            }
+                SeedsOutcome::Died(death) => death,
+            };
             *slot = None;
-        }
+            death.describe(self.program.hang_limit)
+        };
+
+        // `kill` ends the workers too, and no seed is to blame for that.
         if self.killed() {
             return Ok(None);
         }
         let _ = events.send(PoolEvent::Died { chunk, cause });
+
         // The seed that killed the worker must be reached again, however late it is.
         let started = std::mem::take(&mut self.activity()[number].seeds_started);
         let context = IsolationContext {

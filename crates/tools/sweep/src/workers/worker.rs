@@ -46,6 +46,7 @@ impl WorkerHandle {
     /// Fails if the process can't be started.
     pub fn spawn(program: WorkerLauncher) -> io::Result<Self> {
         let (replies, writer) = io::pipe()?;
+
         let mut command = (program.command)()?;
         command.arg("__worker").arg(format!("--hang-limit={}ns", program.hang_limit.as_nanos()));
         command.stdin(Stdio::piped()).stdout(writer).stderr(Stdio::null());
@@ -67,6 +68,7 @@ impl WorkerHandle {
         let (replies, writer) = io::pipe()?;
         // Unlike the original, a duplicate stays open in the child.
         let inherited = nix::unistd::dup(writer)?;
+
         let mut command = (program.command)()?;
         command.arg0(arguments.next().unwrap_or_default()).args(arguments);
         command.env(REPLIES_VARIABLE, format!("{}:{}", std::process::id(), inherited.as_raw_fd()));
@@ -154,23 +156,22 @@ impl WorkerHandle {
     ) -> io::Result<SeedsOutcome> {
         self.send(&Request::Seeds(seeds));
         loop {
-            let record = match self.receive()? {
+            match self.receive()? {
                 Err(death) => return Ok(SeedsOutcome::Died(death)),
-                Ok(Reply::Started(run)) => {
-                    on_seed_started(run.seed);
-                    continue;
-                }
+                Ok(Reply::Started(run)) => on_seed_started(run.seed),
                 Ok(Reply::Record(text)) => {
                     let mut assembler = RecordAssembler::default();
-                    text.lines().map(|line| assembler.push_line(line)).last()
+                    match text.lines().map(|line| assembler.push_line(line)).last() {
+                        Some(RecordLine::Complete(record)) => {
+                            return Ok(SeedsOutcome::Record(record));
+                        }
+                        _ => break,
+                    }
                 }
-                Ok(_) => None,
-            };
-            return match record {
-                Some(RecordLine::Complete(record)) => Ok(SeedsOutcome::Record(record)),
-                _ => Err(io::Error::other("a worker sent an invalid reply")),
-            };
+                Ok(_) => break,
+            }
         }
+        Err(io::Error::other("a worker sent an invalid reply"))
     }
 }
 
@@ -180,10 +181,12 @@ impl Drop for WorkerHandle {
     fn drop(&mut self) {
         let mut child = self.child.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         self.stdin = None;
+
         let deadline = Instant::now() + GRACE;
         while matches!(child.try_wait(), Ok(None)) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(1));
         }
+
         let _ = child.kill();
         let _ = child.wait();
     }
