@@ -33,9 +33,9 @@ const LOG_WINDOW: u64 = 16;
 /// Returns the JSON data to embed in the HTML report.
 pub(crate) fn build_document(input: &ReportInput) -> String {
     let moment = failure_time(input);
-    let mut about = report_metadata(input, moment);
     let last = input.events.partition_point(|event| event.at <= moment).saturating_sub(1);
     let elided = elide_events(&input.events, last, MAX_REPORT_EVENTS, &input.commands.inspect);
+
     let mut lines = String::new();
     let mut texts = String::new();
     let mut states = StateChanges {
@@ -44,23 +44,29 @@ pub(crate) fn build_document(input: &ReportInput) -> String {
     };
     let mut count = 0;
     for (event, keep) in input.events.iter().zip(&elided.keep) {
+        // Omitted events change the nodes' states too.
         states.observe(event);
-        if *keep {
-            states.record_changes(count);
-            let comma = if count == 0 { "" } else { ",\n" };
-            lines.push_str(comma);
-            write_line(event, &mut lines);
-            texts.push_str(comma);
-            texts.push_str(&Value::from(event_text(event)).to_string());
-            count += 1;
+        if !keep {
+            continue;
         }
+
+        states.record_changes(count);
+        let comma = if count == 0 { "" } else { ",\n" };
+        lines.push_str(comma);
+        write_line(event, &mut lines);
+        texts.push_str(comma);
+        texts.push_str(&Value::from(event_text(event)).to_string());
+        count += 1;
     }
+
+    let mut about = report_metadata(input, moment);
     let failed = input.violations.first().filter(|_| input.history.is_none());
     let until_failure = input.events.get(..=last).unwrap_or_default();
     about["steps"] = failed.map(|found| describe_steps(until_failure, found)).into();
     about["logs"] = log_records(input, &elided.keep);
     about["complete"] = elided.keep.iter().take_while(|keep| **keep).count().into();
     about["elided"] = elided.banner.into();
+
     let states = states.finish();
     format!(
         "{{\"about\":{about},\"states\":{states},\n\"texts\":[{texts}],\n\"events\":[{lines}]}}"
@@ -114,6 +120,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
             "at": moment,
         })
     });
+
     let build = header.map(|header| &header.build);
     json!({
         "verdict": input.verdict,
@@ -202,11 +209,13 @@ fn linearizability(input: &ReportInput) -> Value {
     if let Some(history) = &input.history {
         return orders_to_json(&history.linearizations, history.counterexample.as_deref());
     }
+
     let Some(violation) =
         input.violations.first().filter(|found| found.is_from(CheckId::Linearizable))
     else {
         return Value::Null;
     };
+
     let history = key_history(&input.events, &violation.ops);
     let limits = SearchLimits::new(SEARCH_BUDGET);
     let DetailedVerdict::No(proof) = explain(&history, limits, &mut |_, _| true) else {
@@ -236,9 +245,10 @@ fn orders_to_json(orders: &[Linearization], proof: Option<&Counterexample>) -> V
 /// Returns the history of all operations on the key that the first operation in `ops` accesses.
 fn key_history(events: &[Event], ops: &[OpId]) -> History {
     let mut builder = HistoryBuilder::new();
-    events
-        .iter()
-        .for_each(|event| squall_trace::client_history::add_to_history(&mut builder, event));
+    for event in events {
+        squall_trace::client_history::add_to_history(&mut builder, event);
+    }
+
     let key =
         ops.first().and_then(|id| builder.find_operation(*id)).map(|found| found.op.key().clone());
     let mut history = builder.finish();
@@ -276,6 +286,7 @@ impl StateChanges {
         if changed.is_empty() {
             return;
         }
+
         // One node's event can remove another node, which may never have an event again.
         for (id, (state, _)) in &self.last {
             if state.removed != self.table.is_removed(*id) {
@@ -286,14 +297,15 @@ impl StateChanges {
     }
 
     fn record(&mut self, node: NodeId, index: usize) {
+        let Some(state) = self.table.node(node) else { return };
         let before = self.last.get(&node);
-        let Some(state) =
-            self.table.node(node).filter(|now| before.is_none_or(|(old, _)| old != now))
-        else {
+        if before.is_some_and(|(old, _)| *old == state) {
             return;
-        };
+        }
+
         let Ok(Value::Object(mut now)) = serde_json::to_value(&state) else { return };
         now["terms"] = json!(visible_terms(&state, self.focus));
+
         let is_new =
             |(key, value): &(&String, &Value)| before.is_none_or(|(_, old)| old[*key] != **value);
         let change: Fields =
@@ -316,6 +328,7 @@ fn visible_terms(state: &NodeState, focus: Option<u64>) -> Vec<[u64; 3]> {
     let last = state.last.map_or(0, |(index, _)| index);
     let ends = state.terms.iter().skip(1).map(|(next, _)| next.saturating_sub(1)).chain([last]);
     let runs = state.terms.iter().zip(ends).map(|(&(first, term), end)| [first, end, term]);
+
     let is_near = |[first, end, _]: &[u64; 3], index: u64| {
         *first <= index + LOG_WINDOW && index <= end + LOG_WINDOW
     };

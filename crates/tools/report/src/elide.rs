@@ -33,19 +33,15 @@ pub(crate) fn elide_events(events: &[Event], focus: usize, limit: usize, inspect
         // Even the rare events exceed the limit, so drop the earliest ones.
         keep.iter_mut().filter(|keep| **keep).take(rare - limit).for_each(|keep| *keep = false);
     }
-    let mut frequent: Vec<usize> =
-        (0..events.len()).filter(|at| is_frequent(&events[*at].kind)).collect();
-    let before = frequent.partition_point(|at| *at <= focus);
-    frequent.truncate(before + MAX_LATER_EVENTS);
-    let room = limit.saturating_sub(rare).min(frequent.len());
-    // Take at least four fifths of the frequent events from before the violation.
-    let first = before.saturating_sub(room / 5 * 4).min(frequent.len() - room);
-    let window = &frequent[first..first + room];
+
+    let window = choose_frequent_events(events, focus, limit.saturating_sub(rare));
     window.iter().for_each(|at| keep[*at] = true);
+
     let missing = events.len() - keep.iter().filter(|keep| **keep).count();
     if missing == 0 {
         return Elided { keep, banner: String::new() };
     }
+
     let kept = match (window.first(), window.last()) {
         (Some(from), Some(to)) => {
             format!(
@@ -62,6 +58,21 @@ pub(crate) fn elide_events(events: &[Event], focus: usize, limit: usize, inspect
         events.len()
     );
     Elided { keep, banner }
+}
+
+/// Returns the indexes of at most `room` consecutive frequent events around the index `focus`.
+fn choose_frequent_events(events: &[Event], focus: usize, room: usize) -> Vec<usize> {
+    let mut frequent: Vec<usize> =
+        (0..events.len()).filter(|at| is_frequent(&events[*at].kind)).collect();
+    let before = frequent.partition_point(|at| *at <= focus);
+    frequent.truncate(before + MAX_LATER_EVENTS);
+
+    // Take at least four fifths of the frequent events from before the violation.
+    let room = room.min(frequent.len());
+    let first = before.saturating_sub(room / 5 * 4).min(frequent.len() - room);
+    frequent.truncate(first + room);
+    frequent.drain(..first);
+    frequent
 }
 
 /// Returns `true` for routine events, which make up most of a long run.

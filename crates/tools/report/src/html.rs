@@ -56,9 +56,11 @@ const SCRIPT: [&str; 20] = [
 pub fn write_report(input: &ReportInput, out: &mut dyn Write) -> io::Result<()> {
     let title = format!("{} {}: {}", input.verdict, input.name, input.reason);
     let data = compress_and_encode(&build_document(input));
+
     // The content security policy allows only scripts with this nonce. It is a hash of the run's
     // data, which keeps the output deterministic and means that no value in the run can contain it.
     let nonce = format_hash(Digest::new().add_bytes(data.as_bytes()).finish());
+
     let mut rest = TEMPLATE;
     while let Some((before, behind)) = rest.split_once('{') {
         let (name, after) =

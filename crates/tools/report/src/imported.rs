@@ -10,6 +10,9 @@ use squall_trace::{Event, EventKind, FaultKind, Violation};
 /// Results are cut off after this many bytes, because a read of a set can be megabytes long.
 const MAX_RESULT_BYTES: usize = 512;
 
+/// A placeholder for an event that has no sequence number in the imported history.
+const NO_SEQ: u64 = u64::MAX;
+
 /// Additional data for a report on an imported history, which can't be derived from the history's
 /// events.
 #[derive(Clone, Debug)]
@@ -38,16 +41,22 @@ pub(crate) struct ImportedFault<'a> {
 
 /// Returns whether the nemesis action `stop` ends the fault that the action `start` began.
 fn ends(stop: &str, start: &str) -> bool {
+    const STOP_VERBS: &[&str] = &["stop", "heal", "end"];
+
+    // The subject of `stop-partition` is `partition`. A name without one of the verbs has none.
     let subject = |name: &'_ str, verbs: &[&str]| -> Option<String> {
         let words: Vec<&str> = name.split('-').filter(|word| !verbs.contains(word)).collect();
         Some(words.join("-")).filter(|subject| subject != name)
     };
-    let stopped = subject(stop, &["stop", "heal", "end"]);
+
     match (stop, start) {
-        ("stop" | "heal", _) => subject(start, &["stop", "heal", "end"]).is_none(),
+        ("stop" | "heal", _) => subject(start, STOP_VERBS).is_none(),
         ("start" | "restart", "kill") | ("resume", "pause") => true,
         ("reset-clock", "bump-clock" | "strobe-clock") => true,
-        _ => stopped.is_some() && stopped == subject(start, &["start"]).or(Some(start.to_owned())),
+        _ => {
+            let started = subject(start, &["start"]).unwrap_or_else(|| start.to_owned());
+            subject(stop, STOP_VERBS) == Some(started)
+        }
     }
 }
 
@@ -61,15 +70,18 @@ pub(crate) fn reconstruct_faults(events: &[NemesisEvent]) -> Vec<ImportedFault<'
     let mut faults: Vec<ImportedFault<'_>> = Vec::new();
     let mut rest = events;
     while let [first, tail @ ..] = rest {
+        // Jepsen logs an action twice: when it is invoked, and when it completes.
         let completion = tail.first().filter(|next| next.name == first.name);
         rest = &tail[usize::from(completion.is_some())..];
         let name = first.name.as_str();
         let last = completion.unwrap_or(first);
+
         if names.iter().any(|start| ends(name, start)) {
             let open = faults.iter_mut().filter(|f| f.end.is_none() && ends(name, f.name));
             open.for_each(|fault| fault.end = Some(display_time(last.at)));
             continue;
         }
+
         let lasts = name.contains("start") || names.iter().any(|stop| ends(stop, name));
         let value = if last.value.is_empty() { &first.value } else { &last.value };
         let end = (!lasts).then(|| display_time(last.at));
@@ -91,54 +103,58 @@ pub(crate) fn history_to_events(
     faults: &[ImportedFault<'_>],
     violation: Option<&mut Violation>,
 ) -> Vec<Event> {
-    /// A placeholder for an event that has no sequence number in the imported history.
-    const NONE: u64 = u64::MAX;
     let event = |seq, at, kind| Event { seq, at: display_time(at), cause: Event::NO_CAUSE, kind };
-    let mut events = Vec::new();
+    let mut ordered = Vec::new();
     let mut unordered = Vec::new();
+
     for (fault, ImportedFault { name, start, end, .. }) in (1..).zip(faults) {
         let kind = FaultKind::named(name).unwrap_or(FaultKind::External);
         let detail = Box::default();
-        unordered.push(event(NONE, *start, EventKind::FaultStart { fault, kind, detail }));
-        unordered.extend(end.map(|at| event(NONE, at, EventKind::FaultEnd { fault, kind })));
+        unordered.push(event(NO_SEQ, *start, EventKind::FaultStart { fault, kind, detail }));
+        unordered.extend(end.map(|at| event(NO_SEQ, at, EventKind::FaultEnd { fault, kind })));
     }
+
     for operation in &found.history.operations {
         let id = operation.id;
-        let op = Box::new(operation.op.clone());
-        events.push(event(
-            operation.invoked_seq,
-            operation.invoked_at,
-            EventKind::Invoke { id, op },
-        ));
+        let invoke = EventKind::Invoke { id, op: Box::new(operation.op.clone()) };
+        ordered.push(event(operation.invoked_seq, operation.invoked_at, invoke));
+
         let kind =
             EventKind::Return { node: 0, id, outcome: Box::new(shorten(&operation.outcome)) };
         match (operation.returned_seq, operation.returned_at) {
             (_, u64::MAX) => {}
-            (NONE, at) => unordered.push(event(NONE, at.max(operation.invoked_at + 1), kind)),
-            (seq, at) => events.push(event(seq, at, kind)),
+            (NO_SEQ, at) => unordered.push(event(NO_SEQ, at.max(operation.invoked_at + 1), kind)),
+            (seq, at) => ordered.push(event(seq, at, kind)),
         }
     }
-    events.sort_by_key(|event| event.seq);
-    // The order of the file counts. Timestamps from different threads can be slightly out of order.
-    let mut latest = 0;
-    for event in &mut events {
-        latest = event.at.max(latest);
-        event.at = latest;
-    }
-    events.append(&mut unordered);
-    events.sort_by_key(|event| {
-        (
-            event.at,
-            matches!(event.kind, EventKind::Return { .. }) && event.seq == NONE,
-            event.seq != NONE,
-        )
-    });
+
+    let mut events = merge_by_time(ordered, unordered);
     if let Some(violation) = violation {
         let evidence = (0..).zip(&events).filter(|(_, event)| violation.core.contains(&event.seq));
         violation.core = evidence.map(|(seq, _)| seq).collect();
         violation.at = violation.core.last().map_or(0, |seq| events[*seq as usize].at);
     }
     (0..).zip(&mut events).for_each(|(seq, event)| event.seq = seq);
+    events
+}
+
+/// Sorts `events` by sequence number, and inserts the `unordered` ones, which have none, by time.
+fn merge_by_time(mut events: Vec<Event>, mut unordered: Vec<Event>) -> Vec<Event> {
+    // The order of the file counts. Timestamps from different threads can be slightly out of order.
+    events.sort_by_key(|event| event.seq);
+    let mut latest = 0;
+    for event in &mut events {
+        latest = event.at.max(latest);
+        event.at = latest;
+    }
+
+    // Among simultaneous events, faults come first, and returns without a number come last.
+    events.append(&mut unordered);
+    events.sort_by_key(|event| {
+        let is_ordered = event.seq != NO_SEQ;
+        let is_return = matches!(event.kind, EventKind::Return { .. });
+        (event.at, is_return && !is_ordered, is_ordered)
+    });
     events
 }
 

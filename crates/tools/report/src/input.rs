@@ -51,14 +51,17 @@ impl ReportInput {
         let LoadedTrace { header, events, logs, footer } = recording;
         let mut violations: Vec<Violation> =
             events.iter().filter_map(|event| event.kind.violation()).cloned().collect();
+
         // Put the violation named in the verdict first. A liveness failure is recorded before the
         // other violations, although they usually caused it.
         let verdict = footer.as_ref().and_then(|footer| footer.signature.as_ref());
         violations.sort_by_key(|violation| Some(&violation.signature()) != verdict);
-        let cut = "the trace is truncated, so its verdict is missing";
-        let (verdict, reason) = footer
-            .as_ref()
-            .map_or(("unknown", cut), |footer| (footer.verdict.as_str(), footer.reason.as_str()));
+
+        let (verdict, reason) = match &footer {
+            Some(footer) => (footer.verdict.as_str(), footer.reason.as_str()),
+            None => ("unknown", "the trace is truncated, so its verdict is missing"),
+        };
+
         ReportInput {
             name: header.name.clone(),
             verdict: verdict.to_owned(),
@@ -90,6 +93,7 @@ impl ReportInput {
         };
         let mut violation = counterexample.as_deref().map(Violation::from);
         let faults = imported::reconstruct_faults(&found.nemesis);
+
         ReportInput {
             name: name.to_owned(),
             verdict: verdict.to_owned(),

@@ -18,6 +18,9 @@ use squall_trace::{Event, EventKind, MessageId, Query, text};
 /// The default maximum number of rows in a text timeline.
 pub const DEFAULT_MAX_ROWS: usize = 60;
 
+/// The rows after the violation may take one in this many of a timeline's rows.
+const LATER_ROWS_DIVISOR: usize = 6;
+
 /// The width of each node's column, in characters: first for small clusters, then for large ones.
 const LANE_WIDTHS: [usize; 2] = [7, 5];
 /// The maximum number of nodes for which the wider column width is used.
@@ -36,19 +39,26 @@ const MIN_TEXT_WIDTH: usize = 24;
 pub fn render_lanes(events: &[Event], query: Option<&Query>, max_rows: usize) -> String {
     let core = evidence(events);
     let last = core.last().copied().unwrap_or(u64::MAX);
+
     let mut drawn = Lanes::new(events);
     let mut rows = Vec::new();
-    let mut until = 0;
+    let mut rows_until_violation = 0;
     for event in events {
         drawn.observe(event);
         let is_evidence = core.contains(&event.seq);
-        let wanted = query.map_or(is_significant(&event.kind), |query| query.matches(event));
-        if wanted || is_evidence && query.is_none() {
+        let is_wanted = match query {
+            Some(query) => query.matches(event),
+            None => is_evidence || is_significant(&event.kind),
+        };
+        if is_wanted {
             rows.push(drawn.render_row(event, is_evidence));
-            until = if event.seq <= last { rows.len() } else { until };
+            if event.seq <= last {
+                rows_until_violation = rows.len();
+            }
         }
     }
-    let end = rows.len().min(until + max_rows / 6);
+
+    let end = rows.len().min(rows_until_violation + max_rows / LATER_ROWS_DIVISOR);
     let begin = end.saturating_sub(max_rows);
     let mut out = drawn.render_header();
     if begin > 0 {
@@ -170,6 +180,7 @@ impl Lanes {
             self.arrow(*message, &mut lanes);
         }
         let lanes: String = lanes.into_iter().collect();
+
         let description =
             format!("{} {}", text::actor_name(&event.kind), text::describe_event(&event.kind));
         let mark = if is_evidence { '!' } else { ' ' };
@@ -184,6 +195,7 @@ impl Lanes {
         let (Some(from), Some(to)) = (self.column(message.from), self.column(message.to)) else {
             return;
         };
+
         let is_lost = self.lost.contains(&message);
         // A dropped message stops halfway.
         let end = if is_lost { (from + to) / 2 } else { to };
@@ -192,6 +204,7 @@ impl Lanes {
                 *cell = '-';
             }
         }
+
         let head = match (is_lost, from < to) {
             (true, _) => 'x',
             (false, true) => '>',

@@ -14,6 +14,9 @@ use squall_trace::{Event, EventKind, MessageId, text};
 /// The process ID of all tracks. Viewers group tracks by process.
 const CLUSTER: u64 = 1;
 
+/// The track for events that belong to no node.
+const GLOBAL_TRACK: u64 = 0;
+
 /// Writes `events` as a JSON trace.
 ///
 /// # Errors
@@ -22,20 +25,24 @@ const CLUSTER: u64 = 1;
 pub fn write_perfetto(events: &[Event], out: &mut dyn Write) -> io::Result<()> {
     let mut timeline = Timeline { out, is_first: true, roles: BTreeMap::new() };
     write!(timeline.out, "{{\"displayTimeUnit\":\"ms\",\"traceEvents\":[")?;
-    timeline.name("process_name", 0, "cluster")?;
+
+    timeline.name("process_name", GLOBAL_TRACK, "cluster")?;
     let nodes: std::collections::BTreeSet<NodeId> =
         events.iter().filter_map(|event| event.kind.subject().node).collect();
     for node in nodes {
         timeline.name("thread_name", role_track(node), &format!("n{node}"))?;
         timeline.name("thread_name", message_track(node), &format!("n{node} messages"))?;
     }
+
     for event in events {
         timeline.event(event)?;
     }
+
     let end = events.last().map_or(0, |event| event.at);
     for node in timeline.roles.keys().copied().collect::<Vec<_>>() {
         timeline.end_role(node, end)?;
     }
+
     writeln!(timeline.out, "\n]}}")
 }
 
@@ -61,6 +68,7 @@ impl Timeline<'_> {
         fields["ph"] = phase.into();
         fields["pid"] = CLUSTER.into();
         let text = fields.to_string();
+
         let comma = if self.is_first { "" } else { "," };
         self.is_first = false;
         let rest = text.strip_prefix('{').expect("`fields` is a JSON object");
@@ -117,7 +125,7 @@ impl Timeline<'_> {
             EventKind::FaultEnd { fault, .. } => {
                 self.async_event(at, "e", "fault", format!("f{fault}"), event)
             }
-            EventKind::Violation { .. } => self.instant(at, 0, &event.kind),
+            EventKind::Violation { .. } => self.instant(at, GLOBAL_TRACK, &event.kind),
             _ => Ok(()),
         }
     }
@@ -134,7 +142,7 @@ impl Timeline<'_> {
     }
 
     fn instant(&mut self, at: Nanos, track: u64, kind: &EventKind) -> io::Result<()> {
-        let scope = if track == 0 { "g" } else { "t" };
+        let scope = if track == GLOBAL_TRACK { "g" } else { "t" };
         self.put(at, "i", json!({ "name": text::describe_event(kind), "tid": track, "s": scope }))
     }
 
@@ -166,7 +174,9 @@ impl Timeline<'_> {
     ) -> io::Result<()> {
         // Viewers pair the two ends of an async event by name, so the description goes into `args`.
         let args = json!({ "what": text::describe_event(&event.kind) });
-        self.put(at, end, json!({ "name": id, "cat": category, "id": id, "tid": 0, "args": args }))
+        let fields =
+            json!({ "name": id, "cat": category, "id": id, "tid": GLOBAL_TRACK, "args": args });
+        self.put(at, end, fields)
     }
 }
 

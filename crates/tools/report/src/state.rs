@@ -101,12 +101,14 @@ impl StateTable {
             _ => {}
         }
         self.reported = self.reported.union(event.kind.reported_raft_events());
+
         let id = event.kind.subject().node.filter(|id| (1..=NodeSet::MAX).contains(id))?;
         // A spare node refuses requests before it has ever started.
         let node = match event.kind {
             EventKind::Start { .. } => self.nodes.entry(id).or_default(),
             _ => self.nodes.get_mut(&id)?,
         };
+
         node.replica.apply(event);
         match &event.kind {
             &EventKind::Start { incarnation, .. } => {
@@ -135,21 +137,31 @@ impl StateTable {
     pub fn node(&self, id: NodeId) -> Option<NodeState> {
         let Node { replica, incarnation, down, disk_error, has_reported, status } =
             self.nodes.get(&id)?;
+
         // A recovery reveals values whose later changes the system may not report.
         let is_known = |kind| *has_reported && self.reported.contains(kind);
         let log = &replica.log;
         let up = replica.live;
-        let role = self.reported.contains(RaftEventKind::Role).then_some(replica.role);
         let last = (log.last_index(), log.term_at(log.last_index()).unwrap_or(0));
+
+        let role = if self.reported.contains(RaftEventKind::Role) {
+            Some(replica.role)
+        } else {
+            status.map(|(role, _)| role)
+        };
+        let term = if is_known(RaftEventKind::Role) {
+            Some(replica.term)
+        } else {
+            status.and_then(|(_, term)| term)
+        };
+
         Some(NodeState {
             up,
             removed: self.is_removed(id),
             inc: *incarnation,
             down: down.clone(),
-            role: role.or(status.map(|(role, _)| role)).filter(|_| up).map(Role::name),
-            term: is_known(RaftEventKind::Role)
-                .then_some(replica.term)
-                .or(status.and_then(|(_, term)| term)),
+            role: if up { role.map(Role::name) } else { None },
+            term,
             leader: if up { replica.leader } else { 0 },
             vote: replica.vote,
             commit: is_known(RaftEventKind::Commit).then_some(replica.commit),
@@ -176,15 +188,16 @@ impl StateTable {
     /// Returns whether `node` has been a member of the cluster, but is not in the configuration of
     /// the node with the highest commit index. A removed node may never learn of its removal.
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
+        let has_joined = self.replica(node).is_some_and(|own| own.configuration.is_some());
+        if !has_joined || !self.reported.contains(RaftEventKind::Commit) {
+            return false;
+        }
+
         let replicas = self.nodes.values().map(|node| &node.replica);
         let newest = replicas
             .filter(|one| one.configuration.is_some())
             .max_by_key(|one| (one.commit, one.applied));
-        self.reported.contains(RaftEventKind::Commit)
-            && self.replica(node).is_some_and(|own| own.configuration.is_some())
-            && newest
-                .and_then(|one| one.configuration)
-                .is_some_and(|used| !used.members().contains(node))
+        newest.and_then(|one| one.configuration).is_some_and(|used| !used.members().contains(node))
     }
 
     /// Returns the IDs of the active faults.
@@ -223,19 +236,20 @@ impl StateTable {
             let side = groups.iter().zip('A'..='Z').find(|(group, _)| group.contains(id));
             state.row(id, side.map_or('-', |(_, letter)| letter))
         }));
-        let faults = self
-            .faults
-            .iter()
-            .map(|(id, (kind, detail))| text::active_fault(*id, *kind, detail) + "\n");
-        let probe = self.probed.filter(|_| !self.faults.is_empty()).map(|nodes| {
-            format!("probe: {nodes} have ideal conditions, and the other nodes keep their faults\n")
-        });
-        format!(
-            "at {}\n{}{}",
-            text::format_exact_time(at),
-            format_columns(&rows),
-            String::from_iter(faults.chain(probe))
-        )
+
+        let mut out = format!("at {}\n{}", text::format_exact_time(at), format_columns(&rows));
+        for (id, (kind, detail)) in &self.faults {
+            out += &text::active_fault(*id, *kind, detail);
+            out.push('\n');
+        }
+        if let Some(nodes) = self.probed
+            && !self.faults.is_empty()
+        {
+            out += &format!(
+                "probe: {nodes} have ideal conditions, and the other nodes keep their faults\n"
+            );
+        }
+        out
     }
 }
 

@@ -27,38 +27,12 @@ pub(crate) fn describe_steps(events: &[Event], violation: &Violation) -> String 
     if all.len() > MAX_OPERATIONS {
         shown.retain(|op| violation.ops.contains(op));
     }
+
     let has_wire = events.iter().any(|event| matches!(event.kind, EventKind::WireRequest { .. }));
-    let steps = events.iter().filter_map(|event| {
-        let is_shown = event.kind.subject().op.is_some_and(|op| shown.contains(&op));
-        let step = match &event.kind {
-            EventKind::WireRequest { node, text, .. } if is_shown => {
-                format!("Send n{node}: {}", text.trim_end())
-            }
-            EventKind::WireResponse { node, text, .. } if is_shown => {
-                format!("n{node} responds: {}", text.trim_end())
-            }
-            EventKind::Invoke { .. } | EventKind::Return { .. } if is_shown && !has_wire => {
-                sentence(event)
-            }
-            EventKind::Launch { node, command, .. } => {
-                format!("Run on n{node}: {}", command.join(" "))
-            }
-            // The crash itself says more than the fault that causes it.
-            EventKind::FaultStart { kind: FaultKind::Crash, .. }
-            | EventKind::FaultEnd { kind: FaultKind::Crash, .. } => return None,
-            EventKind::Start { incarnation: 1.., .. }
-            | EventKind::FaultStart { .. }
-            | EventKind::FaultEnd { .. }
-            | EventKind::DiskFault { .. }
-            | EventKind::AdminInvoke { .. }
-            | EventKind::ProgramStart { .. } => sentence(event),
-            kind if kind.terminates_node() => sentence(event),
-            _ => return None,
-        };
-        Some(format!("[{}] {step}", format_time(event.at)))
-    });
-    let steps: Vec<String> = steps.collect();
+    let steps: Vec<String> =
+        events.iter().filter_map(|event| describe_step(event, &shown, has_wire)).collect();
     let skipped = steps.len().saturating_sub(MAX_STEPS);
+
     let mut text = String::new();
     if let Some(version) = logged_version(events) {
         let _ = writeln!(text, "Version, from the log: {version}\n");
@@ -67,6 +41,7 @@ pub(crate) fn describe_steps(events: &[Event], violation: &Violation) -> String 
         let _ = writeln!(text, "{number}. {}", step.replace('\n', "\n   "));
     }
     let _ = writeln!(text, "\nResult ({}): {}", violation.signature(), violation.message);
+
     let others = all.len() - shown.len();
     if skipped + others > 0 {
         let _ = writeln!(
@@ -75,16 +50,48 @@ pub(crate) fn describe_steps(events: &[Event], violation: &Violation) -> String 
              shrunk run has fewer."
         );
     }
+
     for event in events {
         if let EventKind::ConfigFile { node: 1, path, text: contents } = &event.kind {
-            let _ = writeln!(
-                text,
-                "\n{path} on n1:\n\n    {}",
-                contents.trim_end().replace('\n', "\n    ")
-            );
+            let contents = contents.trim_end().replace('\n', "\n    ");
+            let _ = writeln!(text, "\n{path} on n1:\n\n    {contents}");
         }
     }
     text
+}
+
+/// Describes `event` as a step, or returns `None` if it isn't one.
+///
+/// Only the operations in `shown` are steps. If `has_wire` is set, they are described by their
+/// literal requests and responses.
+fn describe_step(event: &Event, shown: &BTreeSet<OpId>, has_wire: bool) -> Option<String> {
+    let is_shown = event.kind.subject().op.is_some_and(|op| shown.contains(&op));
+    let step = match &event.kind {
+        EventKind::WireRequest { node, text, .. } if is_shown => {
+            format!("Send n{node}: {}", text.trim_end())
+        }
+        EventKind::WireResponse { node, text, .. } if is_shown => {
+            format!("n{node} responds: {}", text.trim_end())
+        }
+        EventKind::Invoke { .. } | EventKind::Return { .. } if is_shown && !has_wire => {
+            sentence(event)
+        }
+        EventKind::Launch { node, command, .. } => {
+            format!("Run on n{node}: {}", command.join(" "))
+        }
+        // The crash itself says more than the fault that causes it.
+        EventKind::FaultStart { kind: FaultKind::Crash, .. }
+        | EventKind::FaultEnd { kind: FaultKind::Crash, .. } => return None,
+        EventKind::Start { incarnation: 1.., .. }
+        | EventKind::FaultStart { .. }
+        | EventKind::FaultEnd { .. }
+        | EventKind::DiskFault { .. }
+        | EventKind::AdminInvoke { .. }
+        | EventKind::ProgramStart { .. } => sentence(event),
+        kind if kind.terminates_node() => sentence(event),
+        _ => return None,
+    };
+    Some(format!("[{}] {step}", format_time(event.at)))
 }
 
 /// Returns the first line in which a server logs the word "version" and then a number such as 3.4.
@@ -94,6 +101,7 @@ pub(crate) fn logged_version(events: &[Event]) -> Option<&str> {
         let major = number.split_once('.').map(|(major, _)| major);
         major.is_some_and(|major| major.parse::<u32>().is_ok())
     };
+
     events.iter().find_map(|event| {
         let EventKind::Log { node: 1.., program, text } = &event.kind else { return None };
         let has_version = text.to_lowercase().split("version").skip(1).any(starts_with_number);

@@ -11,6 +11,9 @@ use super::fact::{Claim, Fact};
 /// The text to show when an explanation has no findings.
 const NO_FINDINGS: &str = "No earlier cause was found.";
 
+/// The maximum number of characters shown of the contents of a message of an unknown kind.
+const MAX_CONTENTS_CHARS: usize = 100;
+
 /// The number of lines that a screen has for the sections of a summary. If there are more, the
 /// timeline may be left out, so the summary of an unexplained failure first lists its faults.
 const SCREEN_SECTION_LINES: usize = 12;
@@ -53,6 +56,11 @@ impl ExplanationSection {
     /// The sections that a summary shows, in order.
     const LEADING: [&'static str; 3] = [Self::ERRORS, Self::EXCHANGES, Self::TIMELINE];
 
+    /// Returns `true` if a summary shows this section.
+    fn is_leading(&self) -> bool {
+        Self::LEADING.contains(&self.title)
+    }
+
     /// Returns a key that sorts the leading sections before all others.
     pub(super) fn position(&self) -> usize {
         Self::LEADING.iter().position(|title| *title == self.title).unwrap_or(Self::LEADING.len())
@@ -79,15 +87,16 @@ impl Explanation {
     pub fn render(&self, max_rows: Option<usize>) -> String {
         const COLUMNS: usize = 80;
         let mut blocks = vec![wrap(&self.about, "", "    ", COLUMNS)];
-        blocks.extend(
-            self.property.map(|text| wrap(&format!("Property: {text}."), "", "    ", COLUMNS)),
-        );
+        if let Some(property) = self.property {
+            blocks.push(wrap(&format!("Property: {property}."), "", "    ", COLUMNS));
+        }
         blocks.extend(self.conclusions(COLUMNS));
+
         blocks.extend(self.leading().map(|section| self.section(section, usize::MAX, COLUMNS)));
-        let is_other =
-            |section: &&ExplanationSection| !ExplanationSection::LEADING.contains(&section.title);
-        let others = self.sections.iter().filter(is_other);
-        blocks.extend(others.filter_map(|section| Some(self.section(section, max_rows?, COLUMNS))));
+        if let Some(max_rows) = max_rows {
+            let others = self.sections.iter().filter(|section| !section.is_leading());
+            blocks.extend(others.map(|section| self.section(section, max_rows, COLUMNS)));
+        }
         blocks.join("\n\n") + "\n"
     }
 
@@ -95,13 +104,14 @@ impl Explanation {
     /// most `columns` characters.
     #[must_use]
     pub fn summary(&self, columns: usize) -> String {
-        let mut blocks = self.conclusions(columns);
         let sections = self.leading().map(|section| match section.title {
             ExplanationSection::TIMELINE => self.section(section, usize::MAX, columns),
             _ => self.quotes(section, columns),
         });
         let sections: Vec<String> = sections.collect();
         let lines: usize = sections.iter().map(|section| section.lines().count()).sum();
+
+        let mut blocks = self.conclusions(columns);
         let is_unexplained = self.needs_cause && !self.findings.iter().any(Fact::is_cause);
         if is_unexplained && lines > SCREEN_SECTION_LINES {
             blocks.extend(self.faults().map(|text| wrap(&text, "", "", columns)));
@@ -121,7 +131,7 @@ impl Explanation {
     }
 
     fn leading(&self) -> impl Iterator<Item = &ExplanationSection> {
-        self.sections.iter().filter(|section| ExplanationSection::LEADING.contains(&section.title))
+        self.sections.iter().filter(|section| section.is_leading())
     }
 
     /// Formats a section that quotes a server, with one line for a request or a response and two for
@@ -144,12 +154,10 @@ impl Explanation {
             let room = (columns * lines).saturating_sub(head.len() + (lines - 1) * columns / 4);
             Some(wrap(&clip(text, room), &head, "    ", columns))
         };
-        let title = format!("{}:", section.title);
-        [title]
-            .into_iter()
-            .chain(section.facts.iter().filter_map(quote))
-            .collect::<Vec<_>>()
-            .join("\n")
+
+        let mut lines = vec![format!("{}:", section.title)];
+        lines.extend(section.facts.iter().filter_map(quote));
+        lines.join("\n")
     }
 
     /// Formats each finding as a paragraph.
@@ -184,7 +192,11 @@ impl Explanation {
             })
         };
         let facts = |facts: &[Fact]| facts.iter().map(fact).collect::<Vec<_>>();
-        let section = |section: &ExplanationSection| json!({ "title": section.title, "facts": facts(&section.facts) });
+        let section = |section: &ExplanationSection| {
+            let facts = facts(&section.facts);
+            json!({ "title": section.title, "facts": facts })
+        };
+
         json!({
             "type": "why",
             "marked": self.marked,
@@ -201,9 +213,13 @@ impl Explanation {
         let last = self.events.values().next_back();
         let seq_width = last.map_or(0, |event| event.seq.to_string().len());
         let time_width = last.map_or(0, |event| text::format_time(event.at).len());
-        let hidden = section.facts.len().saturating_sub(max_rows);
+
         let mut lines = vec![format!("{}:", section.title)];
-        lines.extend((hidden > 0).then(|| format!("  ({hidden} more not shown)")));
+        let hidden = section.facts.len().saturating_sub(max_rows);
+        if hidden > 0 {
+            lines.push(format!("  ({hidden} more not shown)"));
+        }
+
         for Row { seq, time, actor, text } in
             section.facts[hidden..].iter().filter_map(|fact| self.row(fact))
         {
@@ -225,12 +241,15 @@ impl Explanation {
         if let EventKind::Send { summary, contents: Some(contents), .. } = &event.kind
             && summary.kind == MessageKind::Other
         {
-            described = format!("{described}: {}", crate::lanes::truncate(contents, 100));
+            let contents = crate::lanes::truncate(contents, MAX_CONTENTS_CHARS);
+            described = format!("{described}: {contents}");
         }
+
         // A restarting node reports the log that it recovered as a series of appends.
         if self.recovered_entries.contains(&seq) {
             described = described.replacen("appends", "recovers", 1);
         }
+
         // The sequence number already identifies a message, so its ID is left out.
         let id = event.kind.subject().message.map_or(String::new(), |id| format!(" [{id}]"));
         let time = text::format_time(event.at);
@@ -282,13 +301,17 @@ fn describe_fault(event: &Event) -> Option<String> {
 /// Wraps `text` without breaking a set of nodes such as `{n1 n2}`.
 fn wrap(text: &str, first: &str, rest: &str, columns: usize) -> String {
     const NO_BREAK_SPACE: &str = "\u{a0}";
+    // Longer text in braces may be broken, so that it fits on a line.
+    const MAX_SET_BYTES: usize = 40;
+
     let protect = |part: &str| match part.split_once('}') {
-        Some((set, after)) if set.len() < 40 => {
+        Some((set, after)) if set.len() < MAX_SET_BYTES => {
             format!("{}}}{after}", set.replace(' ', NO_BREAK_SPACE))
         }
         _ => part.to_owned(),
     };
     let text: String = text.split_inclusive('{').map(protect).collect();
+
     let options = textwrap::Options::new(columns).initial_indent(first).subsequent_indent(rest);
     let options = options.word_splitter(textwrap::WordSplitter::NoHyphenation);
     textwrap::fill(&text, options.break_words(false)).replace(NO_BREAK_SPACE, " ")
@@ -314,6 +337,7 @@ fn clip(text: &str, width: usize) -> String {
     if chars.len() <= width {
         return String::from_iter(chars);
     }
+
     let half = width.saturating_sub(GAP.len()) / 2;
     let start = String::from_iter(&chars[..half]);
     let end = String::from_iter(&chars[chars.len() - half..]);
@@ -326,6 +350,7 @@ pub(super) fn abbreviate(text: &str) -> String {
     // A path is only useful if it is complete.
     const MAX_PATH_CHARS: usize = 160;
     const MAX_WORDS: usize = 120;
+
     let words =
         text.split_whitespace().enumerate().take(MAX_WORDS + 1).map(|(at, word)| match word {
             _ if at == MAX_WORDS => "..".to_owned(),
