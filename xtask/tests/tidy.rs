@@ -1,7 +1,7 @@
-//! Tests that enforce the layering of the workspace.
+//! Tests that enforce the layering of the workspace, and of the modules within each crate.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 use xshell::Shell;
@@ -14,6 +14,10 @@ const LAYERS: [&str; 8] =
 
 /// The index in [`LAYERS`] of the lowest layer that contains a Raft implementation.
 const REFERENCE: usize = 4;
+
+/// The import cycles that remain, because breaking them would make the code worse. Each entry has
+/// the crate's directory, the sorted names of its modules that import each other, and the reason.
+const ACCEPTED_CYCLES: &[(&str, &str, &str)] = &[];
 
 struct Crate {
     layer: usize,
@@ -94,25 +98,72 @@ fn upward_and_raft_dependencies_are_reported() {
     assert_eq!(violations(&crates), ["sim -> raft", "sim -> adapters"]);
 }
 
-/// The source text of each module of the command line, by its path, such as `crate::cli::exit`.
+/// The source text of each module of a crate, by its path, such as `crate::cli::exit`.
 type Modules = BTreeMap<String, String>;
 
-fn read_modules(sh: &Shell, file: &Path, path: &str, modules: &mut Modules) {
-    let text = sh.read_file(file.with_extension("rs")).unwrap();
-    for line in text.lines() {
-        let declaration = line.trim_start_matches("pub(crate) ").strip_prefix("mod ");
-        if let Some(name) = declaration.and_then(|rest| rest.strip_suffix(';')) {
-            read_modules(sh, &file.join(name), &format!("{path}::{name}"), modules);
-        }
+/// Pairs of a module and another one that it imports.
+type Imports<'a> = BTreeSet<(&'a str, &'a str)>;
+
+/// Returns `line` without its leading `pub` or `pub(...)`.
+fn without_visibility(line: &str) -> &str {
+    match line.split_once(' ') {
+        Some((word, rest)) if word == "pub" || word.starts_with("pub(") => rest,
+        _ => line,
     }
-    modules.insert(path.to_owned(), text);
+}
+
+/// Reads the module `path` from `file`, and its descendants from `directory`. Skips tests, and
+/// modules with a `#[path]` attribute.
+fn read_modules(sh: &Shell, file: &Path, directory: &Path, path: &str, modules: &mut Modules) {
+    let mut code = String::new();
+    let mut is_test = false;
+    let mut has_path = false;
+    for line in sh.read_file(file).unwrap().lines() {
+        if line.starts_with("#[") {
+            is_test |= line == "#[cfg(test)]" || line.starts_with("#[cfg(all(test");
+            has_path |= line.starts_with("#[path");
+            continue;
+        }
+
+        if let Some(declaration) = without_visibility(line).strip_prefix("mod ") {
+            match declaration.strip_suffix(';') {
+                Some(name) if !is_test && !has_path => {
+                    let directory = directory.join(name);
+                    let files = [directory.join("mod.rs"), directory.with_extension("rs")];
+                    let file = files.iter().find(|file| file.exists()).expect(name);
+                    read_modules(sh, file, &directory, &format!("{path}::{name}"), modules);
+                }
+                // Inline tests are the last item of a file.
+                None if is_test => break,
+                _ => {}
+            }
+        }
+
+        is_test = false;
+        has_path = false;
+        code += line;
+        code.push('\n');
+    }
+    modules.insert(path.to_owned(), code);
+}
+
+/// Returns the modules to which a chain of one or more imports leads from `start`.
+fn reachable<'a>(imports: &Imports<'a>, start: &'a str) -> BTreeSet<&'a str> {
+    let mut seen = BTreeSet::new();
+    let mut open = vec![start];
+    while let Some(next) = open.pop() {
+        let targets = imports.iter().filter(|(from, _)| *from == next).map(|(_, to)| *to);
+        open.extend(targets.filter(|to| seen.insert(*to)));
+    }
+    seen
 }
 
 /// Returns the paths that the code of `module` refers to, with groups such as `a::{b, c}` expanded
 /// and `super` resolved.
 fn referenced_paths(module: &str, text: &str) -> Vec<String> {
-    let code = text.lines().take_while(|line| *line != "#[cfg(test)]");
-    let code: String = code.filter(|line| !line.trim().starts_with("//")).collect();
+    let code: String =
+        text.split_inclusive('\n').filter(|line| !line.trim().starts_with("//")).collect();
+
     let mut paths = Vec::new();
     let mut groups = Vec::<String>::new();
     let mut path = String::new();
@@ -121,6 +172,10 @@ fn referenced_paths(module: &str, text: &str) -> Vec<String> {
             path.push(c);
             continue;
         }
+        if path.is_empty() && c != '}' {
+            continue;
+        }
+
         let full = groups.last().cloned().unwrap_or_default() + &std::mem::take(&mut path);
         match c {
             '{' if full.ends_with("::") => groups.push(full),
@@ -128,6 +183,7 @@ fn referenced_paths(module: &str, text: &str) -> Vec<String> {
             _ => paths.push(full),
         }
     }
+
     let resolve = |path: &String| {
         let mut base = module;
         let mut rest = path.as_str();
@@ -156,21 +212,14 @@ fn import_violations(modules: &Modules) -> Vec<String> {
             imports.extend(to.map(|to| (from.as_str(), to.as_str())));
         }
     }
-    let reaches = |start: &str, goal: &str| {
-        let mut seen = BTreeSet::new();
-        let mut open = vec![start];
-        while let Some(next) = open.pop() {
-            let targets = imports.iter().filter(|(from, _)| *from == next).map(|(_, to)| *to);
-            open.extend(targets.filter(|to| seen.insert(*to)));
-        }
-        seen.contains(goal)
-    };
+
     let command = |path: &str| {
         let rest = path.strip_prefix("crate::cli::commands")?;
         Some(rest.split("::").nth(1).unwrap_or_default().to_owned())
     };
     let is_forbidden = |(from, to): &&(&str, &str)| {
-        command(to).is_some() && command(to) != command(from) || reaches(to, from)
+        command(to).is_some() && command(to) != command(from)
+            || reachable(&imports, to).contains(from)
     };
     let violations = imports.iter().filter(is_forbidden);
     violations.map(|(from, to)| format!("{from} -> {to}").replace("crate::cli::", "")).collect()
@@ -180,7 +229,8 @@ fn import_violations(modules: &Modules) -> Vec<String> {
 fn commands_are_independent_and_imports_are_acyclic() {
     let mut modules = Modules::new();
     let cli = Path::new(ROOT).join("crates/tools/squall/src/cli");
-    read_modules(&Shell::new().unwrap(), &cli, "crate::cli", &mut modules);
+    let sh = Shell::new().unwrap();
+    read_modules(&sh, &cli.with_extension("rs"), &cli, "crate::cli", &mut modules);
     assert!(modules.contains_key("crate::cli::commands::sweep::plan"));
     assert_eq!(import_violations(&modules), [""; 0]);
 }
@@ -205,4 +255,120 @@ fn imported_commands_and_cycles_are_reported() {
         "logs -> find",
     ];
     assert_eq!(import_violations(&modules.into()), expected);
+}
+
+/// Returns the first segment of a path that starts at the crate root.
+fn first_segment(path: &str) -> Option<&str> {
+    path.strip_prefix("crate::")?.split("::").next()
+}
+
+/// Maps each name that `crate::` can be followed by to the top-level module that defines it. These
+/// are the modules themselves, and the items that the crate root imports from them.
+fn defining_modules(modules: &Modules) -> BTreeMap<String, &str> {
+    let top_level: BTreeSet<&str> = modules.keys().filter_map(|path| first_segment(path)).collect();
+
+    let mut names = BTreeMap::new();
+    for statement in modules["crate"].split(";\n") {
+        let mut lines = statement.lines().map(without_visibility);
+        let Some(first) = lines.find(|line| line.starts_with("use ")) else { continue };
+        let import: String = [first].into_iter().chain(lines).chain([";"]).collect();
+
+        for path in referenced_paths("crate", &import) {
+            let path = path.trim_start_matches("crate::").trim_start_matches("self::");
+            if let Some((module, _)) = path.split_once("::")
+                && let Some((_, name)) = path.rsplit_once("::")
+                && !name.is_empty()
+                && let Some(module) = top_level.get(module)
+            {
+                names.insert(name.to_owned(), *module);
+            }
+        }
+    }
+
+    names.extend(top_level.into_iter().map(|module| (module.to_owned(), module)));
+    names
+}
+
+/// Returns each largest group of top-level modules that all import each other, directly or not, as
+/// their sorted names.
+fn top_level_cycles(modules: &Modules) -> BTreeSet<String> {
+    let defining = defining_modules(modules);
+    let mut imports = Imports::new();
+    for (module, text) in modules {
+        let Some(from) = first_segment(module) else { continue };
+        for path in referenced_paths(module, text) {
+            if let Some(to) = first_segment(&path).and_then(|name| defining.get(name))
+                && *to != from
+            {
+                imports.insert((from, to));
+            }
+        }
+    }
+
+    let importers: BTreeSet<&str> = imports.iter().map(|(from, _)| *from).collect();
+    let reached: BTreeMap<&str, BTreeSet<&str>> =
+        importers.into_iter().map(|module| (module, reachable(&imports, module))).collect();
+    let cycle_of = |(module, others): (&&str, &BTreeSet<&str>)| {
+        let leads_back = |other: &&str| reached.get(other).is_some_and(|all| all.contains(module));
+        others.iter().copied().filter(leads_back).collect::<Vec<_>>().join(" ")
+    };
+    reached.iter().map(cycle_of).filter(|cycle| !cycle.is_empty()).collect()
+}
+
+/// Returns the root files of the libraries and binaries in `directory` and below.
+fn crate_roots(sh: &Shell, directory: &Path) -> Vec<PathBuf> {
+    let mut roots = Vec::new();
+    if directory.join("Cargo.toml").exists() {
+        let files = ["src/lib.rs", "src/main.rs"].map(|file| directory.join(file));
+        roots.extend(files.into_iter().filter(|file| file.exists()));
+    }
+
+    for child in sh.read_dir(directory).unwrap() {
+        if child.is_dir() && !child.is_symlink() && !child.ends_with("target") {
+            roots.extend(crate_roots(sh, &child));
+        }
+    }
+    roots
+}
+
+#[test]
+fn top_level_modules_form_only_the_accepted_cycles() {
+    let sh = Shell::new().unwrap();
+    let roots =
+        ["crates", "xtask"].map(|name| crate_roots(&sh, &Path::new(ROOT).join(name))).concat();
+    assert!(roots.iter().any(|root| root.ends_with("engine/simulator/src/lib.rs")));
+
+    let mut found = BTreeSet::new();
+    for root in &roots {
+        let sources = root.parent().unwrap();
+        let mut modules = Modules::new();
+        read_modules(&sh, root, sources, "crate", &mut modules);
+
+        let krate = sources.parent().unwrap().strip_prefix(ROOT).unwrap().display();
+        found.extend(top_level_cycles(&modules).iter().map(|cycle| format!("{krate}: {cycle}")));
+    }
+
+    let accepted = ACCEPTED_CYCLES.iter().map(|(krate, cycle, _)| format!("{krate}: {cycle}"));
+    let accepted: BTreeSet<String> = accepted.collect();
+    let new: Vec<_> = found.difference(&accepted).collect();
+    assert!(new.is_empty(), "break these import cycles, or add them to ACCEPTED_CYCLES: {new:#?}");
+    let stale: Vec<_> = accepted.difference(&found).collect();
+    assert!(stale.is_empty(), "remove these former cycles from ACCEPTED_CYCLES: {stale:#?}");
+}
+
+#[test]
+fn cycles_through_children_and_reexports_are_reported() {
+    let modules = [
+        (
+            "crate",
+            "/// Docs.\npub use plan::{\n    Plan,\n    Seeds,\n};\nfn run() { text::run(); }",
+        ),
+        ("crate::plan", "use super::record::Record;"),
+        ("crate::record", "use crate::run;"),
+        ("crate::record::footer", "use super::Record; use crate::{Seeds, format};"),
+        ("crate::format", "// crate::plan"),
+        ("crate::text", "use crate::{Plan, format};"),
+    ];
+    let modules = modules.map(|(path, text)| (path.to_owned(), text.to_owned()));
+    assert_eq!(Vec::from_iter(top_level_cycles(&modules.into())), ["plan record"]);
 }
