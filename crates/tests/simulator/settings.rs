@@ -142,6 +142,9 @@ fn shrinker_confirms_a_stall_with_the_original_deadline() {
 #[test]
 fn checked_in_schemas_describe_the_reference_node() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+
+    // The case schema repeats most of the scenario schema. It can't refer to it instead, because
+    // Taplo, a popular TOML language server, rejects a `$ref` to a relative path.
     let schemas = [
         ("scenarios/scenario.schema.json", scenario_schema(Config::SUPPORT.options)),
         ("traces/case.schema.json", case_schema(Config::SUPPORT.options)),
