@@ -11,15 +11,12 @@ pub(crate) fn scenarios() -> PathBuf {
 }
 
 /// A temporary directory that is deleted on drop.
-pub(crate) struct TestDir(PathBuf);
+pub(crate) struct TestDir(tempfile::TempDir);
 
 impl TestDir {
-    /// Creates an empty directory. `name` must be unique among concurrent tests.
+    /// Creates an empty directory whose name contains `name`.
     pub(crate) fn empty(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("squall-cli-{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).expect("a directory");
-        TestDir(path)
+        TestDir(tempfile::TempDir::with_prefix(format!("squall-cli-{name}-")).expect("a directory"))
     }
 
     /// Creates a directory with a copy of the built-in scenarios, in which the most used ones are
@@ -55,7 +52,7 @@ impl TestDir {
 
     /// Returns the path of `name` inside the directory.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.0.path().join(name)
     }
 
     /// Writes a file inside the directory.
@@ -142,12 +139,6 @@ impl TestDir {
     /// Runs `squall` to completion and captures its output.
     pub(crate) fn run(&self, arguments: &[&str]) -> CompletedProcess {
         CompletedProcess::from_output(self.squall(arguments).output().expect("cannot start squall"))
-    }
-}
-
-impl Drop for TestDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 

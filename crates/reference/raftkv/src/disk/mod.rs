@@ -258,26 +258,8 @@ mod tests {
 
     use super::*;
 
-    /// A temporary directory that is deleted on drop.
-    struct TempDir(PathBuf);
-
-    impl TempDir {
-        fn new(name: &str) -> TempDir {
-            let path = std::env::temp_dir().join(format!("raftkv-{name}-{}", std::process::id()));
-            let _ = fs::remove_dir_all(&path);
-            fs::create_dir(&path).unwrap();
-            TempDir(path)
-        }
-
-        fn disk(&self) -> RealDisk {
-            RealDisk::new(&self.0, Arc::default(), slog::Logger::root(slog::Discard, slog::o!()))
-        }
-    }
-
-    impl Drop for TempDir {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
+    fn disk_in(directory: &Path) -> RealDisk {
+        RealDisk::new(directory, Arc::default(), slog::Logger::root(slog::Discard, slog::o!()))
     }
 
     /// A constant RNG, so that both nodes behave identically.
@@ -341,8 +323,8 @@ mod tests {
 
     #[test]
     fn real_and_simulated_disks_hold_identical_files() {
-        let dir = TempDir::new("bytes");
-        let real = Rc::new(dir.disk());
+        let dir = tempfile::tempdir().unwrap();
+        let real = Rc::new(disk_in(dir.path()));
         let files: SharedFiles = real.clone();
         exercise_node(&files, |effect| real.perform(effect).unwrap());
 
@@ -367,8 +349,8 @@ mod tests {
 
     #[test]
     fn file_effects_are_applied() {
-        let dir = TempDir::new("effects");
-        let disk = dir.disk();
+        let dir = tempfile::tempdir().unwrap();
+        let disk = disk_in(dir.path());
         let perform = |effect: Effect<()>| disk.perform(&effect).unwrap();
         let append =
             |path: &str, data: &str| Effect::Append { path: path.into(), data: data.into() };
@@ -393,9 +375,9 @@ mod tests {
 
     #[test]
     fn io_errors_map_to_disk_errors() {
-        let dir = TempDir::new("failures");
-        let disk = dir.disk();
-        fs::create_dir(dir.0.join("directory")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let disk = disk_in(dir.path());
+        fs::create_dir(dir.path().join("directory")).unwrap();
         let path: FilePath = "directory".into();
         let gone: FilePath = "gone".into();
         let failures: [(Effect<()>, DiskError); 4] = [

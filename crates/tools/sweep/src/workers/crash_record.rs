@@ -105,9 +105,8 @@ mod tests {
 
     #[test]
     fn repeated_crashes_isolate_then_skip_a_seed() {
-        let directory = std::env::temp_dir().join(format!("squall-journal-{}", std::process::id()));
-        fs::create_dir_all(&directory).expect("cannot create directory");
-        let open = || CrashRecord::open(&directory, Shard::UNSHARDED);
+        let directory = tempfile::tempdir().expect("cannot create directory");
+        let open = || CrashRecord::open(directory.path(), Shard::UNSHARDED);
         let alone: Vec<bool> = (0..4).map(|_| open().begin_chunk(7)).collect();
         assert_eq!(alone, [false, false, true, true]);
         let never: Vec<bool> = (0..6).map(|_| open().begin_isolated(7, 3)).collect();
@@ -116,6 +115,5 @@ mod tests {
         assert!(!open().begin_chunk(7), "completing a chunk resets its count");
         open().end_chunk(7);
         assert_eq!(fs::read_dir(&directory).expect("cannot read directory").count(), 0);
-        fs::remove_dir_all(directory).expect("removed");
     }
 }

@@ -70,10 +70,10 @@ fn plan() -> SweepPlan {
 
 /// Runs each seed of the chunk in its own process. The worker for seed 1 dies `deaths` times. As
 /// each seed starts, `watch` receives the contents of the file that tracks in-flight work.
-fn run_isolated(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -> ChunkRecord {
-    let directory = std::env::temp_dir().join(format!("squall-{name}-{}", std::process::id()));
-    fs::create_dir_all(&directory).expect("cannot create directory");
-    DIRECTORY.set(directory.clone());
+fn run_isolated(deaths: usize, watch: &mut dyn FnMut(u64, String)) -> ChunkRecord {
+    let temporary = tempfile::tempdir().expect("cannot create directory");
+    let directory = temporary.path();
+    DIRECTORY.set(directory.to_owned());
     let write = |name: &str, text: &str| fs::write(directory.join(name), text).expect("written");
     (0..deaths).for_each(|death| write(&format!("dies-1-{death}"), ""));
     let plan = plan();
@@ -84,7 +84,7 @@ fn run_isolated(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -
         write(&format!("started-{seed}"), &Reply::Started(run).to_line());
         write(&format!("record-{seed}"), &Reply::Record(record.to_json_lines()).to_line());
     }
-    let crash_record = CrashRecord::open(&directory, Shard::UNSHARDED);
+    let crash_record = CrashRecord::open(directory, Shard::UNSHARDED);
     let context = IsolationContext {
         journal: &crash_record,
         completed_seeds: 0,
@@ -95,7 +95,6 @@ fn run_isolated(name: &str, deaths: usize, watch: &mut dyn FnMut(u64, String)) -
     let mut on_seed_started = |seed, _| watch(seed, read(&file));
     let record = isolate::run_seeds_in_isolation(PROGRAM, &plan, 0, &context, &mut on_seed_started);
     assert_eq!(read(&file), "", "completed seeds should be removed from the crash record");
-    fs::remove_dir_all(directory).expect("removed");
     record.expect("cannot start a worker").expect("the sweep is never canceled")
 }
 
@@ -106,7 +105,7 @@ fn read(path: &Path) -> String {
 #[test]
 fn seed_fails_only_after_two_crashes() {
     for (deaths, failed) in [(1, 0), (2, 1)] {
-        let record = run_isolated(&format!("blame-{deaths}"), deaths, &mut |_, _| {});
+        let record = run_isolated(deaths, &mut |_, _| {});
         let counts = (record.footer.run, record.footer.pass, record.footer.fail);
         assert_eq!(counts, (3, 3 - failed, failed), "{deaths} deaths");
         let found = record.findings.iter().map(|finding| (finding.seed, &*finding.sig));
@@ -117,7 +116,7 @@ fn seed_fails_only_after_two_crashes() {
 #[test]
 fn crash_record_contains_only_the_running_seed() {
     let mut seen = Vec::new();
-    run_isolated("journal", 1, &mut |seed, crash_record| seen.push((seed, crash_record)));
+    run_isolated(1, &mut |seed, crash_record| seen.push((seed, crash_record)));
     let entry = |seed: u64| (seed, format!("{{\"0/{seed}\":1}}"));
     assert_eq!(seen, [0, 1, 1, 2].map(entry));
 }
