@@ -16,7 +16,7 @@ duration = '1s'
 
 /// Returns the `--sut` value for the `primary` example adapter.
 fn primary() -> String {
-    format!("exec:{}", crate::test_dir::example("primary-fixture").display())
+    format!("exec:{}", crate::test_dir::example("primary").display())
 }
 
 /// Writes a script that acts as a node, and that runs `command` on its first request after `boot`.
@@ -151,7 +151,7 @@ fn invalid_adapter_command_is_rejected() {
 fn sweep_never_reuses_results_of_a_changed_program() {
     let tmp = TestDir::empty("exec-stale");
     tmp.write("s.toml", SCENARIO.replace("'1s'", "'200ms'"));
-    let working = format!("exec {}", crate::test_dir::example("primary-fixture").display());
+    let working = format!("exec {}", crate::test_dir::example("primary").display());
     tmp.write("main.sh", ". ./node.sh");
     tmp.write("node.sh", &working);
     let sweep = |flags: &[&str]| {

@@ -1,1 +1,0 @@
-../../hosts/subprocess/examples/primary.rs
