@@ -23,7 +23,6 @@
 
 mod bank;
 mod chatty;
-mod counters;
 mod quorum;
 mod unruly;
 
@@ -51,7 +50,7 @@ fn main() -> std::process::ExitCode {
         }),
         Sut::new::<chatty::Chatty>("chatty", "1", move |_| (options, bug)),
         my_raft::sut(),
-        Sut::new::<StateMachineNode<counters::Counters>>("counters", "1", |scenario| {
+        Sut::new::<StateMachineNode<squall_counters::Counters>>("counters", "1", |scenario| {
             Config::from_settings(&scenario.node_settings())
         }),
         Sut::new::<unruly::Unruly>("unruly", "1", move |_| match bugs.as_str() {

@@ -13,7 +13,7 @@ use squall_system::{Digest, Key, ModelSupport, Op, Output, Value};
 
 /// A set of named counters.
 #[derive(Default)]
-pub(crate) struct Counters {
+pub struct Counters {
     /// The value of each counter. The map is shared with any snapshot in progress, and is copied on
     /// the next write. A large state machine should copy smaller parts, as the key-value store
     /// does.

@@ -6,8 +6,6 @@
 //! curl http://127.0.0.1:22380/tickets
 //! ```
 
-mod counters;
-
 fn main() -> std::process::ExitCode {
-    squall_raftkv::main_with::<counters::Counters>("counters")
+    squall_raftkv::main_with::<squall_counters::Counters>("counters")
 }

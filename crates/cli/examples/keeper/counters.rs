@@ -1,1 +1,0 @@
-../../../reference/raftkv/examples/counters/counters.rs
