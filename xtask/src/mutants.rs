@@ -4,7 +4,8 @@
 //! `squall-kit` or an example application with a subtly wrong version behind a runtime switch.
 //! The mutants are applied to a copy of the sources and compiled once; an environment variable then
 //! enables one at a time. A mutant is killed if a sweep fails within a CPU budget, on a seed that
-//! passes without the mutant. Equivalent mutants are marked with a `survives` reason.
+//! passes without the mutant. The task fails if it misses a mutant, unless that one is a known
+//! survivor, with a reason in its `survives` field.
 //!
 //! Every fact in the explanation of each mutant's failure is verified against its trace.
 
@@ -15,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use std::{fs, thread};
+use std::{fmt, fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
@@ -26,7 +27,7 @@ use crate::repo;
 
 /// The packages to mutate, and their directories in the scratch copy of the workspace. `raft` is
 /// an external dependency, so its source is copied there from the Cargo registry.
-const PACKAGES: [(&str, &str); 5] = [
+pub(crate) const PACKAGES: [(&str, &str); 5] = [
     ("raft", "raft"),
     ("node", "crates/reference/node"),
     ("kit", "crates/sdk/kit"),
@@ -103,6 +104,13 @@ impl Mutant {
         self.package.ends_with("-kv")
     }
 
+    /// Checks that the mutant has a reason if it is listed as a survivor.
+    fn check_reason(&self) -> Result<()> {
+        let is_blank = self.survives.as_ref().is_some_and(|reason| reason.trim().is_empty());
+        ensure!(!is_blank, "{}: `survives` must say why no scenario detects it", self.id);
+        Ok(())
+    }
+
     /// Returns the expression that is true when this mutant is enabled.
     fn switch(&self) -> String {
         format!("crate::mutant_enabled({:?})", self.name)
@@ -118,6 +126,7 @@ fn load(sh: &Shell) -> Result<Vec<Mutant>> {
         let tables: BTreeMap<String, Vec<Mutant>> =
             toml::from_str(&sh.read_file(&path)?).with_context(|| path.display().to_string())?;
         for mutant in tables.into_values().flatten() {
+            mutant.check_reason()?;
             let file = Path::new(dir).join(&mutant.file);
             let name = format!("{package}/{}", mutant.id);
             ensure!(names.insert(name.clone()), "{name} is defined twice");
@@ -139,6 +148,59 @@ struct Search {
     false_alarms: Vec<String>,
 }
 
+/// The outcomes of the mutants that have been searched for.
+#[derive(Default)]
+struct Tally {
+    killed: usize,
+    known_survivors: usize,
+    /// The mutants that survived without being listed as survivors.
+    missed: Vec<String>,
+    /// The mutants that were killed although they are listed as survivors.
+    mislabeled: Vec<String>,
+    false_alarms: BTreeSet<String>,
+}
+
+impl Tally {
+    fn add(&mut self, mutant: &Mutant, search: &Search) {
+        self.false_alarms.extend(search.false_alarms.iter().cloned());
+        match (&search.finding, &mutant.survives) {
+            (Some(_), None) => self.killed += 1,
+            (Some(_), Some(_)) => {
+                self.killed += 1;
+                self.mislabeled.push(mutant.name.clone());
+            }
+            (None, Some(_)) => self.known_survivors += 1,
+            (None, None) => self.missed.push(mutant.name.clone()),
+        }
+    }
+
+    /// Returns a message for each kind of outcome that fails the task.
+    fn problems(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        if !self.missed.is_empty() {
+            problems.push(format!(
+                "missed {}; improve the scenarios or checks, or give a reason in `survives`",
+                self.missed.join(", ")
+            ));
+        }
+        if !self.mislabeled.is_empty() {
+            let names = self.mislabeled.join(", ");
+            problems.push(format!("listed as survivors, but killed: {names}; remove `survives`"));
+        }
+        if !self.false_alarms.is_empty() {
+            problems.push(format!("these runs fail without a mutant: {:?}", self.false_alarms));
+        }
+        problems
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Tally { killed, known_survivors, missed, .. } = self;
+        write!(f, "{killed} killed, {known_survivors} known to survive, {} missed", missed.len())
+    }
+}
+
 impl Mutants {
     pub(crate) fn run(&self, sh: &Shell) -> Result<()> {
         let mut all = load(sh)?;
@@ -155,19 +217,18 @@ impl Mutants {
         all.retain(|mutant| packages.contains(&mutant.package));
         let binaries = self.binaries(sh, &all)?;
 
-        let mut results = vec![];
-        let mut mislabeled = vec![];
-        let mut false_alarms = BTreeSet::new();
-        let mut missed = 0;
+        let mut tally = Tally::default();
+        let mut results = Vec::new();
         println!("{:<58} {:>6} {:>7}  Result", "Mutant", "Seeds", "CPU (s)");
         for mutant in all.iter().filter(|mutant| is_selected(mutant)) {
             let out = repo::scratch(sh, &format!("mutant-results/{}", mutant.name))?;
             let search = self.search(sh, &binaries[mutant.package], mutant, &out)?;
+            tally.add(mutant, &search);
+
             let Search { finding, seeds, cpu_seconds, .. } = &search;
-            false_alarms.extend(search.false_alarms.clone());
             let outcome = match (finding, &mutant.survives, &mutant.source) {
                 (Some(found), ..) => format!("{} in {}", found["sig"], found["scenario"]),
-                (None, Some(reason), _) => format!("equivalent: {reason}"),
+                (None, Some(reason), _) => format!("known survivor: {reason}"),
                 (None, None, Some(source)) => format!("MISSED: {} ({source})", mutant.breaks),
                 (None, None, None) => format!("MISSED: {}", mutant.breaks),
             };
@@ -175,17 +236,16 @@ impl Mutants {
             if finding.is_some() {
                 results.push(out);
             }
-            match (&mutant.survives, finding) {
-                (None, None) => missed += 1,
-                (Some(_), Some(_)) => mislabeled.push(&mutant.name),
-                (None, Some(_)) | (Some(_), None) => {}
-            }
         }
+        println!("{tally}");
 
-        println!("{} mutants killed, {missed} missed", results.len());
-        ensure!(false_alarms.is_empty(), "these runs fail without a mutant: {false_alarms:?}");
-        ensure!(mislabeled.is_empty(), "marked as equivalent, but killed: {mislabeled:?}");
-        repo::verify_explanations(sh, &results)
+        // A missed mutant must not hide a false explanation of another one.
+        let mut problems = tally.problems();
+        if let Err(error) = repo::verify_explanations(sh, &results) {
+            problems.push(format!("{error:#}"));
+        }
+        ensure!(problems.is_empty(), "{}", problems.join("\n"));
+        Ok(())
     }
 
     /// Builds `mutants`, and returns the binary that contains each package's mutants.
@@ -503,6 +563,55 @@ mod tests {
         for (file, mutants) in by_file(&mutants) {
             mutate(&sh.read_file(repo::root().join(file)).unwrap(), &mutants).unwrap();
         }
+    }
+
+    /// Returns the tally of mutants, each given by its name, its `survives` field and whether it
+    /// was killed.
+    fn tally(outcomes: &[(&str, Option<&str>, bool)]) -> Tally {
+        let mut tally = Tally::default();
+        for &(name, reason, is_killed) in outcomes {
+            let mutant = Mutant { survives: reason.map(Into::into), ..mutant(name, "", "") };
+            let finding = is_killed.then_some(Value::Null);
+            tally.add(&mutant, &Search { finding, ..Search::default() });
+        }
+        tally
+    }
+
+    #[test]
+    fn killed_mutants_and_known_survivors_pass() {
+        let tally = tally(&[("a", None, true), ("b", Some("it has no effect"), false)]);
+        assert_eq!(tally.to_string(), "1 killed, 1 known to survive, 0 missed");
+        assert_eq!(tally.problems(), [""; 0]);
+    }
+
+    #[test]
+    fn missed_mutant_fails() {
+        let tally = tally(&[("a", None, false), ("b", None, true), ("c", None, false)]);
+        assert_eq!(tally.to_string(), "1 killed, 0 known to survive, 2 missed");
+        let [problem] = &tally.problems()[..] else { panic!("expected one problem") };
+        assert!(problem.starts_with("missed a, c;"), "{problem}");
+    }
+
+    #[test]
+    fn killed_survivor_fails() {
+        let problems = tally(&[("a", Some("it has no effect"), true)]).problems();
+        assert_eq!(problems, ["listed as survivors, but killed: a; remove `survives`"]);
+    }
+
+    #[test]
+    fn false_alarm_fails_even_if_the_mutant_is_killed() {
+        let mut tally = Tally::default();
+        let false_alarms = vec!["swarm --seed 1".to_owned()];
+        let search = Search { finding: Some(Value::Null), false_alarms, ..Search::default() };
+        tally.add(&mutant("a", "", ""), &search);
+        assert_eq!(tally.problems(), [r#"these runs fail without a mutant: {"swarm --seed 1"}"#]);
+    }
+
+    #[test]
+    fn survivor_needs_a_reason() {
+        let survivor = |reason: &str| Mutant { survives: Some(reason.into()), ..Mutant::default() };
+        assert!(survivor("it has no effect").check_reason().is_ok());
+        assert!(survivor(" ").check_reason().is_err());
     }
 
     #[test]

@@ -98,6 +98,9 @@ pub(crate) fn verify_explanations(sh: &Shell, sweeps: &[PathBuf]) -> Result<()> 
         traces.extend(sh.read_dir(dir)?);
     }
     traces.retain(|path| path.extension().is_some_and(|extension| extension == "zst"));
+    if traces.is_empty() {
+        return Ok(());
+    }
 
     let verify = cmd!(sh, "cargo run --profile test -p squall-verifier --bin verify-explanations");
     verify.arg("--").args(traces).quiet().run().context("an explanation is false")
