@@ -1,5 +1,6 @@
 //! Tests of unmodified third-party servers.
 
+use std::io::Write;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
@@ -7,9 +8,11 @@ use xshell::{Shell, cmd};
 
 use crate::repo::{self, Unavailable};
 
-/// Each server's description, a scenario with its flags, the seeds to sweep, and the signatures that
+/// A server's description, a scenario with its flags, the seeds to sweep, and the signatures that
 /// must occur. Without any, the sweep must pass.
-const SWEEPS: &[(&str, &str, &str, &[&str])] = &[
+type Sweep = (&'static str, &'static str, &'static str, &'static [&'static str]);
+
+pub(crate) const SWEEPS: &[Sweep] = &[
     ("etcd", "swarm --set=theme=mixed", "1..21", &[]),
     ("consul", "steady", "1..3", &[]),
     ("nats", "swarm --set=theme=mixed", "1..3", &[]),
@@ -41,28 +44,68 @@ pub(crate) fn run(sh: &Shell, filter: &str) -> Result<()> {
     sh.set_var("PATH", format!("{}:{path}", bin.display()));
     sh.change_dir("crates/third-party/servers");
 
-    for (name, scenario, seeds, signatures) in SWEEPS.iter().filter(|row| row.0.contains(filter)) {
-        install(sh, name, &prefix)?;
+    test_each(filter, &mut std::io::stdout(), |sweep| {
+        install(sh, sweep.0, &prefix)?;
+        run_sweep(sh, &squall, sweep)?;
+        run_cases(sh, &squall, sweep.0)
+    })
+}
 
-        let out = repo::scratch(sh, name)?;
-        let scenario = scenario.split(' ');
-        let sweep =
-            cmd!(sh, "{squall} sweep {scenario...} --sut server:{name}.toml --seeds {seeds}");
-        let summary = repo::summary(sweep.args(["--verify=all", "--out"]).arg(out))?;
-
-        // The rest of the summary includes the canary's signature.
-        let found = summary["signatures"].to_string();
-        let expected = if signatures.is_empty() { "pass" } else { "failure" };
-        let has_all = signatures.iter().all(|signature| found.contains(signature));
-        ensure!(
-            summary["conclusion"] == expected && summary["differed"] == 0 && has_all,
-            "{name}: expected {signatures:?}, but got {} with {found}; {} reruns differed",
-            summary["conclusion"],
-            summary["differed"]
-        );
-
-        run_cases(sh, &squall, name)?;
+/// Calls `test` for every server whose name contains `filter`, even after an error, and then writes
+/// each one's outcome to `out`.
+///
+/// # Errors
+///
+/// Fails if a test failed, or if no name matches. Otherwise, returns [`Unavailable`] if a server
+/// could not be tested.
+fn test_each(
+    filter: &str,
+    out: &mut impl Write,
+    mut test: impl FnMut(&Sweep) -> Result<()>,
+) -> Result<()> {
+    let mut summary = Vec::new();
+    let mut failed = Vec::new();
+    let mut missing = Vec::new();
+    for sweep in SWEEPS.iter().filter(|sweep| sweep.0.contains(filter)) {
+        let name = sweep.0;
+        let outcome = match test(sweep) {
+            Ok(()) => "ok".to_owned(),
+            Err(error) if error.is::<Unavailable>() => {
+                missing.push(name);
+                format!("skipped: {error}")
+            }
+            Err(error) => {
+                failed.push(name);
+                format!("FAILED: {error:#}")
+            }
+        };
+        summary.push(format!("{name:<16}  {outcome}"));
     }
+    ensure!(!summary.is_empty(), "no server has `{filter}` in its name");
+
+    writeln!(out, "\n{}", summary.join("\n"))?;
+    ensure!(failed.is_empty(), "these servers failed: {}", failed.join(", "));
+    ensure!(missing.is_empty(), Unavailable(format!("the software for {}", missing.join(", "))));
+    Ok(())
+}
+
+/// Checks that a server's sweep is deterministic and has the expected result.
+fn run_sweep(sh: &Shell, squall: &Path, (name, scenario, seeds, signatures): &Sweep) -> Result<()> {
+    let out = repo::scratch(sh, name)?;
+    let scenario = scenario.split(' ');
+    let sweep = cmd!(sh, "{squall} sweep {scenario...} --sut server:{name}.toml --seeds {seeds}");
+    let summary = repo::summary(sweep.args(["--verify=all", "--out"]).arg(out))?;
+
+    // The rest of the summary includes the canary's signature.
+    let found = summary["signatures"].to_string();
+    let expected = if signatures.is_empty() { "pass" } else { "failure" };
+    let has_all = signatures.iter().all(|signature| found.contains(signature));
+    ensure!(
+        summary["conclusion"] == expected && summary["differed"] == 0 && has_all,
+        "expected {signatures:?}, but got {} with {found}; {} reruns differed",
+        summary["conclusion"],
+        summary["differed"]
+    );
     Ok(())
 }
 
@@ -102,6 +145,7 @@ fn install(sh: &Shell, name: &str, prefix: &Path) -> Result<()> {
         }
         "raftexample" => {
             require_path("/usr/share/gocode/src/go.etcd.io/etcd/raft", "golang-etcd-server-dev")?;
+            repo::require(sh, "go")?;
             let build = cmd!(sh, "go build -o {bin} go.etcd.io/etcd/contrib/raftexample");
             build.env("GO111MODULE", "off").env("GOPATH", "/usr/share/gocode").run()?;
         }
@@ -121,4 +165,58 @@ fn install(sh: &Shell, name: &str, prefix: &Path) -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::bail;
+
+    use super::*;
+
+    /// Pretends to test the servers, and returns the result and the lines of the summary.
+    fn test_with(filter: &str, missing: &[&str], failing: &[&str]) -> (Result<()>, Vec<String>) {
+        let mut out = Vec::new();
+        let result = test_each(filter, &mut out, |(name, ..)| {
+            ensure!(!missing.contains(name), Unavailable(format!("`{name}`")));
+            if failing.contains(name) {
+                bail!("a rerun differed");
+            }
+            Ok(())
+        });
+        (result, String::from_utf8(out).unwrap().trim().lines().map(Into::into).collect())
+    }
+
+    #[test]
+    fn later_servers_run_after_a_missing_or_failing_one() {
+        let (result, summary) = test_with("", &["etcd"], &["consul", "kafka"]);
+        assert_eq!(summary.len(), SWEEPS.len());
+        assert_eq!(
+            summary[..3],
+            [
+                "etcd              skipped: `etcd` is not installed",
+                "consul            FAILED: a rerun differed",
+                "nats              ok",
+            ]
+        );
+
+        // The nightly suite would only skip the task if this were `Unavailable`.
+        let error = result.unwrap_err();
+        assert!(!error.is::<Unavailable>());
+        assert_eq!(error.to_string(), "these servers failed: consul, kafka");
+    }
+
+    #[test]
+    fn missing_servers_are_not_a_pass() {
+        let error = test_with("", &["vault", "nomad"], &[]).0.unwrap_err();
+        assert!(error.is::<Unavailable>());
+        assert_eq!(error.to_string(), "the software for vault, nomad is not installed");
+    }
+
+    #[test]
+    fn filter_must_select_a_server() {
+        let (result, summary) = test_with("nats", &["vault"], &["etcd"]);
+        result.unwrap();
+        assert_eq!(summary, ["nats              ok"]);
+        assert!(test_with("ntas", &[], &[]).0.is_err());
+    }
 }
