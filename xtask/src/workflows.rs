@@ -101,26 +101,74 @@ fn scripts(job: &Yaml) -> Vec<&str> {
     steps.filter(|step| !is_cleanup(step)).filter_map(|step| step["run"].as_str()).collect()
 }
 
-/// The other workflows of the repository can't run inside the nightly suite, or only call it.
-#[test]
-fn repository_workflows_call_existing_tasks_and_files() {
+#[cfg(test)]
+mod tests {
     use clap::Parser;
-    let sh = Shell::new().unwrap();
-    sh.change_dir(repo::root());
-    let mut tasks = 0;
-    for file in sh.read_dir(".github/workflows").unwrap() {
-        let workflow = YamlLoader::load_from_str(&sh.read_file(&file).unwrap()).unwrap().remove(0);
-        let jobs = workflow["jobs"].as_hash().unwrap().values();
-        for line in jobs.flat_map(scripts).flat_map(str::lines) {
-            if let Some(task) =
-                line.strip_prefix("cargo ").filter(|rest| rest.starts_with("xtask "))
-            {
-                crate::Task::try_parse_from(task.split(' ')).expect(line);
-                tasks += 1;
+
+    use super::*;
+    use crate::{NIGHTLY, Task, mutants, servers};
+
+    /// Returns the lines of all scripts in a workflow, once for each task in a job's matrix.
+    fn commands(sh: &Shell, file: &Path) -> Vec<String> {
+        let workflow = YamlLoader::load_from_str(&sh.read_file(file).unwrap()).unwrap().remove(0);
+        let mut commands = Vec::new();
+        for job in workflow["jobs"].as_hash().unwrap().values() {
+            for line in scripts(job).into_iter().flat_map(str::lines) {
+                let Some(start) = line.strip_suffix("${{ matrix.task }}") else {
+                    commands.push(line.to_owned());
+                    continue;
+                };
+                for entry in job["strategy"]["matrix"]["include"].as_vec().unwrap() {
+                    commands.push(format!("{start}{}", entry["task"].as_str().unwrap()));
+                }
             }
-            let is_path = |word: &&str| word.starts_with("crates/") || word.starts_with(".ci/");
-            assert!(line.split(' ').filter(is_path).all(|path| sh.path_exists(path)), "{line}");
+        }
+        commands
+    }
+
+    /// Returns the arguments of a line that runs `cargo xtask`.
+    fn task(line: &str) -> Option<Vec<&str>> {
+        Some(line.split_once("cargo xtask ")?.1.split(' ').collect())
+    }
+
+    /// The other workflows of the repository can't run inside the nightly suite, or only call it.
+    #[test]
+    fn repository_workflows_call_existing_tasks_and_files() {
+        let sh = Shell::new().unwrap();
+        sh.change_dir(repo::root());
+        let mut tasks = 0;
+        for file in sh.read_dir(".github/workflows").unwrap() {
+            for line in commands(&sh, &file) {
+                if let Some(arguments) = task(&line) {
+                    Task::try_parse_from(["xtask"].into_iter().chain(arguments)).expect(&line);
+                    tasks += 1;
+                }
+                let is_path = |word: &&str| word.starts_with("crates/") || word.starts_with(".ci/");
+                assert!(line.split(' ').filter(is_path).all(|path| sh.path_exists(path)), "{line}");
+            }
+        }
+        assert!(tasks > 0);
+    }
+
+    #[test]
+    fn nightly_workflow_runs_every_suite_server_and_mutant() {
+        let sh = Shell::new().unwrap();
+        let commands = commands(&sh, &repo::root().join(".github/workflows/nightly.yml"));
+        let tasks: Vec<Vec<&str>> = commands.iter().filter_map(|line| task(line)).collect();
+
+        for &suite in NIGHTLY {
+            let parts: Vec<&str> = match suite {
+                "servers" => servers::SWEEPS.iter().map(|sweep| sweep.0).collect(),
+                "mutants" => mutants::PACKAGES.iter().map(|package| package.0).collect(),
+                _ => {
+                    assert!(tasks.contains(&vec![suite]), "no job runs `{suite}`");
+                    continue;
+                }
+            };
+            for part in parts {
+                let is_run = tasks.iter().any(|task| task[0] == suite && task.contains(&part));
+                assert!(is_run, "no job runs `{suite} {part}`");
+            }
         }
     }
-    assert!(tasks > 0);
 }
