@@ -1,4 +1,7 @@
 //! A benchmark of the default sweep: the CPU time that it takes to find public bugs in old releases.
+//!
+//! The sweep's themes were designed for these bugs, so this shows regressions, and not how soon a
+//! sweep finds an unknown bug.
 
 use std::path::{Path, PathBuf};
 
