@@ -293,6 +293,7 @@ impl DirectoryEntry {
     pub(crate) fn with_name(mut self, name: &[u8]) -> Vec<u8> {
         let len = (DirectoryEntry::BYTES + name.len() + 1).next_multiple_of(8);
         self.record_bytes = len as u16;
+
         let mut record = self.encode();
         record.extend_from_slice(name);
         record.resize(len, 0);

@@ -311,13 +311,16 @@ impl Kernel {
                 self.exit.get_or_insert(exit);
                 return;
             }
+
             // A read fails without a change to the disk, so `finish_change` doesn't see its error.
             if let Err(Break::Errno(libc::EIO)) = result {
                 self.observer.borrow_mut().disk_failed(self.now());
             }
+
             // The call may have ended its own thread.
             let Some(thread) = self.threads.get_mut(&call.thread) else { return };
             thread.blocked = None;
+
             let outcome = match result {
                 Ok(value) => value as i64,
                 Err(Break::Errno(errno)) => (-errno).into(),
@@ -334,6 +337,7 @@ impl Kernel {
                 }
                 Err(Break::Native | Break::Exit(_)) => unreachable!("the scheduler handles these"),
             };
+
             match std::mem::take(&mut thread.call_state).follow_up {
                 Some(follow_up) => result = self.follow_up(call, follow_up, outcome),
                 None => return thread.tracee.complete(outcome),
@@ -353,6 +357,7 @@ impl Kernel {
         if let Exit::Unsupported(_) = exit {
             return text;
         }
+
         if let Some(line) = self.observer.borrow_mut().explanation(self.now()) {
             text += &format!(" after it logged: {line}");
         }
@@ -360,14 +365,15 @@ impl Kernel {
             let names: Vec<&str> = self.missing_calls.iter().map(String::as_str).collect();
             text += &format!(" (Squall does not simulate {})", names.join(", "));
         }
+
         text
     }
 }
 
+/// The largest error number. Linux returns an error as its negated number.
+const MAX_ERRNO: i64 = 4095;
+
 /// Converts the raw result of a call that the host has run.
 pub(crate) fn host_result(result: i64) -> CallResult {
-    match result {
-        -4095..0 => errno(-result as i32),
-        value => Ok(value as u64),
-    }
+    if (-MAX_ERRNO..0).contains(&result) { errno(-result as i32) } else { Ok(result as u64) }
 }

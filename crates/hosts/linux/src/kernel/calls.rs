@@ -156,13 +156,10 @@ impl Kernel {
     /// Makes a call wait for one descriptor, or fail with `EAGAIN` once its `timeout` has passed.
     fn block(&mut self, call: Call, open: &Open, timeout: Option<Nanos>) -> CallResult {
         let is_blocking = open.description.borrow().flags & libc::O_NONBLOCK == 0;
+        let timeout = if is_blocking { timeout } else { Some(0) };
+
         self.thread_mut(call).call_state.held = Some((open.fd, open.description.clone()));
-        self.wait_for_io(
-            call,
-            if is_blocking { timeout } else { Some(0) },
-            true,
-            errno(libc::EAGAIN),
-        )
+        self.wait_for_io(call, timeout, true, errno(libc::EAGAIN))
     }
 
     fn open_descriptor(&self, call: Call, fd: Fd) -> CallResult<Open> {
@@ -182,8 +179,8 @@ struct Open {
 
 /// Reads a time or a duration. Returns `None` for a null pointer.
 fn read_time<T: Time>(call: Call, pointer: Pointer<T>) -> CallResult<Option<Nanos>> {
-    let time = call.memory.read_optional(pointer)?;
-    time.map(|time| time.to_nanos().ok_or(Break::Errno(libc::EINVAL))).transpose()
+    let Some(time) = call.memory.read_optional(pointer)? else { return Ok(None) };
+    time.to_nanos().map(Some).ok_or(Break::Errno(libc::EINVAL))
 }
 
 /// Fails with `EINVAL` if `flags` has a bit that is not in `known`.

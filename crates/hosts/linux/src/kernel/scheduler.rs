@@ -115,6 +115,7 @@ impl CpuAllowance {
         let refill = Duration::from_nanos(now.time.saturating_sub(self.refilled_at));
         self.refilled_at = now.time;
         self.limit = (self.limit + refill * MAX_CPU_RATIO).min(now.cpu_time + MAX_CPU_BURST);
+
         now.cpu_time < self.limit
     }
 }
@@ -161,10 +162,12 @@ impl Scheduler {
     fn count_call(&mut self, time: Nanos) -> bool {
         let now = Moment { time, cpu_time: self.watchdog.cpu_time() };
         let is_within_allowance = self.allowance.covers(now);
+
         let start = BusyPeriod { calls: 0, futile_calls: 0, futile_since: now };
         let busy = self.busy.get_or_insert(start);
         busy.calls += 1;
         busy.futile_calls += 1;
+
         // Time also passes in a pause, so it counts only together with many calls.
         let is_slow = time.saturating_sub(busy.futile_since.time) >= MAX_FUTILE_TIME;
         let max_futile_calls = if is_slow { MAX_FUTILE_CALLS / 10 } else { MAX_FUTILE_CALLS };
@@ -188,6 +191,7 @@ impl Kernel {
     pub fn run(&mut self) {
         while self.exit.is_none() && !self.is_ahead() {
             self.wake_threads();
+
             let runnable = self.threads.iter().filter(|(_, thread)| thread.is_runnable());
             let runnable: Vec<ThreadId> = runnable.map(|(id, _)| *id).collect();
             if runnable.is_empty() {
@@ -197,11 +201,13 @@ impl Kernel {
                 }
                 break;
             }
+
             let chosen = runnable[self.random.below(runnable.len() as u64) as usize];
             if let Err(exit) = self.run_slice(chosen) {
                 self.exit.get_or_insert(exit);
             }
         }
+
         if self.exit.is_some() {
             self.kill_all_processes();
         }
@@ -224,6 +230,7 @@ impl Kernel {
                 Some(failure) => return Err(failure),
                 None => {}
             }
+
             let delay = self.deadline().map_or(MAX_SETUP_TIME, |at| self.clock.until(at));
             busy_time += if self.is_ahead() { delay } else { 0 };
             now = now.saturating_add(delay);
@@ -232,6 +239,7 @@ impl Kernel {
                                of virtual CPU time";
                 return Err(Exit::Unsupported(problem.to_owned()));
             }
+
             self.clock.synchronize(now);
             self.net.advance(self.now());
         }
@@ -239,23 +247,31 @@ impl Kernel {
 
     /// Returns the monotonic time at which [`run`](Self::run) must next be called.
     pub fn deadline(&self) -> Option<Nanos> {
-        let own = match self.exit {
-            Some(_) => None,
-            None if self.is_ahead() => Some(self.now()),
-            None => {
-                let deadline = |thread: &Thread| match thread.blocked {
-                    _ if thread.is_stopped => None,
-                    Some(blocked) => blocked.deadline,
-                    None => Some(self.now()),
-                };
-                let earliest =
-                    self.threads.values().filter_map(deadline).chain(self.next_timer()).min();
-                let now = self.now();
-                earliest
-                    .map(|at| if at > now { at.max(now.saturating_add(TIMER_SLACK)) } else { at })
-            }
-        };
+        let own = self.own_deadline();
         own.into_iter().chain(self.net.deadline()).min()
+    }
+
+    /// Returns the monotonic time at which a thread or a timer next needs to run.
+    fn own_deadline(&self) -> Option<Nanos> {
+        if self.exit.is_some() {
+            return None;
+        }
+        let now = self.now();
+        if self.is_ahead() {
+            return Some(now);
+        }
+
+        let deadline = |thread: &Thread| match thread.blocked {
+            _ if thread.is_stopped => None,
+            Some(blocked) => blocked.deadline,
+            None => Some(now),
+        };
+        let earliest = self.threads.values().filter_map(deadline).chain(self.next_timer()).min()?;
+
+        if earliest <= now {
+            return Some(earliest);
+        }
+        Some(earliest.max(now.saturating_add(TIMER_SLACK)))
     }
 
     /// Makes the waiting threads look at their descriptors again, after the owner has used the
@@ -298,6 +314,7 @@ impl Kernel {
                     return Err(Exit::Unsupported(format!("{thread} {runaway}")));
                 }
             }
+
             if self.random.below(self.scheduler.slice) == 0 {
                 break;
             }
@@ -311,16 +328,22 @@ impl Kernel {
         if !self.can_run(id) {
             return Ok(None);
         }
+
+        // A signal's default action can stop or kill the thread, so check again afterwards.
         let pending = self.deliver_signal(id)?;
         if !self.can_run(id) {
             return Ok(None);
         }
+
         let start = self.now();
         let thread = self.threads.get_mut(&id).expect("the thread can run");
         let process = self.processes.get_mut(&thread.process).expect("the process has a thread");
         let watchdog = &mut self.scheduler.watchdog;
         let stop = process.host.run(&mut thread.tracee, pending, &self.clock, watchdog)?;
         process.may_lack_fault_handler |= matches!(stop, Stop::Tick);
+
+        // Every stop costs virtual time. Otherwise, a loop that waits for the clock would never
+        // end.
         self.clock.advance(CALL_COST);
         let used = self.clock.now().saturating_sub(start);
         thread.cpu_time = thread.cpu_time.saturating_add(used);
@@ -336,10 +359,12 @@ impl Kernel {
     fn check_progress(&mut self, id: ThreadId, action: fmt::Arguments<'_>) -> Result<(), Exit> {
         self.check_program_memory()?;
         self.check_kernel_memory()?;
+
         let now = self.now();
         if !self.scheduler.count_call(now) {
             return Ok(());
         }
+
         // A thread that has merely woken up at this moment is not to blame.
         let suspects = self.threads.values().filter(|own| own.is_runnable() || is_yielding(own));
         let most_time = suspects.map(|thread| thread.cpu_time).max().unwrap_or(0);
@@ -347,6 +372,7 @@ impl Kernel {
         if self.threads[&id].cpu_time < most_time / 2 && calls < 2 * MAX_BUSY_CALLS {
             return Ok(());
         }
+
         let thread = self.describe_thread(id);
         let line = self.observer.borrow_mut().explanation(now);
         let line = line.map(|line| format!(". It logged: {line}"));
@@ -363,11 +389,13 @@ impl Kernel {
         if !self.scheduler.watchdog.take_measurement_request() {
             return Ok(());
         }
+
         let owners = self.processes.iter().filter(|(id, process)| process.address_space == **id);
         let owners: Vec<Pid> = owners.map(|(_, process)| process.host.memory().0).collect();
         if !use_more_than(&owners, MEMORY_BYTES.saturating_sub(self.fs.mapped_bytes())) {
             return Ok(());
         }
+
         // Otherwise, the stores to the maps would be copied to the disk when the machine stops.
         self.fs.disconnect();
         Err(Exit::Unsupported(format!(
@@ -384,9 +412,11 @@ impl Kernel {
             return Ok(());
         }
         self.scheduler.calls_since_audit = 0;
+
         if self.descriptor_footprint() + self.net.buffered_bytes() <= MAX_KERNEL_BYTES {
             return Ok(());
         }
+
         Err(Exit::Unsupported(format!(
             "the program holds more than {} MiB in pipes, sockets and other descriptors. It \
              probably leaks them, or never reads what it sends to itself",
@@ -400,6 +430,7 @@ impl Kernel {
         let process = &self.processes[&thread.process];
         let address = thread.tracee.instruction();
         let region = process.host.memory().region_at(address);
+
         let location = match region.filter(|region| region.path.starts_with('/')) {
             Some(region) => {
                 let offset = region.file_offset(address);
@@ -410,6 +441,7 @@ impl Kernel {
             }
             None => format!("at address {address:#x}"),
         };
+
         format!("thread {id} (`{}`) of {}, {location},", thread.name, process.program)
     }
 
@@ -440,12 +472,16 @@ impl Kernel {
         loop {
             self.close_dropped_sockets();
             self.retry_due_calls();
+
             if self.exit.is_some() {
                 return;
-            } else if self.has_new_io() {
-                // A call that can complete does so, even if a signal has arrived at the same time.
+            }
+            // A call that can complete does so, even if a signal has arrived at the same time.
+            if self.has_new_io() {
                 continue;
-            } else if !std::mem::take(&mut self.scheduler.has_new_signals) {
+            }
+
+            if !std::mem::take(&mut self.scheduler.has_new_signals) {
                 return;
             }
             if let Err(exit) = self.interrupt_threads() {
@@ -460,6 +496,7 @@ impl Kernel {
         let is_disk_idle = self.is_disk_idle();
         self.scheduler.has_new_io = false;
         self.scheduler.packets_seen = self.net.packets_received;
+
         let is_expired = |blocked: &Blocked| blocked.deadline.is_some_and(|at| at <= now);
         let due = self.blocked_calls(|thread, blocked| match blocked.wait {
             _ if thread.is_stopped => false,
@@ -467,6 +504,7 @@ impl Kernel {
             Wait::Disk => is_disk_idle,
             _ => is_expired(blocked),
         });
+
         for blocked @ Blocked { call, wait, .. } in due {
             let attempt = if is_expired(&blocked) { Attempt::Expired } else { Attempt::Again };
             let result = match wait {
@@ -476,6 +514,7 @@ impl Kernel {
                 Wait::Futex { .. } | Wait::FutexLock(_) => errno(libc::ETIMEDOUT),
                 _ => self.handle(Call { attempt, ..call }),
             };
+
             self.conclude(call, result);
         }
     }

@@ -24,20 +24,26 @@ pub(crate) struct Pin {
 impl Pin {
     /// Returns the current thread's guard, or `None` if other simulations use all processors.
     pub(crate) fn acquire() -> Option<Rc<Pin>> {
-        CURRENT.with_borrow(Weak::upgrade).or_else(|| {
-            let (current, allowed) = sys::processors()?;
-            let (processor, claim) =
-                [&current].into_iter().chain(&allowed).find_map(|processor| {
-                    let name =
-                        SocketAddr::from_abstract_name(format!("squall-processor-{processor}"));
-                    Some((*processor, UnixDatagram::bind_addr(&name.ok()?).ok()?))
-                })?;
-            sys::set_processors(&[processor]);
-            let pin = Rc::new(Pin { allowed, _claim: claim });
-            CURRENT.set(Rc::downgrade(&pin));
-            Some(pin)
-        })
+        if let Some(pin) = CURRENT.with_borrow(Weak::upgrade) {
+            return Some(pin);
+        }
+
+        let (current, allowed) = sys::processors()?;
+        let mut candidates = std::iter::once(current).chain(allowed.iter().copied());
+        let (processor, claim) =
+            candidates.find_map(|processor| Some((processor, claim(processor)?)))?;
+        sys::set_processors(&[processor]);
+
+        let pin = Rc::new(Pin { allowed, _claim: claim });
+        CURRENT.set(Rc::downgrade(&pin));
+        Some(pin)
     }
+}
+
+/// Reserves a processor for as long as the returned socket exists. Returns `None` if it is taken.
+fn claim(processor: usize) -> Option<UnixDatagram> {
+    let name = SocketAddr::from_abstract_name(format!("squall-processor-{processor}")).ok()?;
+    UnixDatagram::bind_addr(&name).ok()
 }
 
 impl Drop for Pin {

@@ -92,6 +92,7 @@ impl Clock {
         let file = sys::memory_file()?;
         file.set_len(SHARED_BYTES)?;
         file.write_all_at(&CODE.concat(), CODE_ADDRESS - SHARED_ADDRESS)?;
+
         let mut clock =
             Clock { page: SharedPage::map(&file)?, file, node, simulated: 0, jumped: 0, epoch };
         clock.synchronize(now);
@@ -117,6 +118,7 @@ impl Clock {
     pub fn synchronize(&mut self, now: Nanos) {
         self.simulated = monotonic(self.node, now).saturating_add_signed(-self.jumped);
         self.page.word(MONOTONIC).fetch_max(self.simulated, Relaxed);
+
         let offset = (self.epoch - monotonic(self.node, 0)).saturating_add_signed(self.jumped);
         self.page.word(WALL_OFFSET).store(offset, Relaxed);
     }

@@ -83,8 +83,10 @@ impl StoppedProcess {
     pub fn write_core(&self, path: &Path) -> io::Result<()> {
         let mut regions = self.memory.regions();
         regions.retain(|region| region.permissions.starts_with('r'));
+        // The notes take one more segment.
         let count = u16::try_from(regions.len() + 1)
             .map_err(|_| io::Error::other("the process has too many regions of memory"))?;
+
         let notes = self.notes(&regions)?;
         let notes_offset = (Header::BYTES + usize::from(count) * SegmentHeader::BYTES) as u64;
         let mut segments = vec![SegmentHeader {
@@ -93,6 +95,9 @@ impl StoppedProcess {
             file_bytes: notes.len() as u64,
             ..SegmentHeader::default()
         }];
+
+        // The headers come first in the file but are written last, because a segment's length is
+        // only known once it has been copied.
         let file = File::create(path)?;
         let mut end = notes_offset + notes.len() as u64;
         for region in &regions {
@@ -101,6 +106,7 @@ impl StoppedProcess {
             end = offset + segment.file_bytes;
             segments.push(segment);
         }
+
         let header = Header {
             identity: IDENTIFICATION,
             kind: libc::ET_CORE,
@@ -112,11 +118,14 @@ impl StoppedProcess {
             segments: count,
             ..Header::default()
         };
+
         let mut start = Vec::new();
         header.put(&mut start);
         segments.iter().for_each(|segment| segment.put(&mut start));
         start.extend(notes);
         file.write_all_at(&start, 0)?;
+
+        // The file may end with a hole, which no write has covered.
         file.set_len(end)
     }
 
@@ -126,6 +135,7 @@ impl StoppedProcess {
         let memory_bytes = region.end - region.start;
         let mut buffer = vec![0; CHUNK_BYTES];
         let zeros = vec![0; CHUNK_BYTES];
+
         let mut copied = 0;
         while copied < memory_bytes {
             let wanted = (memory_bytes - copied).min(CHUNK_BYTES as u64) as usize;
@@ -137,6 +147,7 @@ impl StoppedProcess {
             }
             copied += len as u64;
         }
+
         let permissions = [('r', libc::PF_R), ('w', libc::PF_W), ('x', libc::PF_X)];
         let granted = permissions.iter().filter(|(letter, _)| region.permissions.contains(*letter));
         Ok(SegmentHeader {
@@ -172,7 +183,9 @@ impl StoppedProcess {
         const ID_OFFSET: usize = 24;
         const NAME_BYTES: usize = 16;
         const NAME_OFFSET: usize = 40;
+
         let name = self.program.rsplit('/').next().unwrap_or_default();
+
         let mut info = vec![0; ID_OFFSET];
         info.extend(self.id.to_le_bytes());
         info.resize(NAME_OFFSET, 0);
@@ -205,6 +218,7 @@ fn thread_status(id: Pid, r: &Registers) -> Vec<u8> {
         r.rsi, r.rdi, r.orig_rax, r.rip, r.cs, r.eflags, r.rsp, r.ss, r.fs_base, r.gs_base, r.ds,
         r.es, r.fs, r.gs,
     ];
+
     let mut status = vec![0; ID_OFFSET];
     status.extend(id.to_le_bytes());
     status.resize(REGISTERS_OFFSET, 0);
@@ -217,6 +231,7 @@ fn thread_status(id: Pid, r: &Registers) -> Vec<u8> {
 fn mapped_files(regions: &[Region]) -> Vec<u8> {
     let is_on_host = |region: &&Region| Path::new(&region.path).is_file();
     let files: Vec<&Region> = regions.iter().filter(is_on_host).collect();
+
     let ranges = files.iter().flat_map(|file| [file.start, file.end, file.offset / PAGE_BYTES]);
     let numbers = [files.len() as u64, PAGE_BYTES].into_iter().chain(ranges);
     let paths = files.iter().flat_map(|file| file.path.bytes().chain([0]));

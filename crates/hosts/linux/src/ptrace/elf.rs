@@ -81,6 +81,7 @@ impl<'a> Elf<'a> {
         if !header.identity.starts_with(MAGIC) {
             return None;
         }
+
         let len = u64::from(header.sections) * Section::BYTES as u64;
         let table = elf.read(header.sections_offset, len)?;
         elf.sections = table.chunks_exact(Section::BYTES).filter_map(Section::decode).collect();

@@ -38,6 +38,7 @@ impl Memory {
     pub(crate) fn read_string(self, address: Address) -> Result<Vec<u8>, BadAddress> {
         let mut bytes = vec![0; PAGE_BYTES];
         let len = sys::read_memory(self.0, address, &mut bytes).map_err(|_| BadAddress)?;
+
         match bytes[..len].iter().position(|byte| *byte == 0) {
             Some(end) => bytes.truncate(end),
             None if len < PAGE_BYTES => return Err(BadAddress),
@@ -162,6 +163,7 @@ impl Region {
         let hexadecimal = |digits| u64::from_str_radix(digits, 16).ok();
         let mut fields = line.splitn(6, ' ');
         let (start, end) = fields.next()?.split_once('-')?;
+
         Some(Region {
             start: hexadecimal(start)?,
             end: hexadecimal(end)?,

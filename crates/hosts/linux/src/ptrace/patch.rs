@@ -59,6 +59,7 @@ fn open_memory(memory: Memory) -> io::Result<File> {
 pub(crate) fn patch_program(memory: Memory, random: &mut dyn Random) -> io::Result<Address> {
     let image = open_memory(memory)?;
     let vector = std::fs::read(format!("/proc/{}/auxv", memory.0))?;
+
     let mut syscall_instruction = None;
     for entry in vector.chunks_exact(AuxiliaryValue::BYTES).filter_map(AuxiliaryValue::decode) {
         match entry.kind {
@@ -73,15 +74,18 @@ pub(crate) fn patch_program(memory: Memory, random: &mut dyn Random) -> io::Resu
             _ => {}
         }
     }
+
     syscall_instruction.ok_or_else(|| io::Error::other("the host's kernel provides no vDSO"))
 }
 
 /// Returns the address of one of the `syscall` instructions that it has written.
 fn patch_vdso(image: &File, start: Address) -> io::Result<Option<Address>> {
     let Some(vdso) = Elf::open(image, start) else { return Ok(None) };
+
     let mut syscall_instruction = None;
     for (name, value, ending) in VDSO {
         let Some(function) = vdso.find(name) else { continue };
+
         let address = start + function.offset;
         let mut code = vec![MOVE_TO_EAX];
         (value as u32).put(&mut code);
@@ -97,9 +101,15 @@ fn patch_vdso(image: &File, start: Address) -> io::Result<Option<Address>> {
 /// Patches the private, executable mapping of `file` that contains `address`.
 pub(crate) fn patch_library(memory: Memory, file: &File, address: Address) -> io::Result<()> {
     let code = RANDOM_DEVICE_CODE.concat();
-    let function = Elf::open(file, 0).and_then(|elf| elf.find(RANDOM_DEVICE));
-    if let Some(function) = function.filter(|function| function.len >= code.len() as u64)
-        && let Some(region) = memory.region_at(address)
+    let Some(function) = Elf::open(file, 0).and_then(|elf| elf.find(RANDOM_DEVICE)) else {
+        return Ok(());
+    };
+    if function.len < code.len() as u64 {
+        return Ok(());
+    }
+
+    // The function may be in a part of the file that this mapping doesn't cover.
+    if let Some(region) = memory.region_at(address)
         && let Some(distance) = function.offset.checked_sub(region.offset)
         && distance.saturating_add(function.len) <= region.end - region.start
     {

@@ -41,11 +41,13 @@ pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
             // A group of its own keeps the terminal's signals away. A session would also give it a
             // scheduling group of its own, which slows every switch on a busy host.
             check(libc::setpgid(0, 0))?;
+
             check(libc::prctl(libc::PR_SET_PDEATHSIG, c_long::from(libc::SIGKILL)))?;
             // The signal never comes if the tracer has died before it was requested.
             if libc::getppid().cast_unsigned() != tracer {
                 libc::_exit(1);
             }
+
             for signal in 1..=64 {
                 libc::signal(signal, libc::SIG_DFL);
             }
@@ -57,6 +59,7 @@ pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
             }
             check(libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC))?;
             check(libc::personality(libc::ADDR_NO_RANDOMIZE as _))?;
+
             check(libc::syscall(
                 libc::SYS_ptrace,
                 libc::PTRACE_TRACEME as c_long,
@@ -68,6 +71,7 @@ pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
             check(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1_i64, 0_i64, 0_i64, 0_i64)).map(drop)
         }
     };
+
     // SAFETY: `prepare` only makes system calls. It neither allocates nor takes locks.
     unsafe { command.pre_exec(prepare) };
     Ok(command.spawn()?.id().cast_signed())

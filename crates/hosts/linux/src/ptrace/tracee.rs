@@ -136,6 +136,7 @@ impl HostProcess {
         let mut process = HostProcess { id, others: Vec::new(), syscall_instruction: 0 };
         sys::set_trace_options(id)?;
         let mut main = Tracee::new(id)?;
+
         process.syscall_instruction = patch_program(process.memory(), random)?;
         process.install_filter(&mut main, &filter(untraced))?;
         process.map_clock(&mut main, clock)?;
@@ -170,6 +171,7 @@ impl HostProcess {
         if std::mem::take(&mut thread.is_modified) {
             sys::set_registers(thread.id, &thread.registers)?;
         }
+
         let mut watch = watchdog.watch(self.id, thread.id);
         let mut delivered = thread.fault.take().unwrap_or(0);
         loop {
@@ -179,6 +181,7 @@ impl HostProcess {
                 Err(Exit::Signal(signal)) => return Ok(Stop::Killed(signal)),
                 result => result?,
             };
+
             thread.registers = sys::registers(thread.id)?;
             thread.is_entering = is_event(status, libc::PTRACE_EVENT_SECCOMP);
             if thread.is_entering {
@@ -188,11 +191,13 @@ impl HostProcess {
                 let args = [rdi, rsi, rdx, r10, r8, r9];
                 return Ok(Stop::Call { number: orig_rax as i64, args });
             }
+
             let signal = libc::WSTOPSIG(status);
             if let Some(info) = thread.signal.take_if(|info| info.signal == signal) {
                 sys::set_signal_info(thread.id, &info.encode())?;
                 delivered = signal;
             } else if signal == CALL_BOUNDARY {
+                // On x86-64, Linux sets `rax` to `-ENOSYS` before it runs a call.
                 let is_entry = thread.registers.rax as i64 == -i64::from(libc::ENOSYS);
                 let may_deliver = !is_entry && thread.signal.is_none();
                 if may_deliver && !pending.without(thread.signal_mask()).is_empty() {
@@ -229,6 +234,7 @@ impl HostProcess {
         mask: SignalSet,
     ) -> Result<(), Exit> {
         let mask = self.stage(&mask.encode())?;
+
         self.enter(thread, libc::SYS_rt_sigsuspend, &[mask, SignalSet::BYTES as u64])?;
         self.deliver(thread, info)?;
         finish(thread).map(drop)
@@ -280,6 +286,7 @@ impl HostProcess {
     ) -> Result<Result<(HostProcess, Tracee), i64>, Exit> {
         let flags = libc::CLONE_PARENT | if shares_memory { libc::CLONE_VM } else { 0 };
         let syscall_instruction = self.syscall_instruction;
+
         let child = self.clone_task(parent, flags, stack, storage)?;
         Ok(child.map(|main| {
             (HostProcess { id: main.id, others: Vec::new(), syscall_instruction }, main)
@@ -293,20 +300,19 @@ impl HostProcess {
         stack: Address,
         storage: Option<Address>,
     ) -> Result<Result<Tracee, i64>, Exit> {
-        loop {
-            self.enter(parent, libc::SYS_clone, &[flags as u64, stack, 0, 0, 0])?;
-            sys::resume_until_call(parent.id, 0)?;
-            if is_event(wait(parent.id)?, libc::PTRACE_EVENT_CLONE) {
-                break;
-            }
-            let error = sys::registers(parent.id)?.rax as i64;
-            if error != INTERRUPTED {
-                return Ok(Err(error));
-            }
+        let args = [flags as u64, stack, 0, 0, 0];
+        if let Err(error) =
+            self.run_to_event(parent, libc::SYS_clone, &args, libc::PTRACE_EVENT_CLONE)?
+        {
+            return Ok(Err(error));
         }
+
         let id = sys::event_detail(parent.id)? as Pid;
         sys::wait(id)?;
         finish(parent)?;
+
+        // The child must continue after the parent's own call, and not after the one that has been
+        // run in its place.
         let mut child = Tracee::new(id)?;
         child.registers = Registers {
             rsp: child.registers.rsp,
@@ -328,21 +334,39 @@ impl HostProcess {
         random: &mut dyn Random,
     ) -> Result<Result<(), i64>, Exit> {
         assert!(self.others.is_empty(), "the other threads have ended");
+
+        if let Err(error) = self.run_to_event(thread, number, args, libc::PTRACE_EVENT_EXEC)? {
+            return Ok(Err(error));
+        }
+        finish(thread)?;
+
+        // The new program has a fresh address space, without the patches or the shared pages.
+        *thread = Tracee::new(thread.id)?;
+        self.syscall_instruction = patch_program(self.memory(), random)?;
+        self.map_clock(thread, clock).map(Ok)
+    }
+
+    /// Makes a thread run the call `number` until it stops at the ptrace `event`. Returns the
+    /// negative error number if the call fails instead.
+    fn run_to_event(
+        &mut self,
+        thread: &mut Tracee,
+        number: i64,
+        args: &[u64],
+        event: i32,
+    ) -> Result<Result<(), i64>, Exit> {
         loop {
             self.enter(thread, number, args)?;
             sys::resume_until_call(thread.id, 0)?;
-            if is_event(wait(thread.id)?, libc::PTRACE_EVENT_EXEC) {
-                break;
+            if is_event(wait(thread.id)?, event) {
+                return Ok(Ok(()));
             }
+
             let error = sys::registers(thread.id)?.rax as i64;
             if error != INTERRUPTED {
                 return Ok(Err(error));
             }
         }
-        finish(thread)?;
-        *thread = Tracee::new(thread.id)?;
-        self.syscall_instruction = patch_program(self.memory(), random)?;
-        self.map_clock(thread, clock).map(Ok)
     }
 
     /// Ends a thread. Returns the main thread instead, which must stay, because the process's
@@ -351,6 +375,7 @@ impl HostProcess {
         if thread.id == self.id {
             return Ok(Some(thread));
         }
+
         self.enter(&mut thread, libc::SYS_exit, &[0])?;
         reap(thread.id);
         self.others.retain(|id| *id != thread.id);
@@ -373,16 +398,19 @@ impl HostProcess {
             sys::set_registers(thread.id, &self.before_call(thread, libc::SYS_getpid, &[]))?;
             thread.fault = None;
             thread.signal = None;
+
             loop {
                 sys::resume(thread.id, 0)?;
                 let status = wait(thread.id)?;
                 if is_event(status, libc::PTRACE_EVENT_SECCOMP) {
                     break;
-                } else if libc::WSTOPSIG(status) == libc::SIGSEGV {
+                }
+                if libc::WSTOPSIG(status) == libc::SIGSEGV {
                     return Err(io::Error::other("it has unmapped the vDSO").into());
                 }
             }
         }
+
         let mut registers = self.before_call(thread, number, args);
         registers.orig_rax = number as u64;
         Ok(sys::set_registers(thread.id, &registers)?)
@@ -395,6 +423,7 @@ impl HostProcess {
         for (register, value) in [rdi, rsi, rdx, r10, r8, r9].into_iter().zip(args) {
             *register = *value;
         }
+
         registers.rip = self.syscall_instruction;
         registers.rax = number as u64;
         registers.orig_rax = NO_CALL;
@@ -425,18 +454,21 @@ impl HostProcess {
     ) -> Result<(), Exit> {
         let mut bytes = vec![0; FilterProgram::BYTES];
         instructions.iter().for_each(|instruction| instruction.put(&mut bytes));
+
         let result = self.with_copy(thread, &bytes, |process, thread, address| {
             let program = FilterProgram {
                 len: instructions.len() as u64,
                 instructions: address + FilterProgram::BYTES as u64,
             };
             sys::write_memory(process.id, address, &program.encode())?;
+
             let args = [libc::SECCOMP_SET_MODE_FILTER.into(), 0, address];
             sys::set_registers(thread.id, &process.before_call(thread, libc::SYS_seccomp, &args))?;
             sys::resume_until_call(thread.id, 0)?;
             wait(thread.id)?;
             finish(thread)
         })?;
+
         if result < 0 {
             return Err(cannot_trace(&io::Error::from_raw_os_error(-result as i32)));
         }
@@ -448,6 +480,7 @@ impl HostProcess {
         let fd = self.with_copy(thread, &reopen_path(clock.file()), |process, thread, path| {
             process.execute(thread, libc::SYS_open, &[path, libc::O_RDWR as u64])
         })? as u64;
+
         let access = (libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC) as u64;
         let flags = (libc::MAP_SHARED | libc::MAP_FIXED_NOREPLACE) as u64;
         let args = [SHARED_ADDRESS, SHARED_BYTES, access, flags, fd, 0];
@@ -456,6 +489,7 @@ impl HostProcess {
                            that the security policy allows executable shared memory";
             return Err(Exit::Unsupported(problem.to_owned()));
         }
+
         self.execute(thread, libc::SYS_close, &[fd])?;
         thread.complete(0);
         Ok(())
@@ -466,13 +500,15 @@ impl HostProcess {
     fn emulate_counter(&self, thread: &mut Tracee, now: Nanos) -> bool {
         let registers = &mut thread.registers;
         match self.memory().read_bytes(registers.rip, 3).as_deref() {
-            Ok([0x0f, 0x31, _]) => registers.rip += 2,
+            Ok([0x0f, 0x31, _]) => registers.rip += 2, // RDTSC
             Ok([0x0f, 0x01, 0xf9]) => {
+                // RDTSCP also returns the processor's number.
                 registers.rip += 3;
                 registers.rcx = 0;
             }
             _ => return false,
         }
+
         registers.rax = now & 0xffff_ffff;
         registers.rdx = now >> 32;
         thread.is_modified = true;
@@ -491,10 +527,12 @@ impl Drop for HostProcess {
 /// Starts a program, and waits until it has stopped before its first instruction.
 fn spawn(program: &Program) -> Result<Pid, Exit> {
     sys::raise_file_limit();
+
     let mut command = Command::new(&program.path);
     command.arg0(program.path.file_name().unwrap_or_default()).args(&program.arguments);
     command.env_clear().envs(program.environment.iter().cloned()).current_dir("/");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+
     let id = sys::spawn(&mut command).map_err(|error| match error.raw_os_error() {
         Some(libc::EPERM | libc::EINVAL | libc::ENOSYS) => cannot_trace(&error),
         _ => Exit::Unsupported(format!(
@@ -503,6 +541,7 @@ fn spawn(program: &Program) -> Result<Pid, Exit> {
             program.path.display()
         )),
     })?;
+
     wait(id)?;
     Ok(id)
 }
@@ -528,6 +567,7 @@ fn wait(thread: Pid) -> Result<i32, Exit> {
         }
         status = sys::event_detail(thread)? as i32;
     }
+
     // Squall handles `exit` and `SIGKILL` itself.
     match libc::WTERMSIG(status) {
         0 | libc::SIGKILL => {
@@ -604,9 +644,11 @@ fn filter(untraced: impl Iterator<Item = i64>) -> Vec<FilterInstruction> {
         finish(libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32),
         load(NUMBER),
     ];
+
     for call in untraced {
         program.extend([if_equal(call as u32, 1), finish(libc::SECCOMP_RET_ALLOW)]);
     }
+
     program.extend([
         if_equal(libc::SYS_mprotect as u32, 5),
         load(THIRD_ARGUMENT),

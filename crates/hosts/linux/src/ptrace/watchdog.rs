@@ -175,6 +175,7 @@ fn interrupt_runaways(observed: &Observed, stop: &Receiver<()>) {
     let mut used = BTreeMap::new();
     while stop.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
         observed.is_measurement_due.store(true, Relaxed);
+
         let current = Running(observed.running.load(Relaxed));
         if current != Running::NONE
             && let Some(total) = sys::cpu_time(current.process())
@@ -183,11 +184,13 @@ fn interrupt_runaways(observed: &Observed, stop: &Receiver<()>) {
             let new = total.as_millis().saturating_sub(known.as_millis());
             observed.cpu_milliseconds.fetch_add(new as u64, Relaxed);
         }
+
         let is_suspect =
             current != Running::NONE && (current == previous || is_too_large(current.process()));
         if is_suspect {
             let _ = sys::send_signal(current.process(), current.thread(), libc::SIGSTOP);
         }
+
         interval = if is_suspect { SAMPLING_INTERVAL } else { INTERVAL };
         previous = current;
     }
@@ -258,10 +261,12 @@ impl Samples {
             return false;
         }
         self.previous = Some((registers, used));
+
         let Some(earlier) = self.states.get(&registers).copied() else {
             self.states.insert(registers, None);
             return false;
         };
+
         let Some(memory) = hash_memory() else { return false };
         if self.states.values().flatten().any(|other| *other != memory) {
             // The thread makes progress in memory. Hashing that is slow, so back off.
@@ -279,11 +284,13 @@ impl Watch<'_> {
         if is_too_large(self.process) {
             return Some(Runaway::TooLarge);
         }
+
         let used = sys::cpu_time(self.process)?;
         let samples = self.samples.get_or_insert_with(|| Samples::new(used));
         if used.saturating_sub(samples.start) >= CPU_LIMIT {
             return Some(Runaway::TooLong);
         }
+
         let registers = hash_registers(self.thread, registers);
         let memory = || hash_memory(Memory(self.process)).ok();
         samples.repeats(used, registers, memory).then_some(Runaway::Spinning)
@@ -297,14 +304,18 @@ impl Watch<'_> {
         }
         faults.sequence = *sequence;
         faults.count += 1;
+
         // Hashing is slow, so only ever rarer pairs of consecutive faults are compared.
         let earlier = faults.sample.take();
         if earlier.is_none() && (faults.count < MIN_FAULTS || !faults.count.is_power_of_two()) {
             return false;
         }
+
         let Ok(memory) = hash_memory(Memory(self.process)) else { return false };
         let state = (hash_registers(self.thread, registers), memory);
-        faults.sample = earlier.is_none().then_some(state);
+        if earlier.is_none() {
+            faults.sample = Some(state);
+        }
         earlier == Some(state)
     }
 }
@@ -333,6 +344,7 @@ fn hash_memory(memory: Memory) -> io::Result<u64> {
 
     let page_map = File::open(format!("/proc/{}/pagemap", memory.0))?;
     let mut hasher = DefaultHasher::new();
+
     let is_own = |region: &Region| region.start != SHARED_ADDRESS;
     let regions = memory.regions().into_iter().filter(is_own);
     for region in regions.filter(|region| region.permissions.contains('w')) {
@@ -340,6 +352,7 @@ fn hash_memory(memory: Memory) -> io::Result<u64> {
         for first in (region.start / PAGE..end).step_by(PAGES_PER_READ as usize) {
             let mut entries = vec![0; (end - first).min(PAGES_PER_READ) as usize * u64::BYTES];
             page_map.read_exact_at(&mut entries, first * u64::BYTES as u64)?;
+
             let entries = entries.chunks_exact(u64::BYTES).filter_map(u64::decode);
             for (page, _) in (first..).zip(entries).filter(|(_, own)| own & PRESENT_OR_SWAPPED != 0)
             {

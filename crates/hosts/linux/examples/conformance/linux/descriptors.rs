@@ -9,15 +9,18 @@ cases! {
         show!(second - first);
         close(first);
         show!(dup(0) == first);
+
         show!(fcntl(0, F_DUPFD, 100));
         show!(fcntl(0, F_DUPFD_CLOEXEC, 100));
         show!(fcntl(101, F_GETFD));
+
         show!(dup2(101, 102));
         show!(fcntl(102, F_GETFD));
         show!(dup2(102, 102));
         show!(dup3(102, 102, 0));
         show!(dup2(103, 104));
         show!(close(103));
+
         show!(syscall(SYS_close_range, 101, 200, 0));
         show!(fcntl(100, F_GETFD));
         show!(fcntl(102, F_GETFD));
@@ -45,16 +48,19 @@ cases! {
         let [reader, writer] = new_pipe(O_NONBLOCK);
         let copy = dup(writer);
         show!((events(reader), events(writer)));
+
         put(writer, "abc");
         show!(unread_bytes(reader));
         close(writer);
         show!(get(reader, 2));
         show!(events(reader));
+
         close(copy);
         show!(events(reader));
         show!(get(reader, 9));
         show!(events(reader));
         show!(get(reader, 9));
+
         show!(put(reader, "x"));
         show!(lseek(reader, 0, SEEK_CUR));
         show!(status(reader).st_mode & S_IFMT == S_IFIFO);

@@ -95,6 +95,7 @@ cases! {
     fn kernel_aio_completes_operations() {
         let mut context = 0_u64;
         show!(syscall(SYS_io_setup, 8, &mut context));
+
         let fd = create(c"file");
         let counter = eventfd(0, 0);
         let mut buffer = *b"abcdef";
@@ -111,14 +112,17 @@ cases! {
         let sync = Operation { data: 1, code: 3, fd, ..Operation::default() };
         let read = Operation { data: 2, code: 0, offset: 2, transfer_flags: 0, ..write };
         let invalid = Operation { fd: -1, ..write };
+
         show!(syscall(SYS_io_submit, context, 4, [&write, &sync, &read, &invalid].as_ptr()));
         show!(syscall(SYS_io_submit, context, 1, [&invalid].as_ptr()));
+
         let mut completions = [[0_i64; 4]; 3];
         show!(syscall(SYS_io_getevents, context, 3, 3, completions.as_mut_ptr(), 0_usize));
         completions.sort();
         show!(completions.map(|[_data, _operation, result, _]| result));
         show!((buffer.escape_ascii().to_string(), get(counter, 8)));
         show!(syscall(SYS_io_getevents, context, 1, 1, completions.as_mut_ptr(), &milliseconds(1)));
+
         show!(syscall(SYS_io_destroy, context));
         show!(syscall(SYS_io_destroy, context));
     }

@@ -17,6 +17,9 @@ use crate::ptrace::clock::ZEROS_ADDRESS;
 const MAX_CONTEXTS: u64 = 64;
 const MAX_EVENTS: u32 = 65536;
 
+/// The smallest number of completions that a context has room for.
+const MIN_CAPACITY: usize = 127;
+
 /// The distance between the IDs of two contexts. libaio takes an ID for the address of a header of
 /// this size, and makes a system call if that is all zeros.
 const RING_HEADER_BYTES: u64 = 32;
@@ -86,13 +89,17 @@ impl Kernel {
         if capacity == 0 || call.memory.read(result)? != 0 {
             return errno(EINVAL);
         }
+        if capacity > MAX_EVENTS {
+            return errno(EAGAIN);
+        }
+
         let contexts = &mut self.process_mut(call).aio_contexts;
         let mut ids = (0..MAX_CONTEXTS).map(|index| ZEROS_ADDRESS + index * RING_HEADER_BYTES);
-        let id = ids.find(|id| !contexts.contains_key(id)).filter(|_| capacity <= MAX_EVENTS);
-        let id = id.ok_or(Break::Errno(EAGAIN))?;
+        let id = ids.find(|id| !contexts.contains_key(id)).ok_or(Break::Errno(EAGAIN))?;
         call.memory.write(result, &id)?;
+
         // Linux also provides more room than was asked for.
-        let capacity = (2 * capacity as usize).max(127);
+        let capacity = (2 * capacity as usize).max(MIN_CAPACITY);
         contexts.insert(id, AioContext { capacity, completions: VecDeque::new() });
         Ok(0)
     }
@@ -123,6 +130,7 @@ impl Kernel {
         if submission.done == submission.count {
             return Ok(submission.done);
         }
+
         match self.equivalent_call(call, &submission) {
             Ok(delegation) => {
                 self.thread_mut(call).call_state.follow_up = Some(FollowUp::Submit(submission));
@@ -139,15 +147,18 @@ impl Kernel {
         if context.completions.len() >= context.capacity {
             return errno(EAGAIN);
         }
+
         let pointer = call.memory.read(submission.operations.at(submission.done))?;
         let operation = call.memory.read(pointer)?;
         let description = self.description(call, operation.fd)?;
         if !matches!(description.borrow().object, Object::File(_) | Object::Outside(_)) {
             return errno(EINVAL);
-        } else if operation.flags & NOTIFIES != 0 {
+        }
+        if operation.flags & NOTIFIES != 0 {
             self.description(call, operation.counter)?;
         }
         open_flags_for(operation.transfer_flags)?;
+
         let number = match operation.code {
             READ | READ_VECTORS if description.borrow().is_readable() => SYS_preadv2,
             WRITE | WRITE_VECTORS if description.borrow().is_writable() => SYS_pwritev2,
@@ -156,6 +167,7 @@ impl Kernel {
             SYNC_DATA => SYS_fdatasync,
             _ => return errno(EINVAL),
         };
+
         let (parts, count) = match operation.code {
             READ | WRITE => (pointer.address + VECTOR_OFFSET, 1),
             _ => (operation.buffer, operation.len),
@@ -176,6 +188,7 @@ impl Kernel {
         let completion =
             Completion { data: operation.data, operation: pointer, result, extra_result: 0 };
         self.aio_context(call, submission.context)?.completions.push_back(completion);
+
         if operation.flags & NOTIFIES != 0
             && let Ok(description) = self.description(call, operation.counter)
             && let Object::Counter(counter) = &mut description.borrow_mut().object
@@ -183,6 +196,7 @@ impl Kernel {
             counter.add(1);
         }
         self.scheduler.notify();
+
         self.start_operation(call, Submission { done: submission.done + 1, ..submission })
     }
 
@@ -200,10 +214,12 @@ impl Kernel {
         if min < 0 || min > max {
             return errno(EINVAL);
         }
+
         let may_wait = call.attempt != Attempt::Expired && timeout != Some(0);
         if completions.len() < min as usize && may_wait {
             return self.wait_for_io(call, timeout, false, Ok(0));
         }
+
         let count = completions.len().min(max as usize);
         call.memory.write_array(result, &completions.drain(..count).collect::<Vec<_>>())?;
         Ok(count as u64)

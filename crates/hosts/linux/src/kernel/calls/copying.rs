@@ -54,6 +54,7 @@ impl Kernel {
     ) -> CallResult {
         let input = self.side(call, input, offset)?;
         let output = self.side(call, output, Pointer::default())?;
+
         if !input.is_file() || output.appends() {
             return errno(EINVAL);
         }
@@ -73,6 +74,7 @@ impl Kernel {
     ) -> CallResult {
         let input = self.side(call, input, input_offset)?;
         let output = self.side(call, output, output_offset)?;
+
         if !input.is_pipe() && !output.is_pipe() || output.appends() {
             return errno(EINVAL);
         }
@@ -93,13 +95,17 @@ impl Kernel {
         check_flags(flags, 0)?;
         let input = self.side(call, input, input_offset)?;
         let output = self.side(call, output, output_offset)?;
+
         if !input.is_file() || !output.is_file() {
             return errno(EINVAL);
-        } else if output.appends() {
+        }
+        if output.appends() {
             return errno(EBADF);
-        } else if self.overlap(&input, &output, len) {
+        }
+        if self.overlap(&input, &output, len) {
             return errno(EINVAL);
         }
+
         self.copy(call, Transfer { input, output }, len, true)
     }
 
@@ -112,15 +118,23 @@ impl Kernel {
         let (Some((source, from)), Some((target, to))) = (locate(input), locate(output)) else {
             return false;
         };
+
         let available = self.status_of(&input.open.description.borrow()).len.saturating_sub(from);
         source == target && from.abs_diff(to) < len.min(available)
     }
 
     fn side(&self, call: Call, fd: Fd, offset: Pointer<i64>) -> CallResult<Side> {
         let open = self.open_descriptor(call, fd)?;
-        let position = call.memory.read_optional(offset)?.map(u64::try_from).transpose();
-        let side = Side { open, offset, position: position.or(errno(EINVAL))? };
-        if side.position.is_some() && !side.is_file() { errno(ESPIPE) } else { Ok(side) }
+        let position = match call.memory.read_optional(offset)? {
+            Some(position) => Some(u64::try_from(position).or(errno(EINVAL))?),
+            None => None,
+        };
+
+        let side = Side { open, offset, position };
+        if side.position.is_some() && !side.is_file() {
+            return errno(ESPIPE);
+        }
+        Ok(side)
     }
 
     fn copy(
@@ -132,12 +146,15 @@ impl Kernel {
     ) -> CallResult {
         let Transfer { input, output } = &transfer;
         let wait_for = |kernel: &mut Kernel, side: &Side| {
-            let timeout = (side.is_pipe() && !waits_for_pipes).then_some(0);
+            let timeout = if side.is_pipe() && !waits_for_pipes { Some(0) } else { None };
             kernel.block(call, &side.open, timeout)
         };
+
         if !input.open.description.borrow().is_readable() {
             return errno(EBADF);
         }
+
+        // The write must not wait for a pipe halfway, so take no more than fits.
         let room = match &output.open.description.borrow().object {
             Object::Pipe(end) => end.room(),
             _ => MAX_COPIED_BYTES,
@@ -145,10 +162,12 @@ impl Kernel {
         if room == 0 {
             return wait_for(self, output);
         }
+
         let bytes = match self.peek(input, len.min(room)) {
             Err(Break::Errno(EAGAIN)) => return wait_for(self, input),
             result => result?,
         };
+
         let fd = output.open.fd;
         let position = output.position;
         self.thread_mut(call).call_state.follow_up = Some(FollowUp::Copy(transfer));
@@ -178,6 +197,7 @@ impl Kernel {
                 call.memory.write(side.offset, &(position.wrapping_add(len) as i64))?;
             }
         }
+
         // Only a competing reader can make these reads fail, and then the bytes are gone anyway.
         match &mut input.open.description.borrow_mut().object {
             _ if input.position.is_some() || len == 0 => {}
@@ -187,6 +207,7 @@ impl Kernel {
             Object::Socket(socket) => drop(socket.receive(self, len, false)),
             _ => unreachable!("`peek` has refused all other objects"),
         }
+
         if input.is_pipe() {
             self.scheduler.notify();
         }

@@ -31,6 +31,7 @@ impl Kernel {
         if first > last || flags & !CLOSE_RANGE_CLOEXEC != 0 {
             return errno(EINVAL);
         }
+
         let open = self.process(call).descriptors.iter().map(|(fd, _)| fd);
         for fd in open.filter(|fd| (first..=last).contains(&(*fd as u32))).collect::<Vec<_>>() {
             if flags == CLOSE_RANGE_CLOEXEC {
@@ -57,9 +58,11 @@ impl Kernel {
         check_flags(flags, O_CLOEXEC)?;
         if old == new {
             return errno(EINVAL);
-        } else if !self.is_within_limit(call, new) {
+        }
+        if !self.is_within_limit(call, new) {
             return errno(EBADF);
         }
+
         let description = self.description(call, old)?;
         self.close_descriptor(call.process, new);
         self.process_mut(call).descriptors.insert(new, description, flags & O_CLOEXEC != 0);
@@ -111,6 +114,7 @@ impl Kernel {
     ) -> CallResult {
         let description = self.description(call, fd)?;
         let Description { object, flags, .. } = &mut *description.borrow_mut();
+
         match request as Ioctl {
             FIOCLEX => return self.set_close_on_exec(call, fd, true),
             FIONCLEX => return self.set_close_on_exec(call, fd, false),
@@ -160,9 +164,11 @@ impl Kernel {
         flags: i32,
         fds: Pointer<[Fd; 2]>,
     ) -> CallResult {
+        // Nothing is installed until both numbers are known to be free and have been written.
         let first = self.free_descriptor(call, 0)?;
         let second = self.free_descriptor(call, first + 1)?;
         call.memory.write(fds, &[first, second])?;
+
         for (object, mode) in ends {
             self.install(call, object, mode | flags)?;
         }
@@ -231,6 +237,7 @@ impl Kernel {
             Object::Outside(file) => self.list_outside(file, capacity as usize)?,
             _ => return errno(ENOTDIR),
         };
+
         call.memory.write_bytes(buffer, &records)?;
         Ok(records.len() as u64)
     }

@@ -83,13 +83,17 @@ impl Kernel {
             path = [format!("/dev/fd/{directory}/").as_bytes(), &path].concat();
         }
         let name = String::from_utf8_lossy(path.rsplit(|byte| *byte == b'/').next().unwrap_or(&[]));
+
         let Program { executable, leading_arguments } = self.find_program(call, &path)?;
+
         let mut staging = Staging::default();
         let host_path =
             staging.add(if executable.is_on_host { executable.path.as_bytes() } else { b"" })?;
         let arguments = replace_first_argument(call, &mut staging, arguments, &leading_arguments)?;
 
         let had_other_threads = self.end_other_threads(call)?;
+
+        // The caller is now the main thread, whose ID is that of the process.
         let call = Call { thread: call.process, ..call };
         let result = self.load(call, &executable, &staging, [host_path, arguments, environment]);
         match result {
@@ -114,9 +118,11 @@ impl Kernel {
             if executable.is_on_host {
                 self.observer.borrow_mut().path_used(&executable.path, PathUse::Executed);
             }
+
             if header.starts_with(elf::MAGIC) {
                 return Ok(Program { executable, leading_arguments });
             }
+
             let interpreter = parse_interpreter(&header[..len]).ok_or(Break::Errno(ENOEXEC))?;
             if leading_arguments.is_empty() {
                 leading_arguments.push(path);
@@ -134,15 +140,19 @@ impl Kernel {
         if threads == [call.process] {
             return Ok(false);
         }
+
         let caller = self.thread_mut(call);
         let mask = caller.tracee.signal_mask();
         let signals = std::mem::take(&mut caller.signals);
+
         let mut main: Option<Tracee> = self.process_mut(call).exited_main.take();
         let removed: Vec<Thread> =
             threads.iter().filter_map(|id| self.remove_thread(*id)).collect();
         for thread in removed {
-            main = main.or(self.process_mut(call).host.end_thread(thread.tracee)?);
+            let kept = self.process_mut(call).host.end_thread(thread.tracee)?;
+            main = main.or(kept);
         }
+
         let main = main.expect("the main thread stays until its process ends");
         main.set_signal_mask(mask)?;
         self.threads
@@ -162,16 +172,19 @@ impl Kernel {
         let process = self.processes.get_mut(&call.process).expect("the caller exists");
         let thread = &mut self.threads.get_mut(&call.thread).expect("the caller exists").tracee;
         let host = &mut process.host;
+
         host.stage(&staging.0)?;
         if executable.is_on_host {
             let result =
                 host.replace_program(thread, SYS_execve, &args, &self.clock, &mut random)?;
             return result.map_err(refusal);
         }
+
         let fd = host_result(host.open(thread, &executable.file, O_RDONLY)?)?;
         let [empty_path, arguments, environment] = args;
         let args = [fd, empty_path, arguments, environment, AT_EMPTY_PATH as u64];
         let result = host.replace_program(thread, SYS_execveat, &args, &self.clock, &mut random)?;
+        // A successful call has closed the descriptor, which has `O_CLOEXEC`.
         if result.is_err() {
             host.execute(thread, SYS_close, &[fd])?;
         }
@@ -184,6 +197,7 @@ impl Kernel {
         thread.rename(name.as_bytes());
         thread.exit_futex = Pointer::default();
         thread.robust_list = Pointer::default();
+
         process.program = program;
         process.has_new_program = true;
         process.is_dumpable = true;
@@ -192,10 +206,12 @@ impl Kernel {
         process.actions.reset_handlers();
         process.aio_contexts.clear();
         process.timers.retain(|id, _| matches!(id, TimerId::Interval(_)));
+
         let closing = process.descriptors.iter().filter(|(_, own)| own.closes_on_exec);
         for fd in closing.map(|(fd, _)| fd).collect::<Vec<_>>() {
             self.close_descriptor(call.process, fd);
         }
+
         self.release_vfork_parent(call.process);
     }
 }
@@ -204,6 +220,7 @@ impl Kernel {
 fn parse_interpreter(header: &[u8]) -> Option<Vec<Vec<u8>>> {
     let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t');
     let line = header.strip_prefix(b"#!")?.split(|byte| matches!(byte, b'\n' | 0)).next()?;
+
     let start = line.iter().position(|byte| !is_blank(byte))?;
     let end = line.iter().rposition(|byte| !is_blank(byte))?;
     let words = line[start..=end].splitn(2, is_blank);
@@ -221,10 +238,12 @@ fn replace_first_argument(
     if replacement.is_empty() {
         return Ok(arguments.address);
     }
+
     let mut array = Vec::new();
     for argument in replacement {
         staging.add(argument)?.put(&mut array);
     }
+
     for index in (0..BUFFER_BYTES).take_while(|_| !arguments.is_null()) {
         match call.memory.read(arguments.at(index))? {
             0 => break,
@@ -232,5 +251,6 @@ fn replace_first_argument(
             argument => argument.put(&mut array),
         }
     }
+
     staging.add(&array)
 }

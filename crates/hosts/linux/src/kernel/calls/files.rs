@@ -60,7 +60,10 @@ impl Kernel {
     /// Returns the inode of a descriptor, or fails with `error` unless it is open for writing.
     fn writable_file(&self, call: Call, fd: Fd, error: i32) -> CallResult<InodeId> {
         let is_writable = self.description(call, fd)?.borrow().is_writable();
-        self.inode_of(call, fd)?.filter(|_| is_writable).ok_or(Break::Errno(error))
+        match self.inode_of(call, fd)? {
+            Some(inode) if is_writable => Ok(inode),
+            _ => errno(error),
+        }
     }
 
     /// Reads from a file. `flags` are those of its description.
@@ -91,9 +94,11 @@ impl Kernel {
     ) -> CallResult {
         let description = shared.borrow();
         let Object::File(file) = &description.object else { return errno(EINVAL) };
+
         let flags = description.flags | extra_flags;
         let offset = position.unwrap_or(file.offset());
         check_alignment(flags, offset, data.len() as u64)?;
+
         let change = self.fs.write(file, position, flags, data)?;
         drop(description);
         self.request_change(call, change, Continuation::Result)
@@ -173,6 +178,7 @@ impl Kernel {
     ) -> CallResult {
         let memory = self.fs.memory(file.inode())?.try_clone()?;
         let address = self.map_file(call, &memory, mapping)?;
+
         if mapping.is_shared() && mapping.access & PROT_WRITE != 0 {
             self.fs.watch(file.inode());
         } else if mapping.is_shared() && mapping.may_write {
@@ -190,9 +196,11 @@ impl Kernel {
         let mapped_range = |region: &Region| {
             let start = region.start.max(addresses.start);
             let end = region.end.min(addresses.end);
-            let is_candidate =
-                start < end && region.is_shared() && region.path.starts_with("/memfd:");
-            let inode = is_candidate.then(|| self.fs.find_by_memory(region.inode))??;
+            if start >= end || !region.is_shared() || !region.path.starts_with("/memfd:") {
+                return None;
+            }
+
+            let inode = self.fs.find_by_memory(region.inode)?;
             Some((inode, region.file_offset(start)..region.file_offset(end)))
         };
         regions.iter().filter_map(mapped_range).collect()
@@ -228,15 +236,19 @@ impl Kernel {
         {
             return errno(EINVAL);
         }
+
         let end = address.saturating_add(len);
         let regions = call.memory.regions();
         let overlap =
             |region: &Region| region.end.min(end).saturating_sub(region.start.max(address));
         if regions.iter().map(overlap).sum::<u64>() < len {
             return errno(ENOMEM);
-        } else if flags & MS_SYNC == 0 {
+        }
+
+        if flags & MS_SYNC == 0 {
             return Ok(0);
         }
+
         let change = self.fs.sync_data(&self.mapped_ranges(&regions, address..end))?;
         self.request_change(call, change, Continuation::Success)
     }
@@ -246,6 +258,7 @@ impl Kernel {
         if len == 0 && matches!(self.description(call, fd)?.borrow().object, Object::Assertions) {
             return Ok(0);
         }
+
         let change = self.fs.resize(self.writable_file(call, fd, EINVAL)?, len)?;
         self.request_change(call, change, Continuation::Success)
     }
@@ -306,6 +319,7 @@ impl Kernel {
                 kind: entry.file_type,
             };
             let record = header.with_name(entry.name.as_bytes());
+
             if records.len() + record.len() > capacity {
                 return if records.is_empty() { errno(EINVAL) } else { Ok(records) };
             }

@@ -200,9 +200,11 @@ impl Kernel {
         let mut description = open.description.borrow_mut();
         if position.is_some() && !is_seekable(&description.object) {
             return errno(ESPIPE);
-        } else if !description.is_readable() {
+        }
+        if !description.is_readable() {
             return errno(EBADF);
         }
+
         let len = buffers.len();
         let flags = description.flags;
         let result = match &mut description.object {
@@ -216,12 +218,15 @@ impl Kernel {
             }
             other => self.read_stream(call, other, len),
         };
+
         if matches!(result, Err(Break::Errno(EAGAIN))) {
             drop(description);
             return self.block(call, &open, None);
         }
+
         let len = buffers.scatter(0, &result?)?;
         self.scheduler.record_copy(len);
+
         let distance = if position.is_none() { len } else { 0 };
         match &mut description.object {
             Object::File(file) if len > 0 => file.set_offset(file.offset() + distance),
@@ -239,6 +244,8 @@ impl Kernel {
             Object::Zero => Ok(vec![0; len as usize]),
             Object::Random => Ok(random_bytes(&mut self.random, len as usize)),
             Object::ThreadName(id) => {
+                // This object has no offset, so it turns into `/dev/null` to make the next read
+                // return the end of the file.
                 let line = self.threads.get(id).map(|thread| format!("{}\n", thread.name));
                 *object = Object::Null;
                 Ok(line.unwrap_or_default().into_bytes())
@@ -252,6 +259,7 @@ impl Kernel {
             Object::Counter(_) | Object::Timer(_) if len < u64::BYTES as u64 => errno(EINVAL),
             Object::Counter(Counter { count: 0, .. }) => errno(EAGAIN),
             Object::Counter(counter) => {
+                // Only a full counter is reported as unwritable.
                 if counter.count >= Counter::MAX {
                     self.scheduler.notify();
                 }
@@ -287,6 +295,7 @@ impl Kernel {
             };
             record.put(&mut records);
         }
+
         match capacity {
             0 => errno(EINVAL),
             _ if records.is_empty() => errno(EAGAIN),
@@ -308,9 +317,11 @@ impl Kernel {
         let mut description = open.description.borrow_mut();
         if position.is_some() && !is_seekable(&description.object) {
             return errno(ESPIPE);
-        } else if !description.is_writable() {
+        }
+        if !description.is_writable() {
             return errno(EBADF);
         }
+
         match &mut description.object {
             Object::File(_) => {
                 drop(description);
@@ -350,10 +361,12 @@ impl Kernel {
             Object::Counter(counter) => {
                 let amount = u64::decode(&source.all()?).filter(|amount| *amount <= Counter::MAX);
                 let amount = amount.ok_or(Break::Errno(EINVAL))?;
+
                 if counter.count.saturating_add(amount) > Counter::MAX {
                     drop(description);
                     return self.block(call, &open, None);
                 }
+
                 counter.add(amount);
                 self.scheduler.notify();
                 return Ok(u64::BYTES as u64);
@@ -403,6 +416,8 @@ impl Kernel {
                 failure => break failure,
             }
         };
+
+        // As on Linux, a partial write returns its length instead of the error.
         match failure {
             Err(Break::Errno(_)) if written > 0 => Ok(written),
             failure => failure,
@@ -437,6 +452,12 @@ pub(super) fn open_flags_for(flags: i32) -> CallResult<i32> {
     if flags & !(RWF_HIPRI | RWF_DSYNC | RWF_SYNC | RWF_APPEND) != 0 {
         return errno(EOPNOTSUPP);
     }
-    let pairs = [(RWF_DSYNC, O_DSYNC), (RWF_SYNC, O_SYNC), (RWF_APPEND, O_APPEND)];
-    Ok(pairs.into_iter().filter(|(own, _)| flags & own != 0).fold(0, |all, (_, open)| all | open))
+
+    let mut open_flags = 0;
+    for (own, open) in [(RWF_DSYNC, O_DSYNC), (RWF_SYNC, O_SYNC), (RWF_APPEND, O_APPEND)] {
+        if flags & own != 0 {
+            open_flags |= open;
+        }
+    }
+    Ok(open_flags)
 }

@@ -30,6 +30,7 @@ impl Kernel {
         let file = LockedFile::of(&description.borrow());
         let owner = Owner::WholeFile(Rc::downgrade(&description));
         let range = 0..END_OF_FILE;
+
         match operation & !LOCK_NB {
             LOCK_UN => self.unlock(&file, &owner, range),
             kind @ (LOCK_SH | LOCK_EX) => {
@@ -52,11 +53,13 @@ impl Kernel {
         let description = shared.borrow();
         let file = LockedFile::of(&description);
         let range = self.locked_range(&description, &record)?;
+
         let owner = match command {
             F_GETLK | F_SETLK | F_SETLKW => Owner::Process(call.process),
             _ if record.process != 0 => return errno(EINVAL),
             _ => Owner::Description(Rc::downgrade(shared)),
         };
+
         let is_test = matches!(command, F_GETLK | F_OFD_GETLK);
         let (is_exclusive, is_permitted) = match i32::from(record.kind) {
             F_UNLCK if !is_test => return self.unlock(&file, &owner, range),
@@ -65,12 +68,15 @@ impl Kernel {
             _ => return errno(EINVAL),
         };
         let lock = Lock { owner, range, is_exclusive };
+
         if is_test {
             let no_conflict = LockRecord { kind: F_UNLCK as i16, ..record };
             let conflict = self.locks.conflict(&file, &lock).map_or(no_conflict, describe);
             call.memory.write(pointer, &conflict)?;
             return Ok(0);
-        } else if !is_permitted {
+        }
+
+        if !is_permitted {
             return errno(EBADF);
         }
         self.lock(call, file, lock, matches!(command, F_SETLKW | F_OFD_SETLKW))
@@ -84,6 +90,7 @@ impl Kernel {
             (SEEK_END, _) => self.status_of(own).len,
             _ => return errno(EINVAL),
         };
+
         let start = origin.checked_add_signed(record.start).ok_or(Break::Errno(EINVAL))?;
         let other = start.checked_add_signed(record.len).ok_or(Break::Errno(EINVAL))?;
         match record.len {
@@ -95,10 +102,13 @@ impl Kernel {
 
     fn lock(&mut self, call: Call, file: LockedFile, lock: Lock, waits: bool) -> CallResult {
         if self.locks.conflict(&file, &lock).is_some() {
-            return self.wait_for_io(call, (!waits).then_some(0), true, errno(EAGAIN));
-        } else if self.locks.is_full(&file) {
+            let timeout = if waits { None } else { Some(0) };
+            return self.wait_for_io(call, timeout, true, errno(EAGAIN));
+        }
+        if self.locks.is_full(&file) {
             return errno(ENOLCK);
         }
+
         self.locks.grant(file, lock);
         // The lock may have replaced an exclusive one.
         self.scheduler.notify();

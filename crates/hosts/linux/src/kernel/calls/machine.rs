@@ -7,7 +7,7 @@ use squall_system::options::SECOND;
 use super::processes::id_or_caller;
 use super::signals::check_signal;
 use crate::abi::{Address, Limit, Pointer, Timespec, USER, structs};
-use crate::kernel::objects::process::{Process, ProcessId};
+use crate::kernel::objects::process::{MAX_NAME_BYTES, Process, ProcessId};
 use crate::kernel::objects::pseudo_files::{HOST_NAME, RELEASE};
 use crate::kernel::{Break, Call, CallResult, Kernel, errno};
 use crate::ptrace::memory::{MAX_COPY_BYTES, MEMORY_BYTES};
@@ -18,6 +18,12 @@ const UNCHANGED: u32 = u32::MAX;
 
 /// The set of the machine's processors. With more than one, many runtimes spin before they block.
 const PROCESSORS: u64 = 0b1;
+
+/// The niceness of the processes with the lowest priority.
+const MAX_NICENESS: i32 = 19;
+
+/// The highest priority of the real-time policies.
+const MAX_REAL_TIME_PRIORITY: u64 = 99;
 
 structs! {
     /// `struct sysinfo`.
@@ -102,6 +108,7 @@ impl Kernel {
         if (len as usize) < size_of_val(&PROCESSORS) {
             return errno(EINVAL);
         }
+
         call.memory.write(set, &PROCESSORS)?;
         Ok(size_of_val(&PROCESSORS) as u64)
     }
@@ -169,7 +176,8 @@ impl Kernel {
     }
 
     pub(super) fn sys_sched_get_priority_max(&mut self, call: Call, policy: i32) -> CallResult {
-        self.sys_sched_get_priority_min(call, policy).map(|min| if min == 0 { 0 } else { 99 })
+        let min = self.sys_sched_get_priority_min(call, policy)?;
+        Ok(if min == 0 { 0 } else { MAX_REAL_TIME_PRIORITY })
     }
 
     pub(super) fn sys_sched_rr_get_interval(
@@ -186,7 +194,10 @@ impl Kernel {
 
     pub(super) fn sys_getpriority(&mut self, call: Call, which: i32, id: ProcessId) -> CallResult {
         let id = if which == PRIO_PROCESS as i32 { id } else { 0 };
-        Ok((20 - self.process_of(call, id)?.niceness) as u64)
+        let niceness = self.process_of(call, id)?.niceness;
+
+        // The raw call returns a number from 1 to 40, because a negative one would be an error.
+        Ok((MAX_NICENESS + 1 - niceness) as u64)
     }
 
     /// Records the niceness, which doesn't influence the scheduler.
@@ -202,7 +213,8 @@ impl Kernel {
         if niceness < process.niceness {
             return errno(EACCES);
         }
-        process.niceness = niceness.min(19);
+
+        process.niceness = niceness.min(MAX_NICENESS);
         Ok(0)
     }
 
@@ -241,12 +253,14 @@ impl Kernel {
         let limits = &mut self.process_of(call, id)?.limits;
         let limit = limits.get_mut(resource as usize).ok_or(Break::Errno(EINVAL))?;
         let previous = *limit;
+
         match call.memory.read_optional(new)? {
             Some(new) if new.soft > new.hard => return errno(EINVAL),
             Some(new) if new.hard > limit.hard => return errno(EPERM),
             Some(new) => *limit = new,
             None => {}
         }
+
         call.memory.write_optional(old, &previous)?;
         Ok(0)
     }
@@ -261,8 +275,8 @@ impl Kernel {
             PR_SET_NAME => thread.rename(&call.memory.read_string(value)?),
             PR_GET_NAME => {
                 let mut name = thread.name.clone().into_bytes();
-                name.truncate(15);
-                name.resize(16, 0);
+                name.truncate(MAX_NAME_BYTES);
+                name.resize(MAX_NAME_BYTES + 1, 0);
                 call.memory.write_bytes(value, &name)?;
             }
             PR_SET_PDEATHSIG => {
@@ -326,11 +340,13 @@ impl Kernel {
         result: Pointer<[Capabilities; 2]>,
     ) -> CallResult {
         const VERSION: u32 = 0x2008_0522;
+
         let header = call.memory.read(pointer)?;
         if header.version != VERSION {
             call.memory.write(pointer, &CapabilityHeader { version: VERSION, ..header })?;
             return if result.is_null() { Ok(0) } else { errno(EINVAL) };
         }
+
         call.memory.write_optional(result, &[Capabilities::default(); 2])?;
         Ok(0)
     }

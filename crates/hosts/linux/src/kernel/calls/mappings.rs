@@ -50,10 +50,12 @@ impl Kernel {
         if flags & MAP_ANONYMOUS != 0 {
             return Err(Break::Native);
         }
+
         let description = self.description(call, fd)?;
         let description = description.borrow();
         let may_write = description.is_writable();
         let mapping = Mapping { address, len, access, flags, offset, may_write };
+
         match &description.object {
             _ if !description.is_readable() => errno(EACCES),
             Object::File(file) => self.map_own_file(call, file, mapping),
@@ -73,9 +75,12 @@ impl Kernel {
         let mode = if mapping.may_write { O_RDWR } else { O_RDONLY };
         let (process, thread) = self.caller(call);
         let fd = host_result(process.host.open(&mut thread.tracee, file, mode)?)?;
+
+        // The descriptor must be closed even if the mapping has failed.
         let address = self.execute(call, SYS_mmap, &mapping.args(fd));
         self.execute(call, SYS_close, &[fd])?;
         let address = address?;
+
         if mapping.access & PROT_EXEC != 0 && !mapping.is_shared() {
             patch_library(call.memory, file, address)?;
         }

@@ -99,6 +99,7 @@ impl Control {
             self.is_truncated = true;
             return;
         }
+
         let len = (ControlHeader::BYTES + data.len()) as u64;
         ControlHeader { len, level, kind }.put(&mut self.bytes);
         self.bytes.extend_from_slice(data);
@@ -113,6 +114,7 @@ impl Control {
         {
             self.add(SOL_SOCKET, SCM_CREDENTIALS, &Credentials::of(process).encode());
         }
+
         if let SocketAddress::Inet(sender) = message.sender
             && socket.options.is_enabled(IPPROTO_IP, IP_PKTINFO)
         {
@@ -202,6 +204,7 @@ impl Kernel {
                 Err(Break::Errno(_)) if index > 0 => return Ok(index),
                 result => result? as u32,
             };
+
             call.memory.write(entry, &BatchEntry { len, ..call.memory.read(entry)? })?;
             if std::mem::take(&mut self.thread_mut(call).call_state.transferred) > 0 {
                 // The stream has no room for another message.
@@ -216,6 +219,7 @@ impl Kernel {
         if header.control_len > MAX_CONTROL_BYTES {
             return errno(ENOBUFS);
         }
+
         let control = call.memory.read_bytes(header.control, header.control_len)?;
         let mut rest = &control[..];
         let mut descriptors = Vec::new();
@@ -236,6 +240,7 @@ impl Kernel {
                 (SOL_SOCKET, SCM_CREDENTIALS) | (IPPROTO_IP, IP_PKTINFO) => {}
                 _ => return errno(EINVAL),
             }
+
             rest =
                 rest.get((len as usize).next_multiple_of(CONTROL_ALIGNMENT)..).unwrap_or_default();
         }
@@ -256,12 +261,14 @@ impl Kernel {
         if flags & (MSG_OOB | MSG_FASTOPEN) != 0 {
             return errno(EOPNOTSUPP);
         }
+
         let blocks = timeout != Some(0) && open.description.borrow().flags & O_NONBLOCK == 0;
         let len = open.with_socket(|socket| match &socket.family {
             Family::Inet(own) if !blocks => Ok(own.shorten(&mut self.net, source.len())),
             _ => Ok(source.len()),
         })?;
         let source = if len < source.len() { &Source::Bytes(source.part(0, len)?) } else { source };
+
         let result = self.write_stream(call, open, source.len(), timeout, |kernel, offset| {
             if offset > 0 {
                 // The descriptors have left with the first part.
@@ -269,6 +276,7 @@ impl Kernel {
             }
             open.with_socket(|socket| kernel.send_part(call, socket, source, offset, &envelope))
         });
+
         let is_stream = open.with_socket(|socket| Ok(socket.kind == SOCK_STREAM))?;
         let raises = is_stream && flags & MSG_NOSIGNAL == 0;
         if raises { self.raise_broken_pipe(call, result) } else { result }
@@ -307,6 +315,7 @@ impl Kernel {
                     Some(_) if is_stream => return errno(EISCONN),
                     _ => own.recipient()?,
                 };
+
                 let room = recipient.room()?;
                 len = if is_stream { len.min(room) } else { len };
                 let message = Message {
@@ -354,6 +363,7 @@ impl Kernel {
         let mut header = call.memory.read(pointer)?;
         let buffers = read_vectors(call, header.parts, header.part_count)?;
         let received = self.receive(call, &open, &buffers, flags)?;
+
         header.flags = flags & MSG_CMSG_CLOEXEC | if received.is_truncated { MSG_TRUNC } else { 0 };
         let mut control = Control::new(&header);
         open.with_socket(|socket| {
@@ -362,10 +372,12 @@ impl Kernel {
         })?;
         let closes_on_exec = flags & MSG_CMSG_CLOEXEC != 0;
         self.pass_descriptors(call, &mut control, &received.message.descriptors, closes_on_exec);
+
         call.memory.write_bytes(header.control, &control.bytes)?;
         header.control_len = control.bytes.len() as u64;
         header.flags |= if control.is_truncated { MSG_CTRUNC } else { 0 };
         call.memory.write(pointer, &header)?;
+
         let name_len = Pointer::new(pointer.address + offset_of!(msghdr, msg_namelen) as u64);
         write_address(call, &received.message.sender, header.name, name_len)?;
         Ok(received.len)
@@ -386,6 +398,7 @@ impl Kernel {
                 Err(_) => break,
             }
         }
+
         control.is_truncated |= fds.len() / Fd::BYTES < descriptors.len();
         if !fds.is_empty() {
             control.add(SOL_SOCKET, SCM_RIGHTS, &fds);
@@ -405,29 +418,26 @@ impl Kernel {
         let timeout = if flags & MSG_DONTWAIT == 0 { timeout } else { Some(0) };
         if flags & MSG_OOB != 0 {
             return errno(EINVAL);
-        } else if flags & MSG_ERRQUEUE != 0 {
+        }
+        if flags & MSG_ERRQUEUE != 0 {
             return errno(EAGAIN);
         }
+
         let peeks = flags & MSG_PEEK != 0;
         let fills = flags & MSG_WAITALL != 0 && is_stream && !peeks;
         let is_inet = open.with_socket(|socket| Ok(matches!(socket.family, Family::Inet(_))))?;
+        // With `MSG_TRUNC`, TCP discards the bytes instead of copying them.
         let discards = flags & MSG_TRUNC != 0 && is_stream && is_inet;
         if peeks && flags & MSG_WAITALL != 0 {
             self.wait_for_bytes(call, open, buffers.len(), timeout)?;
         }
+
+        // An earlier attempt may have filled a part of the buffers before it had to wait.
         let mut filled = self.thread(call).call_state.transferred.min(buffers.len());
         loop {
             let room = buffers.len() - filled;
-            let result = open.with_socket(|socket| {
-                let len = match &socket.family {
-                    Family::Inet(own) if is_stream && !peeks && own.unread_bytes(&self.net) > 0 => {
-                        let available = room.min(own.unread_bytes(&self.net) as u64);
-                        own.shorten(&mut self.net, available)
-                    }
-                    _ => room,
-                };
-                socket.receive(self, len, peeks)
-            });
+            let result = open.with_socket(|socket| self.receive_part(socket, room, peeks));
+
             let result = match result {
                 Err(Break::Errno(EAGAIN)) => {
                     self.thread_mut(call).call_state.transferred = filled;
@@ -435,10 +445,13 @@ impl Kernel {
                 }
                 result => result,
             };
+
+            // As on Linux, a partial read returns its length instead of the error.
             let message = match result {
                 Err(Break::Errno(_)) if filled > 0 => Message::new(Vec::new()),
                 result => result?,
             };
+
             let Message { bytes, descriptors, .. } = &message;
             let copied =
                 if discards { bytes.len() as u64 } else { buffers.scatter(filled, bytes)? };
@@ -447,11 +460,26 @@ impl Kernel {
             if !peeks {
                 self.record_transfer(copied);
             }
+
             if !fills || bytes.is_empty() || filled == buffers.len() || !descriptors.is_empty() {
                 let len = if flags & MSG_TRUNC == 0 { filled } else { full_len };
                 return Ok(Received { len, is_truncated: filled < full_len, message });
             }
         }
+    }
+
+    /// Receives a whole message, or at most `room` bytes of a stream. The network may shorten a
+    /// read from a TCP socket.
+    fn receive_part(&mut self, socket: &mut Socket, room: u64, peeks: bool) -> CallResult<Message> {
+        let is_stream = socket.kind == SOCK_STREAM;
+        let len = match &socket.family {
+            Family::Inet(own) if is_stream && !peeks && own.unread_bytes(&self.net) > 0 => {
+                let available = room.min(own.unread_bytes(&self.net) as u64);
+                own.shorten(&mut self.net, available)
+            }
+            _ => room,
+        };
+        socket.receive(self, len, peeks)
     }
 
     /// Makes a call wait until a TCP socket has `len` unread bytes, its stream has ended, or the
@@ -466,8 +494,12 @@ impl Kernel {
         let is_incomplete = open.with_socket(|socket| {
             Ok(matches!(&socket.family, Family::Inet(own) if own.awaits_bytes(&self.net, len)))
         })?;
-        match is_incomplete.then(|| self.block(call, open, timeout)) {
-            Some(Err(wait @ Break::Wait(..))) => Err(wait),
+        if !is_incomplete {
+            return Ok(());
+        }
+
+        match self.block(call, open, timeout) {
+            Err(wait @ Break::Wait(..)) => Err(wait),
             _ => Ok(()),
         }
     }

@@ -1,7 +1,8 @@
 //! The calls that take a path.
 //!
 //! A path below [`MOUNT_POINT`](crate::volumes::MOUNT_POINT) belongs to the node's own
-//! [file system](squall_posix::fs). The module [`outside`](crate::kernel::objects::read_only_files) handles all others.
+//! [file system](squall_posix::fs). The module
+//! [`read_only_files`](crate::kernel::objects::read_only_files) handles all others.
 
 use libc::*;
 use squall_posix::fs::{Directory, Entry, FileKind, Follow, InodeId, Place};
@@ -83,10 +84,12 @@ impl Kernel {
     /// Resolves a path, whose symbolic links may lead into and out of the node's own file system.
     fn locate(&self, call: Call, directory: Fd, path: &[u8], follow: Follow) -> CallResult<Place> {
         let path = std::str::from_utf8(path).or(errno(EILSEQ))?;
-        let start = match path.starts_with('/') {
-            true => Directory::root(),
-            false => self.directory(call, directory)?,
+        let start = if path.starts_with('/') {
+            Directory::root()
+        } else {
+            self.directory(call, directory)?
         };
+
         let mut place = self.fs.resolve(&start, path, follow)?;
         for _ in 0..MAX_CROSSINGS {
             let Place::Host(path) = &place else { return Ok(place) };
@@ -104,7 +107,8 @@ impl Kernel {
         match place {
             Place::Own(entry) => Ok(entry),
             Place::Host(path) => {
-                self.outside_status(call, &path).and_then(|_| self.refuse_change(&path))
+                self.outside_status(call, &path)?;
+                self.refuse_change(&path)
             }
         }
     }
@@ -144,6 +148,7 @@ impl Kernel {
         if !status.has_type(S_IFREG) || status.mode & 0o111 == 0 {
             return errno(EACCES);
         }
+
         Ok(match place {
             Place::Host(path) => Executable { file: open_on_host(&path)?, path, is_on_host: true },
             Place::Own(_) => Executable {
@@ -213,6 +218,7 @@ impl Kernel {
                 _ => return errno(EINVAL),
             },
         };
+
         target.truncate(capacity as usize);
         call.memory.write_bytes(buffer, &target)?;
         Ok(target.len() as u64)
@@ -250,6 +256,7 @@ impl Kernel {
         {
             return self.sys_fstat(call, directory, result);
         }
+
         let place = self.place_with_flags(call, directory, path, flags)?;
         call.memory.write(result, &self.status_at(call, &place)?)?;
         Ok(0)
@@ -304,6 +311,7 @@ impl Kernel {
         if path.len() as u64 > capacity {
             return errno(ERANGE);
         }
+
         call.memory.write_bytes(buffer, path.as_bytes())?;
         Ok(path.len() as u64)
     }
@@ -326,6 +334,7 @@ impl Kernel {
                 Directory::Own(self.fs.hold(status.inode))
             }
         };
+
         self.process_mut(call).working_directory = directory;
         Ok(0)
     }
@@ -340,6 +349,7 @@ impl Kernel {
         if call.attempt == Attempt::Changed {
             return Ok(entry.inode()?);
         }
+
         let change = self.fs.create(&entry, FileKind::Socket, 0o777 & !self.process(call).umask)?;
         let next =
             if change.effects().is_empty() { Continuation::Result } else { Continuation::Resume };
@@ -479,6 +489,7 @@ impl Kernel {
         let follow = if flags == 0 { Follow::No } else { Follow::Yes };
         let from = self.place(call, from_directory, from, follow)?;
         self.status_at(call, &from)?;
+
         let to = self.creatable(call, self.place(call, to_directory, to, Follow::Never)?)?;
         let Place::Own(from) = from else { return errno(EXDEV) };
         self.request_change(call, self.fs.link(from.inode()?, &to)?, Continuation::Success)
@@ -586,6 +597,7 @@ impl Kernel {
             }
             None => None,
         };
+
         self.set_times(call, self.place(call, directory, path, Follow::Yes)?, times)
     }
 
@@ -603,12 +615,14 @@ impl Kernel {
             UTIME_NOW => Ok(Some(self.wall_time())),
             _ => time.to_nanos().map(Some).ok_or(Break::Errno(EINVAL)),
         };
+
         let times = match call.memory.read_optional(times)? {
             Some([accessed, modified]) => {
                 Some(Times { accessed: convert(accessed)?, modified: convert(modified)? })
             }
             None => None,
         };
+
         let place = match path {
             0 => self.place_of(call, directory)?,
             _ => self.place_with_flags(call, directory, path, flags)?,
@@ -620,6 +634,7 @@ impl Kernel {
     fn set_times(&mut self, call: Call, place: Place, times: Option<Times>) -> CallResult {
         let now = self.wall_time();
         let times = times.unwrap_or(Times { accessed: Some(now), modified: Some(now) });
+
         let inode = self.changeable(call, place)?.inode()?;
         self.fs.set_times(inode, times.accessed, times.modified, now)?;
         Ok(0)

@@ -79,9 +79,11 @@ impl Kernel {
             Object::Epoll(inner) if inner.values().any(watches_epoll) => return errno(ELOOP),
             _ => {}
         }
+
         let key = (fd, target.borrow().id);
         let Object::Epoll(interests) = &mut epoll.borrow_mut().object else { return errno(EINVAL) };
         interests.retain(|_, interest| interest.target.strong_count() > 0);
+
         match (operation, interests.contains_key(&key)) {
             (EPOLL_CTL_ADD, true) => return errno(EEXIST),
             (EPOLL_CTL_MOD | EPOLL_CTL_DEL, false) => return errno(ENOENT),
@@ -148,22 +150,29 @@ impl Kernel {
         if capacity <= 0 {
             return errno(EINVAL);
         }
+
         let mut ready: Vec<_> = interests
             .values_mut()
             .filter_map(|interest| Some((self.pending_events(interest, call.thread, 0)?, interest)))
             .collect();
+
         if ready.is_empty() {
             self.thread_mut(call).call_state.held = Some((fd, epoll.clone()));
             return self.wait_for_io(call, timeout, false, Ok(0));
         }
+
+        // Start at a random interest, so that the seed varies the order of the events and none is
+        // starved.
         let first = self.random.below(ready.len() as u64) as usize;
         ready.rotate_left(first);
+
         let mut events = Vec::new();
         for (readiness, interest) in ready.into_iter().take(capacity as usize) {
             events.push(EpollEvent { events: readiness.events, data: interest.data });
             interest.reported = Some(readiness.edges);
             interest.events.take_if(|events| *events as i32 & EPOLLONESHOT != 0);
         }
+
         call.memory.write_array(buffer, &events)?;
         Ok(events.len() as u64)
     }
@@ -207,6 +216,7 @@ impl Kernel {
         if u64::from(count) > self.process(call).limits[RLIMIT_NOFILE as usize].soft {
             return errno(EINVAL);
         }
+
         let mut entries = call.memory.read_array(array, count.into())?;
         for entry in &mut entries {
             entry.returned = match self.events_of(call, entry.fd) {
@@ -216,6 +226,7 @@ impl Kernel {
             };
         }
         call.memory.write_array(array, &entries)?;
+
         match entries.iter().filter(|entry| entry.returned != 0).count() {
             0 => self.wait_for_io(call, timeout, false, Ok(0)),
             ready => Ok(ready as u64),
@@ -260,11 +271,13 @@ impl Kernel {
         let timeout = read_time(call, time)?;
         let limit = self.process(call).limits[RLIMIT_NOFILE as usize].hard;
         let count = u64::try_from(count).map_err(|_| Break::Errno(EINVAL))?.min(limit) as usize;
+
         let sets = [
             (sets.readers, POLLIN | POLLHUP | POLLERR),
             (sets.writers, POLLOUT | POLLERR),
             (sets.exceptions, POLLPRI),
         ];
+
         let mut ready = 0;
         let mut results = Vec::new();
         for (address, requested) in sets.into_iter().filter(|(address, _)| *address != 0) {
@@ -278,9 +291,11 @@ impl Kernel {
             }
             results.push((address, result));
         }
+
         if ready == 0 && call.attempt != Attempt::Expired && timeout != Some(0) {
             return self.wait_for_io(call, timeout, false, Ok(0));
         }
+
         results.iter().try_for_each(|(address, set)| call.memory.write_bytes(*address, set))?;
         self.write_time_left(call, time);
         Ok(ready)

@@ -71,10 +71,12 @@ impl Kernel {
         let has = |flag: i32| flags & flag != 0;
         let is_thread = has(CLONE_THREAD);
         check_flags(flags, COMMON_FLAGS | if is_thread { THREAD_FLAGS } else { CLONE_VFORK })?;
+
         let processes = self.processes.len() + self.zombies.len();
         if self.threads.len() >= MAX_THREADS || !is_thread && processes >= MAX_PROCESSES {
             return errno(EAGAIN);
         }
+
         let id = self.next_id();
         let storage = has(CLONE_SETTLS).then_some(storage);
         let (parent, caller) = self.caller(call);
@@ -92,6 +94,7 @@ impl Kernel {
             self.processes.insert(id, child);
             Thread::new(main, id, &name)
         };
+
         // As on Linux, an invalid address doesn't make the call fail.
         if has(CLONE_PARENT_SETTID) {
             let _ = call.memory.write(id_in_parent, &(id as u32));
@@ -102,6 +105,7 @@ impl Kernel {
         if has(CLONE_CHILD_CLEARTID) {
             thread.exit_futex = id_in_child;
         }
+
         self.threads.insert(id, thread);
         if has(CLONE_VFORK) { Err(Break::Wait(Wait::Vfork(id), None)) } else { Ok(id as u64) }
     }
@@ -126,9 +130,11 @@ impl Kernel {
             ..0 => Selection::Group(id.saturating_neg()),
             1.. => Selection::Process(id),
         };
+
         let Some(report) = self.wait_for_child(call, selection, options | WEXITED)? else {
             return Ok(0);
         };
+
         call.memory.write_optional(status, &wait_status(report.event))?;
         call.memory.write_optional(usage, &usage_of(report.cpu_time))?;
         Ok(report.child as u64)
@@ -145,6 +151,7 @@ impl Kernel {
     ) -> CallResult {
         let events = WEXITED | WSTOPPED | WCONTINUED;
         check_flags(options, events | WNOHANG | WNOWAIT | IGNORED_WAIT_FLAGS)?;
+
         let selection = match (kind, id) {
             _ if options & events == 0 => return errno(EINVAL),
             (P_ALL, _) => Selection::Any,
@@ -153,6 +160,7 @@ impl Kernel {
             (P_PGID, 1..) => Selection::Group(id),
             _ => return errno(EINVAL),
         };
+
         let report = self.wait_for_child(call, selection, options)?;
         let own = report.as_ref().map(|report| SignalInfo::from_child(report.child, report.event));
         call.memory.write_optional(info, &own.unwrap_or_default())?;
@@ -176,13 +184,17 @@ impl Kernel {
         };
         let children: Vec<ProcessId> =
             self.families().filter(is_selected).map(|(id, _)| id).collect();
+
         let Some(report) = children.iter().find_map(|id| self.report_for(*id, options)) else {
-            return match options & WNOHANG {
-                _ if children.is_empty() => errno(ECHILD),
-                0 => Err(Break::Wait(Wait::Io { restarts: true }, None)),
-                _ => Ok(None),
-            };
+            if children.is_empty() {
+                return errno(ECHILD);
+            }
+            if options & WNOHANG != 0 {
+                return Ok(None);
+            }
+            return Err(Break::Wait(Wait::Io { restarts: true }, None));
         };
+
         if options & WNOWAIT == 0 {
             if let Some(child) = self.processes.get_mut(&report.child) {
                 child.event = None;
@@ -205,6 +217,7 @@ impl Kernel {
                 Report { child, event: process.event?, cpu_time: process.cpu_time }
             }
         };
+
         let option = match report.event.code {
             CLD_STOPPED => WSTOPPED,
             CLD_CONTINUED => WCONTINUED,
@@ -237,6 +250,7 @@ impl Kernel {
         if self.families().any(|(_, family)| family.group == call.process) {
             return errno(EPERM);
         }
+
         let family = &mut self.process_mut(call).family;
         family.group = call.process;
         family.session = call.process;
@@ -251,20 +265,26 @@ impl Kernel {
     ) -> CallResult {
         let id = id_or_caller(call, id);
         let group = if group == 0 { id } else { group };
+
         let session = self.process(call).family.session;
         let is_in_session = |family: Family| family.group == group && family.session == session;
         let may_join = group == id || self.families().any(|(_, family)| is_in_session(family));
+
         let Process { family, has_new_program, .. } =
             self.processes.get_mut(&id).ok_or(Break::Errno(ESRCH))?;
         if group < 0 {
             return errno(EINVAL);
-        } else if id != call.process && family.parent != call.process {
+        }
+        if id != call.process && family.parent != call.process {
             return errno(ESRCH);
-        } else if id != call.process && *has_new_program {
+        }
+        if id != call.process && *has_new_program {
             return errno(EACCES);
-        } else if family.session != session || id == session || !may_join {
+        }
+        if family.session != session || id == session || !may_join {
             return errno(EPERM);
         }
+
         family.group = group;
         Ok(0)
     }

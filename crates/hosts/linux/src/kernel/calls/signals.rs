@@ -25,13 +25,18 @@ impl Kernel {
     ) -> CallResult {
         let is_catchable =
             (1..=LAST_SIGNAL).contains(&signal) && !matches!(signal, SIGKILL | SIGSTOP);
-        if let Some(action) = call.memory.read_optional(action)?.filter(|_| is_catchable) {
+        if let Some(action) = call.memory.read_optional(action)?
+            && is_catchable
+        {
             let actions = &mut self.process_mut(call).actions;
             actions.set(signal, action);
+
+            // POSIX requires that ignoring a signal discards its pending instances.
             if actions.disposition(signal) == Disposition::Ignore {
                 self.discard_signal(call.process, signal);
             }
         }
+
         Err(Break::Native)
     }
 
@@ -68,6 +73,7 @@ impl Kernel {
     ) -> CallResult {
         let wanted = call.memory.read(wanted)?.catchable();
         let timeout = read_time(call, timeout)?;
+
         match self.take_signal(call.thread, wanted) {
             Some(info) => {
                 call.memory.write_optional(result, &info)?;
@@ -100,16 +106,19 @@ impl Kernel {
         if fd == -1 {
             return self.install(call, Object::Signals(set), O_RDWR | flags);
         }
+
         match &mut self.description(call, fd)?.borrow_mut().object {
             Object::Signals(wanted) => *wanted = set,
             _ => return errno(EINVAL),
         }
+
         self.scheduler.notify();
         Ok(fd as u64)
     }
 
     pub(super) fn sys_kill(&mut self, call: Call, id: ProcessId, signal: i32) -> CallResult {
         check_signal(signal)?;
+
         let own_group = self.process(call).family.group;
         let is_target = |(process, family): &(ProcessId, Family)| match id {
             -1 => *process != call.process,
@@ -121,6 +130,7 @@ impl Kernel {
         if targets.is_empty() {
             return errno(if id == INIT { EPERM } else { ESRCH });
         }
+
         let info = SignalInfo::from_process(signal, call.process);
         targets.into_iter().for_each(|id| self.send_signal(Target::Process(id), info));
         Ok(0)
@@ -174,6 +184,7 @@ impl Kernel {
         if self.threads.get(&id).is_none_or(|thread| thread.process != process) {
             return errno(ESRCH);
         }
+
         self.send_signal(Target::Thread(id), info);
         Ok(0)
     }

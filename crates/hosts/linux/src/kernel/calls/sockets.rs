@@ -84,6 +84,7 @@ impl Kernel {
             (AF_INET | AF_UNIX | AF_NETLINK, ..) => return errno(EPROTONOSUPPORT),
             _ => return errno(EAFNOSUPPORT),
         };
+
         let flags = O_RDWR | kind_and_flags & DESCRIPTOR_FLAGS;
         self.install(call, Object::Socket(Socket::new(kind, family)), flags)
     }
@@ -100,6 +101,7 @@ impl Kernel {
         if domain != AF_UNIX || !matches!(kind, SOCK_STREAM | SOCK_DGRAM | SOCK_SEQPACKET) {
             return errno(EOPNOTSUPP);
         }
+
         let (first, second) = UnixSocket::pair(kind, call.process);
         let end = |socket| (Object::Socket(Socket::new(kind, Family::Unix(socket))), O_RDWR);
         self.install_pair(call, [end(first), end(second)], kind_and_flags & DESCRIPTOR_FLAGS, fds)
@@ -131,9 +133,12 @@ impl Kernel {
     fn bind_unix(&mut self, call: Call, socket: &UnixSocket, mut name: Vec<u8>) -> CallResult<()> {
         if !socket.name().is_empty() {
             return errno(EINVAL);
-        } else if name.is_empty() {
+        }
+        if name.is_empty() {
+            // Linux's autobind feature chooses an abstract name of five hexadecimal digits.
             name = format!("\0{:05x}", self.net.ephemeral_port()).into_bytes();
         }
+
         let key = match name[0] {
             0 => UnixName::Abstract(name.clone()),
             _ => match self.create_socket_node(call, &name) {
@@ -173,6 +178,7 @@ impl Kernel {
         let open = self.open_descriptor(call, fd)?;
         let timeout = open.with_socket(|socket| Ok(socket.options.timeout(SO_SNDTIMEO)))?;
         let to = read_address(call, address, len)?;
+
         let result = open.with_socket(|socket| match (&mut socket.family, to) {
             (Family::Inet(own), SocketAddress::Inet(to)) => own.connect(self, to),
             (Family::Inet(own), SocketAddress::Unspecified) => {
@@ -186,6 +192,9 @@ impl Kernel {
             (Family::Netlink(_), SocketAddress::Netlink) => Ok(()),
             (Family::Unix(_) | Family::Netlink(_), _) => errno(EINVAL),
         });
+
+        // A blocking socket waits for the outcome. Any other call returns the original error
+        // instead of `EAGAIN`.
         match result {
             Err(Break::Errno(error @ (EINPROGRESS | EALREADY | EAGAIN))) => {
                 match self.block(call, &open, timeout) {
@@ -218,7 +227,10 @@ impl Kernel {
         check_flags(flags, DESCRIPTOR_FLAGS)?;
         let open = self.open_descriptor(call, fd)?;
         let timeout = open.with_socket(|socket| Ok(socket.options.timeout(SO_RCVTIMEO)))?;
+
+        // Check the limit first, so that a connection is not lost for lack of a descriptor.
         self.free_descriptor(call, 0)?;
+
         let accepted = open.with_socket(|socket| {
             let family = match &socket.family {
                 Family::Inet(own) => Family::Inet(own.accept(self)?),
@@ -227,10 +239,12 @@ impl Kernel {
             };
             Ok(Socket { kind: socket.kind, family, options: socket.options.clone() })
         });
+
         let accepted = match accepted {
             Err(Break::Errno(EAGAIN)) => return self.block(call, &open, timeout),
             result => result?,
         };
+
         // A connection may be waiting for room in the backlog.
         self.scheduler.notify();
         let peer = self.peer_address(&accepted).unwrap_or(SocketAddress::Unspecified);
@@ -249,6 +263,7 @@ impl Kernel {
                 }
                 Family::Netlink(_) => errno(EOPNOTSUPP),
             });
+
         self.close_dropped_sockets();
         self.scheduler.notify();
         result.and(Ok(0))
@@ -307,10 +322,15 @@ impl Kernel {
         let mut bytes = self.open_descriptor(call, fd)?.with_socket(|socket| match level {
             SOL_SOCKET => self.socket_option(socket, name),
             IPPROTO_TCP if name == TCP_INFO => {
-                check_level(socket, level).map(|()| self.connection_info(socket).encode())
+                check_level(socket, level)?;
+                Ok(self.connection_info(socket).encode())
             }
-            _ => check_level(socket, level).and_then(|()| socket.options.get(level, name)),
+            _ => {
+                check_level(socket, level)?;
+                socket.options.get(level, name)
+            }
         })?;
+
         bytes.truncate(call.memory.read(len)? as usize);
         call.memory.write_bytes(value, &bytes)?;
         call.memory.write(len, &(bytes.len() as u32))?;
@@ -322,6 +342,7 @@ impl Kernel {
         const CLOSED: u8 = 7;
         const PEER_HAS_CLOSED: u8 = 8;
         const LISTENING: u8 = 10;
+
         let has_ended = socket.readiness(&self.net).events & Readiness::READ_CLOSED != 0;
         let state = match &socket.family {
             Family::Inet(own) if own.is_listening() => LISTENING,
@@ -353,6 +374,7 @@ impl Kernel {
             }
             _ => return socket.options.get(SOL_SOCKET, name),
         };
+
         Ok(number.encode())
     }
 

@@ -41,6 +41,7 @@ impl Kernel {
         if self.threads_of(call.process).len() == 1 {
             return self.sys_exit_group(call, status);
         }
+
         let thread = self.remove_thread(call.thread).expect("the caller exists");
         let process = self.process_mut(call);
         if let Some(main) = process.host.end_thread(thread.tracee)? {
@@ -64,12 +65,16 @@ impl Kernel {
         if !word.address.is_multiple_of(4) {
             return errno(EINVAL);
         }
+
         let is_private = operation & FUTEX_PRIVATE_FLAG != 0;
         let futex = self.futex(call.process, word, is_private);
         let timeout = || read_time(call, Pointer::<Timespec>::new(timeout_or_limit));
+
+        // `FUTEX_LOCK_PI` always measures its timeout on the wall clock.
         let command = operation & FUTEX_CMD_MASK;
         let uses_wall_clock = operation & FUTEX_CLOCK_REALTIME != 0 || command == FUTEX_LOCK_PI;
         let clock = if uses_wall_clock { CLOCK_REALTIME } else { CLOCK_MONOTONIC };
+
         match command {
             FUTEX_WAIT => wait(call, futex, value, u32::MAX, self.deadline_after(timeout()?)),
             FUTEX_WAIT_BITSET | FUTEX_WAKE_BITSET if extra == 0 => errno(EINVAL),
@@ -77,6 +82,7 @@ impl Kernel {
                 let deadline = timeout()?.map(|time| self.to_monotonic(clock, time));
                 wait(call, futex, value, extra, deadline)
             }
+            // As on Linux, a limit of 0 still wakes one waiter.
             FUTEX_WAKE => Ok(self.wake_futex(futex, u32::MAX, value.max(1))),
             FUTEX_WAKE_BITSET => Ok(self.wake_futex(futex, extra, value.max(1))),
             FUTEX_CMP_REQUEUE if call.memory.read(word)? != extra => errno(EAGAIN),
@@ -89,6 +95,7 @@ impl Kernel {
                 let other = self.futex(call.process, other_word, is_private);
                 let (new, wakes_other) = apply_operation(call.memory.read(other_word)?, extra)?;
                 call.memory.write(other_word, &new)?;
+
                 let other_limit = if wakes_other { timeout_or_limit as u32 } else { 0 };
                 let woken = self.wake_futex(futex, u32::MAX, value);
                 Ok(woken + self.wake_futex(other, u32::MAX, other_limit))
@@ -125,6 +132,7 @@ fn apply_operation(old: u32, encoded: u32) -> CallResult<(u32, bool)> {
     if operation & FUTEX_OP_OPARG_SHIFT != 0 {
         operand = 1_i32.wrapping_shl(operand as u32);
     }
+
     let old = old as i32;
     let new = match operation & !FUTEX_OP_OPARG_SHIFT {
         FUTEX_OP_SET => operand,
@@ -134,6 +142,7 @@ fn apply_operation(old: u32, encoded: u32) -> CallResult<(u32, bool)> {
         FUTEX_OP_XOR => old ^ operand,
         _ => return errno(ENOSYS),
     };
+
     let is_satisfied = match comparison {
         FUTEX_OP_CMP_EQ => old == compared,
         FUTEX_OP_CMP_NE => old != compared,

@@ -58,6 +58,9 @@ impl Kernel {
     fn measure(&self, call: Call, clock: i32) -> CallResult<Measure> {
         /// The bit that marks the clock of another thread, as opposed to another process.
         const OF_THREAD: i32 = 4;
+
+        // A negative ID holds the complement of a process or thread ID above its three lowest bits.
+        // The ID 0 stands for the caller.
         let cpu_time = match (clock, !(clock >> 3)) {
             (CLOCK_PROCESS_CPUTIME_ID, _) => Some(self.process(call).cpu_time),
             (CLOCK_THREAD_CPUTIME_ID, _) => Some(self.thread(call).cpu_time),
@@ -68,6 +71,7 @@ impl Kernel {
             (_, id) if clock & OF_THREAD != 0 => self.threads.get(&id).map(|own| own.cpu_time),
             (_, id) => self.processes.get(&id).map(|own| own.cpu_time),
         };
+
         cpu_time.map(Measure::Cpu).ok_or(Break::Errno(EINVAL))
     }
 
@@ -164,9 +168,11 @@ impl Kernel {
     ) -> CallResult {
         let Measure::Elapsed = self.measure(call, clock)? else { return errno(EOPNOTSUPP) };
         let time = read_time(call, time)?.ok_or(Break::Errno(EFAULT))?;
+
         if flags & TIMER_ABSTIME != 0 {
             return Err(Break::Wait(Wait::Sleep, Some(self.to_monotonic(clock, time))));
         }
+
         self.thread_mut(call).call_state.remaining = remaining;
         Err(Break::Wait(Wait::Sleep, self.deadline_after(Some(time.max(MIN_SLEEP)))))
     }
@@ -176,6 +182,8 @@ impl Kernel {
         let expires_at = (seconds > 0).then(|| now.saturating_add(u64::from(seconds) * SECOND));
         let timer = &mut self.interval_timer(call, ITIMER_REAL)?.timer;
         let remaining = std::mem::replace(timer, Timer::new(expires_at, 0)).remaining(now);
+
+        // Round to the nearest second, but not to 0, which would mean that no alarm was set.
         Ok(((remaining + SECOND / 2) / SECOND).max(u64::from(remaining > 0)))
     }
 
@@ -226,9 +234,11 @@ impl Kernel {
         result: Pointer<i32>,
     ) -> CallResult {
         let measures_cpu = matches!(self.measure(call, clock)?, Measure::Cpu(_));
+
         let timers = &self.process(call).timers;
         let id = (0..MAX_TIMERS).find(|id| !timers.contains_key(&TimerId::Created(*id)));
         let id = id.ok_or(Break::Errno(EAGAIN))?;
+
         let default =
             SignalEvent { value: id as u64, signal: SIGALRM, method: SIGEV_SIGNAL, thread: 0 };
         let event = call.memory.read_optional(event)?.unwrap_or(default);
@@ -241,6 +251,7 @@ impl Kernel {
         };
         check_signal(signal)?;
         call.memory.write(result, &id)?;
+
         let info = SignalInfo {
             signal,
             code: SI_TIMER,
@@ -296,6 +307,7 @@ impl Kernel {
     ) -> CallResult {
         let process = self.processes.get_mut(&call.process).expect("the caller exists");
         let own = process.timers.get_mut(&id).ok_or(Break::Errno(EINVAL))?;
+
         let now = if own.measures_cpu { process.cpu_time } else { self.clock.now() };
         let reading = if own.measures_cpu { now } else { self.clock.read(own.clock) };
         let origin = if flags & TIMER_ABSTIME == 0 { 0 } else { reading };
@@ -307,6 +319,7 @@ impl Kernel {
         if !matches!(clock, CLOCK_REALTIME | CLOCK_MONOTONIC | CLOCK_BOOTTIME) {
             return errno(EINVAL);
         }
+
         let timer = self.timer_descriptors.create(clock);
         self.install(call, Object::Timer(timer), O_RDWR | flags)
     }
@@ -322,6 +335,7 @@ impl Kernel {
         check_flags(flags, TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET)?;
         let descriptor = self.timer_descriptor(call, fd)?;
         let mut own = descriptor.borrow_mut();
+
         let origin = if flags & TFD_TIMER_ABSTIME == 0 { 0 } else { self.clock.read(own.clock) };
         exchange(call, &mut own.timer, self.now(), origin, new, old)?;
         own.expirations = 0;
@@ -370,6 +384,7 @@ fn exchange<T: Time>(
         let expires_at = (first > 0).then(|| now.saturating_add(first).saturating_sub(origin));
         *timer = Timer::new(expires_at, interval);
     }
+
     call.memory.write_optional(old, &previous)?;
     Ok(0)
 }

@@ -215,6 +215,7 @@ impl Kernel {
     pub(crate) fn close_descriptor(&mut self, id: ProcessId, fd: Fd) -> bool {
         let closed = self.processes.get_mut(&id).and_then(|own| own.descriptors.remove(fd));
         let Some(Descriptor { description, .. }) = closed else { return false };
+
         self.locks.release_on_close(id, &description.borrow());
         drop(description);
         self.close_dropped_sockets();
@@ -249,9 +250,14 @@ impl Kernel {
         depth: u32,
     ) -> Option<Readiness> {
         let requested = interest.events? | Readiness::ERROR | Readiness::HUNG_UP;
-        let target = interest.target.upgrade().filter(|_| depth <= MAX_EPOLL_DEPTH)?;
+        if depth > MAX_EPOLL_DEPTH {
+            return None;
+        }
+
+        let target = interest.target.upgrade()?;
         let Readiness { events, edges } =
             self.nested_readiness(&*target.try_borrow().ok()?, observer, depth + 1);
+
         let is_repeat = requested & EPOLLET as u32 != 0 && interest.reported == Some(edges);
         let events = events & requested;
         (events != 0 && !is_repeat).then_some(Readiness { events, edges })
@@ -284,6 +290,7 @@ impl Kernel {
             | Object::Random
             | Object::ThreadName(_) => Readiness::new(true, true, 0),
         };
+
         readiness
             .with(EPOLLRDNORM as u32, readiness.events & Readiness::READABLE != 0)
             .with(EPOLLWRNORM as u32, readiness.events & Readiness::WRITABLE != 0)

@@ -65,9 +65,13 @@ impl Kernel {
         if change.effects().is_empty() {
             let result = self.fs.finish(change, Ok(()), self.wall_time())?;
             return self.continue_call(call, next, result);
-        } else if !self.is_disk_idle() {
+        }
+
+        // The handler runs again once the disk is idle, and then prepares the change afresh.
+        if !self.is_disk_idle() {
             return Err(Break::Wait(Wait::Disk, None));
         }
+
         self.start_change(change);
         self.disk.waiter = Some((call, next));
         Err(Break::Wait(Wait::Change, None))
@@ -87,9 +91,11 @@ impl Kernel {
         let change = self.fs.write_back()?;
         if change.effects().is_empty() {
             return Ok(WriteBack::Complete);
-        } else if !self.is_disk_idle() {
+        }
+        if !self.is_disk_idle() {
             return Ok(WriteBack::Blocked);
         }
+
         self.start_change(change);
         Ok(WriteBack::Started)
     }
@@ -110,6 +116,7 @@ impl Kernel {
         if outcome.is_err() {
             self.observer.borrow_mut().disk_failed(self.now());
         }
+
         let result = self.fs.finish(change, outcome, self.wall_time()).map_err(Break::from);
         if let Some((call, next)) = self.disk.waiter.take()
             && self.is_waiting(call, Wait::Change)

@@ -45,8 +45,10 @@ impl Kernel {
     pub(crate) fn futex(&self, process: ProcessId, word: Pointer<u32>, is_private: bool) -> Futex {
         let process = &self.processes[&process];
         let address = word.address;
+
+        // Reading the memory map is slow, so only do it if the futex can be shared.
         let may_be_shared = !is_private && process.has_shared_memory;
-        let region = may_be_shared.then(|| process.host.memory().region_at(address)).flatten();
+        let region = if may_be_shared { process.host.memory().region_at(address) } else { None };
         let key = match region.filter(|region| region.is_shared()) {
             Some(region) => {
                 FutexKey::Shared { host_inode: region.inode, offset: region.file_offset(address) }
@@ -111,6 +113,7 @@ impl Kernel {
         if call.memory.read(futex.word)? & OWNER != call.thread as u32 {
             return errno(EPERM);
         }
+
         let value = self.pass_futex_on(futex);
         call.memory.write(futex.word, &value)?;
         Ok(0)
@@ -134,9 +137,11 @@ impl Kernel {
             let entries = std::iter::successors(Some(list.first), next)
                 .take_while(|entry| entry & !1 != thread.robust_list.address)
                 .take(MAX_ROBUST_FUTEXES);
+
             for entry in entries.chain([list.changing]).collect::<Vec<_>>() {
                 let word = Pointer::new((entry & !1).wrapping_add_signed(list.futex_offset));
                 let Ok(value) = memory.read::<u32>(word) else { continue };
+
                 if value & OWNER == id as u32 {
                     let futex = self.futex(thread.process, word, false);
                     let value = self.pass_futex_on(futex) | value & HAS_WAITERS | OWNER_DIED;
@@ -145,6 +150,7 @@ impl Kernel {
                 }
             }
         }
+
         if !thread.exit_futex.is_null() && memory.write(thread.exit_futex, &0).is_ok() {
             self.wake_futex(self.futex(thread.process, thread.exit_futex, false), u32::MAX, 1);
         }

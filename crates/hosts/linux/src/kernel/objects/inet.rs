@@ -42,6 +42,7 @@ impl Binding {
         let overlaps = self.protocol == other.protocol
             && self.address.port() == other.address.port()
             && (own_ip == other_ip || own_ip.is_unspecified() || other_ip.is_unspecified());
+
         let is_listening = other.protocol == Protocol::Tcp && other.uses_queue.get();
         let may_share = self.reuses_port && other.reuses_port
             || self.reuses_address && other.reuses_address && !is_listening;
@@ -81,6 +82,7 @@ impl Bindings {
             None if binding.protocol == Protocol::Tcp => net.listeners.bind(binding.address),
             None => net.datagrams.bind(binding.address),
         };
+
         binding.uses_queue.set(is_open);
         if is_open { Ok(()) } else { errno(EADDRINUSE) }
     }
@@ -169,24 +171,28 @@ impl InetSocket {
         let Kernel { net, bindings, .. } = kernel;
         if self.binding.is_some() || self.end().is_some() {
             return errno(EINVAL);
-        } else if net.owner(*address.ip()) != net.owner(Ipv4Addr::LOCALHOST) {
+        }
+        if net.owner(*address.ip()) != net.owner(Ipv4Addr::LOCALHOST) {
             return errno(EADDRNOTAVAIL);
         }
+
         bindings.all.retain(|binding| binding.strong_count() > 0);
         let is_ephemeral = address.port() == 0;
-        let candidates = (0..if is_ephemeral { EPHEMERAL_PORTS } else { 1 }).map(|_| Binding {
-            protocol: self.protocol,
-            address: match is_ephemeral {
-                true => SocketAddrV4::new(*address.ip(), net.ephemeral_port()),
-                false => address,
-            },
-            reuses_address: options.is_enabled(SOL_SOCKET, SO_REUSEADDR),
-            reuses_port: options.is_enabled(SOL_SOCKET, SO_REUSEPORT),
-            uses_queue: Cell::new(false),
+        let attempts = if is_ephemeral { EPHEMERAL_PORTS } else { 1 };
+        let mut candidates = (0..attempts).map(|_| {
+            let port = if is_ephemeral { net.ephemeral_port() } else { address.port() };
+            Binding {
+                protocol: self.protocol,
+                address: SocketAddrV4::new(*address.ip(), port),
+                reuses_address: options.is_enabled(SOL_SOCKET, SO_REUSEADDR),
+                reuses_port: options.is_enabled(SOL_SOCKET, SO_REUSEPORT),
+                uses_queue: Cell::new(false),
+            }
         });
-        let mut free =
-            candidates.filter(|own| !bindings.iter().any(|other| own.conflicts_with(&other)));
-        let binding = Rc::new(free.next().ok_or(Break::Errno(EADDRINUSE))?);
+        let is_free = |own: &Binding| !bindings.iter().any(|other| own.conflicts_with(&other));
+        let binding = Rc::new(candidates.find(is_free).ok_or(Break::Errno(EADDRINUSE))?);
+
+        // A TCP socket only needs its queue once it listens.
         if self.protocol == Protocol::Udp {
             bindings.open_queue(net, &binding)?;
         }
@@ -247,9 +253,11 @@ impl InetSocket {
                 if connection.is_established() {
                     self.state = State::Connected(end);
                     return Ok(());
-                } else if connection.error.is_none() {
+                }
+                if connection.error.is_none() {
                     return errno(EALREADY);
                 }
+
                 let error = self.take_error(&kernel.net).unwrap_or(ECONNABORTED);
                 kernel.net.close(end);
                 self.state = State::Unconnected;
@@ -285,6 +293,7 @@ impl InetSocket {
             self.is_read_closed |= how != SHUT_WR;
             self.is_write_closed |= how != SHUT_RD;
         }
+
         match self.state {
             State::Listening(_) if how != SHUT_WR => self.disconnect(false),
             State::Listening(_) | State::Associated(_) => {}
@@ -292,7 +301,8 @@ impl InetSocket {
             State::Connecting(end) | State::Connected(end) => {
                 if net.connection(end).error.is_some() {
                     return errno(ENOTCONN);
-                } else if how != SHUT_RD {
+                }
+                if how != SHUT_RD {
                     net.shut_down(end);
                 }
                 net.connection_mut(end).is_at_end |= how != SHUT_WR;
@@ -331,9 +341,12 @@ impl InetSocket {
         if std::mem::take(&mut self.was_refused) {
             return Some(ECONNREFUSED);
         }
+
         let connection = net.connection(self.end()?);
-        let error = connection.error.filter(|_| !self.has_reported_error)?;
-        self.has_reported_error = true;
+        let error = connection.error?;
+        if std::mem::replace(&mut self.has_reported_error, true) {
+            return None;
+        }
         Some(if connection.is_at_end { EPIPE } else { error.errno() })
     }
 
@@ -393,16 +406,20 @@ impl InetSocket {
     ) -> CallResult<()> {
         if let Some(error) = self.take_error(&kernel.net) {
             return errno(error);
-        } else if self.is_write_closed {
+        }
+        if self.is_write_closed {
             return errno(EPIPE);
         }
+
         let peer = self.remote_address(&kernel.net);
         let to = with_route(to.or(peer).ok_or(Break::Errno(EDESTADDRREQ))?);
         let from = self.ensure_bound(kernel)?.address;
+
         let net = &mut kernel.net;
         if !net.send_datagram(from, to, bytes) {
             return errno(ENETUNREACH);
         }
+
         let is_local = net.owner(*to.ip()) == net.owner(Ipv4Addr::LOCALHOST);
         self.was_refused = peer == Some(to) && is_local && net.datagrams.route(to).is_none();
         Ok(())
@@ -417,6 +434,7 @@ impl InetSocket {
         if self.protocol == Protocol::Udp {
             return self.receive_datagram(net, peeks);
         }
+
         let end = self.end().ok_or(Break::Errno(ENOTCONN))?;
         let connection = net.connection(end);
         if connection.readable.is_empty() && !connection.is_at_end && len > 0 {
@@ -426,6 +444,7 @@ impl InetSocket {
                 return errno(error);
             }
         }
+
         Ok(Message::new(if peeks { net.connection(end).peek(len) } else { net.read(end, len) }))
     }
 
@@ -433,11 +452,13 @@ impl InetSocket {
         if let Some(error) = self.take_error(net) {
             return errno(error);
         }
+
         let queue = self.bound_address().and_then(|local| net.datagrams.route(local));
         let datagram = queue.and_then(|queue| {
             queue.items.retain(|(sender, _)| self.accepts(*sender));
             if peeks { queue.items.front().cloned() } else { queue.items.pop_front() }
         });
+
         match datagram {
             Some((sender, bytes)) => {
                 Ok(Message { sender: SocketAddress::Inet(sender), ..Message::new(bytes.to_vec()) })

@@ -85,11 +85,13 @@ impl RouteSocket {
         if self.responses.len() >= MAX_RESPONSES {
             return errno(ENOBUFS);
         }
+
         let message = |kind: u16, payload: Vec<u8>| {
             let len = (NetlinkHeader::BYTES + payload.len()) as u32;
             let header = NetlinkHeader { len, kind, flags: NLM_F_MULTI as u16, port: 0, ..request };
             [header.encode(), payload].concat()
         };
+
         let family = bytes.get(NetlinkHeader::BYTES).map_or(AF_UNSPEC, |family| (*family).into());
         match request.kind {
             RTM_GETLINK => self.responses.push_back(message(RTM_NEWLINK, describe_link())),
@@ -98,6 +100,7 @@ impl RouteSocket {
             }
             _ => {}
         }
+
         self.responses.push_back(message(NLMSG_DONE as u16, 0_i32.encode()));
         self.requests += 1;
         Ok(())
@@ -140,6 +143,7 @@ pub(crate) fn query_interface(call: Call, request: u64, argument: Address) -> Ca
         name: NAME,
         value: std::array::from_fn(|index| value.get(index).copied().unwrap_or(0)),
     };
+
     let value = match request {
         SIOCGIFCONF => {
             return list_interfaces(
@@ -157,6 +161,7 @@ pub(crate) fn query_interface(call: Call, request: u64, argument: Address) -> Ca
         SIOCGIFNETMASK => address(Ipv4Addr::from_bits(!(u32::MAX >> PREFIX_BITS))),
         _ => return errno(ENOTTY),
     };
+
     let pointer = Pointer::<InterfaceRequest>::new(argument);
     let asked = call.memory.read(pointer)?;
     let exists = match request {
@@ -166,6 +171,7 @@ pub(crate) fn query_interface(call: Call, request: u64, argument: Address) -> Ca
     if !exists {
         return errno(ENODEV);
     }
+
     call.memory.write(pointer, &entry(&value))?;
     Ok(0)
 }
@@ -180,6 +186,7 @@ fn list_interfaces(
     if fits {
         call.memory.write_optional(list.entries, &only)?;
     }
+
     let len = if fits { InterfaceRequest::BYTES as u32 } else { 0 };
     call.memory.write(pointer, &InterfaceList { len, ..list })?;
     Ok(0)

@@ -99,6 +99,7 @@ impl Locks {
     /// kind become one.
     pub(crate) fn grant(&mut self, file: LockedFile, mut lock: Lock) {
         self.release(&file, &lock.owner, lock.range.clone());
+
         let locks = self.0.entry(file).or_default();
         locks.retain(|other| {
             let is_adjacent =
@@ -112,6 +113,7 @@ impl Locks {
             }
             !merges
         });
+
         locks.push(lock);
     }
 
@@ -128,6 +130,7 @@ impl Locks {
                 kept.push(lock);
             }
         }
+
         if !kept.is_empty() {
             self.0.insert(file.clone(), kept);
         }

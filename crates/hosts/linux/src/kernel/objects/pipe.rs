@@ -103,6 +103,7 @@ impl PipeEnd {
     fn open(shared: &Rc<RefCell<Pipe>>, flags: i32) -> PipeEnd {
         let reads = flags & O_ACCMODE != O_WRONLY;
         let writes = flags & O_ACCMODE != O_RDONLY;
+
         let mut pipe = shared.borrow_mut();
         pipe.readers.opened += u64::from(reads);
         pipe.writers.opened += u64::from(writes);
@@ -140,10 +141,12 @@ impl PipeEnd {
         if len > MAX_CAPACITY {
             return errno(EPERM);
         }
+
         let capacity = len.max(PIPE_BUF).next_power_of_two();
         if capacity < self.unread_bytes() {
             return errno(EBUSY);
         }
+
         self.pipe.borrow_mut().capacity = capacity;
         Ok(capacity)
     }
@@ -152,8 +155,15 @@ impl PipeEnd {
         let pipe = self.pipe.borrow();
         let is_readable = self.reads && !pipe.bytes.is_empty();
         let is_writable = self.writes && pipe.room() >= PIPE_BUF;
-        let edges = u64::from(self.reads) * (pipe.read_edges + pipe.writers.closed)
-            + u64::from(self.writes) * (pipe.write_edges + pipe.readers.closed);
+
+        let mut edges = 0;
+        if self.reads {
+            edges += pipe.read_edges + pipe.writers.closed;
+        }
+        if self.writes {
+            edges += pipe.write_edges + pipe.readers.closed;
+        }
+
         Readiness::new(is_readable, is_writable, edges)
             .with(Readiness::HUNG_UP, self.reads && !pipe.writers.is_open() && self.has_met_peer())
             .with(Readiness::ERROR, self.writes && !pipe.readers.is_open())
@@ -166,6 +176,7 @@ impl PipeEnd {
         if len > 0 && pipe.bytes.is_empty() && pipe.writers.is_open() {
             return errno(EAGAIN);
         }
+
         let (front, back) = pipe.bytes.as_slices();
         let front = &front[..front.len().min(len as usize)];
         Ok([front, &back[..back.len().min(len as usize - front.len())]].concat())
@@ -175,6 +186,7 @@ impl PipeEnd {
     pub(crate) fn read(&self, len: u64) -> CallResult<Vec<u8>> {
         let bytes = self.peek(len)?;
         let mut pipe = self.pipe.borrow_mut();
+        // A full pipe may become writable again, which is an edge for its writers.
         pipe.write_edges += u64::from(pipe.room() < PIPE_BUF);
         pipe.bytes.drain(..bytes.len());
         Ok(bytes)
@@ -241,14 +253,17 @@ impl Kernel {
                 self.new_description(Object::Pipe(end), flags)
             }
         };
+
         let is_alone =
             matches!(&description.borrow().object, Object::Pipe(end) if !end.has_met_peer());
         if is_alone && flags & O_NONBLOCK == 0 {
             self.thread_mut(call).call_state.held = Some((NO_DESCRIPTOR, description));
             return Err(Break::Wait(Wait::Io { restarts: true }, None));
-        } else if is_alone && flags & O_ACCMODE == O_WRONLY {
+        }
+        if is_alone && flags & O_ACCMODE == O_WRONLY {
             return errno(ENXIO);
         }
+
         self.add_descriptor(call, description, 0, flags & O_CLOEXEC != 0).map(|fd| fd as u64)
     }
 }

@@ -40,7 +40,7 @@ const FIRST_ID: ProcessId = 100;
 const RESOURCES: usize = 16;
 
 /// The length to which the name of a thread is truncated.
-const MAX_NAME_BYTES: usize = 15;
+pub(crate) const MAX_NAME_BYTES: usize = 15;
 
 /// A change in the state of a process, as its parent learns of it.
 #[derive(Clone, Copy)]
@@ -243,6 +243,7 @@ impl Kernel {
     pub fn start_among_others(&mut self, program: &Program, earlier: u64) -> Result<(), Exit> {
         const IDS_PER_PROGRAM: ProcessId = 1000;
         const MAX_PROGRAMS: u64 = 1000;
+
         self.kill_all_processes();
         self.last_id = FIRST_ID - 1 + (earlier % MAX_PROGRAMS) as ProcessId * IDS_PER_PROGRAM;
         self.exit = None;
@@ -257,13 +258,16 @@ impl Kernel {
         let id = self.next_id();
         let path = host.program()?;
         self.observer.borrow_mut().path_used(&path, PathUse::Executed);
+
         let directory = Directory::Own(self.fs.hold(data_directory(&self.fs)));
         let mut process = Process::new(id, host, path, directory);
+
         let input = self.new_description(Object::Null, libc::O_RDONLY);
         let output = self.new_description(Object::Log, libc::O_WRONLY);
         process.descriptors.insert(libc::STDIN_FILENO, input, false);
         process.descriptors.insert(libc::STDOUT_FILENO, output.clone(), false);
         process.descriptors.insert(libc::STDERR_FILENO, output, false);
+
         let name = program.path.file_name().unwrap_or_default().to_string_lossy();
         self.processes.insert(id, process);
         self.threads.insert(id, Thread::new(tracee, id, &name));
@@ -362,11 +366,14 @@ impl Kernel {
                 return;
             }
         };
+
+        // A core file needs the threads' registers, so take them before the threads are removed.
         let needs_core = self.failed_processes.is_some() && event.status != 0;
         let stopped = if needs_core { self.stopped_process(id) } else { None };
         for thread in self.threads_of(id) {
             self.remove_thread(thread);
         }
+
         let Some(process) = self.processes.remove(&id) else { return };
         let family = process.family;
         let cpu_time = process.cpu_time.saturating_add(process.children_cpu_time);
@@ -377,14 +384,18 @@ impl Kernel {
             }
             _ => drop(host),
         }
+
         self.locks.release_all(id);
         self.release_vfork_parent(id);
         self.scheduler.notify();
+
         if id == self.main {
             return self.end_main_process(exit);
         }
+
         self.report_exit(id, Zombie { family, event, cpu_time });
         self.find_parent_for_children(id, family.parent);
+        // The main process has gone earlier, and the others were still shutting down.
         if self.processes.is_empty() {
             self.exit.get_or_insert(Exit::Signal(SIGTERM));
         }
@@ -400,7 +411,9 @@ impl Kernel {
                 self.send_signal(Target::Process(id), SignalInfo::from_process(SIGTERM, INIT));
             }
             return;
-        } else if matches!(exit, Exit::Status(0)) && !others.is_empty() && !self.is_stopping {
+        }
+
+        if matches!(exit, Exit::Status(0)) && !others.is_empty() && !self.is_stopping {
             self.observer.borrow_mut().note(
                 "the command has exited, which kills its child processes; a server must stay in \
                  the foreground",
@@ -424,6 +437,7 @@ impl Kernel {
         process.event = Some(event);
         let parent = process.family.parent;
         self.scheduler.notify_of_signal();
+
         let action = self.processes.get(&parent).map(|parent| parent.actions.get(SIGCHLD));
         if action.is_some_and(|action| !action.has(libc::SA_NOCLDSTOP)) {
             self.send_signal(Target::Process(parent), SignalInfo::from_child(id, event));

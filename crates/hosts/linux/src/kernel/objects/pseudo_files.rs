@@ -236,6 +236,7 @@ impl Kernel {
     fn process_path<'a>(&self, path: &'a str) -> Option<ProcessPath<'a>> {
         let names: Vec<&str> = path.strip_prefix("/proc/")?.split('/').collect();
         let process = names[0].parse().ok()?;
+
         let threads = self.threads_of(process);
         let (thread, names) = match &names[1..] {
             ["task", thread, names @ ..] => (thread.parse().ok()?, names),
@@ -249,13 +250,17 @@ impl Kernel {
         let text = |text: String| Node::File(SpecialFile::Text(text));
         if let Some(path) = self.process_path(path) {
             return self.process_node(&path);
-        } else if path == "/proc/self" {
+        }
+        if path == "/proc/self" {
             return Some(Node::Link(call.process.to_string()));
-        } else if path == "/proc/thread-self" {
+        }
+        if path == "/proc/thread-self" {
             return Some(Node::Link(format!("{}/task/{}", call.process, call.thread)));
-        } else if MACHINE_FILES.iter().any(|(file, _)| child_of(path, file).is_some()) {
+        }
+        if MACHINE_FILES.iter().any(|(file, _)| child_of(path, file).is_some()) {
             return Some(Node::Directory);
         }
+
         let (_, fixed) = MACHINE_FILES.iter().find(|(file, _)| *file == path)?;
         Some(match *fixed {
             Fixed::Device(create) => Node::Device(create()),
@@ -305,6 +310,7 @@ impl Kernel {
         if let Some(path) = self.path_of(&own.object) {
             return Some(Node::Link(visible_path(&path).to_owned()));
         }
+
         let name = match own.object {
             Object::Pipe(_) | Object::Log => format!("pipe:[{}]", own.inode()),
             Object::Socket(_) => format!("socket:[{}]", own.id),
@@ -390,10 +396,8 @@ impl Kernel {
     fn memory_map(&self, id: ProcessId) -> String {
         let mut map = String::new();
         for region in self.processes[&id].host.memory().regions() {
-            let inode = match region.path.starts_with('/') {
-                true => crc32fast::hash(region.path.as_bytes()),
-                false => 0,
-            };
+            let is_file = region.path.starts_with('/');
+            let inode = if is_file { crc32fast::hash(region.path.as_bytes()) } else { 0 };
             let _ = writeln!(
                 map,
                 "{:08x}-{:08x} {} {:08x} 00:00 {inode} {}",
@@ -413,6 +417,7 @@ impl Kernel {
                 _ => PROCESS_FILES.map(str::to_owned).into(),
             };
         }
+
         let files = MACHINE_FILES.iter().filter_map(|(file, _)| child_of(path, file));
         let mut names: BTreeSet<String> = files.map(str::to_owned).collect();
         if path == "/proc" {
@@ -432,6 +437,7 @@ fn describe_limits(limits: &[Limit]) -> String {
         libc::RLIM_INFINITY => "unlimited".to_owned(),
         _ => limit.to_string(),
     };
+
     let mut table = row("Limit", "Soft Limit", "Hard Limit", "Units");
     for (resource, name, unit) in LIMITS {
         let Limit { soft, hard } = limits[resource];

@@ -94,6 +94,7 @@ impl ReadOnlyFile {
             SEEK_HOLE => Some(len),
             _ => None,
         };
+
         self.offset = target.filter(|own| *own <= i64::MAX as u64).ok_or(Break::Errno(EINVAL))?;
         Ok(self.offset)
     }
@@ -113,11 +114,13 @@ impl Kernel {
             let (name, rest) =
                 unresolved.split_at(unresolved.find('/').unwrap_or(unresolved.len()));
             let next = format!("{resolved}/{name}");
+
             if matches!(name, "" | "." | "..") {
                 if !resolved.is_empty() && !self.outside_status(call, &resolved)?.has_type(S_IFDIR)
                 {
                     return errno(ENOTDIR);
-                } else if name == ".." {
+                }
+                if name == ".." {
                     resolved.truncate(resolved.rfind('/').unwrap_or(0));
                 }
             } else if next == MOUNT_POINT {
@@ -130,7 +133,8 @@ impl Kernel {
                 links += 1;
                 if links > MAX_LINKS {
                     return errno(ELOOP);
-                } else if target.starts_with('/') {
+                }
+                if target.starts_with('/') {
                     resolved.clear();
                 }
                 remaining = format!("{target}{rest}");
@@ -140,6 +144,7 @@ impl Kernel {
             }
             remaining = rest.to_owned();
         }
+
         Ok(match resolved.as_str() {
             "" => "/".to_owned(),
             "/tmp" => format!("{MOUNT_POINT}/tmp"),
@@ -151,6 +156,7 @@ impl Kernel {
         if !pseudo_files::contains(path) {
             return fs::read_link(path).ok()?.into_os_string().into_string().ok();
         }
+
         match self.special_node(call, path)? {
             Node::Link(target) => Some(target),
             _ => None,
@@ -162,6 +168,7 @@ impl Kernel {
         if !pseudo_files::contains(path) {
             return Ok(fs::read_link(path).map_err(host_error)?.into_os_string().into_vec());
         }
+
         match self.special_node(call, path).ok_or(Break::Errno(ENOENT))? {
             Node::Link(target) => Ok(target.into_bytes()),
             Node::Anonymous { name, .. } => Ok(name.into_bytes()),
@@ -175,6 +182,7 @@ impl Kernel {
             self.observer.borrow_mut().path_used(path, PathUse::Probed);
             return Ok(host_status(&fs::symlink_metadata(path).map_err(host_error)?));
         }
+
         let mode = match self.special_node(call, path).ok_or(Break::Errno(ENOENT))? {
             Node::Anonymous { description, .. } => return Ok(self.status_of(&description.borrow())),
             Node::Device(object) => return Ok(device_status(&object)),
@@ -209,8 +217,9 @@ impl Kernel {
             Err(Break::Errno(ENOENT)) if flags & O_CREAT != 0 => return self.refuse_change(path),
             result => result?,
         };
+
         let changes = flags & O_ACCMODE != O_RDONLY || flags & O_TRUNC != 0;
-        let node = pseudo_files::contains(path).then(|| self.special_node(call, path)).flatten();
+        let node = if pseudo_files::contains(path) { self.special_node(call, path) } else { None };
         let contents = match (node, status.mode & S_IFMT) {
             _ if flags & (O_CREAT | O_EXCL) == O_CREAT | O_EXCL => return errno(EEXIST),
             (_, kind) if flags & O_DIRECTORY != 0 && kind != S_IFDIR => return errno(ENOTDIR),
@@ -231,6 +240,7 @@ impl Kernel {
             // The host's devices, FIFOs and sockets lead out of the simulation.
             _ => return errno(EACCES),
         };
+
         let file = ReadOnlyFile { path: path.to_owned(), status, offset: 0, contents };
         self.install(call, Object::Outside(file), flags)
     }
@@ -259,12 +269,14 @@ impl Kernel {
         if directory.offset == 0 {
             *entries = self.entries(&directory.path)?;
         }
+
         let mut records = Vec::new();
         for Entry { name, inode, kind } in entries.iter().skip(directory.offset as usize) {
             let next_offset = directory.offset + 1;
             let header =
                 DirectoryEntry { inode: *inode, next_offset, record_bytes: 0, kind: *kind };
             let record = header.with_name(name);
+
             if records.len() + record.len() > capacity {
                 return if records.is_empty() { errno(EINVAL) } else { Ok(records) };
             }
@@ -278,10 +290,12 @@ impl Kernel {
         let unknown = |name: &str| Entry { name: name.into(), inode: 1, kind: DT_UNKNOWN };
         let mut entries =
             Vec::from([".", ".."].map(|name| Entry { kind: DT_DIR, ..unknown(name) }));
+
         if pseudo_files::contains(path) {
             entries.extend(self.special_names(path).iter().map(|name| unknown(name)));
             return Ok(entries);
         }
+
         for entry in fs::read_dir(path).map_err(host_error)?.flatten() {
             let kind = match entry.file_type() {
                 Ok(kind) if kind.is_dir() => DT_DIR,
@@ -291,9 +305,12 @@ impl Kernel {
             };
             entries.push(Entry { name: entry.file_name().into_vec(), inode: entry.ino(), kind });
         }
+
         if path == "/" {
             entries.push(Entry { kind: DT_DIR, ..unknown(MOUNT_POINT.trim_start_matches('/')) });
         }
+
+        // The host lists a directory in an order that depends on its file system.
         entries.sort_by(|first, second| first.name.cmp(&second.name));
         entries.dedup_by(|first, second| first.name == second.name);
         Ok(entries)
@@ -320,6 +337,7 @@ pub(crate) fn device_status(object: &Object) -> Stat {
         Object::Random => 9,
         _ => return Stat::new(SPECIAL_DEVICE, 1, S_IFREG | 0o644),
     };
+
     let status = Stat::new(SPECIAL_DEVICE, minor.into(), S_IFCHR | 0o666);
     Stat { represented_device: makedev(MEMORY_DEVICES, minor), ..status }
 }
@@ -335,6 +353,7 @@ fn host_status(metadata: &Metadata) -> Stat {
     if metadata.is_dir() {
         return Stat { len: identity.block_bytes, ..identity };
     }
+
     let modified = Timespec { seconds: metadata.mtime(), nanoseconds: metadata.mtime_nsec() };
     Stat {
         links: metadata.nlink(),

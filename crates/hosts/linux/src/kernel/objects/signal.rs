@@ -174,23 +174,37 @@ impl Kernel {
             Target::Process(id) => self.threads_of(id),
             Target::Thread(id) => vec![id],
         };
-        let first = candidates.first().and_then(|id| self.threads.get(id));
-        let Some(id) = first.filter(|_| signal != 0).map(|thread| thread.process) else { return };
+        if signal == 0 {
+            return;
+        }
+        let Some(first) = candidates.first().and_then(|id| self.threads.get(id)) else { return };
+        let id = first.process;
+
+        // `SIGCONT` continues a process even if that blocks, ignores or handles it.
         if signal == SIGCONT {
             self.continue_process(id);
         }
+
         self.signals_sent += 1;
         self.scheduler.notify_of_signal();
+
         let awaiting = candidates.iter().find(|id| self.threads[id].awaits(signal));
         let accepts = |id: &&ThreadId| !self.threads[id].signal_mask().catchable().contains(signal);
-        let accepting = || candidates.iter().find(accepts);
-        let recipient = match (awaiting.or_else(accepting), target) {
-            (Some(thread), _) if awaiting.is_some() => Some(*thread),
-            (Some(_), _) if self.perform_default_action(id, signal) => return,
-            (Some(thread), _) => Some(*thread),
-            (None, Target::Thread(thread)) => Some(thread),
-            (None, Target::Process(_)) => None,
+        let recipient = if let Some(thread) = awaiting {
+            Some(*thread)
+        } else if let Some(thread) = candidates.iter().find(accepts) {
+            if self.perform_default_action(id, signal) {
+                return;
+            }
+            Some(*thread)
+        } else {
+            // Every candidate blocks the signal, so it stays pending for the target itself.
+            match target {
+                Target::Thread(thread) => Some(thread),
+                Target::Process(_) => None,
+            }
         };
+
         if let Some(thread) = recipient.and_then(|id| self.threads.get_mut(&id)) {
             thread.signals.push(info);
         } else if let Some(process) = self.processes.get_mut(&id) {
@@ -203,6 +217,7 @@ impl Kernel {
         let process = &self.processes[&id];
         // No shell could continue a process that is in the first group of its session.
         let is_orphaned = process.family.group == process.family.session;
+
         match process.actions.disposition(signal) {
             Disposition::Handle => return false,
             Disposition::Ignore => {}
@@ -264,6 +279,7 @@ impl Kernel {
             if thread.is_stopped || thread.tracee.has_signal() {
                 return None;
             }
+
             let process = thread.process;
             let accepted = SignalSet::ALL.without(thread.signal_mask());
             let info = self.take_signal(id, accepted)?;
@@ -326,11 +342,13 @@ impl Kernel {
     fn interrupt(&mut self, blocked: Blocked, info: SignalInfo) -> Result<(), Exit> {
         let Blocked { call, wait, deadline } = blocked;
         let time_left = deadline.unwrap_or(0).saturating_sub(self.now());
+
         let (process, thread) = self.caller(call);
         match thread.call_state.signal_mask {
             Some(mask) => process.host.deliver_with_mask(&mut thread.tracee, info, mask)?,
             None => process.host.deliver(&mut thread.tracee, info)?,
         }
+
         let restarts = match wait {
             Wait::Io { restarts: true } | Wait::Futex { .. } => {
                 deadline.is_none() && process.actions.get(info.signal).has(SA_RESTART)
@@ -338,6 +356,7 @@ impl Kernel {
             Wait::FutexLock(_) => true,
             _ => false,
         };
+
         let CallState { transferred, remaining, .. } = thread.call_state;
         if transferred > 0 {
             self.conclude(call, Ok(transferred));

@@ -20,6 +20,9 @@ pub(crate) const MAX_OPTION_BYTES: u64 = 64;
 /// The size of a socket's buffers, as it is reported by default.
 const BUFFER_BYTES: i32 = 256 << 10;
 
+/// The smallest size that can be set for a socket's buffers.
+const MIN_BUFFER_BYTES: i32 = 4608;
+
 /// The options that can be set, by level and name, with their default values.
 ///
 /// The timeouts, the two for reusing addresses, the two that ask for control messages and
@@ -147,7 +150,10 @@ impl SocketAddress {
             SocketAddress::Unix(name) => {
                 let mut bytes = (AF_UNIX as u16).encode();
                 bytes.extend_from_slice(name);
-                bytes.extend(name.first().filter(|first| **first != 0).map(|_| 0));
+                // A path ends with a zero byte, but an abstract name doesn't.
+                if name.first().is_some_and(|first| *first != 0) {
+                    bytes.push(0);
+                }
                 bytes
             }
             SocketAddress::Netlink => {
@@ -173,23 +179,32 @@ impl Options {
     }
 
     pub(crate) fn get(&self, level: i32, name: i32) -> CallResult<Vec<u8>> {
-        self.0.get(&(level, name)).cloned().map_or_else(|| Self::default_value(level, name), Ok)
+        match self.0.get(&(level, name)) {
+            Some(value) => Ok(value.clone()),
+            None => Self::default_value(level, name),
+        }
     }
 
     pub(crate) fn set(&mut self, level: i32, name: i32, mut value: Vec<u8>) -> CallResult<()> {
         let len = Self::default_value(level, name)?.len();
+
         // The options of the IP level may also be given as one byte.
         if value.len() < len && level != IPPROTO_IP {
             return errno(EINVAL);
         }
         value.resize(len, 0);
+
         let number = i32::decode(&value).unwrap_or(0);
         let value = match (level, name) {
-            (SOL_SOCKET, SO_RCVBUF | SO_SNDBUF) => number.saturating_mul(2).max(4608).encode(),
+            // Linux doubles the size, to leave room for its own bookkeeping.
+            (SOL_SOCKET, SO_RCVBUF | SO_SNDBUF) => {
+                number.saturating_mul(2).max(MIN_BUFFER_BYTES).encode()
+            }
             (SOL_SOCKET, SO_BROADCAST | SO_KEEPALIVE | SO_REUSEADDR | SO_REUSEPORT)
             | (IPPROTO_TCP, TCP_CORK | TCP_NODELAY) => i32::from(number != 0).encode(),
             _ => value,
         };
+
         self.0.insert((level, name), value);
         Ok(())
     }

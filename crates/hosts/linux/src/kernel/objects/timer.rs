@@ -42,12 +42,16 @@ impl Timer {
 
     /// Returns the number of expirations since the last call.
     fn expire(&mut self, now: Nanos) -> u64 {
-        let is_due = self.deadline().is_some_and(|at| at <= now);
-        let Some(at) = self.expires_at.filter(|_| is_due) else { return 0 };
+        let Some(at) = self.expires_at else { return 0 };
+        if now < at.max(self.rests_until) {
+            return 0;
+        }
+
         let Some(missed) = (now - at).checked_div(self.interval) else {
             self.expires_at = None;
             return 1;
         };
+
         self.expires_at = Some((at + missed * self.interval).saturating_add(self.interval));
         self.rests_until = now.saturating_add(MIN_SLEEP);
         missed + 1
@@ -135,6 +139,8 @@ impl Kernel {
                 self.scheduler.notify();
             }
         }
+
+        // Sending a signal can end a process, so collect the signals first.
         let mut signals = Vec::new();
         for process in self.processes.values_mut() {
             for own in process.timers.values_mut() {

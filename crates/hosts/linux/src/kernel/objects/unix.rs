@@ -95,12 +95,37 @@ impl State {
     fn is_full(&self) -> bool {
         self.buffered >= BUFFER_BYTES
     }
+
+    /// Removes `len` bytes from the front of the inbox, or its first message if that is empty.
+    fn consume(&mut self, mut len: usize) {
+        self.buffered -= len;
+        while let Some(first) = self.inbox.front_mut() {
+            if first.bytes.len() > len {
+                // The descriptors have been received with the first part.
+                first.bytes.drain(..len);
+                first.descriptors.clear();
+                break;
+            }
+
+            len -= first.bytes.len();
+            self.inbox.pop_front();
+            self.buffered -= MESSAGE_OVERHEAD;
+            if len == 0 {
+                break;
+            }
+        }
+    }
 }
 
 impl Drop for State {
     fn drop(&mut self) {
-        let peer = self.peer().filter(|_| self.kind != SOCK_DGRAM);
-        if let Some(mut peer) = peer.as_ref().and_then(|peer| peer.try_borrow_mut().ok()) {
+        if self.kind == SOCK_DGRAM {
+            return;
+        }
+
+        if let Some(peer) = self.peer()
+            && let Ok(mut peer) = peer.try_borrow_mut()
+        {
             peer.is_read_closed = true;
             peer.is_write_closed = true;
             peer.was_reset = !self.inbox.is_empty();
@@ -160,6 +185,7 @@ impl UnixSocket {
         if matches!(key, UnixName::Abstract(_)) && names.sockets.contains_key(&key) {
             return errno(EADDRINUSE);
         }
+
         names.sockets.insert(key, Rc::downgrade(&self.0));
         self.0.borrow_mut().name = name;
         Ok(())
@@ -169,9 +195,11 @@ impl UnixSocket {
         let mut own = self.0.borrow_mut();
         if own.kind == SOCK_DGRAM {
             return errno(EOPNOTSUPP);
-        } else if own.name.is_empty() || own.peer.is_some() {
+        }
+        if own.name.is_empty() || own.peer.is_some() {
             return errno(EINVAL);
         }
+
         own.backlog.get_or_insert_default();
         Ok(())
     }
@@ -179,8 +207,12 @@ impl UnixSocket {
     /// Returns the next connection. Fails with `EAGAIN` if there is none.
     pub(crate) fn accept(&self) -> CallResult<UnixSocket> {
         let mut own = self.0.borrow_mut();
-        let error = if own.is_read_closed { EINVAL } else { EAGAIN };
-        own.backlog.as_mut().ok_or(Break::Errno(EINVAL))?.pop_front().ok_or(Break::Errno(error))
+        let backlog = own.backlog.as_mut().ok_or(Break::Errno(EINVAL))?;
+        match backlog.pop_front() {
+            Some(connection) => Ok(connection),
+            None if own.is_read_closed => errno(EINVAL),
+            None => errno(EAGAIN),
+        }
     }
 
     /// Connects to a socket that has a name. Fails with `EAGAIN` if its backlog is full.
@@ -188,24 +220,32 @@ impl UnixSocket {
         let kind = self.0.borrow().kind;
         if target.0.borrow().kind != kind {
             return errno(EPROTOTYPE);
-        } else if kind == SOCK_DGRAM {
+        }
+        if kind == SOCK_DGRAM {
             self.set_peer(target);
             return Ok(());
-        } else if self.is_listening() {
+        }
+
+        if self.is_listening() {
             return errno(EINVAL);
-        } else if self.0.borrow().peer.is_some() {
+        }
+        if self.0.borrow().peer.is_some() {
             return errno(EISCONN);
-        } else if !target.is_listening() || target.0.borrow().is_read_closed {
+        }
+        if !target.is_listening() || target.0.borrow().is_read_closed {
             return errno(ECONNREFUSED);
         }
+
         let mut listener = target.0.borrow_mut();
         if listener.backlog.as_ref().is_some_and(|backlog| backlog.len() >= MAX_BACKLOG) {
             return errno(EAGAIN);
         }
+
         let accepted = UnixSocket::new(kind, listener.process);
         accepted.0.borrow_mut().name = listener.name.clone();
         accepted.set_peer(self);
         self.set_peer(&accepted);
+
         listener.backlog.get_or_insert_default().push_back(accepted);
         listener.edges += 1;
         Ok(())
@@ -218,9 +258,12 @@ impl UnixSocket {
             state.is_write_closed |= writing;
             state.edges += 1;
         };
+
         close(&self.0, how != SHUT_WR, how != SHUT_RD);
         let own = self.0.borrow();
-        if let Some(peer) = own.peer().filter(|_| own.kind != SOCK_DGRAM) {
+        if own.kind != SOCK_DGRAM
+            && let Some(peer) = own.peer()
+        {
             close(&peer, how != SHUT_RD, how != SHUT_WR);
         }
     }
@@ -262,12 +305,17 @@ impl UnixSocket {
     /// Adds a message to the inbox of `recipient`.
     pub(crate) fn send(&self, recipient: &UnixSocket, message: Message) -> CallResult<()> {
         let kind = self.0.borrow().kind;
-        let name = Some(self.name()).filter(|name| !name.is_empty());
-        let sender = name.map_or(SocketAddress::Unspecified, SocketAddress::Unix);
+        let name = self.name();
+        let sender =
+            if name.is_empty() { SocketAddress::Unspecified } else { SocketAddress::Unix(name) };
+
         let mut other = recipient.0.borrow_mut();
         if other.kind != kind {
             return errno(EPROTOTYPE);
-        } else if kind != SOCK_STREAM || !message.bytes.is_empty() {
+        }
+
+        // An empty datagram is a message, but an empty write to a stream is not.
+        if kind != SOCK_STREAM || !message.bytes.is_empty() {
             other.buffered += MESSAGE_OVERHEAD + message.bytes.len();
             other.inbox.push_back(Message { sender, ..message });
             other.edges += 1;
@@ -290,30 +338,22 @@ impl UnixSocket {
                 _ => errno(EAGAIN),
             };
         };
+
         let is_stream = own.kind == SOCK_STREAM;
         let message = if is_stream { start_of_stream(&own.inbox, len) } else { first.clone() };
         if peeks {
             return Ok(message);
         }
+
         let was_full = own.is_full();
-        let mut unconsumed = message.bytes.len();
-        own.buffered -= unconsumed;
-        while let Some(first) = own.inbox.front_mut() {
-            if first.bytes.len() > unconsumed {
-                first.bytes.drain(..unconsumed);
-                first.descriptors.clear();
-                break;
-            }
-            unconsumed -= first.bytes.len();
-            own.inbox.pop_front();
-            own.buffered -= MESSAGE_OVERHEAD;
-            if unconsumed == 0 {
-                break;
-            }
-        }
-        let writer = own.peer().filter(|_| was_full);
+        own.consume(message.bytes.len());
+
+        // A datagram socket can be its own peer, so end the borrow first.
+        let writer = if was_full { own.peer() } else { None };
         drop(own);
-        writer.inspect(|writer| writer.borrow_mut().edges += 1);
+        if let Some(writer) = writer {
+            writer.borrow_mut().edges += 1;
+        }
         Ok(message)
     }
 
