@@ -136,6 +136,7 @@ impl Description {
     pub(crate) fn value(&self, subject: Subject, placeholder: Placeholder) -> String {
         let own = |node, placeholder| describe_node(node, placeholder).unwrap_or_default();
         let member = |node| self.member.fill_placeholders(&|placeholder| own(node, placeholder));
+
         match placeholder {
             Nodes => subject.members.len().to_string(),
             Cluster => subject.members.iter().map(member).collect::<Vec<_>>().join(&self.separator),

@@ -79,10 +79,12 @@ impl Findings {
         let current = self.search_path();
         let own = user_path();
         let canonical = |path: Option<PathBuf>| path.and_then(|path| path.canonicalize().ok());
+
         // Every search begins in the first directory.
         let first = current[0].canonicalize().unwrap_or_else(|_| current[0].clone());
         let searched =
             usage.probed.iter().filter_map(|path| Path::new(path).strip_prefix(&first).ok());
+
         let mut needed: BTreeSet<PathBuf> = self.path.iter().cloned().collect();
         for name in searched.filter(|name| name.components().count() == 1) {
             if let Some(wanted) = find_program(&own, name)
@@ -91,6 +93,8 @@ impl Findings {
                 needed.extend(wanted.parent().map(Path::to_owned));
             }
         }
+
+        // The user's order decides which of two programs with the same name is found.
         own.into_iter().filter(|directory| needed.remove(directory)).collect()
     }
 }
@@ -130,6 +134,7 @@ impl Usage {
         let used = self.executed.iter().chain(self.opened.iter().filter(is_own)).map(PathBuf::from);
         let named = description.programs.iter().filter_map(|path| path.canonicalize().ok());
         let paths: BTreeSet<PathBuf> = used.chain(named).collect();
+
         let sums: BTreeSet<u32> = paths.iter().filter_map(|path| checksum_of(path).ok()).collect();
         crc32fast::hash(&sums.iter().flat_map(|sum| sum.to_le_bytes()).collect::<Vec<_>>())
     }
@@ -183,6 +188,7 @@ impl<'a> Cache<'a> {
         let inputs = usage.opened.union(&usage.executed).map(PathBuf::from).collect();
         let fingerprint = self.fingerprint(&inputs);
         let entry = Entry { findings: findings.clone(), inputs, fingerprint };
+
         fs::create_dir_all(self.path.with_file_name(""))?;
         let temporary = self.path.with_extension(std::process::id().to_string());
         fs::write(&temporary, serde_json::to_vec(&entry)?)?;
@@ -193,6 +199,7 @@ impl<'a> Cache<'a> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let digest = Digest::new().add_bytes(self.description.text.as_bytes());
         let digest = digest.add_bytes(path.as_encoded_bytes());
+
         let squall = std::env::current_exe().ok();
         let files = inputs.iter().chain(&self.description.programs).chain(&squall);
         files.fold(digest, add_state).finish()

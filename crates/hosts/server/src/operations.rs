@@ -73,6 +73,7 @@ impl Endpoint {
                 Expect | ExpectBase64 => op.expected_value().flatten(),
                 _ => op.value(),
             };
+
             let text = escape(bytes.map_or(&[], |bytes| bytes));
             match placeholder {
                 KeyBase64 | ValueBase64 | ExpectBase64 => BASE64.encode(text),
@@ -106,9 +107,12 @@ impl Endpoint {
     /// Returns a name for each of the [`ALARMS`] in a response with this meaning. A definite result
     /// is only believed if the trial has seen the same ones.
     pub(crate) fn alarms(&self, meaning: Meaning, response: &str) -> Vec<String> {
+        if meaning == Meaning::Refused {
+            return Vec::new();
+        }
+
         let response = response.to_lowercase();
         let words = ALARMS.into_iter().filter(|word| response.contains(word));
-        let words = words.filter(|_| meaning != Meaning::Refused);
         words.map(|word| format!("{} {meaning:?} {word}", self.name)).collect()
     }
 }
@@ -195,13 +199,14 @@ pub(crate) fn table_name(op: &Op) -> &'static str {
 /// Returns the reply to an operation whose response has this meaning, or `None` if the response
 /// holds no value after all.
 pub(crate) fn reply(op: &Op, meaning: Meaning, captures: &Captures<'_>) -> Option<Reply> {
-    Some(success(match (op, meaning) {
+    let output = match (op, meaning) {
         (_, Meaning::Refused) => return Some(Reply::Failed(Refusal::NotLeader { hint: 0 })),
         (Op::Get { .. }, Meaning::Ok) => Output::Value(Some(captured_value(captures)?.into())),
         (Op::Get { .. }, Meaning::Negative) => Output::Value(None),
         (Op::Cas { .. }, _) => Output::Swapped(meaning == Meaning::Ok),
         _ => Output::Done,
-    }))
+    };
+    Some(success(output))
 }
 
 /// The reply for a membership change that has taken effect.
@@ -223,13 +228,18 @@ pub(crate) fn unknown(op: &Op, reason: &'static str) -> Reply {
 /// one that reads like an error message is not a value.
 fn captured_value(captures: &Captures<'_>) -> Option<Vec<u8>> {
     const WORD_LETTERS: usize = 4;
+
     let text = match captures.get(Placeholder::ValueBase64) {
         Some(text) => BASE64.decode(text).unwrap_or_else(|_| text.into()),
         None => captures.get(Placeholder::Value).unwrap_or_default().into(),
     };
+
     let has_word = text.windows(WORD_LETTERS).any(|run| run.iter().all(u8::is_ascii_alphabetic));
     let is_escaped = text.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-~".contains(byte));
-    (is_escaped || !has_word).then(|| unescape(&text))
+    if has_word && !is_escaped {
+        return None;
+    }
+    Some(unescape(&text))
 }
 
 /// Replaces each byte other than a letter, a digit, `.`, `_` or `-` with `~` and two hex digits.

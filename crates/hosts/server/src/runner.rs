@@ -49,6 +49,7 @@ pub(crate) fn write_cores(
                 Some(write_cores_at(deployment.borrow().upgrade().as_deref(), event, directory));
         }
     });
+
     let last = report.events.saturating_sub(1);
     result.unwrap_or(Err(CoreError::NoSuchEvent { seq, last }))
 }
@@ -63,6 +64,7 @@ fn write_cores_at(
     let (Some(deployment), Some(node)) = (deployment, event.kind.subject().node) else {
         return Err(not_running());
     };
+
     let processes = std::mem::take(&mut deployment.node(node).processes);
     if processes.is_empty() {
         return Err(not_running());

@@ -32,6 +32,7 @@ impl Server {
         if name == "swarm" {
             return swarm::build(&self.description, &self.findings).to_string();
         }
+
         let mut scenario: Table = text.parse().expect("a built-in scenario is valid TOML");
         add_defaults(&mut scenario);
         stretch_sections(&mut scenario, self.findings.timescale);
@@ -47,6 +48,7 @@ fn add_defaults(scenario: &mut Table) {
     let Scenario { workload, limits, .. } = Scenario::default();
     let duration = |nanos| Value::from(format_duration(nanos));
     let table = |key: &str, value| Value::Table(Table::from_iter([(key.to_owned(), value)]));
+
     let defaults = [
         ("limits", "duration", duration(limits.duration)),
         ("workload", "attempt-timeout", duration(workload.attempt_timeout)),
@@ -79,10 +81,9 @@ fn stretch_sections(table: &mut Table, timeout: Nanos) {
     for (key, value) in table.iter_mut() {
         match value {
             Value::Array(draws) if key == "draw" => {
-                draws
-                    .iter_mut()
-                    .filter_map(Value::as_table_mut)
-                    .for_each(|draw| stretch_sections(draw, timeout));
+                for draw in draws.iter_mut().filter_map(Value::as_table_mut) {
+                    stretch_sections(draw, timeout);
+                }
             }
             _ if SCALED.contains(&key.split('.').next().unwrap_or(key)) => stretch(value, timeout),
             _ => {}

@@ -101,6 +101,7 @@ impl Server {
         if self.description.is_single_node && scenario.cluster.total_nodes() > 1 {
             return error("it is `single-node`, so set `cluster.nodes = 1`".to_owned());
         }
+
         let scripted = scenario.faults.iter().filter_map(|planned| match &planned.fault {
             Fault::Task(task) => Some(&task.name),
             _ => None,
@@ -109,6 +110,7 @@ impl Server {
             FaultDistribution::Task { name, .. } => Some(name),
             _ => None,
         });
+
         let tasks = &self.description.actions.tasks;
         match scripted.chain(random).find(|name| !tasks.contains_key(*name)) {
             Some(name) => error(format!("its description has no [tasks.{name}]")),
@@ -176,11 +178,13 @@ impl Server {
         let plan = self.adapt(plan);
         let is_trial = survey.is_some();
         let config = self.config(&plan.scenario, kept_data, survey);
+
         let mut has_faults = false;
         let mut report = crate::runner::run(&plan, &config, &mut |event| {
             has_faults |= matches!(event.kind, EventKind::FaultStart { .. });
             observer(event);
         });
+
         // If a server spins or runs out of memory only after a fault, its setup is sound. The run
         // gets a trace, and other seeds can still reach a verdict.
         if let Verdict::Unknown(why) = &mut report.verdict
@@ -190,23 +194,27 @@ impl Server {
         {
             why.cause = UnknownCause::RunLimit;
         }
+
         report.undetectable.clear();
         report.exercised.retain(|(check, was_exercised)| {
             *was_exercised || CHECKS.map(CheckId::name).contains(check)
         });
+
         if plan.scenario.node == PortableSettings::default() {
             report.unsupported.retain(|feature, _| feature.item != "node.election-ticks");
         }
+
         let optional = [
             ("faults.first-start", self.description.allows_first_start_faults),
             ("faults.damage", self.description.allows_damage),
         ];
-        for (item, _) in optional.into_iter().filter(|(_, is_allowed)| !is_allowed) {
-            if !plan.scenario.swarm.is_empty() {
+        for (item, is_allowed) in optional {
+            if !is_allowed && !plan.scenario.swarm.is_empty() {
                 let reason = "its description turns these faults off";
                 report.unsupported.insert(UnsupportedFeature { item: item.into(), reason }, 1);
             }
         }
+
         report
     }
 
@@ -220,6 +228,7 @@ impl Server {
         let description = &self.description;
         // The simulator adds the voters that are missing.
         let missing = description.min_nodes.saturating_sub(scenario.cluster.nodes);
+
         let settings = description.settings.iter().map(|setting| {
             let chosen = match scenario.system_options.get(&setting.name) {
                 Some(OptionValue::Int(position @ 1..)) => {
@@ -229,6 +238,7 @@ impl Server {
             };
             chosen.unwrap_or(&setting.alternatives[0]).clone()
         });
+
         Config {
             description: Arc::clone(description),
             findings: Arc::clone(&self.findings),

@@ -66,6 +66,24 @@ pub(crate) struct Scope<'a> {
     pub(crate) has_files: bool,
 }
 
+impl Scope<'_> {
+    /// Returns the part that `{name}` stands for, or `None` if the name is not in this scope.
+    fn resolve(&self, name: &str) -> Option<Part> {
+        if let Some(placeholder) = Placeholder::named(name)
+            && self.placeholders.contains(&placeholder)
+        {
+            return Some(Part::Placeholder(placeholder));
+        }
+        if let Some(position) = self.settings.iter().position(|own| own == name) {
+            return Some(Part::Setting(position));
+        }
+        match file_name(name) {
+            Some(file) if self.has_files => Some(Part::File(file.to_owned())),
+            _ => None,
+        }
+    }
+}
+
 impl<'a> From<&'a [Placeholder]> for Scope<'a> {
     fn from(placeholders: &'a [Placeholder]) -> Self {
         Scope { placeholders, ..Scope::default() }
@@ -118,16 +136,12 @@ impl Template {
             if text[..at].ends_with('$') || !is_name(name) && file_name(name).is_none() {
                 continue;
             }
-            let placeholder =
-                Placeholder::named(name).filter(|own| scope.placeholders.contains(own));
-            let setting = scope.settings.iter().position(|own| own == name);
-            let file = file_name(name).filter(|_| scope.has_files);
-            let part = (placeholder.map(Part::Placeholder))
-                .or(setting.map(Part::Setting))
-                .or(file.map(|name| Part::File(name.to_owned())));
-            parts.extend([Part::Text(text[start..at].to_owned()), part.ok_or(name)?]);
-            start = at + name.len() + 2;
+
+            let part = scope.resolve(name).ok_or(name)?;
+            parts.extend([Part::Text(text[start..at].to_owned()), part]);
+            start = at + name.len() + "{}".len();
         }
+
         parts.push(Part::Text(text[start..].to_owned()));
         Ok(Template(parts))
     }
@@ -194,7 +208,8 @@ impl<'a> Captures<'a> {
 
 impl From<Template> for Pattern {
     fn from(template: Template) -> Self {
-        let (mut gaps, mut capture) = (Vec::new(), None);
+        let mut gaps = Vec::new();
+        let mut capture = None;
         for part in template.0 {
             match part {
                 Part::Placeholder(placeholder) => capture = Some(placeholder),
@@ -204,6 +219,7 @@ impl From<Template> for Pattern {
                 Part::Setting(_) | Part::File(_) => unreachable!("a pattern has no variables"),
             }
         }
+
         let prefix = if gaps.is_empty() { String::new() } else { gaps.remove(0).1 };
         Pattern { prefix, gaps }
     }
@@ -232,7 +248,8 @@ impl Pattern {
 
     /// Matches the pattern against the start of `text`. A final placeholder captures the rest.
     pub(crate) fn match_start<'a>(&self, text: &'a str) -> Option<Captures<'a>> {
-        let (mut rest, mut captures) = (text.strip_prefix(&self.prefix)?, Vec::new());
+        let mut rest = text.strip_prefix(&self.prefix)?;
+        let mut captures = Vec::new();
         for (placeholder, end) in &self.gaps {
             let gap;
             (gap, rest) = if end.is_empty() { (rest, rest) } else { rest.split_once(end)? };
@@ -243,12 +260,10 @@ impl Pattern {
 
     /// Returns the match in `text` that starts last.
     pub(crate) fn find<'a>(&self, text: &'a str) -> Option<Captures<'a>> {
-        match self.prefix.is_empty() {
-            true => self.match_start(text),
-            false => {
-                text.rmatch_indices(&self.prefix).find_map(|(at, _)| self.match_start(&text[at..]))
-            }
+        if self.prefix.is_empty() {
+            return self.match_start(text);
         }
+        text.rmatch_indices(&self.prefix).find_map(|(at, _)| self.match_start(&text[at..]))
     }
 }
 

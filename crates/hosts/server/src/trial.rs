@@ -20,7 +20,7 @@ use squall_history::Outcome;
 use squall_scenario::{Scenario, format_duration, parse_scenario};
 use squall_simulator::build_plan;
 use squall_system::options::{MILLISECOND, OptionValue, SECOND};
-use squall_system::{Nanos, Op, Role};
+use squall_system::{Nanos, NodeId, Op, Role};
 use squall_trace::{CheckId, EventKind, Phase, UnknownCause};
 
 use crate::description::Description;
@@ -43,6 +43,9 @@ const TIMEOUTS_PER_RECOVERY: u64 = 6;
 /// The factor by which a run is lengthened if it has ended before its last step.
 const EXTENSION: u64 = 4;
 
+/// The node that the trial adds to the usual cluster, and then removes.
+const SPARE: NodeId = 4;
+
 /// The time after which a cluster is assumed to have completed its formation.
 const MATURITY: Nanos = 30 * SECOND;
 
@@ -59,6 +62,7 @@ impl Server {
     pub fn try_out(&self, cache: Option<&Path>) -> Result<Server, Error> {
         let description = &self.description;
         let cache = cache.map(|directory| Cache::new(directory, description));
+
         let findings = match cache.as_ref().and_then(Cache::load) {
             Some(findings) => findings,
             None => {
@@ -73,6 +77,7 @@ impl Server {
                 trial
                     .conduct()
                     .map_err(|problem| problem.into_error(description, &trial.survey))?;
+
                 if let Some(cache) = cache {
                     // The only cost of a cache that cannot be written is another trial.
                     let _ = cache.store(&trial.findings, &trial.survey.borrow());
@@ -80,6 +85,7 @@ impl Server {
                 trial.findings
             }
         };
+
         Ok(Server { description: Arc::clone(description), findings: Arc::new(findings) })
     }
 }
@@ -101,6 +107,7 @@ impl Trial<'_> {
         self.fail_over()?;
         self.change_members()?;
         self.start_variants()?;
+
         let usage = self.survey.borrow();
         self.findings.usual_alarms = Some(usage.alarms.clone());
         self.findings.checksum = usage.checksum(self.description);
@@ -121,6 +128,7 @@ impl Trial<'_> {
         let patience = format_duration((20 * timeout).max(30 * SECOND));
         let duration = format_duration(duration);
         let think = format_duration(timeout);
+
         let text = format!(
             "about = 'A trial run, which checks the description of a server.'
              cluster = {{ nodes = {nodes}, spares = {spares}, clients = 1 }}
@@ -147,11 +155,15 @@ impl Trial<'_> {
         let findings = Arc::new(self.findings.clone());
         let server = Server { description: Arc::clone(self.description), findings };
         let plan = build_plan(scenario, seed);
-        let mut events = Vec::new();
+
+        // The rest of the survey accumulates over all runs.
         self.survey.borrow_mut().temporary_files.clear();
         self.survey.borrow_mut().is_check_unfinished = false;
+
+        let mut events = Vec::new();
         let survey = Some(Survey::clone(&self.survey));
         let report = server.run_with(&plan, None, survey, &mut |event| events.push(event.clone()));
+
         let run = TrialRun { plan, events, report };
         self.findings.notes.extend(run.kernel_notes().map(str::to_owned));
         run
@@ -165,6 +177,7 @@ impl Trial<'_> {
         if !is_unfinished || run.obstacle_before(Phase::FinalWrites).is_some() {
             return run;
         }
+
         scenario.limits.duration *= EXTENSION;
         self.run(&scenario, 1)
     }
@@ -185,6 +198,9 @@ impl Trial<'_> {
         self.findings.epoch =
             certificates::start_date(&self.description.text, &self.survey.borrow());
         let mut run = self.run(&scenario, 1);
+
+        // Each run can reveal more programs and certificates, which the next one takes into
+        // account.
         for _ in 0..MAX_ADJUSTMENTS {
             let usage = self.survey.borrow();
             let path = self.findings.needed_path(&usage);
@@ -193,6 +209,7 @@ impl Trial<'_> {
             if path == self.findings.path && epoch == self.findings.epoch {
                 break;
             }
+
             self.findings = Findings { path, epoch, ..Findings::assumed(self.description) };
             run = self.run(&scenario, 1);
         }
@@ -205,28 +222,34 @@ impl Trial<'_> {
         if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
             return Err(obstacle.explain(self.description, run));
         }
+
         for seed in 2..=RESTART_SEEDS {
             if run.obstacle_before(Phase::Finished).is_some() {
                 run = self.run(&self.start_scenario(), seed);
             }
         }
+
         let run = self.check_data_directory(run)?;
         if let Some(obstacle) = run.obstacle_before(Phase::Finished) {
             if matches!(obstacle, Obstacle::Setup(_)) && self.survey.borrow().is_check_unfinished {
                 return Err(obstacle.explain(self.description, run));
             }
+
             if let Some(exchange) = run.unrecognized_read() {
                 let text =
                     "a response has the value that was written, but doesn't match `ok` in [get]";
                 return Err(Problem::new(text.to_owned(), run).with_exchange(Some(exchange)));
             }
+
             let context = "the cluster works, but not after all nodes have restarted with their \
                            files intact; check `restart` and [on-start]";
             return Err(obstacle.explain(self.description, run).in_context(context));
         }
+
         let run = self.check_leader_pattern(run)?;
         self.measure(&run);
         self.first_digest = run.last_digest();
+
         for (name, message) in run.failed_programs() {
             self.note(format!("`{name}` fails even in a run without faults: {message}"));
         }
@@ -242,17 +265,14 @@ impl Trial<'_> {
         if !self.description.reports_leader() || has_leader(&run) {
             return Ok(run);
         }
+
         let duration = TIMEOUTS_PER_RECOVERY * self.description.election_timeout;
         let longer = self.run(&self.scenario(duration, ""), 1);
-        let text = match has_leader(&longer) {
-            true => {
-                "the server responds before it has elected a leader; set `log.ready` or [ready] \
-                     to something that shows that a node has one"
-            }
-            false => {
-                "no node logged a line that matches `leader` in [log]; correct the pattern, or \
-                      remove it"
-            }
+        let text = if has_leader(&longer) {
+            "the server responds before it has elected a leader; set `log.ready` or [ready] to \
+             something that shows that a node has one"
+        } else {
+            "no node logged a line that matches `leader` in [log]; correct the pattern, or remove it"
         };
         Err(Problem::new(text, longer).with_log_of(1))
     }
@@ -262,14 +282,17 @@ impl Trial<'_> {
         self.findings.formation = formed_at.next_multiple_of(self.description.election_timeout);
         self.findings.serves_everywhere =
             run.serving_nodes().len() as u64 == self.description.usual_nodes();
+
         self.latency = run.write_latency();
         self.allow_for(self.latency);
         if let Some(restarted_at) = run.start_of(Phase::DurabilityCheck) {
             let recovered_at = run.first_success_after(restarted_at).unwrap_or(restarted_at);
             self.allow_for((recovered_at - restarted_at) / TIMEOUTS_PER_RECOVERY);
         }
+
         let early = run.events.iter().take_while(|event| event.at < formed_at);
         self.findings.first_start_steps = files::steps(early);
+
         let restarted_at = run.start_of(Phase::DurabilityCheck).unwrap_or(formed_at);
         let writing =
             run.events.iter().filter(|event| (formed_at..restarted_at).contains(&event.at));
@@ -282,9 +305,8 @@ impl Trial<'_> {
         if run.violations().iter().all(|violation| violation.at < restarted_at) {
             return Ok(run);
         }
+
         let operations = &run.report.history.operations;
-        let values: Vec<String> =
-            operations.iter().filter_map(|own| own.op.value()).map(|value| escape(value)).collect();
         let first_write = operations
             .iter()
             .find(|own| matches!((&own.op, &own.outcome), (Op::Put { .. }, Outcome::Ok { .. })));
@@ -293,9 +315,14 @@ impl Trial<'_> {
             matches!(event.kind, EventKind::Disk { .. })
                 && (since..restarted_at).contains(&event.at)
         });
+
+        let values: Vec<String> =
+            operations.iter().filter_map(|own| own.op.value()).map(|value| escape(value)).collect();
         let holds_value = |bytes: &[u8]| {
             values.iter().any(|value| bytes.windows(value.len()).any(|own| own == value.as_bytes()))
         };
+
+        // A server may encode its values, so any file is a suspect if the disk has not been used.
         let usage = self.survey.borrow();
         let files = usage.temporary_files.iter().filter(|(_, bytes)| !bytes.is_empty());
         let suspects = files.filter(|(_, bytes)| !uses_disk || holds_value(bytes));
@@ -317,6 +344,7 @@ impl Trial<'_> {
         if !description.has_clients() && description.actions.tasks.is_empty() {
             return Ok(());
         }
+
         let script = Script::new(&description, self.findings.timescale, 0);
         let mut result = self.run_script(&script);
         if result.is_err() && description.has_stale_reads() {
@@ -324,10 +352,12 @@ impl Trial<'_> {
             result = self.run_script(&Script::new(&description, self.findings.timescale, MATURITY));
         }
         let run = result?;
+
         if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
             let Some(tasks) = run.started_tasks() else {
                 return Err(obstacle.explain(&description, run));
             };
+
             // No request should make a server panic, so that is for the sweep to report.
             if let Obstacle::Exit(_, detail) = &obstacle
                 && ["panic", "signal"].iter().any(|word| detail.contains(word))
@@ -337,9 +367,11 @@ impl Trial<'_> {
                 ));
                 return Ok(());
             }
+
             let context = format!("the cluster fails after {tasks}");
             return Err(obstacle.explain(&description, run).in_context(&context));
         }
+
         if let Some(digest) = run.last_digest()
             && description.has_clients()
             && self.first_digest.as_ref() == Some(&digest)
@@ -350,6 +382,7 @@ impl Trial<'_> {
             );
             return Err(Problem::new(text, run));
         }
+
         let run = self.check_data_directory(run)?;
         if run.violations().iter().any(|violation| violation.is_from(CheckId::Durability)) {
             self.note(
@@ -358,6 +391,7 @@ impl Trial<'_> {
                     .to_owned(),
             );
         }
+
         if script.reads_locally(&run) {
             let text = "a node that is cut off from the others still serves reads, which can then be \
                         stale. Use the server's linearizable read, or set `stale-reads = true` if it \
@@ -366,6 +400,7 @@ impl Trial<'_> {
             let exchange = script.isolated_exchange(&run);
             return Err(Problem::new(text, run).with_exchange(exchange));
         }
+
         for name in description.actions.tasks.keys() {
             if let Some(failure) = run.persistent_failure(name) {
                 self.note(format!("the task `{name}` did not succeed at any node: {failure}"));
@@ -387,6 +422,7 @@ impl Trial<'_> {
         if self.description.is_single_node || !self.description.has_clients() {
             return Ok(());
         }
+
         let early = self.lose_leader(0);
         if let Some(duration) = early.failover_time() {
             self.allow_for(duration / TIMEOUTS_PER_RECOVERY);
@@ -395,6 +431,7 @@ impl Trial<'_> {
             self.findings.formation = self.findings.formation.max(formed_at);
             return Ok(());
         }
+
         if let [node] = self.survey.borrow().contacted.iter().collect::<Vec<_>>()[..] {
             let text = format!(
                 "the client programs of all nodes talk only to n{node}, even when it is down; each \
@@ -402,6 +439,8 @@ impl Trial<'_> {
             );
             return Err(Problem::new(text, early));
         }
+
+        // If a later failover works, the first one came before the cluster had really formed.
         if self.lose_leader(MATURITY.max(20 * self.findings.timescale)).failover_time().is_none() {
             self.note(
                 "the cluster did not recover from the loss of one node, even without other faults; \
@@ -410,6 +449,7 @@ impl Trial<'_> {
             );
             return Ok(());
         }
+
         let text = "the cluster survives the loss of a node, but not as soon as all nodes count as \
                     ready; set [ready] or `log.ready` to something that shows that a node has \
                     become a voter";
@@ -430,6 +470,7 @@ impl Trial<'_> {
         if !self.description.capabilities().membership || self.description.is_single_node {
             return Ok(());
         }
+
         let timescale = self.findings.timescale;
         let pause = format_duration(2 * timescale);
         let faults = format!(
@@ -437,23 +478,26 @@ impl Trial<'_> {
              {{ reconfigure = {{ when = {{ event = 'k:node.ready node:n4', after = '{pause}' }}, \
                                  for = '60m', remove = ['n4'] }} }}"
         );
+
         // Some servers refuse changes until their members have been healthy for a few seconds.
         let duration = 2 * self.findings.formation + 8 * timescale + 12 * SECOND;
         let scenario = self.scenario_with_spares(duration, &faults, 1);
         let run = self.run_steps(scenario);
+
         if let Some(obstacle) = run.obstacle_before(Phase::DurabilityCheck) {
             let context = "the cluster works, but not once n4 is added and removed; check `join`, \
                            [add] and [remove], and set `log.removed` if a removed node exits";
             return Err(obstacle.explain(self.description, run).in_context(context));
         }
+
         let Some(missed) = run.report.missed.first() else { return Ok(()) };
-        let text = match (missed.id.as_str(), run.has_been_ready(4)) {
+        let text = match (missed.id.as_str(), run.has_been_ready(SPARE)) {
             ("f1", _) => "n4 could not be added; check [add] and [members]",
             (_, false) => "n4 was added, but did not become ready; check `join`",
             (_, true) => "n4 could not be removed; check [remove] and [members]",
         };
         let exchange = run.last_exchange(|id| id.client == 0);
-        Err(Problem::new(text, run).with_exchange(exchange).with_log_of(4))
+        Err(Problem::new(text, run).with_exchange(exchange).with_log_of(SPARE))
     }
 
     /// Checks that the smallest cluster works, and the other alternatives of the settings.
@@ -461,6 +505,7 @@ impl Trial<'_> {
         let description = Arc::clone(self.description);
         let mut scenario = self.start_scenario();
         let nodes = description.min_nodes;
+
         // A workload is written for a particular cluster.
         if nodes < description.usual_nodes() && description.actions.workload.is_none() {
             scenario.cluster.nodes = nodes;
@@ -470,6 +515,7 @@ impl Trial<'_> {
             );
             self.start_variant(&scenario, &context)?;
         }
+
         let alternatives = description.settings.iter().map(|setting| setting.alternatives.len());
         for position in 2..=alternatives.max().unwrap_or(0) {
             let mut chosen = Vec::new();
@@ -479,6 +525,7 @@ impl Trial<'_> {
                     chosen.push(format!("{} = `{alternative}`", setting.name));
                 }
             }
+
             let context = format!("the server works, but not with {}", chosen.join(" and "));
             self.start_variant(&scenario, &context)?;
         }

@@ -44,13 +44,18 @@ pub(super) fn read(path: &Path, directory: PathBuf, text: String) -> Result<Desc
             None
         }
     };
+
     let mut list = reader.errors;
     list.sort_by_key(|error| error.span.start);
     list.dedup_by(|a, b| a.span == b.span && a.message == b.message);
-    description.filter(|_| list.is_empty()).ok_or_else(|| {
-        let file = path.display().to_string();
-        Error::Invalid(Box::new(Diagnostics { file, text, flags: Vec::new(), list }))
-    })
+
+    match description {
+        Some(description) if list.is_empty() => Ok(description),
+        _ => {
+            let file = path.display().to_string();
+            Err(Error::Invalid(Box::new(Diagnostics { file, text, flags: Vec::new(), list })))
+        }
+    }
 }
 
 /// The state of a validation. After an error, it continues with a dummy value.
@@ -94,12 +99,14 @@ impl Reader {
         let codes = [("unknown ", "S010"), ("missing key", "S011"), ("invalid ", "S013")];
         let code = codes.iter().find(|(start, _)| message.starts_with(start));
         let code = code.map_or("S003", |(_, code)| code);
+
         // Serde quotes the unknown name, and then all known ones.
         let names: Vec<&str> = message.split('`').skip(1).step_by(2).collect();
         let (Some((unknown, known)), "S010") = (names.split_first(), code) else {
             self.error(code, span, &*message, "");
             return;
         };
+
         let (problem, expected) = message.split_once(", ").unwrap_or((&message, ""));
         let help = match squall_trace::closest_match(unknown, known) {
             Some(near) => format!("did you mean `{near}`?"),
@@ -109,11 +116,13 @@ impl Reader {
     }
 
     fn description(&mut self, file: &DescriptionFile, path: &Path, text: &str) -> Description {
+        // The settings come first, because templates can refer to them.
         let settings = self.settings(file);
         let member = match &file.member {
             Some(member) => self.template(member, &[Id, Ip], Extras::None),
             None => Template::parse("{ip}", [Ip][..].into()).expect("the template is valid"),
         };
+
         let description = Description {
             name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
             text: text.to_owned(),
@@ -138,6 +147,7 @@ impl Reader {
             actions: self.actions(file),
             programs: std::mem::take(&mut self.programs),
         };
+
         self.check_completeness(file, &description);
         description
     }
@@ -152,14 +162,17 @@ impl Reader {
                 "the files are created directly in /squall/config",
             );
         }
+
         if self.has_requests && file.port.is_none() {
             self.error("S011", WHOLE_FILE, "missing key `port`", "HTTP requests need a port");
         }
+
         let has_interface = file.get.is_some() || file.put.is_some() || file.client.is_some();
         if !has_interface && !description.defines_readiness() && file.workload.is_none() {
             let label = "expected [get] and [put], [client], [workload], [ready] or `log.ready`";
             self.error("S011", WHOLE_FILE, "nothing shows whether the server works", label);
         }
+
         for (position, (name, alternatives)) in file.settings.iter().enumerate() {
             if !self.used_settings.contains(&position) {
                 let message = format!("the setting `{name}` has no effect");
@@ -171,6 +184,7 @@ impl Reader {
 
     fn settings(&mut self, file: &DescriptionFile) -> Vec<Setting> {
         self.settings = file.settings.keys().cloned().collect();
+
         let mut settings = Vec::new();
         for (name, alternatives) in &file.settings {
             let span = alternatives.0.span();
@@ -209,6 +223,7 @@ impl Reader {
 
     fn start(&mut self, file: &DescriptionFile) -> Start {
         let command = self.command(&file.command, &NODE_PLACEHOLDERS, Extras::Settings);
+
         let mut with = |arguments: &[Text]| {
             let mut command = command.clone();
             let template = |text| self.template(text, &NODE_PLACEHOLDERS, Extras::Settings);
@@ -218,11 +233,13 @@ impl Reader {
         let first = with(file.first.as_deref().unwrap_or_default());
         let join = with(&file.join);
         let restart = file.restart.as_deref().map(with);
+
         let mut optional = |words: &Option<Vec<Text>>| {
             words.as_ref().map(|words| self.command(words, &NODE_PLACEHOLDERS, Extras::Settings))
         };
         let setup = optional(&file.setup);
         let join_setup = optional(&file.join_setup).or(setup.clone());
+
         Start { first, join, restart, setup, join_setup, forms_by_joining: file.first.is_some() }
     }
 
@@ -236,22 +253,30 @@ impl Reader {
             self.error("S024", WHOLE_FILE, "a command is empty", "");
             return CommandLine::default();
         };
+
         let errors = self.errors.len();
         let template = self.template(name, &[Here], Extras::None);
         let expanded = template.fill_placeholders(&|_| self.directory.display().to_string());
-        let (directories, mut place) = match expanded.contains('/') {
-            true => (vec![self.directory.clone()], "a path is relative to this file"),
-            false => (user_path(), "not found in PATH"),
+
+        let (directories, place) = if expanded.contains('/') {
+            (vec![self.directory.clone()], "a path is relative to this file")
+        } else {
+            (user_path(), "not found in PATH")
         };
-        if expanded.contains(' ') {
-            place = "each argument must be a separate string";
-        }
         let program = find_program(&directories, Path::new(&expanded));
+
+        // An invalid name has already been reported, and has expanded to nothing.
         if program.is_none() && self.errors.len() == errors {
             let message = format!("cannot find the program `{}`", name.0.get_ref());
-            self.error("S017", name.0.span(), message, place);
+            let label = if expanded.contains(' ') {
+                "each argument must be a separate string"
+            } else {
+                place
+            };
+            self.error("S017", name.0.span(), message, label);
         }
         self.programs.extend(program.clone());
+
         let arguments = arguments.iter().map(|text| self.template(text, placeholders, extras));
         CommandLine { program: program.unwrap_or_default(), arguments: arguments.collect() }
     }
@@ -263,11 +288,13 @@ impl Reader {
             let patterns = self.patterns(patterns.as_ref(), &[Term]);
             roles.extend(patterns.into_iter().map(|pattern| (role, pattern)));
         }
+
         let mut events = BTreeMap::new();
         for (name, patterns) in &log.events {
             self.check_name(name, patterns.0.span());
             events.insert(name.clone(), self.patterns(Some(patterns), &[]));
         }
+
         let ready = self.patterns(log.ready.as_ref(), &[Term]);
         LogPatterns { roles, ready, removed: self.patterns(log.removed.as_ref(), &[]), events }
     }
@@ -285,6 +312,7 @@ impl Reader {
             self.check_name(name, action_span(table));
             tasks.insert(name.clone(), self.action(name, table));
         }
+
         let mut optional = |name, table: &Option<ActionTable>| {
             table.as_ref().map(|table| self.action(name, table))
         };
@@ -313,19 +341,23 @@ impl Reader {
                 return Action::Program(CommandLine::default());
             }
         };
+
         let mut endpoint = self.request(name, request, table.body.as_ref(), &ACTION_PLACEHOLDERS);
         let captures: &[Placeholder] = if name == "digest" { &[Id, Ip, Digest] } else { &[Id, Ip] };
         match &table.ok {
             Some(ok) => self.add_responses(&mut endpoint, Meaning::Ok, ok, captures),
             None => {
+                // A pattern matches the start of a response, so this accepts any 2xx status.
                 let any = Template::parse("2", Scope::default()).expect("the template is valid");
                 endpoint.patterns.push((Meaning::Ok, any.into()));
             }
         }
+
         if name == "digest" && !captures_all(table.ok.as_ref(), &[Digest]) {
             let label = "expected an `ok` with {digest}, as in \"200 {digest}\"";
             self.error("S011", request.0.span(), "the response's digest is not captured", label);
         }
+
         Action::Request(endpoint)
     }
 
@@ -334,6 +366,7 @@ impl Reader {
         let mut tables = tables.into_iter().chain([&file.add, &file.remove]).flatten();
         let first = tables.next().map(|table| &table.request);
         let first = first.or(file.members.as_ref().map(|table| &table.request));
+
         match (&file.client, first) {
             (None, None) => Interface::None,
             (Some(client), None) => self.client(client),
@@ -343,14 +376,17 @@ impl Reader {
                 Interface::None
             }
             (None, Some(_)) => {
-                for (key, _) in [("get", &file.get), ("put", &file.put)]
-                    .into_iter()
-                    .filter(|(_, table)| table.is_none())
-                {
-                    let label = "an HTTP interface needs [get] and [put]";
-                    self.error("S011", WHOLE_FILE, format!("missing key `{key}`"), label);
+                for (key, table) in [("get", &file.get), ("put", &file.put)] {
+                    if table.is_none() {
+                        let label = "an HTTP interface needs [get] and [put]";
+                        self.error("S011", WHOLE_FILE, format!("missing key `{key}`"), label);
+                    }
                 }
-                self.operations(file).map_or(Interface::None, |own| Interface::Http(Box::new(own)))
+
+                match self.operations(file) {
+                    Some(operations) => Interface::Http(Box::new(operations)),
+                    None => Interface::None,
+                }
             }
         }
     }
@@ -364,23 +400,21 @@ impl Reader {
             membership: has(OptionalOperation::Membership),
             ..Capabilities::NONE
         };
+
         let command = self.command(&client.command, &NODE_PLACEHOLDERS, Extras::SettingsAndFiles);
         Interface::Program(command, capabilities)
     }
 
     fn election_timeout(&mut self, Text(text): &Text) -> Nanos {
-        let timeout = parse_duration(text.get_ref())
-            .filter(|timeout| (10 * MILLISECOND..=60 * SECOND).contains(timeout));
-        timeout.unwrap_or_else(|| {
-            let message = format!("invalid election timeout `{}`", text.get_ref());
-            self.error(
-                "S015",
-                text.span(),
-                message,
-                "expected a duration from \"10ms\" to \"60s\"",
-            );
-            0
-        })
+        if let Some(timeout) = parse_duration(text.get_ref())
+            && (10 * MILLISECOND..=60 * SECOND).contains(&timeout)
+        {
+            return timeout;
+        }
+
+        let message = format!("invalid election timeout `{}`", text.get_ref());
+        self.error("S015", text.span(), message, "expected a duration from \"10ms\" to \"60s\"");
+        0
     }
 
     fn min_nodes(&mut self, NodeCount(count): &NodeCount, file: &DescriptionFile) -> u64 {
@@ -408,17 +442,23 @@ impl Reader {
             }
             Err(unknown) => unknown,
         };
-        let names = placeholders.iter().map(|own| own.name());
-        let names = names.chain(settings.iter().map(String::as_str));
-        let names: Vec<&str> = names.chain(scope.has_files.then_some("file:NAME")).collect();
+
+        let mut names: Vec<&str> = placeholders.iter().map(|own| own.name()).collect();
+        names.extend(settings.iter().map(String::as_str));
+        if scope.has_files {
+            names.push("file:NAME");
+        }
+
         let near = squall_trace::closest_match(unknown, &names);
         let help = near.map(|near| format!("did you mean `{{{near}}}`?"));
-        let label = match names.is_empty() {
-            true => "this text cannot have placeholders".to_owned(),
-            false => format!("expected one of {{{}}}", names.join("}, {")),
+        let label = if names.is_empty() {
+            "this text cannot have placeholders".to_owned()
+        } else {
+            format!("expected one of {{{}}}", names.join("}, {"))
         };
-        self.error("S017", text.span(), format!("unknown placeholder `{{{unknown}}}`"), label)
-            .help = help;
+        let message = format!("unknown placeholder `{{{unknown}}}`");
+        self.error("S017", text.span(), message, label).help = help;
+
         Template::default()
     }
 
@@ -439,20 +479,22 @@ impl Reader {
             let label = "a response is its status code, a space and its body, as in \"200 *done\"";
             self.error("S013", patterns.0.span(), "the pattern has no status code", label);
         }
+
         let patterns = self.patterns(Some(patterns), captures);
         endpoint.patterns.extend(patterns.into_iter().map(|pattern| (meaning, pattern)));
     }
 
     fn operations(&mut self, file: &DescriptionFile) -> Option<Operations> {
-        let key = &[Key, KeyBase64];
-        let value = &[Value, ValueBase64];
         let members = file.members.as_ref().map(|table| self.member_list(table));
         let is_named =
             file.members.as_ref().is_some_and(|list| list.entry.0.get_ref().contains("{member}"));
         let node: &[Placeholder] = if is_named { &[Id, Ip, Member] } else { &[Id, Ip] };
+
         let mut optional = |name, table: &Option<OperationTable>, inputs: &[&[Placeholder]]| {
             table.as_ref().map(|table| self.endpoint(name, table, inputs))
         };
+        let key = &[Key, KeyBase64];
+        let value = &[Value, ValueBase64];
         let get = optional("get", &file.get, &[key]);
         let put = optional("put", &file.put, &[key, value]);
         let delete = optional("delete", &file.delete, &[key]);
@@ -461,45 +503,57 @@ impl Reader {
         let cas = optional("cas", &file.cas, &[key, value, &[Expect, ExpectBase64, Version]]);
         let add = optional("add", &file.add, &[&[Id, Ip]]);
         let remove = optional("remove", &file.remove, &[node]);
-        let is_versioned = cas.as_ref().is_some_and(Endpoint::sends_version);
-        let reads_version = captures_all(file.get.as_ref().map(|get| &get.ok), &[Version]);
-        let requirements = [
-            (file.cas.as_ref().xor(file.create.as_ref()), "[cas] and [create] require each other"),
-            (file.add.as_ref().xor(file.remove.as_ref()), "[add] and [remove] require each other"),
-            (
-                file.add.as_ref().filter(|_| file.log.leader.is_none()),
-                "[add] requires `log.leader`, to find the leader",
-            ),
-            (
-                file.cas.as_ref().filter(|_| is_versioned && !reads_version),
-                "[cas] sends a {version}, but `ok` in [get] does not capture one",
-            ),
-        ];
-        for (table, message) in requirements {
-            if let Some(table) = table {
-                self.error("S014", table.request.0.span(), message, "");
-            }
-        }
-        let cas = cas.zip(create);
+
+        self.check_dependencies(file, cas.as_ref().is_some_and(Endpoint::sends_version));
+
         Some(Operations {
             get: get?,
             put: put?,
             delete,
             append,
-            cas,
+            cas: cas.zip(create),
             changes: add.zip(remove),
             members,
         })
     }
 
+    /// Reports each operation that lacks another part of the description that it depends on.
+    fn check_dependencies(&mut self, file: &DescriptionFile, cas_sends_version: bool) {
+        let mut report = |table: &OperationTable, message: &str| {
+            self.error("S014", table.request.0.span(), message, "");
+        };
+
+        if let (Some(table), None) | (None, Some(table)) = (&file.cas, &file.create) {
+            report(table, "[cas] and [create] require each other");
+        }
+        if let (Some(table), None) | (None, Some(table)) = (&file.add, &file.remove) {
+            report(table, "[add] and [remove] require each other");
+        }
+        if let Some(add) = &file.add
+            && file.log.leader.is_none()
+        {
+            report(add, "[add] requires `log.leader`, to find the leader");
+        }
+
+        let reads_version = captures_all(file.get.as_ref().map(|get| &get.ok), &[Version]);
+        if let Some(cas) = &file.cas
+            && cas_sends_version
+            && !reads_version
+        {
+            report(cas, "[cas] sends a {version}, but `ok` in [get] does not capture one");
+        }
+    }
+
     fn member_list(&mut self, table: &MembersTable) -> MemberList {
         let endpoint = self.request("members", &table.request, table.body.as_ref(), &[]);
+
         let errors = self.errors.len();
         let entry = self.template(&table.entry, &[Id, Ip, Member], Extras::None);
         if self.errors.len() == errors && !entry.contains(&[Id, Ip]) {
             let message = "`entry` does not identify a node";
             self.error("S011", table.entry.0.span(), message, "use {id} or {ip}");
         }
+
         MemberList { endpoint, entry: entry.into() }
     }
 
@@ -512,11 +566,13 @@ impl Reader {
         inputs: &[Placeholder],
     ) -> Endpoint {
         self.has_requests = true;
+
         let words: Vec<&str> = line.0.get_ref().split(' ').collect();
         if !matches!(words[..], [_, path] if path.starts_with('/')) {
             let label = "expected a method and a path, such as \"PUT /{key}\"";
             self.error("S013", line.0.span(), "invalid request line", label);
         }
+
         let request = self.template(line, inputs, Extras::SettingsAndFiles);
         let body = body.map(|body| self.template(body, inputs, Extras::SettingsAndFiles));
         Endpoint {
@@ -541,17 +597,21 @@ impl Reader {
         let captures: &[Placeholder] =
             if name == "get" { &[Value, ValueBase64, Version] } else { &[] };
         self.add_responses(&mut endpoint, Meaning::Ok, &table.ok, captures);
+
+        // An invalid template is replaced by an empty one, which would seem to send nothing.
         if self.errors.len() == errors {
             let is_sent = |forms| endpoint.request.contains(forms) || endpoint.body.contains(forms);
             for forms in inputs.iter().filter(|forms| !is_sent(forms)) {
                 let message = format!("[{name}] does not send `{{{}}}`", forms[0].name());
                 self.error("S011", span.clone(), message, "use it in `request` or `body`");
             }
+
             if name == "get" && !captures_all(Some(&table.ok), &[Value, ValueBase64]) {
                 let label = "expected {value} or {value:base64}, as in \"200 {value}\"";
                 self.error("S011", table.ok.0.span(), "`ok` does not capture the value", label);
             }
         }
+
         let negatives = [
             ("absent", &table.absent, name == "get"),
             ("mismatch", &table.mismatch, matches!(name, "cas" | "create")),
@@ -562,24 +622,17 @@ impl Reader {
                     self.add_responses(&mut endpoint, Meaning::Negative, patterns, &[]);
                 }
                 (Some(Patterns(patterns)), false) => {
-                    self.error(
-                        "S010",
-                        patterns.span(),
-                        format!("[{name}] cannot have `{key}`"),
-                        "",
-                    );
+                    let message = format!("[{name}] cannot have `{key}`");
+                    self.error("S010", patterns.span(), message, "");
                 }
                 (None, true) => {
-                    self.error(
-                        "S011",
-                        span.clone(),
-                        format!("missing key `{key}` in [{name}]"),
-                        "",
-                    );
+                    let message = format!("missing key `{key}` in [{name}]");
+                    self.error("S011", span.clone(), message, "");
                 }
                 (None, false) => {}
             }
         }
+
         if let Some(refused) = &table.refused {
             self.add_responses(&mut endpoint, Meaning::Refused, refused, &[]);
         }
@@ -607,6 +660,7 @@ fn options(settings: &[Setting]) -> &'static [OptionSpec] {
     if settings.is_empty() {
         return KernelOptions::SPECS;
     }
+
     let own = settings.iter().map(|setting| {
         let about = "The position of this setting's alternative in the description, from 1.";
         let kind = OptionKind::Int(1, setting.alternatives.len() as u64);

@@ -50,27 +50,29 @@ pub(super) fn report(deployment: &Deployment, node: NodeId, line: &[u8], follows
     let Ok(Line { antithesis_assert: assertion }) = serde_json::from_slice(line) else { return };
     let Assertion { assert_type, hit, must_hit, condition, message, details } = assertion;
     let name = name_of(&message);
+
     let (is_coverage, is_notable) = match assert_type {
         AssertionType::Always => (false, hit && !condition),
         AssertionType::Sometimes => (true, hit && condition),
         AssertionType::Reachability => (must_hit, hit && (must_hit || !follows_disk_error)),
     };
-    let mut known = deployment.assertions.borrow_mut();
-    if !is_coverage && !is_notable
-        || known.len() == MAX_RESULTS
-        || !known.insert((name.clone(), is_notable))
-    {
+    if !is_coverage && !is_notable {
         return;
     }
+
+    let mut known = deployment.assertions.borrow_mut();
+    if known.len() == MAX_RESULTS || !known.insert((name.clone(), is_notable)) {
+        return;
+    }
+
     let name = name.into();
-    deployment.report(match is_coverage {
-        true => EventKind::Sometimes { node, name, reached: is_notable },
-        false => {
-            let text = if details.is_null() { message } else { format!("{message} {details}") };
-            let message = format_truncated(text, MAX_DETAILS_BYTES).into();
-            EventKind::AssertionFailed { node, name, message }
-        }
-    });
+    if is_coverage {
+        deployment.report(EventKind::Sometimes { node, name, reached: is_notable });
+    } else {
+        let text = if details.is_null() { message } else { format!("{message} {details}") };
+        let message = format_truncated(text, MAX_DETAILS_BYTES).into();
+        deployment.report(EventKind::AssertionFailed { node, name, message });
+    }
 }
 
 /// Converts a message to lowercase words with hyphens between them.

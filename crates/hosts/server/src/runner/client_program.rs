@@ -23,6 +23,9 @@ use crate::operations::{CHANGED, MemberChange, escape, success, unescape, unknow
 /// The length at which an unfinished line is an error.
 const MAX_LINE_BYTES: usize = 64 << 20;
 
+/// The length at which an error message truncates an invalid line.
+const MAX_SHOWN_BYTES: usize = 200;
+
 /// A line that the program writes.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -76,6 +79,7 @@ impl ClientProgram {
         let wall_time = epoch + now;
         let mut files = files::create(random.next_u64(), wall_time);
         files::add_config_files(&mut files, &launch.files, wall_time);
+
         let mut kernel = Kernel::new(Machine {
             id: wire.node,
             epoch,
@@ -87,6 +91,7 @@ impl ClientProgram {
         })?;
         kernel.start(&launch.program)?;
         let pipes = kernel.open_pipes();
+
         Ok(ClientProgram {
             kernel,
             wire,
@@ -132,6 +137,7 @@ impl ClientProgram {
         if !self.pipes.can_write() {
             return Some(Reply::Failed(Refusal::Overloaded));
         }
+
         self.wire.request(request.0, &line);
         self.pipes.write(format!("{line}\n").as_bytes());
         self.kernel.notify();
@@ -143,6 +149,7 @@ impl ClientProgram {
     pub(super) fn run(&mut self, net: &mut Network) {
         let sent = net.outgoing.len();
         let delivered = net.packets_received;
+
         std::mem::swap(net, &mut self.kernel.net);
         loop {
             self.kernel.run();
@@ -150,16 +157,24 @@ impl ClientProgram {
             if output.is_empty() || self.unfinished.len() > MAX_LINE_BYTES {
                 break;
             }
+
             self.unfinished.extend(output);
             // The program may be waiting for room in the pipe.
             self.kernel.notify();
         }
         std::mem::swap(net, &mut self.kernel.net);
+
         self.wire.deployment.survey(|usage| {
-            let own = (net.packets_received > delivered).then_some(self.wire.node);
-            let others =
-                net.outgoing[sent..].iter().map(|(node, _)| *node).filter(|node| *node != OPERATOR);
-            others.chain(own).for_each(|node| usage.contacted.insert(node));
+            for (node, _) in &net.outgoing[sent..] {
+                if *node != OPERATOR {
+                    usage.contacted.insert(*node);
+                }
+            }
+
+            // Packets for the program's own node are delivered at once.
+            if net.packets_received > delivered {
+                usage.contacted.insert(self.wire.node);
+            }
         });
     }
 
@@ -171,15 +186,18 @@ impl ClientProgram {
                 self.kernel.explain(exit)
             )));
         }
+
+        // An overlong line is parsed although it is unfinished, so that it gets reported.
         let complete =
             self.unfinished.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
         let len =
             if self.unfinished.len() > MAX_LINE_BYTES { self.unfinished.len() } else { complete };
         let text = String::from_utf8_lossy(self.unfinished.drain(..len).as_slice()).into_owned();
+
         let mut answers = Vec::new();
         for line in text.lines() {
             answers.extend(self.answer(line).map_err(|problem| {
-                let line = format_truncated(line, 200);
+                let line = format_truncated(line, MAX_SHOWN_BYTES);
                 Exit::Unsupported(format!("the client program wrote `{line}`: {problem}"))
             })?);
         }
@@ -193,6 +211,7 @@ impl ClientProgram {
         if result.id <= self.last_abandoned {
             return Ok(None);
         }
+
         self.wire.response(id, line);
         Ok(Some(Answer { id, reply: result.reply(op)?, response: line.to_owned() }))
     }
@@ -201,6 +220,7 @@ impl ClientProgram {
 impl ResultLine {
     fn reply(self, op: Option<Op>) -> Result<Reply, String> {
         use serde_json::Value::{Bool, Null, String};
+
         let Some(op) = op else {
             let reply = match self.outcome {
                 Outcome::Ok => CHANGED,
@@ -209,6 +229,7 @@ impl ResultLine {
             };
             return Ok(reply);
         };
+
         let reply = match (self.outcome, &op, self.value) {
             (Outcome::Fail, ..) => Reply::Failed(Refusal::Dropped),
             (Outcome::Info, ..) => unknown(&op, "client error"),

@@ -72,6 +72,7 @@ impl<P> HttpClient<P> {
         purpose: P,
         deadline: Nanos,
     ) {
+        // An idle connection that is anything but writable has been closed, or has stray data.
         self.idle.retain(|end| {
             let is_usable = net.connection(*end).readiness().events == libc::EPOLLOUT as u32;
             if !is_usable {
@@ -79,11 +80,13 @@ impl<P> HttpClient<P> {
             }
             is_usable
         });
+
         let port =
             deployment.config.description.port.expect("a description with requests has a port");
         let host = SocketAddrV4::new(address_of(node), port);
         let reused = self.idle.pop_if(|end| net.connection(*end).remote == host);
         let end = reused.or_else(|| net.connect(host)).expect("the node exists");
+
         let text = format(deployment, request, host);
         let unsent = net.write(end, text.as_bytes()).is_err().then_some(text);
         self.exchanges.push(Exchange { purpose, end, unsent, response: Vec::new(), deadline });
@@ -96,11 +99,13 @@ impl<P> HttpClient<P> {
             let end = exchange.end;
             exchange.unsent.take_if(|request| net.write(end, request.as_bytes()).is_ok());
             exchange.response.extend(net.read(end, usize::MAX));
+
             let connection = net.connection(end);
             let is_local = *connection.remote.ip() == net.address();
             let parsed = parse(&exchange.response, connection.is_at_end);
             let is_reusable = is_local && parsed.as_ref().is_some_and(|own| own.is_reusable);
             let is_closed = connection.is_at_end || connection.error.is_some();
+
             let response = if let Some(parsed) = parsed {
                 Ok(parsed.text)
             } else if connection.error == Some(Error::Refused) {
@@ -113,9 +118,11 @@ impl<P> HttpClient<P> {
                 self.exchanges.push(exchange);
                 continue;
             };
-            match is_reusable {
-                true => self.idle.push(end),
-                false => net.close(end),
+
+            if is_reusable {
+                self.idle.push(end);
+            } else {
+                net.close(end);
             }
             let Exchange { purpose, deadline, .. } = exchange;
             completions.push(Completion { purpose, response, deadline });
@@ -139,6 +146,7 @@ fn format(
         });
         headers.collect()
     });
+
     let len = body.len();
     format!("{line} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {len}\r\n{headers}\r\n{body}")
 }
@@ -159,6 +167,7 @@ fn parse(bytes: &[u8], is_at_end: bool) -> Option<Response> {
         let mut headers = head.lines().filter_map(|line| line.split_once(':'));
         headers.find(|(key, _)| *key == name).map(|(_, value)| value.trim())
     };
+
     let body = if status.starts_with('1') {
         return parse(rest, is_at_end);
     } else if matches!(status, "204" | "304") {
@@ -168,8 +177,13 @@ fn parse(bytes: &[u8], is_at_end: bool) -> Option<Response> {
     } else if let Some(len) = header("content-length") {
         rest.get(..len.parse().ok()?)?.to_vec()
     } else {
-        is_at_end.then(|| rest.to_vec())?
+        // Without a length, the body ends with the connection.
+        if !is_at_end {
+            return None;
+        }
+        rest.to_vec()
     };
+
     let is_reusable = head.starts_with("http/1.1") && header("connection") != Some("close");
     Some(Response { text: format!("{status} {}", String::from_utf8_lossy(&body)), is_reusable })
 }
@@ -183,6 +197,7 @@ fn join_chunks(mut bytes: &[u8]) -> Option<Vec<u8>> {
             // Any trailers end with an empty line.
             return bytes.ends_with(b"\r\n\r\n").then_some(body);
         }
+
         body.extend(rest.get(..size)?);
         bytes = rest.get(size + 2..)?;
     }

@@ -31,6 +31,8 @@ impl Config {
             let entries = table.iter().map(|(name, text)| Ok((name.clone(), fill(text)?)));
             entries.collect::<Result<Vec<_>, MissingFile>>()
         };
+
+        // An argument that a setting leaves empty is omitted, so that a setting can drop a flag.
         let mut arguments = Vec::new();
         for template in &command.arguments {
             let argument = fill(template)?;
@@ -38,11 +40,13 @@ impl Config {
                 arguments.push(argument);
             }
         }
+
         let path = self.findings.search_path();
         let path: Vec<_> = path.iter().map(|directory| directory.to_string_lossy()).collect();
         let mut environment = vec![("PATH".to_owned(), path.join(":"))];
         environment.extend(ENVIRONMENT.map(|(name, value)| (name.to_owned(), value.to_owned())));
         environment.extend(fill_all(&description.environment)?);
+
         let files = fill_all(&description.files)?;
         let program = Program { path: command.program.clone(), arguments, environment };
         Ok(Launch { program, files })

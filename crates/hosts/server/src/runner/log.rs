@@ -38,6 +38,9 @@ const MAX_EXPLANATION_BYTES: usize = 600;
 /// The words that mark the line that explains an exit, starting with the most telling.
 const FAILURE_WORDS: [&str; 6] = ["panic", "fatal", "assertion", "error", "exception", "fail"];
 
+/// The number of [`FAILURE_WORDS`], from the start, that mark a line as fatal.
+const FATAL_WORDS: usize = 3;
+
 /// The phrases with which a program announces its exit, in a line that doesn't give the reason.
 const FAREWELLS: [&str; 4] = ["exiting jvm", "exiting with", "exit code", "shutting down"];
 
@@ -100,6 +103,7 @@ impl Log {
         if line.trim().is_empty() {
             return;
         }
+
         let before = self.deployment.logged_bytes.get();
         if before < MAX_REPORTED_BYTES {
             self.report(self.program.as_deref().unwrap_or_default(), &line);
@@ -108,9 +112,11 @@ impl Log {
                 self.note("the programs have logged too much, so their further output is omitted");
             }
         }
+
         if self.program.is_none() {
             self.interpret(&line);
         }
+
         if self.recent.len() == MAX_RECENT_LINES {
             self.recent.pop_front();
         }
@@ -135,9 +141,11 @@ impl Log {
             self.status.role = Some(role);
             self.status.term = term.map(u64::from);
         }
+
         if matches_any(&patterns.ready, line) {
             self.deployment.node(self.node).has_logged_ready = true;
         }
+
         for (name, _) in patterns.events.iter().filter(|(_, own)| matches_any(own, line)) {
             let name = name.clone().into();
             self.deployment.report(EventKind::Sometimes { node: self.node, name, reached: true });
@@ -162,11 +170,14 @@ impl Log {
         let is_same =
             |(_, own): &(Nanos, String)| format_truncated(own, MAX_EXPLANATION_BYTES) == line;
         let position = self.recent.iter().rposition(is_same)?;
+
+        // The explanation falls back to the last line, which may have nothing to do with the exit.
         let is_recent = self.recent[position].0.saturating_add(EXPLANATION_WINDOW) >= now;
         let lower = line.to_lowercase();
         if !is_recent && !FAILURE_WORDS.iter().any(|word| lower.contains(word)) {
             return None;
         }
+
         let following = self.recent.iter().skip(position + 1).map(|(_, line)| line.as_str());
         Some(signature(&line, following)).filter(|words| !words.is_empty())
     }
@@ -190,6 +201,7 @@ impl Observer for Log {
             self.disk_error_at.is_some_and(|at| now <= at + EXPLANATION_WINDOW);
         let report =
             |line: &[u8]| assertions::report(&self.deployment, self.node, line, follows_disk_error);
+
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.unfinished_assertion.extend_from_slice(piece);
             if piece.ends_with(b"\n") || self.unfinished_assertion.len() > MAX_ASSERTION_BYTES {
@@ -229,24 +241,34 @@ impl Observer for Log {
     /// last one that mentions a failure, or else the last line.
     fn explanation(&mut self, now: Nanos) -> Option<String> {
         self.end_line(now);
+
         let recent =
             self.recent.iter().filter(|(at, _)| at.saturating_add(EXPLANATION_WINDOW) >= now);
         let mut recent: Vec<(&String, String)> =
             recent.map(|(_, line)| (line, line.to_lowercase())).collect();
         recent.retain(|(_, lower)| !FAREWELLS.iter().any(|phrase| lower.contains(phrase)));
-        let (fatal, other) = FAILURE_WORDS.split_at(3);
+
+        let (fatal, other) = FAILURE_WORDS.split_at(FATAL_WORDS);
         let first = |word: &&str| recent.iter().find(|(_, lower)| mentions(lower, word));
         let is_failure = |(line, lower): &&(&String, String)| {
             !is_stack_frame(line) && other.iter().any(|word| lower.contains(word))
         };
-        // A last line such as "startup failed" only sums up the errors that directly precede it.
-        let is_summary = recent.last().is_some_and(|(_, lower)| lower.ends_with(" failed"));
-        let cause = recent.iter().rev().take_while(is_failure).last().filter(|_| is_summary);
-        let found = fatal.iter().find_map(first).or(cause).or(recent.iter().rfind(is_failure));
-        let line = found
-            .or(recent.last())
-            .map(|(line, _)| *line)
-            .or(self.recent.back().map(|(_, line)| line))?;
+
+        let found = if let Some(fatal) = fatal.iter().find_map(first) {
+            Some(fatal)
+        } else if recent.last().is_some_and(|(_, lower)| lower.ends_with(" failed"))
+            && let Some(cause) = recent.iter().rev().take_while(is_failure).last()
+        {
+            // A last line such as "startup failed" only sums up the errors that directly precede it.
+            Some(cause)
+        } else {
+            recent.iter().rfind(is_failure).or(recent.last())
+        };
+
+        let line = match found {
+            Some((line, _)) => *line,
+            None => &self.recent.back()?.1,
+        };
         Some(format_truncated(line, MAX_EXPLANATION_BYTES))
     }
 }
@@ -268,22 +290,28 @@ fn signature<'a>(line: &str, mut following: impl Iterator<Item = &'a str>) -> St
         let message = summarize(following.next().unwrap_or_default());
         return format!("{message}-in-{}", words_of(file.unwrap_or_default()));
     }
+
     let summary = summarize(line);
     let is_generic = GENERIC_ERRORS.iter().any(|phrase| line.contains(phrase));
-    match following.find_map(own_function).filter(|_| is_generic) {
-        Some(function) => format!("{summary}-in-{}", words_of(function)),
-        None => summary,
+    if is_generic && let Some(function) = following.find_map(own_function) {
+        return format!("{summary}-in-{}", words_of(function));
     }
+    summary
 }
 
 /// Returns the function in a stack frame of Go or Java, unless it belongs to the runtime.
 fn own_function(line: &str) -> Option<&str> {
     let frame = line.trim().trim_start_matches("at ");
     let (function, _) = frame.strip_suffix(')')?.rsplit_once('(')?;
+
     let is_runtime =
         ["runtime.", "runtime/", "java.", "jdk."].iter().any(|own| function.starts_with(own));
     let is_function = function.contains('.') && !function.contains(' ');
-    (is_function && !is_runtime).then(|| function.rsplit('/').next().unwrap_or(function))
+    if !is_function || is_runtime {
+        return None;
+    }
+
+    function.rsplit('/').next()
 }
 
 /// Converts a name such as `main.(*fsm).Apply` to `main-fsm-apply`.
@@ -306,9 +334,11 @@ fn matches_any(patterns: &[Pattern], line: &str) -> bool {
 /// Reduces a fatal message to its first few words, without the time, level, numbers, IDs and paths
 /// that differ between two occurrences of the same failure.
 fn summarize(line: &str) -> String {
+    // A structured line has its message in one field.
     let message = ["\"msg\":\"", "\"message\":\"", "\"@message\":\"", " msg=\""]
         .into_iter()
         .find_map(|key| line.split_once(key)?.1.split('"').next());
+
     let is_separator = |c: char| c.is_whitespace() || "|[](){}\"'`,;=".contains(c);
     let words = message.unwrap_or(line).split(is_separator);
     let words = words.map(|word| word.trim_matches(|c: char| ":.!?".contains(c)).to_lowercase());
@@ -316,10 +346,12 @@ fn summarize(line: &str) -> String {
         word.len() > 1 && word.chars().all(|c| c.is_ascii_alphabetic() || "._-".contains(c))
     };
     let words: Vec<String> = words.filter(is_constant).collect();
+
     let is_level = |word: &&String| LEVELS.contains(&word.as_str()) || word.ends_with("exception");
     // The words before a level name the program or the module.
     let heading = words.iter().take(HEADING_WORDS).position(|word| is_level(&word));
     let start = heading.filter(|position| position + 1 < words.len()).unwrap_or(0);
+
     let words = words[start..].iter().filter(|word| !is_level(word)).take(SUMMARY_WORDS);
     let words: Vec<&str> = words.map(String::as_str).collect();
     words.join("-").replace(['.', '_'], "-")

@@ -49,6 +49,13 @@ const READINESS_KEY: &str = "ready";
 /// The length up to which a trial examines a temporary file.
 const MAX_EXAMINED_BYTES: u64 = 16 << 20;
 
+/// The lengths at which an error message truncates a response and a value.
+const MAX_SHOWN_RESPONSE_BYTES: usize = 300;
+const MAX_SHOWN_VALUE_BYTES: usize = 40;
+
+/// The exit status with which a shell or a JVM reports that it has received `SIGTERM`.
+const TERMINATED: i32 = 128 + libc::SIGTERM;
+
 /// A node that runs an unmodified server binary.
 pub(super) struct ServerNode {
     deployment: Rc<Deployment>,
@@ -120,6 +127,7 @@ impl System for ServerNode {
     ) -> Result<Self, Halt> {
         let is_new = !is_formatted(&effects.disk());
         let files = mount(deployment, &mut boot, effects, is_new)?;
+
         let random = SharedRandom::new(boot.random);
         let log = Log::new(deployment, boot.id, None);
         let machine = Machine {
@@ -135,6 +143,7 @@ impl System for ServerNode {
         if deployment.config.writes_cores {
             kernel.keep_failed_processes();
         }
+
         let (members, is_added) = match boot.start {
             StartMode::Bootstrap { voters, .. } => (voters, false),
             StartMode::Join => (NodeSet::first_n(boot.id), true),
@@ -156,11 +165,13 @@ impl System for ServerNode {
             outputs: Vec::new(),
             held: None,
         };
+
         if is_new {
             node.set_up(is_added).map_err(runner_error)?;
         }
         node.connect(boot.incarnation);
         node.start(is_added).map_err(runner_error)?;
+
         let data = data_directory(&node.kernel.fs);
         let formatting =
             if is_new { node.kernel.fs.format(data, effects.disk()) } else { Ok(Vec::new()) };
@@ -175,6 +186,7 @@ impl System for ServerNode {
         self.now = now;
         self.kernels().for_each(|kernel| kernel.clock.synchronize(now));
         self.kernel.net.advance(self.kernel.now());
+
         match input {
             Input::Timer(_) => self.wake_at = None,
             Input::Message { from, message } => self.kernel.net.receive(from, message),
@@ -196,33 +208,35 @@ impl System for ServerNode {
         if self.phase == Phase::Mounting {
             return;
         }
+
         self.test_readiness();
         self.run();
         if let Err(exit) = self.try_to_join() {
             self.joining = None;
             self.kernel.abort(exit);
         }
+
         self.update_record();
         if self.deployment.config.writes_cores {
             self.record_processes();
         }
+
         self.release_outputs(effects);
         if let Some(submission) = self.kernel.take_submission() {
             effects.submit(0, submission);
         }
-        let has_ended = self.kernel.is_disk_idle() && self.retry_at().is_none();
-        if let Some(exit) = self.kernel.exit().cloned().filter(|_| has_ended) {
+
+        if self.kernel.is_disk_idle()
+            && self.retry_at().is_none()
+            && let Some(exit) = self.kernel.exit().cloned()
+        {
             return effects.halt(self.halt_for(exit));
         }
-        let client = match &self.client {
-            Client::None => None,
-            Client::Http(client) => client.deadline(),
-            Client::Program(client) => client.kernel.deadline(),
-        };
-        let deadlines = [self.kernel.deadline(), client, self.retry_at(), self.read_at];
-        let deadline = deadlines.into_iter().flatten().min();
+
         // A timer that fires too early is harmless, and cheaper than replacing it on every turn.
-        if let Some(deadline) = deadline.filter(|at| self.wake_at.is_none_or(|set| *at < set)) {
+        if let Some(deadline) = self.deadline()
+            && self.wake_at.is_none_or(|set| deadline < set)
+        {
             self.wake_at = Some(deadline);
             effects.set_timer(WAKE, self.kernel.clock.until(deadline), false);
         }
@@ -251,13 +265,17 @@ impl Drop for ServerNode {
             // The copy at the node's start has shown that the directory is writable.
             let _ = files::export(&self.kernel.fs, &directory.join(format!("n{}/end", self.id)));
         }
+
         self.deployment.survey(|usage| {
             usage
                 .temporary_files
                 .extend(files::temporary_files(&self.kernel.fs, MAX_EXAMINED_BYTES));
         });
+
         self.deployment.node(self.id).is_up = false;
         self.deployment.node(self.id).processes.retain(StoppedProcess::has_exited);
+
+        // The client program outlives the crash, and its sockets are part of the node's network.
         if let Client::Program(mut client) = std::mem::replace(&mut self.client, Client::None) {
             self.kernel.kill_all_processes();
             client.abandon_requests();
@@ -282,12 +300,14 @@ fn mount(
         // An operator would replace such a node instead of restarting it.
         return Err(Halt { reason: HaltReason::Corrupt, detail: "its disk was lost".to_owned() });
     }
+
     if let Some(directory) = &deployment.config.kept_data {
         let path = directory.join(format!("n{}/start-{}", boot.id, boot.incarnation));
         files::export(&files, &path).map_err(|error| {
             runner_error(Exit::Unsupported(format!("cannot write {}: {error}", path.display())))
         })?;
     }
+
     Ok(files)
 }
 
@@ -326,12 +346,16 @@ impl ServerNode {
                 });
             }
         }
+
         let program = launch.program.path.display().to_string();
         let command =
             [program].into_iter().chain(launch.program.arguments.iter().cloned()).collect();
+
+        // The description's variables come last, after those that every program gets.
         let described = &self.deployment.config.description.environment;
         let variables = launch.program.environment.iter().rev().take(described.len()).rev();
         let environment = variables.map(|(name, value)| format!("{name}={value}")).collect();
+
         self.deployment.report(EventKind::Launch { node, command, environment });
     }
 
@@ -340,10 +364,12 @@ impl ServerNode {
         let start = &description.start;
         let setup = if self.is_joiner(is_added) { &start.join_setup } else { &start.setup };
         let Some(setup) = setup else { return Ok(()) };
+
         self.start_command(setup)?;
         self.kernel.run_to_completion().map_err(|exit| {
             Exit::Unsupported(format!("`setup` failed: {}", self.kernel.explain(exit)))
         })?;
+
         self.kernel.clock.reset()?;
         Ok(())
     }
@@ -357,6 +383,7 @@ impl ServerNode {
         record.is_up = true;
         record.is_listening = false;
         record.has_logged_ready = false;
+
         let kernel = &mut self.kernel;
         kernel.net = Network::new(self.id, config.nodes, incarnation).with_operator();
         if let Some((mut client, mut net)) = record.parked.take() {
@@ -371,8 +398,10 @@ impl ServerNode {
         }
         kernel.net.choose_short_transfers(self.random.next_u64());
         kernel.net.reset_after = config.options.reset_after;
+
         kernel.clock.synchronize(self.now);
         kernel.clock.advance(self.random.below(MAX_BOOT_TIME));
+
         let needs_read =
             config.findings.serves_everywhere && !config.description.defines_readiness();
         self.read_at = (needs_read && !record.has_served).then(|| kernel.now());
@@ -382,11 +411,13 @@ impl ServerNode {
         let description = std::sync::Arc::clone(&self.deployment.config.description);
         let start = &description.start;
         let is_empty = self.kernel.fs.is_empty(data_directory(&self.kernel.fs));
+
         let record = self.deployment.node(self.id);
         let restart = start.restart.as_ref().filter(|_| record.has_been_ready && !is_empty);
         let has_joined =
             record.has_served || record.has_been_ready && description.defines_readiness();
         drop(record);
+
         let is_joiner = self.is_joiner(is_added);
         if is_joiner && !has_joined && restart.is_none() {
             let can_ask = matches!(&self.client, Client::Http(client) if client.can_list_members());
@@ -397,6 +428,7 @@ impl ServerNode {
                 return Ok(());
             }
         }
+
         self.start_command(restart.unwrap_or(if is_joiner { &start.join } else { &start.first }))
     }
 
@@ -414,6 +446,7 @@ impl ServerNode {
         let description = std::sync::Arc::clone(&self.deployment.config.description);
         let timeout = description.election_timeout;
         let now = self.kernel.now();
+
         if let Some(exit) = self.kernel.exit().cloned()
             && joining.retry_at.is_none()
             && self.kernel.is_disk_idle()
@@ -424,40 +457,55 @@ impl ServerNode {
             if has_joined || !is_failure || self.was_removed() {
                 return Ok(());
             }
+
             self.report_exit(exit);
             joining.retry_at = Some(now + (timeout << joining.exits.min(MAX_DOUBLINGS)));
             joining.exits += 1;
         }
-        let is_due = joining.retry_at.is_some_and(|at| at <= now);
-        let may_start = match &mut self.client {
-            Client::Http(client) if joining.needs_admission && joining.retry_at.is_some() => {
-                let answer = client.members.take();
-                if let Some(members) = answer {
-                    self.members = members;
-                    joining.questions = 0;
-                }
-                let is_listed = answer.is_some_and(|members| members.contains(self.id));
-                if is_due && !is_listed {
-                    let nodes = self.deployment.config.nodes;
-                    let peer = (self.id + self.random.below(nodes - 1)) % nodes + 1;
-                    let deadline = now + self.deployment.config.request_timeout.max(timeout);
-                    client.ask_for_members(&mut self.kernel.net, peer, deadline);
-                    joining.retry_at = Some(now + timeout);
-                    joining.questions += 1;
-                }
-                is_listed || joining.questions > MAX_QUESTIONS
-            }
-            _ => is_due,
-        };
-        if may_start {
+
+        if self.may_start(&mut joining, now) {
             self.members.insert(self.id);
             joining.questions = 0;
             joining.retry_at = None;
             self.start_command(&description.start.join)?;
         }
+
         self.joining = Some(joining);
         self.collect_packets();
         Ok(())
+    }
+
+    /// Returns whether the server of a joining node may start. If the node still has to be admitted,
+    /// this also asks a peer for the members when the next question is due.
+    fn may_start(&mut self, joining: &mut Joining, now: Nanos) -> bool {
+        let Some(retry_at) = joining.retry_at else { return false };
+        let is_due = retry_at <= now;
+        let client = match &mut self.client {
+            Client::Http(client) if joining.needs_admission => client,
+            _ => return is_due,
+        };
+
+        if let Some(members) = client.members.take() {
+            self.members = members;
+            joining.questions = 0;
+            if members.contains(self.id) {
+                return true;
+            }
+        }
+
+        if is_due {
+            let config = &self.deployment.config;
+            let timeout = config.description.election_timeout;
+
+            // Any node but this one.
+            let peer = (self.id + self.random.below(config.nodes - 1)) % config.nodes + 1;
+            let deadline = now + config.request_timeout.max(timeout);
+            client.ask_for_members(&mut self.kernel.net, peer, deadline);
+            joining.retry_at = Some(now + timeout);
+            joining.questions += 1;
+        }
+
+        joining.questions > MAX_QUESTIONS
     }
 
     /// Reads a key from time to time, until the server has performed an operation.
@@ -475,6 +523,7 @@ impl ServerNode {
     fn record_processes(&mut self) {
         let kernel = &mut self.kernel;
         let processes = &mut self.deployment.node(self.id).processes;
+
         // The node halts only when its disk is idle, which may be some turns after the exit.
         processes.retain(|process| process.has_exited() && kernel.exit().is_some());
         processes.extend(kernel.take_stopped_processes());
@@ -483,15 +532,18 @@ impl ServerNode {
     fn update_record(&mut self) {
         let net = &mut self.kernel.net;
         self.deployment.survey(|usage| usage.listening.extend(net.listeners.addresses()));
+
         let mut record = self.deployment.node(self.id);
-        record.is_listening = record.is_listening
-            || match self.deployment.config.description.port {
-                None => {
-                    let mut bound = net.listeners.addresses().chain(net.datagrams.addresses());
-                    record.has_logged_ready || bound.next().is_some()
-                }
-                Some(port) => net.listeners.route(SocketAddrV4::new(net.address(), port)).is_some(),
-            };
+        if record.is_listening {
+            return;
+        }
+        record.is_listening = match self.deployment.config.description.port {
+            None => {
+                let mut bound = net.listeners.addresses().chain(net.datagrams.addresses());
+                record.has_logged_ready || bound.next().is_some()
+            }
+            Some(port) => net.listeners.route(SocketAddrV4::new(net.address(), port)).is_some(),
+        };
     }
 }
 
@@ -507,6 +559,7 @@ impl ServerNode {
             },
             Request::Admin(AdminRequest::Transfer { .. }) | Request::OpenSession => None,
         };
+
         self.start_client(id);
         let deadline = self.kernel.now() + self.deployment.config.request_timeout;
         let reply = match (&mut self.client, change) {
@@ -526,6 +579,7 @@ impl ServerNode {
             writes.entry((op.key().clone(), value.clone())).or_default().unrefused += 1;
         }
         self.operations.insert(id, op.clone());
+
         self.start_client(id);
         let deadline = self.kernel.now() + self.deployment.config.request_timeout;
         let reply = match &mut self.client {
@@ -543,11 +597,13 @@ impl ServerNode {
         else {
             return;
         };
+
         let wire = Wire { deployment: Rc::clone(&self.deployment), node: self.id };
         let launch = match self.launch(command) {
             Ok(launch) => launch,
             Err(missing) => return wire.response(id, format_args!("({missing})")),
         };
+
         match ClientProgram::start(wire, &launch, self.now, self.random.clone()) {
             Ok(program) => self.client = Client::Program(Box::new(program)),
             Err(exit) => self.fail_setup(exit.to_string()),
@@ -571,13 +627,16 @@ impl ServerNode {
                 self.deployment.node(self.id).has_served = true;
                 self.read_at = None;
             }
+
             if let Err(problem) = self.audit(&op, &reply, &response) {
                 return self.fail_setup(problem);
             }
+
             if op.is_read() && self.deployment.config.description.has_stale_reads() {
                 reply = as_stale(reply);
             }
         }
+
         if id != READINESS_READ {
             self.outputs.push(Effect::Reply { request: id, reply });
         }
@@ -592,7 +651,7 @@ impl ServerNode {
                 let record = writes.entry((op.key().clone(), value.clone())).or_default();
                 record.unrefused = record.unrefused.saturating_sub(1);
                 if !response.is_empty() {
-                    let response = format_truncated(response.trim_end(), 300);
+                    let response = format_truncated(response.trim_end(), MAX_SHOWN_RESPONSE_BYTES);
                     record.refusal = format!("{} was answered with `{response}`", table_name(op));
                 }
             }
@@ -605,7 +664,7 @@ impl ServerNode {
                         Client::Program(_) => "The client program must report this as `info`",
                         Client::None | Client::Http(_) => "Remove this response from `refused`",
                     };
-                    let value = format_truncated(escape(value), 40);
+                    let value = format_truncated(escape(value), MAX_SHOWN_VALUE_BYTES);
                     let refusal = &record.refusal;
                     return Err(format!(
                         "a {refusal}, which counts as a refusal, but its value `{value}` has been \
@@ -629,12 +688,24 @@ impl ServerNode {
         [&mut self.kernel].into_iter().chain(client)
     }
 
+    /// Returns the monotonic time at which the node next has something to do.
+    fn deadline(&self) -> Option<Nanos> {
+        let client = match &self.client {
+            Client::None => None,
+            Client::Http(client) => client.deadline(),
+            Client::Program(client) => client.kernel.deadline(),
+        };
+        let deadlines = [self.kernel.deadline(), client, self.retry_at(), self.read_at];
+        deadlines.into_iter().flatten().min()
+    }
+
     /// Runs the server and the client until neither sends anything more to the other, and collects
     /// their packets and replies.
     fn run(&mut self) {
         let mut answers = Vec::new();
         loop {
             self.kernel.run();
+
             let now = self.kernel.now();
             let net = &mut self.kernel.net;
             let packets = net.packets_received;
@@ -649,12 +720,16 @@ impl ServerNode {
                     }
                 }
             }
+
             if self.kernel.net.packets_received == packets {
                 break;
             }
         }
+
         self.collect_packets();
-        answers.into_iter().for_each(|answer| self.answer(answer));
+        for answer in answers {
+            self.answer(answer);
+        }
     }
 
     fn collect_packets(&mut self) {
@@ -675,6 +750,7 @@ impl ServerNode {
         if !is_observable || self.held.is_some() {
             return;
         }
+
         match self.kernel.write_back_mappings() {
             Ok(WriteBack::Complete) => {
                 self.outputs.drain(..).for_each(|output| effects.push(output))
@@ -693,6 +769,7 @@ impl ServerNode {
             self.kernel
                 .finish_change(failure.as_ref().map_or(Ok(()), |failure| Err(failure.error)));
         }
+
         let held = self.held.take();
         match failure {
             // No call can report this failure, as if the process had received `SIGBUS`.
@@ -717,6 +794,7 @@ impl ServerNode {
             (None, Exit::Signal(signal)) => format!("signal-{signal}"),
             (None, Exit::Status(_) | Exit::Unsupported(_)) => "exit".to_owned(),
         };
+
         let detail = self.kernel.explain(exit);
         self.deployment.report(EventKind::ProgramExit {
             node: self.id,
@@ -733,7 +811,7 @@ impl ServerNode {
             Exit::Unsupported(_) => return runner_error(exit),
             Exit::Status(_) if self.was_removed() => HaltReason::Removed,
             // Many servers report a failure if they are stopped while they start or lack a quorum.
-            Exit::Status(0 | 1 | 143) | Exit::Signal(libc::SIGTERM)
+            Exit::Status(0 | 1 | TERMINATED) | Exit::Signal(libc::SIGTERM)
                 if self.phase == Phase::Stopping =>
             {
                 HaltReason::Stopped

@@ -37,6 +37,12 @@ const INIT_WAIT_TIMEOUTS: u64 = 5;
 /// The number of election timeouts after which a request is abandoned.
 const REQUEST_TIMEOUTS: u64 = 12;
 
+/// The number of failures after which the pause before another attempt doubles.
+const FAILURES_PER_DOUBLING: u32 = 3;
+
+/// The number of times that the pause before another attempt can double.
+const MAX_DOUBLINGS: u32 = 5;
+
 /// The number of lines of a program's output that describe its result.
 const RESULT_LINES: usize = 3;
 
@@ -160,10 +166,12 @@ impl OperatorMachine {
     pub(super) fn new(config: Config, context: OperatorContext) -> Self {
         let OperatorContext { mut random, reporter } = context;
         let deployment = Rc::new(Deployment::new(config, reporter, random.next_u64()));
+
         let events = deployment.config.description.log.events.keys();
         for name in events.map(|name| name.clone().into()) {
             deployment.report(EventKind::Sometimes { node: OPERATOR, name, reached: false });
         }
+
         OperatorMachine {
             net: Network::new(OPERATOR, deployment.config.nodes, 0).with_operator(),
             deployment,
@@ -190,7 +198,8 @@ impl OperatorMachine {
 
     /// Returns the pause after an action has failed this many times.
     fn backoff(&self, failures: u32) -> Nanos {
-        (self.election_timeout() / 4) << (failures / 3).min(5)
+        let shortest = self.election_timeout() / 4;
+        shortest << (failures / FAILURES_PER_DOUBLING).min(MAX_DOUBLINGS)
     }
 
     /// Schedules an action. Returns `false` if the description has none for this purpose.
@@ -227,40 +236,52 @@ impl OperatorMachine {
         for node in 1..=deployment.config.nodes {
             let mut view = self.nodes.get(&node).copied().unwrap_or_default();
             let mut record = deployment.node(node);
+
             if !record.is_up || record.boots != view.boots {
                 view.boots = record.boots;
                 view.stage = Stage::Starting;
                 self.cancel(|own| [Purpose::OnStart(node), Purpose::Ready(node)].contains(own));
                 self.net.peer_is_down(node);
             }
+
             if record.is_up && view.stage == Stage::Starting && record.is_listening {
                 view.first_listened_at.get_or_insert(self.now);
                 let has_script = self.add_duty(Purpose::OnStart(node), self.now);
                 view.stage = if has_script { Stage::Preparing } else { Stage::Prepared };
             }
-            let may_be_ready = match description.defines_readiness() {
-                true => record.has_logged_ready || description.log.ready.is_empty(),
-                false => record.has_served || !deployment.config.findings.serves_everywhere,
+
+            let may_be_ready = if description.defines_readiness() {
+                record.has_logged_ready || description.log.ready.is_empty()
+            } else {
+                record.has_served || !deployment.config.findings.serves_everywhere
             };
             if view.stage == Stage::Prepared && may_be_ready {
                 self.add_duty(Purpose::Ready(node), self.now);
                 view.stage = Stage::Checking;
             }
+
+            // Without a `ready` action there is no duty, so the node passes this stage at once.
             if view.stage == Stage::Checking && !self.duties.contains_key(&Purpose::Ready(node)) {
                 view.stage = Stage::Ready;
                 record.has_been_ready = true;
                 deployment.report(EventKind::Ready { node });
             }
+
             self.nodes.insert(node, view);
         }
-        let listened_at = |node| self.nodes.get(&node).and_then(|view| view.first_listened_at);
-        let patience = INIT_WAIT_TIMEOUTS * self.election_timeout();
-        let is_init_due =
-            deployment.config.initial_members.iter().all(|node| listened_at(node).is_some())
-                || listened_at(1).is_some_and(|at| at + patience <= self.now);
-        if is_init_due && !std::mem::replace(&mut self.has_begun_init, true) {
+
+        if !self.has_begun_init && self.is_init_due() {
+            self.has_begun_init = true;
             self.add_duty(Purpose::Init, self.now);
         }
+    }
+
+    /// Returns whether all initial members have listened, or n1 has waited long enough for them.
+    fn is_init_due(&self) -> bool {
+        let listened_at = |node| self.nodes.get(&node).and_then(|view| view.first_listened_at);
+        let patience = INIT_WAIT_TIMEOUTS * self.election_timeout();
+        self.deployment.config.initial_members.iter().all(|node| listened_at(node).is_some())
+            || listened_at(1).is_some_and(|at| at + patience <= self.now)
     }
 
     fn start_due_duties(&mut self) {
@@ -288,6 +309,7 @@ impl OperatorMachine {
         let seconds = config.faults_until.saturating_sub(self.now).div_ceil(SECOND).max(1);
         let node = purpose.node().unwrap_or(1);
         let subject = Subject { node, members: config.initial_members, seconds };
+
         let state = match purpose.action(config).expect("a duty has an action") {
             Action::Program(command) => {
                 let launch =
@@ -303,6 +325,7 @@ impl OperatorMachine {
             Action::Request(endpoint) => {
                 let value = |placeholder| config.description.value(subject, placeholder);
                 let request = deployment.with_variables(|own| endpoint.fill(own, &value))?;
+
                 let deadline =
                     monotonic(OPERATOR, self.now) + REQUEST_TIMEOUTS * self.election_timeout();
                 let id = (purpose.clone(), self.started);
@@ -310,6 +333,7 @@ impl OperatorMachine {
                 State::Request(self.started)
             }
         };
+
         self.started += 1;
         let program = purpose.name().to_owned().into();
         deployment.report(EventKind::ProgramStart { program, about: purpose.node().unwrap_or(0) });
@@ -327,18 +351,19 @@ impl OperatorMachine {
             random: self.random.clone(),
             observer: log.clone(),
         })?;
+
         let number = self.started;
         on_machine(&mut kernel, &mut self.net, &self.deployment, |kernel| {
             let wall_time = kernel.wall_time();
             files::add_config_files(&mut kernel.fs, &launch.files, wall_time);
             kernel.start_among_others(&launch.program, number)
         })?;
+
         Ok(State::Program(Box::new(kernel), log))
     }
 
     /// Runs the programs and requests until all of them wait. Returns the results of the finished ones.
     fn work(&mut self) -> Vec<(Purpose, Result<String, String>)> {
-        let mut ended = Vec::new();
         loop {
             let packets = self.net.packets_received;
             for duty in self.duties.values_mut() {
@@ -351,12 +376,16 @@ impl OperatorMachine {
                 break;
             }
         }
+
+        let mut ended = Vec::new();
         for (purpose, duty) in &mut self.duties {
             let State::Program(kernel, log) = &mut duty.state else { continue };
             let Some(exit) = kernel.exit().cloned() else { continue };
             let lines = if matches!(purpose, Purpose::Digest(_)) { 1 } else { RESULT_LINES };
             let output = log.borrow_mut().tail(kernel.now(), lines);
             let failure = || format!("{exit}; its last output: {output}");
+
+            // A program that cannot run at all is a mistake in the setup, and not a result.
             if matches!(exit, Exit::Unsupported(_))
                 || matches!(exit, Exit::Status(status) if SHELL_FAILURES.contains(&status))
             {
@@ -367,9 +396,11 @@ impl OperatorMachine {
                 ));
                 continue;
             }
+
             let result = if matches!(exit, Exit::Status(0)) { Ok(output) } else { Err(failure()) };
             ended.push((purpose.clone(), result));
         }
+
         for completion in self.http.receive(&mut self.net, monotonic(OPERATOR, self.now)) {
             ended.extend(self.result_of(completion));
         }
@@ -387,6 +418,10 @@ impl OperatorMachine {
         else {
             return None;
         };
+        if *current != number {
+            return None;
+        }
+
         let result = response.map_err(|reason| reason.to_string()).and_then(|response| {
             match endpoint.about(purpose.node().unwrap_or(1)).interpret(&response) {
                 Some((Meaning::Ok, captures)) if matches!(purpose, Purpose::Digest(_)) => {
@@ -396,11 +431,12 @@ impl OperatorMachine {
                 _ => Err(format!("`ok` does not match the response `{}`", response.trim_end())),
             }
         });
-        (*current == number).then_some((purpose, result))
+        Some((purpose, result))
     }
 
     fn conclude(&mut self, purpose: Purpose, result: Result<String, String>) {
         let duty = self.duties.remove(&purpose).expect("the duty exists");
+
         let name = purpose.name().to_owned();
         let (Ok(detail) | Err(detail)) = &result;
         let detail = format_truncated(detail, MAX_RESULT_BYTES);
@@ -411,6 +447,7 @@ impl OperatorMachine {
             summary: "".into(),
             detail: detail.clone().into(),
         });
+
         match (purpose, result) {
             (Purpose::Digest(node), result) => self.record_digest(node, result),
             (Purpose::OnStart(node), Ok(_)) => {
@@ -435,19 +472,25 @@ impl OperatorMachine {
 
     fn record_digest(&mut self, node: NodeId, result: Result<String, String>) {
         let Some(mut comparison) = self.comparison.take() else { return };
+
         // A script that has failed to reach the server often prints nothing, and still succeeds.
         let is_empty = result.as_ref().is_ok_and(|digest| digest.trim().is_empty());
         let result = if is_empty { Err("it is empty".to_owned()) } else { result };
         comparison.results.insert(node, result);
+
         if comparison.results.len() == comparison.nodes.len() {
             let Some(obstacle) = disagreement(&std::mem::take(&mut comparison.results)) else {
                 return;
             };
+
             comparison.obstacle = obstacle;
             comparison.rounds += 1;
-            let at = self.now + self.backoff(3 * comparison.rounds);
-            comparison.nodes.iter().for_each(|node| _ = self.add_duty(Purpose::Digest(node), at));
+            let at = self.now + self.backoff(FAILURES_PER_DOUBLING * comparison.rounds);
+            for node in comparison.nodes.iter() {
+                self.add_duty(Purpose::Digest(node), at);
+            }
         }
+
         self.comparison = Some(comparison);
     }
 
@@ -475,7 +518,9 @@ fn on_machine<T>(
     let mut files = deployment.operator_files.borrow_mut();
     std::mem::swap(net, &mut kernel.net);
     std::mem::swap(&mut *files, &mut kernel.fs);
+
     let result = action(kernel);
+
     std::mem::swap(net, &mut kernel.net);
     std::mem::swap(&mut *files, &mut kernel.fs);
     result
@@ -495,8 +540,13 @@ fn disagreement(results: &BTreeMap<NodeId, Result<String, String>>) -> Option<Ob
             }
         }
     }
+    if holders.len() <= 1 {
+        return None;
+    }
+
     // Long digests are shown from shortly before their first difference.
-    let (first, last) = (holders.keys().next()?, holders.keys().next_back()?);
+    let first = holders.keys().next()?;
+    let last = holders.keys().next_back()?;
     let common = first.chars().zip(last.chars()).take_while(|(a, b)| a == b).count();
     let skipped = common.saturating_sub(MAX_DIGEST_BYTES / 2);
     let describe = |(digest, nodes): (&&str, &NodeSet)| {
@@ -505,9 +555,10 @@ fn disagreement(results: &BTreeMap<NodeId, Result<String, String>>) -> Option<Ob
         format!("`{ellipsis}{}` at {nodes}", format_truncated(rest, MAX_DIGEST_BYTES))
     };
     let digests: Vec<String> = holders.iter().map(describe).collect();
+
     let minority = holders.values().copied().min_by_key(|nodes| nodes.len())?;
     let message = format!("the digests of the replicas differ: {}", digests.join(", "));
-    (holders.len() > 1).then_some(Obstacle::Diverged(minority, message))
+    Some(Obstacle::Diverged(minority, message))
 }
 
 impl Operator<Packet> for OperatorMachine {
@@ -529,9 +580,11 @@ impl Operator<Packet> for OperatorMachine {
                 self.duties.contains_key(&Purpose::Workload)
             }
             Job::Compare(nodes) => {
-                let Some(first) = nodes.iter().next().filter(|_| self.can_compare()) else {
+                if !self.can_compare() {
                     return false;
-                };
+                }
+                let Some(first) = nodes.iter().next() else { return false };
+
                 let obstacle = Obstacle::NoDigest(first, "a `digest` has not ended".to_owned());
                 self.comparison =
                     Some(Comparison { nodes, rounds: 0, results: BTreeMap::new(), obstacle });
@@ -555,11 +608,13 @@ impl Operator<Packet> for OperatorMachine {
     fn run(&mut self, now: Nanos) -> OperatorTurn<Packet> {
         self.now = now;
         self.net.advance(monotonic(OPERATOR, now));
+
         self.watch_nodes();
         self.start_due_duties();
         for (purpose, result) in self.work() {
             self.conclude(purpose, result);
         }
+
         let programs = self.duties.values().filter_map(|duty| match &duty.state {
             State::Program(kernel, _) => kernel.deadline(),
             State::Due(_) | State::Request(_) => None,
@@ -568,6 +623,7 @@ impl Operator<Packet> for OperatorMachine {
         let poll = self.election_timeout() / POLLS_PER_TIMEOUT;
         let wake_after =
             deadline.map_or(poll, |at| at.saturating_sub(monotonic(OPERATOR, now)).clamp(1, poll));
+
         let messages = std::mem::take(&mut self.net.outgoing);
         OperatorTurn { messages, wake_after, setup_error: self.setup_error.take() }
     }
@@ -584,12 +640,26 @@ impl Operator<Packet> for OperatorMachine {
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle> {
         let is_listening =
             |node| self.nodes.get(&node).is_some_and(|own| own.stage != Stage::Starting);
-        let init = members.iter().all(is_listening).then_some(Purpose::Init);
-        let workload = self.awaits_workload.then_some(Purpose::Workload);
-        let purposes = init.into_iter().chain(members.iter().map(Purpose::OnStart));
-        let mut purposes = purposes.chain(workload).chain([Purpose::Check]);
-        let comparison = || Some(self.comparison.as_ref()?.obstacle.clone());
-        purposes.find_map(|purpose| self.describe_unfinished(&purpose)).or_else(comparison)
+        if members.iter().all(is_listening)
+            && let Some(obstacle) = self.describe_unfinished(&Purpose::Init)
+        {
+            return Some(obstacle);
+        }
+
+        for node in members.iter() {
+            if let Some(obstacle) = self.describe_unfinished(&Purpose::OnStart(node)) {
+                return Some(obstacle);
+            }
+        }
+
+        if self.awaits_workload
+            && let Some(obstacle) = self.describe_unfinished(&Purpose::Workload)
+        {
+            return Some(obstacle);
+        }
+
+        self.describe_unfinished(&Purpose::Check)
+            .or_else(|| Some(self.comparison.as_ref()?.obstacle.clone()))
     }
 }
 

@@ -202,6 +202,7 @@ impl Requests {
             if completions.is_empty() {
                 return std::mem::take(&mut self.answers);
             }
+
             for Completion { purpose: (id, step), response, deadline } in completions {
                 match response {
                     Ok(response) => self.handle_response(net, id, step, &response, deadline),
@@ -229,11 +230,13 @@ impl Requests {
     ) -> Option<(Meaning, Captures<'a>)> {
         let deployment = &self.wire.deployment;
         let (meaning, captures) = endpoint.interpret(response)?;
+
         let alarms = endpoint.alarms(meaning, response);
         let known = deployment.config.findings.usual_alarms.as_ref();
         let is_usual = known.is_none_or(|known| alarms.iter().all(|alarm| known.contains(alarm)));
         deployment.survey(|usage| usage.alarms.extend(alarms));
-        is_usual.then_some((meaning, captures))
+
+        if is_usual { Some((meaning, captures)) } else { None }
     }
 
     fn handle_response(
@@ -245,6 +248,7 @@ impl Requests {
         deadline: Nanos,
     ) {
         self.wire.response(id, response);
+
         let deployment = Rc::clone(&self.wire.deployment);
         let operations = operations(&deployment);
         let next = match &step {
@@ -267,6 +271,7 @@ impl Requests {
                 return;
             }
         };
+
         match next {
             Some(Next::Step(step, known)) => self.send(net, id, step, &known, deadline),
             Some(Next::Reply(reply)) => self.answer(id, reply, response),
@@ -280,6 +285,7 @@ impl Requests {
     fn continue_operation(&self, op: &Op, version_reads: u32, response: &str) -> Option<Next> {
         let endpoint = operations(&self.wire.deployment).endpoint(op)?;
         let (meaning, captures) = self.interpret(endpoint, response)?;
+
         Some(match (meaning, version_reads) {
             (Meaning::Negative, MAX_VERSION_READS) => Next::refusal(Refusal::Overloaded),
             // The version has changed, which doesn't prove that the value has.
@@ -299,6 +305,7 @@ impl Requests {
         let Reply::Ok { response: Response::Output(Output::Value(value)), .. } = read else {
             return Some(Next::Reply(read));
         };
+
         let expected = op.expected_value().flatten()?;
         let entry = (op.key().clone(), expected.clone());
         let mut version = None;
@@ -313,6 +320,7 @@ impl Requests {
         if let Some(version) = version {
             return Some(Next::Step(Step::Operation { op: op.clone(), version_reads }, version));
         }
+
         let mismatch = success(Output::Swapped(false));
         let is_stale = deployment.config.description.has_stale_reads();
         Some(Next::Reply(if is_stale { as_stale(mismatch) } else { mismatch }))
@@ -353,8 +361,12 @@ fn look_up(
     change: MemberChange,
     response: &str,
 ) -> Option<Next> {
-    let list =
-        operations.members.as_ref().filter(|list| !list.members(nodes, response).is_empty())?;
+    // A cluster always has members, so a response that lists none is an error.
+    let list = operations.members.as_ref()?;
+    if list.members(nodes, response).is_empty() {
+        return None;
+    }
+
     Some(match (change.adds, list.name_of(change.node, response)) {
         (true, Some(_)) => Next::Reply(CHANGED),
         // The list may be stale, so it doesn't prove that the node has been removed.

@@ -80,6 +80,8 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
     let mut scenario: Table = COMMON.parse().expect("the scenario is valid TOML");
     append(&mut scenario, "swarm", aimed_entries(description));
     stretch_sections(&mut scenario, findings.timescale);
+
+    // The remaining entries are already in the server's time, so they must not be stretched.
     append(&mut scenario, "swarm", first_start_entries(description, findings));
     append(&mut scenario, "swarm", [pause_entry(findings)]);
     append(&mut scenario, "swarm", damage_entries(findings));
@@ -98,12 +100,14 @@ pub(super) fn build(description: &Description, findings: &Findings) -> Table {
 
     let choices = variants.iter().map(|variant| variant.options(description, findings));
     append(&mut scenario, "draw", [transpose(choices)]);
+
     let settings = description.settings.iter().filter(|setting| setting.alternatives.len() > 1);
     let settings = settings.map(|setting| {
         let positions: Vec<i64> = (1..=setting.alternatives.len() as i64).collect();
         Table::from_iter([(format!("node.{}", setting.name), positions.into())])
     });
     append(&mut scenario, "draw", settings);
+
     let nodes = description.usual_nodes() as i64;
     let spares = i64::from(has_membership);
     scenario.insert("cluster".to_owned(), toml! { nodes = nodes spares = spares }.into());
@@ -123,6 +127,7 @@ fn variants(description: &Description) -> Vec<Variant> {
         1 => description.min_nodes == 1 && description.actions.workload.is_none(),
         _ => !description.is_single_node,
     };
+
     let mut variants: Vec<Variant> = VARIANTS.into_iter().filter(is_allowed).filter(fits).collect();
     if description.is_single_node {
         let single = |keys, share| Variant { theme: "single", nodes: 1, keys, share };
@@ -135,6 +140,7 @@ impl Variant {
     /// Returns the variant's options by their paths.
     fn options(&self, description: &Description, findings: &Findings) -> Table {
         let Variant { theme, nodes, keys, share } = *self;
+
         let scaled = |duration| stretched(duration, findings.timescale);
         let (duration, think) = match theme {
             FIRST_START => (findings.timescale, scaled(THINK)),
@@ -144,6 +150,7 @@ impl Variant {
         };
         let duration = format_duration(findings.formation + duration);
         let think = format_duration(think);
+
         let mut mix = match keys {
             1 => toml! { get = 75 put = 25 },
             2..12 => toml! { get = 50 put = 30 cas = 10 append = 5 delete = 5 },
@@ -152,6 +159,7 @@ impl Variant {
         let Capabilities { cas, append, delete, .. } = description.capabilities();
         let optional = [("cas", cas), ("append", append), ("delete", delete)];
         mix.retain(|operation, _| !optional.contains(&(operation, false)));
+
         let share: Value = share.parse().expect("the share is a number");
         let is_first_start = theme == FIRST_START;
         let damaged = i64::from(theme == DAMAGE);
@@ -183,6 +191,7 @@ fn aimed_entries(description: &Description) -> Vec<Table> {
             target = ["leader", "any"]
         });
     }
+
     let events = description.log.events.keys();
     let lines: Vec<String> = events
         .map(|name| format!("k:app.sometimes \"reaches the coverage point {name}\""))
@@ -226,6 +235,7 @@ fn first_start_entries(description: &Description, findings: &Findings) -> Vec<Ta
         };
         let steps = findings.first_start_steps.iter();
         let steps = steps.flat_map(|step| std::iter::repeat_n(step, weight(step)));
+
         let trigger = |step| {
             let event = format!("{step} node:n{node}");
             toml! { event = event times = STEP_REPETITIONS }
@@ -244,6 +254,7 @@ fn first_start_entries(description: &Description, findings: &Findings) -> Vec<Ta
             });
         }
     }
+
     let step = (findings.formation / FORMATION_STEPS).max(MILLISECOND);
     let every = [step, FORMATION_STEPS * step].map(format_duration).to_vec();
     let downtime = [MILLISECOND, 2 * findings.timescale].map(format_duration).to_vec();
@@ -290,6 +301,7 @@ fn damage_entries(findings: &Findings) -> Vec<Table> {
         let after = format_duration(delay);
         toml! { event = "k:cluster.formed" after = after }
     };
+
     let timeout = findings.timescale;
     let stop = |node: &str, at, duration| {
         let when = after(at);
@@ -304,6 +316,7 @@ fn damage_entries(findings: &Findings) -> Vec<Table> {
             how = ["kill", "stop"]
         }
     };
+
     let damaged_at = DAMAGE_DURATION * timeout * 2 / 5;
     let flip_bits = |files: &str, on: &str| {
         let when = after(damaged_at);
@@ -320,10 +333,12 @@ fn damage_entries(findings: &Findings) -> Vec<Table> {
             files = files
         }
     };
+
     let any_file_chance = if findings.data_files.is_empty() { "100%" } else { "50%" };
     let mut entries = vec![stop("n2", damaged_at - timeout / 2, timeout)];
     entries.push(flip_bits("*", any_file_chance));
     entries.extend(findings.data_files.iter().map(|files| flip_bits(files, "70%")));
+
     for (turn, node) in (0..).zip(["n1", "n3", "n1", "n3"]) {
         entries.push(stop(node, damaged_at + timeout + turn * timeout * 7 / 2, 3 * timeout));
     }
@@ -343,6 +358,7 @@ fn long_outage_entries(findings: &Findings) -> Vec<Table> {
     let first = vec![units(12), units(24)];
     let second = vec![units(12), units(24)];
     let formed = toml! { event = "k:cluster.formed" after = after };
+
     vec![
         toml! {
             [crash]

@@ -36,12 +36,14 @@ pub(super) fn start_date(description: &str, usage: &Usage) -> Nanos {
     let files = usage.opened.iter().filter(|path| !is_authority(path));
     let mut periods = validities(description.as_bytes());
     periods.extend(files.flat_map(|path| file_validities(Path::new(path)).unwrap_or_default()));
+
     let newest = periods.iter().map(|period| period.start).max().unwrap_or(0);
     let candidates =
         [newest.next_multiple_of(MINUTE), newest.next_multiple_of(DAY), DEFAULT_EPOCH / SECOND];
     let valid_at = |date: &u64| {
         periods.iter().filter(|period| period.start <= *date && date + HOUR <= period.end).count()
     };
+
     // Of equally good candidates, this is the last.
     let best = candidates.into_iter().filter(|date| *date < LATEST).max_by_key(valid_at);
     best.map_or(DEFAULT_EPOCH, |date| date * SECOND)
@@ -50,11 +52,13 @@ pub(super) fn start_date(description: &str, usage: &Usage) -> Nanos {
 fn file_validities(path: &Path) -> Option<Vec<Range<u64>>> {
     let metadata = fs::metadata(path).ok().filter(|metadata| metadata.len() <= MAX_FILE_BYTES)?;
     let found = validities(&fs::read(path).ok()?);
+
     let is_key_store = path.extension().is_some_and(|own| KEY_STORES.iter().any(|one| own == *one));
     if found.is_empty() && is_key_store {
         let written = metadata.modified().ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs();
         return Some(std::iter::once(written..written + 90 * DAY).collect());
     }
+
     (found.len() <= MAX_CHAIN).then_some(found)
 }
 

@@ -34,6 +34,7 @@ pub(super) fn most_written<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<S
             *writes.entry(pattern(path)).or_default() += 1;
         }
     }
+
     let mut patterns: Vec<String> = writes.keys().cloned().collect();
     patterns.sort_by_key(|pattern| Reverse(writes[pattern]));
     patterns.truncate(MAX_DATA_FILES);

@@ -84,34 +84,37 @@ impl TrialRun {
 
     /// Returns the obstacle that the run has met before `phase` began, if any.
     pub(super) fn obstacle_before(&self, phase: Phase) -> Option<Obstacle> {
-        let limit = self.start_of(phase).filter(|_| phase != Phase::Finished).unwrap_or(Nanos::MAX);
+        let limit = match self.start_of(phase) {
+            Some(start) if phase != Phase::Finished => start,
+            _ => Nanos::MAX,
+        };
+
         let mut events = self.events.iter().take_while(|event| event.at < limit);
         let exit = events.find_map(|event| match &event.kind {
             EventKind::Halt { reason: HaltReason::Stopped | HaltReason::Removed, .. } => None,
             EventKind::Halt { node, detail, .. } => Some(Obstacle::Exit(*node, detail.to_string())),
             _ => None,
         });
-        let setup = match &self.report.verdict {
-            Verdict::Unknown(why) if self.report.end_time < limit => {
-                use UnknownCause::{Nondeterminism, RunLimit, UnfinishedProgram, Unsupported};
-                let is_setup = matches!(
-                    why.cause,
-                    Unsupported | UnfinishedProgram | RunLimit | Nondeterminism
-                );
-                is_setup.then(|| Obstacle::Setup(why.reason.clone()))
+        if exit.is_some() {
+            return exit;
+        }
+
+        use UnknownCause::{Nondeterminism, RunLimit, UnfinishedProgram, Unsupported};
+        if let Verdict::Unknown(why) = &self.report.verdict
+            && self.report.end_time < limit
+            && matches!(why.cause, Unsupported | UnfinishedProgram | RunLimit | Nondeterminism)
+        {
+            return Some(Obstacle::Setup(why.reason.clone()));
+        }
+
+        let mut violations = self.violations().iter().filter(|violation| violation.at < limit);
+        violations.find_map(|violation| match violation.check_id()? {
+            CheckId::Liveness => Some(Obstacle::Stall(violation.clone())),
+            // After a restart, replicas may differ because of a lost write.
+            CheckId::Convergence if phase != Phase::Finished => {
+                Some(Obstacle::Divergence(violation.clone()))
             }
             _ => None,
-        };
-        let mut violations = self.violations().iter().filter(|violation| violation.at < limit);
-        exit.or(setup).or_else(|| {
-            violations.find_map(|violation| match violation.check_id()? {
-                CheckId::Liveness => Some(Obstacle::Stall(violation.clone())),
-                // After a restart, replicas may differ because of a lost write.
-                CheckId::Convergence if phase != Phase::Finished => {
-                    Some(Obstacle::Divergence(violation.clone()))
-                }
-                _ => None,
-            })
         })
     }
 
@@ -120,6 +123,23 @@ impl TrialRun {
             EventKind::Log { node, program, text } => Some((*node, &**program, &**text)),
             _ => None,
         })
+    }
+
+    /// Returns a heading and the last lines of a machine's log, or nothing if that log is empty.
+    fn log_excerpt(&self, node: NodeId) -> Vec<String> {
+        let own = self.log().filter(|(own, program, _)| *own == node && *program != NOTE_PROGRAM);
+        let tail: Vec<_> = own.rev().take(SHOWN_LINES).collect();
+        if tail.is_empty() {
+            return Vec::new();
+        }
+
+        let machine = if node == OPERATOR { "the operator".to_owned() } else { format!("n{node}") };
+        let mut lines = vec![format!("the log of {machine} ends with:")];
+        for (_, program, text) in tail.into_iter().rev() {
+            let prefix = if program.is_empty() { String::new() } else { format!("[{program}] ") };
+            lines.push(format!("  {prefix}{}", format_truncated(text, MAX_SHOWN_BYTES)));
+        }
+        lines
     }
 
     /// Returns the remarks of the simulated kernel.
@@ -164,7 +184,10 @@ impl TrialRun {
             _ => None,
         });
         let names = Vec::from_iter(names.collect::<std::collections::BTreeSet<_>>());
-        (!names.is_empty()).then(|| format!("the task {}", names.join(" or ")))
+        if names.is_empty() {
+            return None;
+        }
+        Some(format!("the task {}", names.join(" or ")))
     }
 
     /// Returns the last digest of the run, unless it is so long that its event may omit a part.
@@ -222,6 +245,7 @@ impl TrialRun {
                 attempts.insert(id, event.at);
             }
         }
+
         let writes =
             self.successes().filter(|(_, id, _)| self.op(*id).is_some_and(|op| !op.is_read()));
         writes.map(|(event, id, _)| (attempts[&id], event.at)).collect()
@@ -263,6 +287,7 @@ impl TrialRun {
                 _ => {}
             }
         }
+
         // An explanation of Squall's own is in parentheses.
         let rank =
             |exchange: &Exchange| exchange.response.as_ref().map(|text| !text.starts_with('('));
@@ -277,6 +302,7 @@ impl TrialRun {
         if self.successes().any(|(_, id, _)| id == last.id) {
             return None;
         }
+
         let exchange = self.last_exchange(|id| id == last.id)?;
         let response = exchange.response.as_deref()?;
         let is_in_response = |op: &Op| match op {
@@ -323,6 +349,7 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
         let text = format!("{reason}; check [digest], and that the nodes form one cluster");
         return Problem::new(text, run);
     }
+
     let stuck = violation.ops.last().copied();
     let table = stuck.and_then(|id| run.op(id)).map(table_name);
     let interface = match (&description.interface, table) {
@@ -334,16 +361,19 @@ fn explain_stall(description: &Description, violation: &Violation, run: TrialRun
         _ => String::new(),
     };
     let is_unready = violation.is(Liveness::NotReady);
-    let readiness = match is_unready && description.defines_readiness() {
-        true => ", and `log.ready` or [ready], which must hold in every start",
-        false => "",
+    let readiness = if is_unready && description.defines_readiness() {
+        ", and `log.ready` or [ready], which must hold in every start"
+    } else {
+        ""
     };
     let text = format!("{reason}; check `command`, the peers' addresses{interface}{readiness}");
+
     let since = stuck.map_or(0, |id| id.number.saturating_sub(description.usual_nodes()));
     let exchange = run.last_exchange(|id| id.client > 0 && id.number >= since);
     let named = violation.nodes.first().copied();
     let node = run.exited_node().or(named).or(exchange.as_ref().map(|own| own.node)).unwrap_or(1);
-    let failure = run.persistent_failure("ready").filter(|_| is_unready);
+    let failure = if is_unready { run.persistent_failure("ready") } else { None };
+
     let mut problem = Problem::new(text, run).with_exchange(exchange).with_log_of(node);
     problem.details.extend(failure.map(|failure| format!("[ready] keeps failing: {failure}")));
     problem.shows_addresses = true;
@@ -395,33 +425,25 @@ impl Problem {
         let usage = survey.borrow();
         let mut lines = vec![text];
         lines.extend(details);
+
         if shows_addresses {
             let addresses: Vec<String> =
                 usage.listening.iter().map(|own| own.to_string()).collect();
-            lines.push(match addresses.is_empty() {
-                true => "no server has listened on any TCP port".to_owned(),
-                false => format!("the servers have listened on {}", addresses.join(", ")),
-            });
-        }
-        for node in logs.iter().copied() {
-            let own =
-                run.log().filter(|(own, program, _)| *own == node && *program != NOTE_PROGRAM);
-            let mut tail: Vec<_> = own.rev().take(SHOWN_LINES).collect();
-            tail.reverse();
-            if !tail.is_empty() {
-                let machine =
-                    if node == OPERATOR { "the operator".to_owned() } else { format!("n{node}") };
-                lines.push(format!("the log of {machine} ends with:"));
-            }
-            for (_, program, text) in tail {
-                let prefix =
-                    if program.is_empty() { String::new() } else { format!("[{program}] ") };
-                lines.push(format!("  {prefix}{}", format_truncated(text, MAX_SHOWN_BYTES)));
+            if addresses.is_empty() {
+                lines.push("no server has listened on any TCP port".to_owned());
+            } else {
+                lines.push(format!("the servers have listened on {}", addresses.join(", ")));
             }
         }
+
+        for node in &logs {
+            lines.extend(run.log_excerpt(*node));
+        }
+
         if !logs.is_empty() {
             let notes: std::collections::BTreeSet<&str> = run.kernel_notes().collect();
             lines.extend(notes.into_iter().map(|note| format!("note: {note}")));
+
             let paths: Vec<&str> =
                 usage.refused.iter().take(SHOWN_PATHS).map(String::as_str).collect();
             if !paths.is_empty() {
@@ -432,6 +454,7 @@ impl Problem {
                 ));
             }
         }
+
         Error::Trial { name: description.name.clone(), problem: lines.join("\n"), run }
     }
 }

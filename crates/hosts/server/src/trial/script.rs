@@ -81,13 +81,16 @@ impl<'a> Script<'a> {
             // The cluster has not formed until an operation has succeeded.
             script.try_op(Op::Get { key: "t0".into() });
             script.find_writer();
+
             script.wait = Wait::Formation;
             script.add_basics();
             script.add_optional_operations();
+
             if !description.is_single_node && description.stale_reads.is_none() {
                 script.wait = Wait::Isolation;
                 script.push(Op::Get { key: "t2".into() }, Some(1), None);
             }
+
             if !description.actions.tasks.is_empty() {
                 script.wait = Wait::Tasks;
                 script.get("t3", Some("1.5"), NOT_PRESERVED);
@@ -137,13 +140,17 @@ impl<'a> Script<'a> {
         self.find_writer();
         self.get("t1", None, NOT_ABSENT);
         self.put("t1", "1.1");
+
         self.wait = Wait::Replication;
         self.get("t1", Some("1.1"), NOT_READ);
         for node in 1..=self.description.usual_nodes() {
             let expected = (Output::Value(Some("1.1".into())), NOT_SHARED);
             self.push(Op::Get { key: "t1".into() }, Some(node), Some(expected));
         }
+
+        // The reads have led the client to the last node, which may not accept writes.
         self.find_writer();
+
         // One key is a prefix of another, and one value needs escaping.
         self.put("t12", "1.2_;");
         self.put("t2", "1.3");
@@ -153,6 +160,7 @@ impl<'a> Script<'a> {
             Some((Output::Done, NOT_REPLACED)),
         );
         self.put("t3", "1.5");
+
         self.wait = Wait::Replication;
         self.get("t", None, NOT_SEPARATE);
         self.get("t1", Some("1.1"), NOT_SEPARATE);
@@ -163,6 +171,7 @@ impl<'a> Script<'a> {
     fn add_optional_operations(&mut self) {
         let capabilities = self.description.capabilities();
         let mut reads = Vec::new();
+
         if capabilities.cas {
             self.cas("t2", Some("1.4"), "1.6", true);
             self.wait = Wait::Replication;
@@ -170,15 +179,18 @@ impl<'a> Script<'a> {
             self.cas("t4", Some("1.4"), "1.8", false);
             self.cas("t5", None, "1.9", true);
             self.cas("t3", None, "1.10", false);
+
             let results =
                 [("t2", Some("1.6")), ("t3", Some("1.5")), ("t4", None), ("t5", Some("1.9"))];
             reads.extend(results.map(|(key, value)| (key, value, NOT_STORED)));
         }
+
         if capabilities.append {
             self.write(Op::Append { key: "t6".into(), value: "1.11;".into() });
             self.write(Op::Append { key: "t6".into(), value: "1.12;".into() });
             reads.push(("t6", Some("1.11;1.12;"), NOT_APPENDED));
         }
+
         if capabilities.delete {
             if self.versioned_get().is_some() {
                 self.recreate();
@@ -187,6 +199,7 @@ impl<'a> Script<'a> {
             self.write(Op::Delete { key: "t7".into() });
             reads.extend([("t1", None, NOT_DELETED), ("t12", Some("1.2_;"), NOT_SEPARATE)]);
         }
+
         self.wait = Wait::Replication;
         for (key, value, otherwise) in reads {
             self.get(key, value, otherwise);
@@ -196,7 +209,8 @@ impl<'a> Script<'a> {
     /// Returns the endpoint whose responses have the version for a compare-and-swap, if any.
     fn versioned_get(&self) -> Option<&'a Endpoint> {
         let Interface::Http(operations) = &self.description.interface else { return None };
-        operations.cas.as_ref().filter(|(cas, _)| cas.sends_version()).map(|_| &operations.get)
+        let (cas, _) = operations.cas.as_ref()?;
+        if cas.sends_version() { Some(&operations.get) } else { None }
     }
 
     /// Creates a key twice, to see whether its version starts over.
@@ -212,6 +226,7 @@ impl<'a> Script<'a> {
     /// Returns whether two values of the recreated key have had the same version.
     fn reuses_version(&self, run: &TrialRun) -> bool {
         let Some(get) = self.versioned_get() else { return false };
+
         let steps = (1..).zip(&self.steps);
         let reads =
             steps.filter(|(_, step)| step.op.is_read() && **step.op.key() == *RECREATED.as_bytes());
@@ -219,7 +234,9 @@ impl<'a> Script<'a> {
             let response = run.last_exchange(|id| id == OpId { client: 1, number })?.response?;
             Some(get.interpret(&response)?.1.get(Placeholder::Version)?.to_owned())
         };
-        matches!(&reads.filter_map(version).collect::<Vec<_>>()[..], [first, second] if first == second)
+
+        let versions: Vec<String> = reads.filter_map(version).collect();
+        matches!(&versions[..], [first, second] if first == second)
     }
 
     fn lag(&self) -> Nanos {
@@ -247,6 +264,7 @@ impl<'a> Script<'a> {
             let trigger = Trigger::Event(Query::parse(filter).expect("the filter is valid"));
             Some(TriggerCondition { trigger, nth: 1, after, times: 1, cooldown: 0 })
         };
+
         let operation = |(position, step): (usize, &Step)| {
             let when = match step.wait {
                 Wait::Nothing => None,
@@ -257,6 +275,7 @@ impl<'a> Script<'a> {
             };
             ScriptedOp { when, to: step.to, ..ScriptedOp::new(1, 0, step.op.clone()) }
         };
+
         self.steps.iter().enumerate().map(operation).collect()
     }
 
@@ -274,6 +293,7 @@ impl<'a> Script<'a> {
     pub(super) fn reads_locally(&self, run: &TrialRun) -> bool {
         let Some(position) = self.isolated_read() else { return false };
         let read = OpId { client: 1, number: position as u64 };
+
         let mut isolated = run.events.iter().take_while(|event| {
             !matches!(event.kind, EventKind::FaultEnd { kind: FaultKind::Partition, .. })
         });
@@ -285,8 +305,6 @@ impl<'a> Script<'a> {
 
     /// Returns the faults that isolate n1, and that run every task for every node.
     pub(super) fn faults(&self) -> String {
-        let waiting = self.steps.iter().position(|step| step.wait == Wait::Tasks);
-        let event = waiting.map_or("k:cluster.formed".to_owned(), Script::end_of);
         let mut faults = String::new();
         if let Some(position) = self.isolated_read() {
             let when = Script::end_of(position - 1);
@@ -296,6 +314,9 @@ impl<'a> Script<'a> {
                  shape = 'isolate-n1' }} }},"
             ));
         }
+
+        let waiting = self.steps.iter().position(|step| step.wait == Wait::Tasks);
+        let event = waiting.map_or("k:cluster.formed".to_owned(), Script::end_of);
         for name in self.description.actions.tasks.keys() {
             for node in 1..=self.description.usual_nodes() {
                 let after = format_duration((node - 1) * self.timescale);
@@ -315,6 +336,7 @@ impl<'a> Script<'a> {
             let Some((expected, otherwise)) = &step.expected else { continue };
             let id = OpId { client: 1, number };
             let Some((outcome, node)) = scripted_result(&run, id) else {
+                // The caller reports the obstacle, which is the better explanation.
                 if run.obstacle_before(Phase::DurabilityCheck).is_some() {
                     break;
                 }
@@ -322,9 +344,12 @@ impl<'a> Script<'a> {
                             `election-timeout`";
                 return Err(Problem::new(text, run));
             };
+
             let text = match outcome {
                 Outcome::Ok { output, .. } if output == expected => {
-                    writer = if step.op.is_read() { writer } else { node };
+                    if !step.op.is_read() {
+                        writer = node;
+                    }
                     continue;
                 }
                 Outcome::Ok { output: Output::Value(None), .. } if *otherwise == NOT_SHARED => {
@@ -341,6 +366,7 @@ impl<'a> Script<'a> {
             let exchange = run.last_exchange(|own| own == id);
             return Err(Problem::new(text, run).with_exchange(exchange));
         }
+
         if self.reuses_version(&run) {
             let text = "a key that is deleted and written again gets an earlier {version}, so the \
                         version doesn't identify a value; remove either [delete] or [cas]";
@@ -356,6 +382,7 @@ impl<'a> Script<'a> {
             Output::Swapped(true) => "a success".to_owned(),
             _ => "a mismatch".to_owned(),
         };
+
         let meaning = match self.description.interface {
             Interface::Program(..) => {
                 format!(
@@ -365,6 +392,7 @@ impl<'a> Script<'a> {
             }
             Interface::None | Interface::Http(_) => meaning.to_owned(),
         };
+
         format!("expected {}, but got {}: {meaning}", describe(expected), describe(output))
     }
 
@@ -377,6 +405,7 @@ impl<'a> Script<'a> {
             _ if matches!(step.expected, Some((_, NOT_REPLACED))) => (" of an existing key", "ok"),
             _ => ("", "ok"),
         };
+
         match self.description.interface {
             Interface::Program(..) => {
                 format!("the client program did not complete a {table}{case}")
@@ -398,6 +427,7 @@ fn scripted_result(run: &TrialRun, id: OpId) -> Option<(&Outcome, NodeId)> {
         matches!(event.kind, EventKind::Invoke { id: own, .. } if own == id)
             && event.at < script_end
     })?;
+
     events.find_map(|event| match &event.kind {
         EventKind::Return { id: own, outcome, node } if *own == id => Some((&**outcome, *node)),
         _ => None,
